@@ -66,11 +66,13 @@
 //! Both keys are derived from the data key and the message id (crate `crypto`, `envelope`). The
 //! head of a chunk is authenticated with it: its first bit is in the nonce, and the tag covers the
 //! length. All keys of the list wrap the same data key. The content key doesn't depend on the list,
-//! so anyone who has the data key can replace the list without encrypting again. ADR 0010 has the
-//! reasons.
+//! so anyone who has the data key can replace the list without encrypting again: [`Rewrap`].
+//! ADR 0010 has the reasons.
 
+pub(crate) mod choice;
 mod chunk;
 mod decryption;
+mod description;
 mod encryption;
 mod error;
 #[cfg(test)]
@@ -78,16 +80,19 @@ mod fuzz;
 mod header;
 mod keys;
 mod pipeline;
+mod rewrap;
 mod seekable;
 #[cfg(test)]
-mod vectors;
+pub(crate) mod vectors;
 
 pub use strongroom_crypto::{Context, ContextError, EnvelopeDataKey};
 
 pub use chunk::ChunkError;
 pub use decryption::{Decrypted, Decryption};
+pub use description::Description;
 pub use encryption::{Encrypted, Encryption};
 pub use error::EnvelopeError;
 pub use header::{HeaderError, WrappedKey};
 pub use keys::{GeneratedKey, KeyError, KeySource, UnwrapError, UnwrappedKey};
+pub use rewrap::{Rewrap, Rewrapped};
 pub use seekable::ChunkCipher;

@@ -6,6 +6,7 @@
 //! | [`Client`] | every operation of `strongroom.v1`, at any node that answers |
 //! | [`Node`] | operations on one node: seal, shares, status |
 //! | [`envelope`] | streams of any size, encrypted under a data key |
+//! | [`esdk`] | the same in the message format of the AWS Encryption SDK |
 //! | [`EventTail`] | the audit log as it grows, across broken connections |
 //! | [`DataKeyCache`] | data keys that are used more than once, for callers that choose this |
 //! | [`Error`] | kind, code, reason, metadata, retry delay, outcome of the call |
@@ -36,6 +37,7 @@ mod config;
 mod dialer;
 pub mod envelope;
 mod error;
+pub mod esdk;
 mod import;
 mod node;
 mod repeats;

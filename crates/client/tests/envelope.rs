@@ -1,6 +1,10 @@
 //! Envelopes and their environment: keys that open them, readers and writers.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "envelope/esdk.rs"]
+mod esdk;
+#[path = "envelope/rewrap.rs"]
+mod rewrap;
 mod vault;
 
 use std::{

@@ -1,12 +1,15 @@
 //! From an envelope to its stream.
 
-use strongroom_crypto::{ChunkKey, Context, ENVELOPE_COMMITMENT_BYTES, EnvelopeKeys};
+use strongroom_crypto::{
+    ChunkKey, Context, ENVELOPE_COMMITMENT_BYTES, EnvelopeDataKey, EnvelopeKeys,
+};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::{
+    choice,
     error::EnvelopeError,
-    header::{self, Header, HeaderError, PREFIX_BYTES, WrappedKey},
-    keys::{KeyError, KeySource, UnwrapError, UnwrappedKey},
+    header::{self, Header, HeaderError, PREFIX_BYTES},
+    keys::{KeySource, UnwrappedKey},
     pipeline::{self, fill},
 };
 
@@ -39,8 +42,8 @@ impl Decryption {
         Self::default()
     }
 
-    /// Accepts only this key (id or ARN), or others that are given in the same way. The cluster
-    /// enforces it.
+    /// Accepts only this key (id, alias or ARN), or others that are given in the same way. The
+    /// cluster enforces it.
     #[must_use]
     pub fn with_key_id(mut self, key_id: impl Into<String>) -> Self {
         self.key_ids.push(key_id.into());
@@ -74,60 +77,47 @@ impl Decryption {
         W: AsyncWrite + Unpin + ?Sized,
     {
         let (mut reader, mut writer) = (reader, writer);
-        let (header_bytes, commitment) = read_header(&mut reader).await?;
-        let header = Header::decode(&header_bytes)?;
-        let UnwrappedKey { data_key, key_id } = self.unwrap(keys, &header).await?;
-        let derived = EnvelopeKeys::derive(&data_key, header.suite, &header.message_id);
+        let Opened { header, unwrapped, key } = self.open(keys, &mut reader).await?;
+        let UnwrappedKey { data_key, key_id } = unwrapped;
         drop(data_key);
-        let key: ChunkKey =
-            derived.check(&header_bytes, &commitment).map_err(|_| EnvelopeError::NotCommitted)?;
         let plaintext_bytes =
             pipeline::decrypt(key, header.chunk_bytes, &mut reader, &mut writer).await?;
         Ok(Decrypted { key_id, context: header.context, plaintext_bytes })
     }
 
-    /// Unwraps the data key with the first key of the list that can do it.
-    async fn unwrap(
+    /// Reads the header, unwraps its data key and checks the commitment.
+    pub(super) async fn open(
         &self,
         keys: &impl KeySource,
-        header: &Header,
-    ) -> Result<UnwrappedKey, EnvelopeError> {
+        reader: &mut (impl AsyncRead + Unpin),
+    ) -> Result<Opened, EnvelopeError> {
+        let (header_bytes, commitment) = read_header(reader).await?;
+        let header = Header::decode(&header_bytes)?;
         if !header.context.contains(&self.context) {
             return Err(EnvelopeError::UnexpectedContext);
         }
-        let mut refusal: Option<KeyError> = None;
-        for wrapped in &header.keys {
-            let Some(key_id) = self.expected(wrapped) else { continue };
-            match keys.unwrap_data_key(&wrapped.blob, &header.context, key_id).await {
-                Ok(unwrapped) => return Ok(unwrapped),
-                Err(UnwrapError::Failed(error)) => return Err(EnvelopeError::NotUnwrapped(error)),
-                Err(UnwrapError::Refused(error)) => {
-                    refusal.get_or_insert(error);
-                }
-            }
-        }
-        Err(refusal.map_or(EnvelopeError::UnexpectedKey, EnvelopeError::NotUnwrapped))
-    }
-
-    /// Whether to try a wrapped key, and which key to require. The id in the header only shows
-    /// which one to try: the cluster compares.
-    fn expected(&self, wrapped: &WrappedKey) -> Option<Option<&str>> {
-        if self.key_ids.is_empty() {
-            return Some(None);
-        }
-        let mut expected = self.key_ids.iter();
-        expected.find(|expected| is_same_key(expected, &wrapped.key_id)).map(|id| Some(&**id))
+        let key_bytes = EnvelopeDataKey::LEN;
+        let unwrapped =
+            choice::unwrap_any(keys, &header.keys, &header.context, &self.key_ids, key_bytes)
+                .await
+                .map_err(EnvelopeError::NotUnwrapped)?
+                .ok_or(EnvelopeError::UnexpectedKey)?;
+        let key = EnvelopeKeys::derive(&unwrapped.data_key, header.suite, &header.message_id)
+            .check(&header_bytes, &commitment)
+            .map_err(|_| EnvelopeError::NotCommitted)?;
+        Ok(Opened { header, unwrapped, key })
     }
 }
 
-/// Whether two names, each an id or an ARN that ends with one, may mean the same key.
-fn is_same_key(one: &str, other: &str) -> bool {
-    let id = |name: &str| name.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-    id(one) == id(other)
+/// An authentic header with its keys.
+pub(super) struct Opened {
+    pub(super) header: Header,
+    pub(super) unwrapped: UnwrappedKey,
+    pub(super) key: ChunkKey,
 }
 
 /// The header, and apart from it the commitment.
-async fn read_header(
+pub(super) async fn read_header(
     reader: &mut (impl AsyncRead + Unpin),
 ) -> Result<(Vec<u8>, [u8; ENVELOPE_COMMITMENT_BYTES]), EnvelopeError> {
     let mut prefix = [0; PREFIX_BYTES];

@@ -70,13 +70,28 @@ pub trait KeySource: Sync {
         context: &Context,
         key_id: Option<&str>,
     ) -> impl Future<Output = Result<UnwrappedKey, UnwrapError>> + Send;
+
+    /// The same for a data key of exactly `bytes` bytes, which is returned with zeros after it.
+    /// Only old suites of the [AWS Encryption SDK](crate::esdk) have short data keys. The default
+    /// refuses them.
+    fn unwrap_short_data_key(
+        &self,
+        _blob: &[u8],
+        _context: &Context,
+        _key_id: Option<&str>,
+        bytes: usize,
+    ) -> impl Future<Output = Result<UnwrappedKey, UnwrapError>> + Send {
+        let error = DataKeyLength { bytes, expected: EnvelopeDataKey::LEN };
+        std::future::ready(Err(UnwrapError::Failed(error.into())))
+    }
 }
 
 /// The cluster answered with a data key of another length.
 #[derive(Debug, thiserror::Error)]
-#[error("the data key has {bytes} bytes, not {}", EnvelopeDataKey::LEN)]
+#[error("the data key has {bytes} bytes, not {expected}")]
 struct DataKeyLength {
     bytes: usize,
+    expected: usize,
 }
 
 impl KeySource for Client {
@@ -93,7 +108,7 @@ impl KeySource for Client {
             ..Default::default()
         };
         let answer = self.generate_data_key(request).await?;
-        let data_key = data_key(answer.plaintext)?;
+        let data_key = data_key(answer.plaintext, EnvelopeDataKey::LEN)?;
         let wrapped = WrappedKey { key_id: answer.key_id, blob: answer.ciphertext_blob };
         Ok(GeneratedKey { data_key, wrapped })
     }
@@ -121,6 +136,16 @@ impl KeySource for Client {
         context: &Context,
         key_id: Option<&str>,
     ) -> Result<UnwrappedKey, UnwrapError> {
+        self.unwrap_short_data_key(blob, context, key_id, EnvelopeDataKey::LEN).await
+    }
+
+    async fn unwrap_short_data_key(
+        &self,
+        blob: &[u8],
+        context: &Context,
+        key_id: Option<&str>,
+        bytes: usize,
+    ) -> Result<UnwrappedKey, UnwrapError> {
         let request = DecryptRequest {
             ciphertext_blob: blob.to_vec(),
             encryption_context: pairs(context),
@@ -134,8 +159,8 @@ impl KeySource for Client {
                 UnwrapError::Failed(error.into())
             }
         })?;
-        let data_key =
-            data_key(answer.plaintext).map_err(|error| UnwrapError::Refused(error.into()))?;
+        let data_key = data_key(answer.plaintext, bytes)
+            .map_err(|error| UnwrapError::Refused(error.into()))?;
         Ok(UnwrappedKey { data_key, key_id: answer.key_id })
     }
 }
@@ -144,11 +169,13 @@ fn pairs(context: &Context) -> BTreeMap<String, String> {
     context.pairs().iter().cloned().collect()
 }
 
-fn data_key(plaintext: Vec<u8>) -> Result<EnvelopeDataKey, DataKeyLength> {
+fn data_key(plaintext: Vec<u8>, expected: usize) -> Result<EnvelopeDataKey, DataKeyLength> {
     let plaintext = Zeroizing::new(plaintext);
-    let bytes: &[u8; EnvelopeDataKey::LEN] =
-        plaintext[..].try_into().map_err(|_| DataKeyLength { bytes: plaintext.len() })?;
-    Ok(EnvelopeDataKey::init_with(|key| key.copy_from_slice(bytes)))
+    let bytes = plaintext.len();
+    if bytes != expected || bytes > EnvelopeDataKey::LEN {
+        return Err(DataKeyLength { bytes, expected });
+    }
+    Ok(EnvelopeDataKey::init_with(|key| key[..bytes].copy_from_slice(&plaintext)))
 }
 
 /// Whether the refusal concerns this key or blob, so that another one may succeed. An error without
@@ -202,8 +229,8 @@ mod tests {
     #[test]
     fn a_data_key_of_another_length_is_refused() {
         for bytes in [0, 16, 31, 33] {
-            assert_eq!(data_key(vec![7; bytes]).err().map(|error| error.bytes), Some(bytes));
+            assert_eq!(data_key(vec![7; bytes], 32).err().map(|error| error.bytes), Some(bytes));
         }
-        assert_eq!(data_key(vec![7; 32]).ok().unwrap().expose(), &[7; 32]);
+        assert_eq!(data_key(vec![7; 32], 32).ok().unwrap().expose(), &[7; 32]);
     }
 }

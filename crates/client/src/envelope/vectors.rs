@@ -57,17 +57,17 @@ fn cases<T: DeserializeOwned>(cases: Vec<Value>) -> Vec<T> {
 }
 
 /// Unwraps every blob to the same data key; records the blobs that it was given.
-pub(super) struct OneKey {
+pub(crate) struct OneKey {
     data_key: [u8; 32],
     blobs: Mutex<Vec<Vec<u8>>>,
 }
 
 impl OneKey {
-    pub(super) fn new(data_key: &str) -> Self {
+    pub(crate) fn new(data_key: &str) -> Self {
         Self { data_key: array(data_key), blobs: Mutex::default() }
     }
 
-    pub(super) fn data_key(&self) -> EnvelopeDataKey {
+    pub(crate) fn data_key(&self) -> EnvelopeDataKey {
         EnvelopeDataKey::init_with(|key| *key = self.data_key)
     }
 }

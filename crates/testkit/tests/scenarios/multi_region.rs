@@ -3,6 +3,7 @@
 use std::{fs, time::Duration};
 
 use serde_json::{Value, json};
+use strongroom_client::{Client, Config, Token, esdk};
 use strongroom_testkit::{
     AwsClient, Builder, Cluster, Link, Proxy, create_access_key, evidence, wait,
 };
@@ -95,6 +96,27 @@ async fn pass(from: &AwsClient, to: &AwsClient, key: &Value) -> Value {
     opened["KeyMaterialId"].clone()
 }
 
+/// The Rust client, with the address and the access key of `client`.
+fn native(cluster: &Cluster, client: &AwsClient) -> Client {
+    let address = cluster.node(2).client_address().unwrap().to_string();
+    let config = Config::new([address], fs::read(cluster.pki().ca_path()).unwrap()).unwrap();
+    let token = Token::new(&format!("{}.{}", client.id, client.secret)).unwrap();
+    Client::new(&config.with_token(token)).unwrap()
+}
+
+/// A message of the AWS Encryption SDK names the key of its own region. The replica opens it.
+async fn pass_message(from: Client, to: Client, primary: &Value, replica: &Value) {
+    let encryption = esdk::Encryption::new(primary["KeyMetadata"]["Arn"].as_str().unwrap());
+    let mut message = Vec::new();
+    encryption.run(&from, &mut &b"hi"[..], &mut message).await.unwrap();
+    let replica = replica["ReplicaKeyMetadata"]["Arn"].as_str().unwrap();
+    for decryption in [esdk::Decryption::new(), esdk::Decryption::new().with_key_id(replica)] {
+        let mut text = Vec::new();
+        let done = decryption.run(&to, &mut &*message, &mut text).await.unwrap();
+        assert_eq!((&*done.key_id, &*text), (replica, &b"hi"[..]));
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn two_regions_have_the_same_key_also_after_rotations_and_a_change_of_the_primary_region() {
     let files = TempDir::new().unwrap();
@@ -126,6 +148,7 @@ async fn two_regions_have_the_same_key_also_after_rotations_and_a_change_of_the_
 
     let first = pass(&here, &there, key).await;
     assert_eq!(pass(&there, &here, key).await, first);
+    pass_message(native(&east, &here), native(&west, &there), &made, &replica).await;
     // State belongs to each region.
     ok(&there, "DisableKey", json!({ "KeyId": key })).await;
     pass(&here, &here, key).await;

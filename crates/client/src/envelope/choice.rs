@@ -1,0 +1,65 @@
+//! Which of several wrapped data keys the cluster is asked for.
+//!
+//! The ids in a header only say what is worth trying. The cluster compares each blob with the key
+//! that the caller expects.
+
+use super::{Context, EnvelopeDataKey, KeyError, KeySource, UnwrapError, UnwrappedKey, WrappedKey};
+use crate::Error;
+
+/// Unwraps a data key of `key_bytes` bytes with the first key of `list` that can do it. If
+/// `expected` names keys, only those count. `None`: the list has none of them.
+///
+/// # Errors
+///
+/// The failure of a call, or else the first refusal.
+pub(crate) async fn unwrap_any(
+    keys: &impl KeySource,
+    list: &[WrappedKey],
+    context: &Context,
+    expected: &[String],
+    key_bytes: usize,
+) -> Result<Option<UnwrappedKey>, KeyError> {
+    let mut refusal = None;
+    for wrapped in list {
+        for key_id in names(wrapped, expected) {
+            let outcome = if key_bytes == EnvelopeDataKey::LEN {
+                keys.unwrap_data_key(&wrapped.blob, context, key_id).await
+            } else {
+                keys.unwrap_short_data_key(&wrapped.blob, context, key_id, key_bytes).await
+            };
+            match outcome {
+                Ok(unwrapped) => return Ok(Some(unwrapped)),
+                Err(UnwrapError::Failed(error)) => return Err(error),
+                // This must not hide why the alias's own key refuses.
+                Err(UnwrapError::Refused(error))
+                    if key_id.is_some_and(is_alias) && is_other_key(&error) => {}
+                Err(UnwrapError::Refused(error)) => refusal = refusal.or(Some(error)),
+            }
+        }
+    }
+    refusal.map_or(Ok(None), Err)
+}
+
+/// The key to require in each call for this wrapped key. An alias can stand for any key.
+fn names<'a>(wrapped: &WrappedKey, expected: &'a [String]) -> Vec<Option<&'a str>> {
+    if expected.is_empty() {
+        return vec![None];
+    }
+    let names = expected.iter().map(String::as_str);
+    names.filter(|name| is_alias(name) || is_same_key(name, &wrapped.key_id)).map(Some).collect()
+}
+
+fn is_alias(name: &str) -> bool {
+    name.starts_with("alias/") || name.contains(":alias/")
+}
+
+fn is_other_key(error: &KeyError) -> bool {
+    error.downcast_ref::<Error>().is_some_and(|error| error.reason() == "INCORRECT_KEY")
+}
+
+/// Whether two names, each an id or an ARN that ends with one, may mean the same key. A
+/// multi-Region key has one id in all regions.
+fn is_same_key(one: &str, other: &str) -> bool {
+    let id = |name: &str| name.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
+    id(one) == id(other)
+}

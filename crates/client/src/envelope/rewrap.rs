@@ -1,0 +1,131 @@
+//! From an envelope to one with the same chunks and another list of keys.
+
+use strongroom_base::limits::ENVELOPE_KEYS_MAX;
+use strongroom_crypto::ChunkKey;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+
+use super::{
+    ChunkError, Decryption, EnvelopeError, HeaderError, KeySource,
+    chunk::{Arrival, Frame, Incoming},
+    decryption::Opened,
+    encryption::committed,
+    pipeline::fill,
+};
+
+/// How the keys of envelopes are replaced.
+///
+/// The data key stays the same. Anyone who has it, or has the old header and may use one of the old
+/// keys, can still decrypt the result.
+#[derive(Clone, Debug)]
+pub struct Rewrap {
+    key_ids: Vec<String>,
+    keeps_keys: bool,
+    source: Decryption,
+}
+
+/// What was rewrapped.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Rewrapped {
+    /// The key that opened the old envelope.
+    pub source_key_id: String,
+    /// The keys that open the new one.
+    pub key_ids: Vec<String>,
+    /// Bytes that were written.
+    pub envelope_bytes: u64,
+}
+
+impl Rewrap {
+    /// To this key (id, alias or ARN) alone.
+    #[must_use]
+    pub fn new(key_id: impl Into<String>) -> Self {
+        Self { key_ids: vec![key_id.into()], keeps_keys: false, source: Decryption::new() }
+    }
+
+    /// Also to this key. At most [`ENVELOPE_KEYS_MAX`] in all.
+    #[must_use]
+    pub fn with_key_id(mut self, key_id: impl Into<String>) -> Self {
+        self.key_ids.push(key_id.into());
+        self
+    }
+
+    /// Whether the present keys stay in the list. Keeping a key needs no right to use it.
+    #[must_use]
+    pub fn with_present_keys(mut self, keep: bool) -> Self {
+        self.keeps_keys = keep;
+        self
+    }
+
+    /// Accepts only envelopes that `source` accepts.
+    #[must_use]
+    pub fn with_source(mut self, source: Decryption) -> Self {
+        self.source = source;
+        self
+    }
+
+    /// Writes the new header, then copies the chunks and verifies them. Flushes `writer`, but does
+    /// not close it.
+    ///
+    /// # Errors
+    ///
+    /// [`EnvelopeError`]; the output must then be thrown away.
+    pub async fn run<R, W>(
+        &self,
+        keys: &impl KeySource,
+        mut reader: &mut R,
+        mut writer: &mut W,
+    ) -> Result<Rewrapped, EnvelopeError>
+    where
+        R: AsyncRead + Unpin + ?Sized,
+        W: AsyncWrite + Unpin + ?Sized,
+    {
+        let count = self.key_ids.len();
+        if count > ENVELOPE_KEYS_MAX {
+            return Err(HeaderError::KeyCount { count }.into());
+        }
+        let Opened { mut header, unwrapped, .. } = self.source.open(keys, &mut reader).await?;
+        if !self.keeps_keys {
+            header.keys.clear();
+        }
+        for key_id in &self.key_ids {
+            let wrapped = keys.wrap_data_key(key_id, &header.context, &unwrapped.data_key).await;
+            let wrapped = wrapped.map_err(EnvelopeError::NoDataKey)?;
+            header.keys.retain(|present| present.key_id != wrapped.key_id);
+            header.keys.push(wrapped);
+        }
+        let (header_bytes, key) = committed(&unwrapped.data_key, &header)?;
+        drop(unwrapped.data_key);
+        writer.write_all(&header_bytes).await.map_err(EnvelopeError::Write)?;
+        let chunks_bytes = copy(&key, header.chunk_bytes, &mut reader, &mut writer).await?;
+        writer.flush().await.map_err(EnvelopeError::Write)?;
+        Ok(Rewrapped {
+            source_key_id: unwrapped.key_id,
+            key_ids: header.keys.into_iter().map(|key| key.key_id).collect(),
+            envelope_bytes: header_bytes.len() as u64 + chunks_bytes,
+        })
+    }
+}
+
+/// Copies all chunks; returns their bytes. They are verified, because the caller may next delete
+/// the old key, and with it the use of every other copy.
+async fn copy(
+    key: &ChunkKey,
+    chunk_bytes: usize,
+    reader: &mut (impl AsyncRead + Unpin),
+    writer: &mut (impl AsyncWrite + Unpin),
+) -> Result<u64, EnvelopeError> {
+    let (mut incoming, mut frame) = (Incoming::new(chunk_bytes), Frame::new(chunk_bytes));
+    let mut copied = 0;
+    loop {
+        let read = fill(reader, frame.bytes_mut()).await?;
+        let Arrival { place, len, surplus } = incoming.next(frame.bytes(0..read))?;
+        // Written first: the check leaves the plaintext in the frame.
+        writer.write_all(frame.bytes(0..read)).await.map_err(EnvelopeError::Write)?;
+        frame.decrypt(key, place, len)?;
+        copied += read as u64;
+        if place.last {
+            let more = surplus || fill(reader, &mut [0]).await? > 0;
+            return if more { Err(ChunkError::TrailingBytes.into()) } else { Ok(copied) };
+        }
+    }
+}

@@ -1,0 +1,234 @@
+//! From a message to its stream.
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, BufReader};
+use zeroize::Zeroizing;
+
+use super::{
+    Description, FRAME_BYTES_MAX, MessageError, ProviderKey, RESERVED, Suite,
+    cipher::{Cipher, Kind, LAST, Place},
+    header::Header,
+    signature::Verifier,
+    source::{Source, Witness as _, fill},
+};
+use crate::envelope::{Context, KeySource, UnwrappedKey, choice};
+
+/// Bytes that are read or written at once. The SDK's frames have only 4 KiB by default.
+const BUFFER_BYTES: usize = 256 * 1024;
+
+/// How messages are decrypted, and what is expected of them.
+///
+/// Without expectations, every message with key commitment is accepted that the caller may decrypt.
+/// The SDK calls that discovery mode.
+#[derive(Clone, Debug)]
+pub struct Decryption {
+    key_ids: Vec<String>,
+    context: Context,
+    allows_uncommitted: bool,
+    frame_bytes_max: usize,
+}
+
+/// What was decrypted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Decrypted {
+    /// The key that opened it, as the cluster says it.
+    pub key_id: String,
+    /// All of its encryption context.
+    pub context: Context,
+    /// Its algorithms.
+    pub suite: Suite,
+    /// Bytes that were written.
+    pub plaintext_bytes: u64,
+}
+
+impl Default for Decryption {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Decryption {
+    /// Expects only key commitment.
+    #[must_use]
+    pub fn new() -> Self {
+        Self {
+            key_ids: Vec::new(),
+            context: Context::default(),
+            allows_uncommitted: false,
+            frame_bytes_max: FRAME_BYTES_MAX,
+        }
+    }
+
+    /// Accepts only this key (id, alias or ARN), or others that are given in the same way. The
+    /// cluster enforces it. A multi-Region key also opens the messages of its other regions.
+    #[must_use]
+    pub fn with_key_id(mut self, key_id: impl Into<String>) -> Self {
+        self.key_ids.push(key_id.into());
+        self
+    }
+
+    /// Accepts only an encryption context that has all of these pairs; it may have more.
+    ///
+    /// A writer can leave pairs out of the header (the SDK's required encryption context). These
+    /// must be given here. The cluster refuses the data key if it is not bound to them.
+    #[must_use]
+    pub fn with_context(mut self, context: Context) -> Self {
+        self.context = context;
+        self
+    }
+
+    /// Whether to accept suites without key commitment: message version 1. The writer of such a
+    /// message can make it decrypt to different plaintexts under its different keys.
+    #[must_use]
+    pub fn with_dangerous_uncommitted_suites(mut self, allow: bool) -> Self {
+        self.allows_uncommitted = allow;
+        self
+    }
+
+    /// Accepts frames up to this length instead of [`FRAME_BYTES_MAX`]. One frame is held in
+    /// memory, and a body without frames counts as one.
+    #[must_use]
+    pub fn with_frame_bytes_max(mut self, frame_bytes_max: usize) -> Self {
+        self.frame_bytes_max = frame_bytes_max;
+        self
+    }
+
+    /// Decrypts the message from `reader`, up to the end of the stream. Flushes `writer`, but does
+    /// not close it.
+    ///
+    /// A frame is written after its tag was verified. The last frame that has any text is written
+    /// only after the signature was verified, too.
+    ///
+    /// # Errors
+    ///
+    /// [`MessageError`]. The output until then is incomplete, and no signature covers it.
+    pub async fn run<R, W>(
+        &self,
+        keys: &impl KeySource,
+        reader: &mut R,
+        writer: &mut W,
+    ) -> Result<Decrypted, MessageError>
+    where
+        R: AsyncRead + Unpin + ?Sized,
+        W: AsyncWrite + Unpin + ?Sized,
+    {
+        let mut reader = BufReader::with_capacity(BUFFER_BYTES, reader);
+        let header = Header::read(&mut reader).await?;
+        let message = &header.description;
+        if !message.suite.is_committing() && !self.allows_uncommitted {
+            return Err(MessageError::Uncommitted);
+        }
+        let mut witness = Verifier::of(message)?;
+        witness.see(&header.bytes);
+        let unstored = self.unstored(&message.context)?;
+        let context = Context::new([message.context.pairs(), unstored.pairs()].concat())?;
+        let UnwrappedKey { data_key, key_id } = self.unwrap(keys, message, &context).await?;
+        let cipher = header.check(&data_key, &unstored)?;
+        drop(data_key);
+        let source = Source { reader, witness };
+        let plaintext_bytes = self.body(&cipher, message.frame_bytes, source, writer).await?;
+        Ok(Decrypted { key_id, context, suite: message.suite, plaintext_bytes })
+    }
+
+    /// The expected pairs whose keys are not in the header.
+    fn unstored(&self, stored: &Context) -> Result<Context, MessageError> {
+        let mut unstored = Vec::new();
+        for pair in self.context.pairs() {
+            match stored.pairs().iter().find(|(key, _)| *key == pair.0) {
+                Some(found) if found == pair => {}
+                Some(_) => return Err(MessageError::UnexpectedContext),
+                // Otherwise a forger could drop the public key from the header, and the signature.
+                None if pair.0.starts_with(RESERVED) => {
+                    return Err(MessageError::UnexpectedContext);
+                }
+                None => unstored.push(pair.clone()),
+            }
+        }
+        Ok(Context::new(unstored)?)
+    }
+
+    async fn unwrap(
+        &self,
+        keys: &impl KeySource,
+        message: &Description,
+        context: &Context,
+    ) -> Result<UnwrappedKey, MessageError> {
+        let list: Vec<_> = message.keys.iter().filter_map(ProviderKey::to_wrapped_key).collect();
+        if list.is_empty() {
+            return Err(MessageError::OtherProvider);
+        }
+        choice::unwrap_any(keys, &list, context, &self.key_ids, message.suite.cipher().key_len())
+            .await
+            .map_err(MessageError::NotUnwrapped)?
+            .ok_or(MessageError::UnexpectedKey)
+    }
+
+    /// Decrypts everything after the header; returns the bytes of the text.
+    async fn body(
+        &self,
+        cipher: &Cipher,
+        frame_bytes: Option<u32>,
+        mut source: Source<impl AsyncRead + Unpin, Option<Verifier>>,
+        mut writer: impl AsyncWrite + Unpin,
+    ) -> Result<u64, MessageError> {
+        // Text that is not written yet. It never grows in place, which would leave copies behind.
+        let mut held = Zeroizing::new(Vec::new());
+        let mut plaintext_bytes = 0;
+        // Ends with a last frame or an error: no other frame can have the number `LAST`.
+        for number in 1..=LAST {
+            let (place, bytes) = frame_head(&mut source, frame_bytes, number).await?;
+            let len = usize::try_from(bytes).ok().filter(|len| *len <= self.frame_bytes_max);
+            let len = len.ok_or(MessageError::LongFrame { bytes })?;
+            // An empty last frame needs no room, so the frame before it waits for the signature.
+            if len > held.capacity() - held.len() {
+                writer.write_all(&held).await.map_err(MessageError::Write)?;
+                held.clear();
+            }
+            if len > held.capacity() {
+                let room = if place.kind == Kind::Frame { len.max(BUFFER_BYTES) } else { len };
+                held = Zeroizing::new(Vec::new());
+                held.try_reserve_exact(room).map_err(|_| MessageError::LongFrame { bytes })?;
+            }
+            let start = held.len();
+            held.resize(start + len, 0);
+            source.exact(&mut held[start..]).await?;
+            let tag = source.array().await?;
+            cipher.decrypt(place, &mut held[start..], &tag)?;
+            plaintext_bytes += bytes;
+            if place.kind != Kind::Frame {
+                break;
+            }
+        }
+        if let Some(verifier) = source.witness.take() {
+            verifier.verify(&source.field().await?)?;
+        }
+        if fill(&mut source.reader, &mut [0]).await? > 0 {
+            return Err(MessageError::TrailingBytes);
+        }
+        writer.write_all(&held).await.map_err(MessageError::Write)?;
+        writer.flush().await.map_err(MessageError::Write)?;
+        Ok(plaintext_bytes)
+    }
+}
+
+/// Reads what stands before the ciphertext of frame `number`; returns its place and length.
+async fn frame_head(
+    source: &mut Source<impl AsyncRead + Unpin, Option<Verifier>>,
+    frame_bytes: Option<u32>,
+    number: u32,
+) -> Result<(Place, u64), MessageError> {
+    let Some(full) = frame_bytes else {
+        let place = Place { kind: Kind::Block, number, iv: source.array().await? };
+        return Ok((place, u64::from_be_bytes(source.array().await?)));
+    };
+    let (kind, stored) = match u32::from_be_bytes(source.array().await?) {
+        LAST => (Kind::LastFrame, u32::from_be_bytes(source.array().await?)),
+        stored => (Kind::Frame, stored),
+    };
+    let iv = source.array().await?;
+    let len = if kind == Kind::Frame { full } else { u32::from_be_bytes(source.array().await?) };
+    if stored != number || len > full {
+        return Err(MessageError::NotAuthentic { frame: number });
+    }
+    Ok((Place { kind, number, iv }, len.into()))
+}

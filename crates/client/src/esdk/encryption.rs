@@ -1,0 +1,208 @@
+//! From a stream to a message.
+
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
+use zeroize::Zeroizing;
+
+use super::{
+    FRAME_BYTES_MAX, KEYS_MAX, MessageError, RESERVED, Suite,
+    cipher::{Cipher, Kind, LAST, Place},
+    header::{NewHeader, put_field},
+    signature::Signer,
+    source::fill,
+};
+use crate::envelope::{Context, EnvelopeDataKey, GeneratedKey, KeyError, KeySource, WrappedKey};
+
+const FRAME_BYTES_DEFAULT: usize = 128 * 1024;
+
+/// How streams are encrypted.
+#[derive(Clone, Debug)]
+pub struct Encryption {
+    key_ids: Vec<String>,
+    context: Context,
+    frame_bytes: usize,
+    suite: Suite,
+}
+
+/// What was encrypted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Encrypted {
+    /// ARNs of the keys that open it.
+    pub key_ids: Vec<String>,
+    /// Bytes that were read.
+    pub plaintext_bytes: u64,
+    /// Bytes that were written.
+    pub message_bytes: u64,
+}
+
+impl Encryption {
+    /// Under this key (id, alias or ARN), in the SDK's default suite: `0x0578`, which is signed.
+    #[must_use]
+    pub fn new(key_id: impl Into<String>) -> Self {
+        Self {
+            key_ids: vec![key_id.into()],
+            context: Context::default(),
+            frame_bytes: FRAME_BYTES_DEFAULT,
+            suite: Suite::SIGNED,
+        }
+    }
+
+    /// Also wraps the data key under this key: each key alone can open the message. At most
+    /// [`KEYS_MAX`] in all.
+    #[must_use]
+    pub fn with_key_id(mut self, key_id: impl Into<String>) -> Self {
+        self.key_ids.push(key_id.into());
+        self
+    }
+
+    /// Binds the message to this encryption context, which is stored in it in plaintext. A signed
+    /// message adds the pair `aws-crypto-public-key`.
+    #[must_use]
+    pub fn with_context(mut self, context: Context) -> Self {
+        self.context = context;
+        self
+    }
+
+    /// Uses frames of this length, at most [`FRAME_BYTES_MAX`]. The default is 128 KiB.
+    #[must_use]
+    pub fn with_frame_bytes(mut self, frame_bytes: usize) -> Self {
+        self.frame_bytes = frame_bytes;
+        self
+    }
+
+    /// Whether to sign. Without a signature (suite `0x0478`), everybody who may decrypt the message
+    /// can also change it.
+    #[must_use]
+    pub fn with_signature(mut self, signed: bool) -> Self {
+        self.suite = if signed { Suite::SIGNED } else { Suite::UNSIGNED };
+        self
+    }
+
+    /// Encrypts everything from `reader`, under a new data key. Flushes `writer`, but does not
+    /// close it.
+    ///
+    /// # Errors
+    ///
+    /// [`MessageError`]. Wrong settings are refused before the cluster is called.
+    pub async fn run<R, W>(
+        &self,
+        keys: &impl KeySource,
+        mut reader: &mut R,
+        writer: &mut W,
+    ) -> Result<Encrypted, MessageError>
+    where
+        R: AsyncRead + Unpin + ?Sized,
+        W: AsyncWrite + Unpin + ?Sized,
+    {
+        self.check()?;
+        let signer = self.suite.is_signed().then(Signer::generate).transpose()?;
+        let public_key = signer.as_ref().map(Signer::context_pair).transpose()?;
+        let context = Context::new(self.context.pairs().iter().cloned().chain(public_key))?;
+        let mut message_id = [0; 32];
+        getrandom::fill(&mut message_id).map_err(MessageError::Entropy)?;
+        let (data_key, list) =
+            self.data_key(keys, &context).await.map_err(MessageError::NoDataKey)?;
+        let (suite, frame_bytes) = (self.suite, length(self.frame_bytes));
+        let header = NewHeader { suite, message_id, frame_bytes, context: &context, keys: &list };
+        let (header, cipher) = header.encode(&data_key)?;
+        drop(data_key);
+
+        let mut sink = Sink { writer, signer, bytes: 0 };
+        sink.write(&header).await?;
+        let mut text = Zeroizing::new(vec![0; self.frame_bytes]);
+        let (mut frame, mut plaintext_bytes) = (Vec::new(), 0);
+        for number in 1..LAST {
+            let len = fill(&mut reader, &mut text).await?;
+            plaintext_bytes += len as u64;
+            let kind = if len < text.len() { Kind::LastFrame } else { Kind::Frame };
+            frame.clear();
+            put_frame(&mut frame, &cipher, Place::new(kind, number), &mut text[..len]);
+            sink.write(&frame).await?;
+            if kind == Kind::LastFrame {
+                let key_ids = list.into_iter().map(|key| key.key_id).collect();
+                return Ok(Encrypted {
+                    key_ids,
+                    plaintext_bytes,
+                    message_bytes: sink.end().await?,
+                });
+            }
+        }
+        Err(MessageError::TooManyFrames)
+    }
+
+    fn check(&self) -> Result<(), MessageError> {
+        if self.key_ids.len() > KEYS_MAX {
+            return Err(MessageError::KeyCount { count: self.key_ids.len() });
+        }
+        if !(1..=FRAME_BYTES_MAX).contains(&self.frame_bytes) {
+            return Err(MessageError::FrameBytes);
+        }
+        if self.context.pairs().iter().any(|(key, _)| key.starts_with(RESERVED)) {
+            return Err(MessageError::ReservedContext);
+        }
+        Ok(())
+    }
+
+    /// A new data key, wrapped under all keys.
+    async fn data_key(
+        &self,
+        keys: &impl KeySource,
+        context: &Context,
+    ) -> Result<(EnvelopeDataKey, Vec<WrappedKey>), KeyError> {
+        let (first, others) = self.key_ids.split_first().expect("made with one");
+        let GeneratedKey { data_key, wrapped } = keys.new_data_key(first, context).await?;
+        let mut list = vec![wrapped];
+        for key_id in others {
+            list.push(keys.wrap_data_key(key_id, context, &data_key).await?);
+        }
+        Ok((data_key, list))
+    }
+}
+
+/// Encrypts `text` in place and appends its frame to `bytes`.
+pub(super) fn put_frame(bytes: &mut Vec<u8>, cipher: &Cipher, place: Place, text: &mut [u8]) {
+    let last = place.kind == Kind::LastFrame;
+    if last {
+        bytes.extend(LAST.to_be_bytes());
+    }
+    bytes.extend(place.number.to_be_bytes());
+    bytes.extend(place.iv);
+    if last {
+        bytes.extend(length(text.len()).to_be_bytes());
+    }
+    let tag = cipher.encrypt(place, text);
+    bytes.extend_from_slice(text);
+    bytes.extend_from_slice(tag.as_ref());
+}
+
+fn length(frame_bytes: usize) -> u32 {
+    u32::try_from(frame_bytes).expect("bounded by FRAME_BYTES_MAX")
+}
+
+/// A message that is being written.
+struct Sink<W> {
+    writer: W,
+    signer: Option<Signer>,
+    bytes: u64,
+}
+
+impl<W: AsyncWrite + Unpin> Sink<W> {
+    async fn write(&mut self, bytes: &[u8]) -> Result<(), MessageError> {
+        if let Some(signer) = &mut self.signer {
+            signer.update(bytes);
+        }
+        self.bytes += bytes.len() as u64;
+        self.writer.write_all(bytes).await.map_err(MessageError::Write)
+    }
+
+    /// Signs and flushes; returns the bytes of the message.
+    async fn end(mut self) -> Result<u64, MessageError> {
+        if let Some(signer) = self.signer.take() {
+            let mut footer = Vec::new();
+            put_field(&mut footer, &signer.sign()?)?;
+            self.write(&footer).await?;
+        }
+        self.writer.flush().await.map_err(MessageError::Write)?;
+        Ok(self.bytes)
+    }
+}

@@ -1,0 +1,233 @@
+//! The header of a message as bytes.
+//!
+//! Nothing is authentic before [`Header::check`]. The lengths of fields and [`KEYS_MAX`] keep a
+//! header below 20 MB.
+
+use aws_lc_rs::constant_time::verify_slices_are_equal;
+use tokio::io::AsyncRead;
+
+use super::{
+    KEYS_MAX, MessageError, Suite,
+    cipher::{Cipher, Commitment, Iv, TAG_BYTES},
+    source::Source,
+};
+use crate::envelope::{Context, EnvelopeDataKey, WrappedKey};
+
+/// The provider of data keys that a symmetric KMS key wraps.
+const PROVIDER: &str = "aws-kms";
+const BLOCK: u8 = 1;
+const FRAMED: u8 = 2;
+
+/// What a message shows without a key. None of it is verified: that needs the data key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Description {
+    /// The algorithms.
+    pub suite: Suite,
+    /// The random id.
+    pub message_id: Vec<u8>,
+    /// Bytes of a full frame; `None` if the body is one block.
+    pub frame_bytes: Option<u32>,
+    /// The stored pairs of the encryption context.
+    pub context: Context,
+    /// The wrapped data keys, of all providers.
+    pub keys: Vec<ProviderKey>,
+}
+
+/// A data key, wrapped by one of the SDK's key providers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ProviderKey {
+    /// Name of the provider.
+    pub provider: String,
+    /// By what the provider finds its key.
+    pub info: Vec<u8>,
+    /// The wrapped data key.
+    pub blob: Vec<u8>,
+}
+
+impl ProviderKey {
+    /// The key's ARN and the blob, if the provider is `aws-kms`.
+    #[must_use]
+    pub fn to_wrapped_key(&self) -> Option<WrappedKey> {
+        let arn = str::from_utf8(&self.info).ok().filter(|_| self.provider == PROVIDER)?;
+        Some(WrappedKey { key_id: arn.to_owned(), blob: self.blob.clone() })
+    }
+}
+
+impl Description {
+    /// Reads the header and nothing after it.
+    ///
+    /// # Errors
+    ///
+    /// [`MessageError`]: the stream can't be read, or has no well-formed header.
+    pub async fn read<R>(reader: &mut R) -> Result<Self, MessageError>
+    where
+        R: AsyncRead + Unpin + ?Sized,
+    {
+        Ok(Header::read(reader).await?.description)
+    }
+}
+
+/// A header that was read.
+pub(super) struct Header {
+    pub(super) description: Description,
+    /// All of it.
+    pub(super) bytes: Vec<u8>,
+    /// How many of the bytes the tag covers.
+    covered: usize,
+    commitment: Option<Commitment>,
+    iv: Iv,
+    tag: [u8; TAG_BYTES],
+}
+
+impl Header {
+    pub(super) async fn read(reader: impl AsyncRead + Unpin) -> Result<Self, MessageError> {
+        let mut source = Source { reader, witness: Vec::<u8>::new() };
+        let committing = match source.array::<1>().await? {
+            [1] if source.array::<1>().await? == [0x80] => false,
+            [2] => true,
+            _ => return Err(MessageError::NotMessage),
+        };
+        let id = u16::from_be_bytes(source.array().await?);
+        let suite = Suite::from_id(id).filter(|suite| suite.is_committing() == committing);
+        let suite = suite.ok_or(MessageError::UnsupportedSuite { suite: id })?;
+        let mut message_id = vec![0; if committing { 32 } else { 16 }];
+        source.exact(&mut message_id).await?;
+        let pairs = decode_pairs(&source.field().await?);
+        let context =
+            Context::new(pairs.ok_or(MessageError::Malformed { part: "encryption context" })?)?;
+        let keys = read_keys(&mut source).await?;
+        let [content] = source.array().await?;
+        if !committing && source.array::<5>().await? != [0, 0, 0, 0, 12] {
+            return Err(MessageError::Malformed { part: "header" });
+        }
+        let frame_bytes = match (content, u32::from_be_bytes(source.array().await?)) {
+            (BLOCK, 0) => None,
+            (FRAMED, bytes @ 1..) => Some(bytes),
+            _ => return Err(MessageError::Malformed { part: "frame length" }),
+        };
+        let commitment = if committing { Some(source.array().await?) } else { None };
+        let covered = source.witness.len();
+        let iv = if committing { Iv::default() } else { source.array().await? };
+        let tag = source.array().await?;
+        let description = Description { suite, message_id, frame_bytes, context, keys };
+        Ok(Self { description, bytes: source.witness, covered, commitment, iv, tag })
+    }
+
+    /// The key of the body, if commitment and tag are those of this data key. The tag also covers
+    /// `unstored`: the pairs of the context that the writer left out of the header.
+    pub(super) fn check(
+        &self,
+        data_key: &EnvelopeDataKey,
+        unstored: &Context,
+    ) -> Result<Cipher, MessageError> {
+        let Description { suite, message_id, .. } = &self.description;
+        let (cipher, commitment) = Cipher::derive(*suite, data_key, message_id);
+        let covered = [&self.bytes[..self.covered], &encode_pairs(unstored)?].concat();
+        let tag = cipher.header_tag(self.iv, &covered);
+        let (derived, stored) =
+            (commitment.unwrap_or_default(), self.commitment.unwrap_or_default());
+        verify_slices_are_equal(&derived, &stored)
+            .and(verify_slices_are_equal(tag.as_ref(), &self.tag))
+            .map_err(|_| MessageError::HeaderNotAuthentic)?;
+        Ok(cipher)
+    }
+}
+
+/// A header to be written: version 2, with frames.
+pub(super) struct NewHeader<'a> {
+    /// One with key commitment.
+    pub(super) suite: Suite,
+    pub(super) message_id: [u8; 32],
+    pub(super) frame_bytes: u32,
+    pub(super) context: &'a Context,
+    pub(super) keys: &'a [WrappedKey],
+}
+
+impl NewHeader<'_> {
+    /// Its bytes, and the key of the body.
+    pub(super) fn encode(
+        &self,
+        data_key: &EnvelopeDataKey,
+    ) -> Result<(Vec<u8>, Cipher), MessageError> {
+        let (cipher, commitment) = Cipher::derive(self.suite, data_key, &self.message_id);
+        let mut bytes = vec![2];
+        bytes.extend(self.suite.id().to_be_bytes());
+        bytes.extend(self.message_id);
+        put_field(&mut bytes, &encode_pairs(self.context)?)?;
+        put_count(&mut bytes, self.keys.len())?;
+        for key in self.keys {
+            for field in [PROVIDER.as_bytes(), key.key_id.as_bytes(), &key.blob] {
+                put_field(&mut bytes, field)?;
+            }
+        }
+        bytes.push(FRAMED);
+        bytes.extend(self.frame_bytes.to_be_bytes());
+        bytes.extend(commitment.expect("only suites with key commitment are written"));
+        let tag = cipher.header_tag(Iv::default(), &bytes);
+        bytes.extend_from_slice(tag.as_ref());
+        Ok((bytes, cipher))
+    }
+}
+
+async fn read_keys(
+    source: &mut Source<impl AsyncRead + Unpin, Vec<u8>>,
+) -> Result<Vec<ProviderKey>, MessageError> {
+    let count = usize::from(u16::from_be_bytes(source.array().await?));
+    if !(1..=KEYS_MAX).contains(&count) {
+        return Err(MessageError::KeyCount { count });
+    }
+    let mut keys = Vec::with_capacity(count);
+    for _ in 0..count {
+        let provider = String::from_utf8(source.field().await?)
+            .map_err(|_| MessageError::Malformed { part: "key provider" })?;
+        keys.push(ProviderKey {
+            provider,
+            info: source.field().await?,
+            blob: source.field().await?,
+        });
+    }
+    Ok(keys)
+}
+
+/// Accepts any order: the tag covers the bytes as they are.
+fn decode_pairs(bytes: &[u8]) -> Option<Vec<(String, String)>> {
+    if bytes.is_empty() {
+        return Some(Vec::new());
+    }
+    let (count, mut rest) = bytes.split_first_chunk()?;
+    let mut text = || {
+        let (len, after) = rest.split_first_chunk()?;
+        let (text, after) = after.split_at_checked(u16::from_be_bytes(*len).into())?;
+        rest = after;
+        str::from_utf8(text).ok().map(str::to_owned)
+    };
+    let pairs = (0..u16::from_be_bytes(*count)).map(|_| Some((text()?, text()?)));
+    let pairs = pairs.collect::<Option<_>>()?;
+    rest.is_empty().then_some(pairs)
+}
+
+fn encode_pairs(context: &Context) -> Result<Vec<u8>, MessageError> {
+    let mut bytes = Vec::new();
+    if !context.pairs().is_empty() {
+        put_count(&mut bytes, context.pairs().len())?;
+    }
+    for (key, value) in context.pairs() {
+        put_field(&mut bytes, key.as_bytes())?;
+        put_field(&mut bytes, value.as_bytes())?;
+    }
+    Ok(bytes)
+}
+
+pub(super) fn put_field(bytes: &mut Vec<u8>, field: &[u8]) -> Result<(), MessageError> {
+    put_count(bytes, field.len())?;
+    bytes.extend_from_slice(field);
+    Ok(())
+}
+
+fn put_count(bytes: &mut Vec<u8>, count: usize) -> Result<(), MessageError> {
+    let count = u16::try_from(count).map_err(|_| MessageError::Malformed { part: "header" })?;
+    bytes.extend(count.to_be_bytes());
+    Ok(())
+}

@@ -1,0 +1,88 @@
+//! The signature of a message, under a key pair that is used for this message only.
+//!
+//! It names no author. It keeps a reader, who learns the data key, from writing other content under
+//! the same wrapped keys.
+
+use aws_lc_rs::{
+    digest,
+    encoding::{AsBigEndian, EcPublicKeyCompressedBin},
+    signature::{ECDSA_P384_SHA384_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _, ParsedPublicKey},
+};
+use data_encoding::BASE64;
+
+use super::{Description, MessageError};
+
+/// Key of the context's pair with the public key: a compressed point in base64.
+const PUBLIC_KEY: &str = "aws-crypto-public-key";
+/// The SDK writes signatures of this length only, so that the length of a message is predictable.
+const SIGNATURE_BYTES: usize = 103;
+
+/// Signs what is written.
+pub(super) struct Signer {
+    pair: EcdsaKeyPair,
+    hash: digest::Context,
+}
+
+impl Signer {
+    pub(super) fn generate() -> Result<Self, MessageError> {
+        let pair = EcdsaKeyPair::generate(&ECDSA_P384_SHA384_ASN1_SIGNING);
+        let pair = pair.map_err(|_| MessageError::NotSigned)?;
+        Ok(Self { pair, hash: digest::Context::new(&digest::SHA384) })
+    }
+
+    /// The public key as a pair of the context.
+    pub(super) fn context_pair(&self) -> Result<(String, String), MessageError> {
+        let point: EcPublicKeyCompressedBin<'_> =
+            self.pair.public_key().as_be_bytes().map_err(|_| MessageError::NotSigned)?;
+        Ok((PUBLIC_KEY.to_owned(), BASE64.encode(point.as_ref())))
+    }
+
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.hash.update(bytes);
+    }
+
+    pub(super) fn sign(self) -> Result<Vec<u8>, MessageError> {
+        let digest = self.hash.finish();
+        // Signatures are random, and half of them have the length.
+        loop {
+            let signature = self.pair.sign_digest(&digest).map_err(|_| MessageError::NotSigned)?;
+            if signature.as_ref().len() == SIGNATURE_BYTES {
+                return Ok(signature.as_ref().to_vec());
+            }
+        }
+    }
+}
+
+/// Verifies what is read.
+pub(super) struct Verifier {
+    key: ParsedPublicKey,
+    hash: digest::Context,
+}
+
+impl Verifier {
+    /// `None` for a message that is not signed.
+    pub(super) fn of(message: &Description) -> Result<Option<Self>, MessageError> {
+        let malformed = || MessageError::Malformed { part: "public key" };
+        let pair = message.context.pairs().iter().find(|(key, _)| key == PUBLIC_KEY);
+        match (message.suite.signature(), pair) {
+            (None, None) => Ok(None),
+            (Some((algorithm, hash)), Some((_, text))) => {
+                let point = BASE64.decode(text.as_bytes()).map_err(|_| malformed())?;
+                let key = ParsedPublicKey::new(algorithm, point).map_err(|_| malformed())?;
+                Ok(Some(Self { key, hash: digest::Context::new(hash) }))
+            }
+            (Some(_), None) => Err(malformed()),
+            // A reader took the wrapped keys of a signed message for an unsigned one.
+            (None, Some(_)) => Err(MessageError::WrongSignature),
+        }
+    }
+
+    pub(super) fn update(&mut self, bytes: &[u8]) {
+        self.hash.update(bytes);
+    }
+
+    pub(super) fn verify(self, signature: &[u8]) -> Result<(), MessageError> {
+        let verdict = self.key.verify_digest_sig(&self.hash.finish(), signature);
+        verdict.map_err(|_| MessageError::WrongSignature)
+    }
+}

@@ -1,0 +1,67 @@
+//! The algorithm suites. The high byte of an id selects derivation and signature, the low byte the
+//! length of the AES key.
+
+use aws_lc_rs::{aead, digest, hkdf, signature};
+
+const IDS: [u16; 11] =
+    [0x0014, 0x0046, 0x0078, 0x0114, 0x0146, 0x0178, 0x0214, 0x0346, 0x0378, 0x0478, 0x0578];
+
+/// An algorithm suite of the AWS Encryption SDK.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Suite(u16);
+
+impl Suite {
+    pub(super) const UNSIGNED: Self = Self(0x0478);
+    pub(super) const SIGNED: Self = Self(0x0578);
+
+    pub(super) fn from_id(id: u16) -> Option<Self> {
+        IDS.contains(&id).then_some(Self(id))
+    }
+
+    /// Its id, such as `0x0578`.
+    #[must_use]
+    pub fn id(self) -> u16 {
+        self.0
+    }
+
+    /// Whether only one data key can decrypt a message. These suites have message version 2, all
+    /// others version 1.
+    #[must_use]
+    pub fn is_committing(self) -> bool {
+        matches!(self, Self::UNSIGNED | Self::SIGNED)
+    }
+
+    /// Whether a message ends with a signature.
+    #[must_use]
+    pub fn is_signed(self) -> bool {
+        self.signature().is_some()
+    }
+
+    pub(super) fn cipher(self) -> &'static aead::Algorithm {
+        match self.0 & 0xff {
+            0x14 => &aead::AES_128_GCM,
+            0x46 => &aead::AES_192_GCM,
+            _ => &aead::AES_256_GCM,
+        }
+    }
+
+    /// `None`: the data key itself encrypts.
+    pub(super) fn derivation(self) -> Option<hkdf::Algorithm> {
+        match self.0 >> 8 {
+            0 => None,
+            1 | 2 => Some(hkdf::HKDF_SHA256),
+            3 => Some(hkdf::HKDF_SHA384),
+            _ => Some(hkdf::HKDF_SHA512),
+        }
+    }
+
+    pub(super) fn signature(
+        self,
+    ) -> Option<(&'static signature::EcdsaVerificationAlgorithm, &'static digest::Algorithm)> {
+        match self.0 >> 8 {
+            2 => Some((&signature::ECDSA_P256_SHA256_ASN1, &digest::SHA256)),
+            3 | 5 => Some((&signature::ECDSA_P384_SHA384_ASN1, &digest::SHA384)),
+            _ => None,
+        }
+    }
+}
