@@ -128,6 +128,12 @@ pub(crate) enum Command {
     /// Encrypt and decrypt files and streams of any size
     #[command(subcommand)]
     File(commands::file::FileCommand),
+    /// Let the cluster unlock encrypted disks (LUKS2), also at boot
+    #[command(subcommand)]
+    Luks(commands::luks::LuksCommand),
+    /// Let the cluster decrypt the credentials of systemd services when they start
+    #[command(subcommand)]
+    Credential(commands::credential::CredentialCommand),
     /// Get random bytes from the cluster
     Random(commands::crypto::RandomArgs),
     /// Manage bearer tokens

@@ -8,6 +8,7 @@ pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate_authority;
 pub(crate) mod cluster;
+pub(crate) mod credential;
 pub(crate) mod crypto;
 pub(crate) mod data_key_pair;
 pub(crate) mod dev;
@@ -22,6 +23,7 @@ pub(crate) mod init;
 pub(crate) mod invitation;
 pub(crate) mod join;
 pub(crate) mod key;
+pub(crate) mod luks;
 pub(crate) mod members;
 pub(crate) mod policy;
 pub(crate) mod recover;
@@ -127,9 +129,9 @@ pub(crate) fn run(cli: Cli, environment: &Environment) -> anyhow::Result<u8> {
         Command::Decapsulate(args) => {
             with_session(global, environment, |session| agree::decapsulate(args, session))
         }
-        Command::File(command) => {
-            with_session(global, environment, |session| file::run(command, session))
-        }
+        Command::File(command) => file::run(command, global, environment, local()),
+        Command::Luks(command) => luks::run(command, global, environment, local()),
+        Command::Credential(command) => credential::run(command, global, environment),
         Command::Random(args) => {
             with_session(global, environment, |session| crypto::random(args, session))
         }

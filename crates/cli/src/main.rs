@@ -13,6 +13,7 @@
 #![allow(clippy::print_stderr, reason = "warnings and prompts of a command line")]
 
 mod args;
+mod boot;
 mod bytes;
 mod commands;
 mod connect;
@@ -22,6 +23,7 @@ mod failure;
 mod files;
 #[cfg(test)]
 mod interface;
+mod key_socket;
 mod names;
 mod output;
 mod parts;

@@ -13,30 +13,34 @@
 //! changed meanwhile. To resume a decryption, the earlier output would have to be trusted. Both
 //! start from the beginning; they are as fast as the disk.
 
-use std::{
-    collections::BTreeMap,
-    io::{self, IsTerminal as _},
-    path::PathBuf,
-};
+mod format;
+mod inspect;
+mod rewrap;
+mod streams;
+
+use std::collections::BTreeMap;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_client::envelope::{Context, Decryption, Encryption};
-use strongroom_files::is_standard_output;
-use tokio::{
-    fs::File,
-    io::{AsyncRead, AsyncWrite},
-    signal::unix::{SignalKind, signal},
+use strongroom_client::{
+    envelope::{Context, Decryption, Encrypted, Encryption},
+    esdk,
 };
 
+use self::{
+    format::FileFormat,
+    streams::{Reader, TargetArgs, Writer},
+};
 use crate::{
+    args::GlobalArgs,
     bytes::Input,
     commands::DONE,
-    connect::Session,
+    connect::{Session, with_session, without_session},
     context,
-    files::{self, Privacy, Target},
-    progress::Transfer,
+    files::Privacy,
+    output::Output,
+    settings::Environment,
 };
 
 /// Chunk of an envelope. Each goes from thread to thread, to be read, encrypted and
@@ -47,8 +51,12 @@ const CHUNK_BYTES: usize = 512 * 1024;
 pub(crate) enum FileCommand {
     /// Encrypt a file or a stream of any size
     Encrypt(EncryptArgs),
-    /// Decrypt what `file encrypt` made
+    /// Decrypt what `file encrypt` or the AWS Encryption SDK made
     Decrypt(DecryptArgs),
+    /// Show the format, keys and encryption context of an encrypted file; needs no cluster
+    Inspect(inspect::InspectArgs),
+    /// Replace or add keys of an envelope, without encrypting its content again
+    Rewrap(rewrap::RewrapArgs),
 }
 
 #[derive(Args)]
@@ -67,6 +75,12 @@ pub(crate) struct EncryptArgs {
     /// Encryption context: authenticated, but not secret. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::pair)]
     context: Vec<(String, String)>,
+    /// Format of the result
+    #[arg(long, value_name = "FORMAT", default_value = "strongroom")]
+    format: FileFormat,
+    /// With aws-esdk: write no signature. Faster, but everybody who can decrypt can also change it
+    #[arg(long)]
+    unsigned: bool,
     #[command(flatten)]
     input: Input,
     #[command(flatten)]
@@ -77,7 +91,8 @@ pub(crate) struct EncryptArgs {
 #[command(after_help = "\
 A file given with --out has mode 0600, and appears only after the whole envelope was verified.
 Standard output is written while the envelope is read. Every byte of it is verified, but only exit
-code 0 means that it is complete: use `set -o pipefail` in scripts.
+code 0 means that it is complete, and that the signature of a signed message is right: use
+`set -o pipefail` in scripts. The format is detected.
 
 Without --key-id and --context, the command accepts every envelope that your token can decrypt,
 no matter who created it.
@@ -86,181 +101,106 @@ Examples:
   strongroom file decrypt --in orders.db.sre --out orders.db --context table=orders
   strongroom file decrypt --key-id KEY < photos.tar.sre | tar x")]
 pub(crate) struct DecryptArgs {
-    /// Key that must decrypt the envelope: key id or ARN. May be repeated: any one is enough
+    /// Key that must decrypt it: key id, alias, or ARN. May be repeated: any one is enough
     #[arg(long, value_name = "KEY")]
     key_id: Vec<String>,
     /// Pair that the encryption context must contain. May be repeated: all are required
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::pair)]
     context: Vec<(String, String)>,
+    /// AWS Encryption SDK: accept messages without key commitment, which its versions 1.x wrote
+    #[arg(long)]
+    allow_uncommitted: bool,
+    /// AWS Encryption SDK: longest frame, or body without frames, to hold in memory
+    #[arg(long, value_name = "BYTES", default_value_t = esdk::FRAME_BYTES_MAX)]
+    max_frame_bytes: usize,
     #[command(flatten)]
     input: Input,
     #[command(flatten)]
     target: TargetArgs,
 }
 
-/// Where a stream goes.
-#[derive(Args)]
-struct TargetArgs {
-    /// File to write; - is standard output
-    #[arg(long, value_name = "FILE", default_value = "-")]
-    out: PathBuf,
-    /// Replace an existing file; write to a terminal
-    #[arg(long)]
-    force: bool,
-    /// Wait until the file is on the disk, so that it survives a power failure
-    #[arg(long)]
-    sync: bool,
-}
-
-pub(crate) async fn run(command: FileCommand, session: Session) -> anyhow::Result<u8> {
+pub(crate) fn run(
+    command: FileCommand,
+    global: &GlobalArgs,
+    environment: &Environment,
+    local: Output,
+) -> anyhow::Result<u8> {
     match command {
-        FileCommand::Encrypt(args) => encrypt(args, &session).await?,
-        FileCommand::Decrypt(args) => decrypt(args, &session).await?,
+        FileCommand::Encrypt(args) => with_session(global, environment, |it| encrypt(args, it)),
+        FileCommand::Decrypt(args) => with_session(global, environment, |it| decrypt(args, it)),
+        FileCommand::Rewrap(args) => with_session(global, environment, |it| rewrap::run(args, it)),
+        FileCommand::Inspect(args) => without_session(inspect::run(args, local)),
     }
-    Ok(DONE)
 }
 
-async fn encrypt(args: EncryptArgs, session: &Session) -> anyhow::Result<()> {
+async fn encrypt(args: EncryptArgs, session: Session) -> anyhow::Result<u8> {
     #[derive(Serialize)]
     struct Answer {
         key_ids: Vec<String>,
         plaintext_bytes: u64,
         envelope_bytes: u64,
     }
-    let mut key_ids = args.key_id.into_iter();
-    let first = key_ids.next().context("no key is given")?;
-    let encryption =
-        key_ids.fold(Encryption::new(first), |encryption, key| encryption.with_key_id(key));
-    let encryption = encryption
-        .with_context(Context::new(context::map(&args.context)?)?)
-        .with_chunk_bytes(CHUNK_BYTES);
-    let (mut writer, target) = args.target.open(Privacy::Usual)?;
-    let (reader, transfer) = source(&args.input, session, "encrypting", "plaintext").await?;
-    let mut reader = transfer.counted(reader);
-    let done = uninterrupted(async {
-        Ok(encryption.run(&session.client, &mut reader, &mut writer).await?)
-    })
-    .await;
-    transfer.end();
-    let done = done?;
-    // Flushed already: this closes it.
-    drop(writer);
-    args.target.keep(target).await?;
-    args.target.answer(
-        session,
-        &Answer {
-            key_ids: done.key_ids,
-            plaintext_bytes: done.plaintext_bytes,
-            envelope_bytes: done.envelope_bytes,
-        },
-    )
+    if args.unsigned && args.format != FileFormat::AwsEsdk {
+        bail!("--unsigned needs --format aws-esdk: Strongroom's own envelopes have no signature");
+    }
+    let (first, others) = args.key_id.split_first().context("no key is given")?;
+    let context = Context::new(context::map(&args.context)?)?;
+    let work = async |mut reader: Reader, mut writer: Writer| match args.format {
+        FileFormat::Strongroom => {
+            let how = others.iter().fold(Encryption::new(first), Encryption::with_key_id);
+            let how = how.with_context(context).with_chunk_bytes(CHUNK_BYTES);
+            let Encrypted { key_ids, plaintext_bytes, envelope_bytes, .. } =
+                how.run(&session.client, &mut reader, &mut writer).await?;
+            Ok(Answer { key_ids, plaintext_bytes, envelope_bytes })
+        }
+        FileFormat::AwsEsdk => {
+            let how = esdk::Encryption::new(first).with_signature(!args.unsigned);
+            let how = others.iter().fold(how, esdk::Encryption::with_key_id).with_context(context);
+            let esdk::Encrypted { key_ids, plaintext_bytes, message_bytes, .. } =
+                how.run(&session.client, &mut reader, &mut writer).await?;
+            Ok(Answer { key_ids, plaintext_bytes, envelope_bytes: message_bytes })
+        }
+    };
+    let words = ("encrypting", "plaintext");
+    let answer = args.target.fill(Privacy::Usual, &args.input, session.output, words, work).await?;
+    args.target.answer(&session, &answer)?;
+    Ok(DONE)
 }
 
-async fn decrypt(args: DecryptArgs, session: &Session) -> anyhow::Result<()> {
+async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Result<u8> {
     #[derive(Serialize)]
-    struct Answer<'a> {
+    struct Answer {
+        format: FileFormat,
         key_id: String,
-        encryption_context: BTreeMap<&'a str, &'a str>,
+        encryption_context: BTreeMap<String, String>,
         plaintext_bytes: u64,
     }
-    let decryption = args
-        .key_id
-        .into_iter()
-        .fold(Decryption::new(), |decryption, key| decryption.with_key_id(key))
-        .with_context(Context::new(context::map(&args.context)?)?);
-    let (mut writer, target) = args.target.open(Privacy::Owner)?;
-    let (reader, transfer) = source(&args.input, session, "decrypting", "envelope").await?;
-    let mut reader = transfer.counted(reader);
-    let done = uninterrupted(async {
-        Ok(decryption.run(&session.client, &mut reader, &mut writer).await?)
-    })
-    .await;
-    transfer.end();
-    let done = done?;
-    // Flushed already: this closes it.
-    drop(writer);
-    args.target.keep(target).await?;
-    let pairs = done.context.pairs().iter();
-    args.target.answer(
-        session,
-        &Answer {
-            key_id: done.key_id,
-            encryption_context: pairs.map(|(key, value)| (&**key, &**value)).collect(),
-            plaintext_bytes: done.plaintext_bytes,
-        },
-    )
-}
-
-type Reader = Box<dyn AsyncRead + Unpin>;
-/// The writer, and the file where its data ends up.
-type Writing = (Box<dyn AsyncWrite + Unpin>, Target);
-
-/// Opens the input; `doing` and `what` are words for messages.
-async fn source(
-    input: &Input,
-    session: &Session,
-    doing: &'static str,
-    what: &str,
-) -> anyhow::Result<(Reader, Transfer)> {
-    let Some(path) = input.file() else {
-        if io::stdin().is_terminal() {
-            eprintln!("Type or paste the {what}, then press Ctrl-D on a line of its own.");
-        }
-        return Ok((Box::new(tokio::io::stdin()), Transfer::new(session.output, doing, None)));
+    let expected = Context::new(context::map(&args.context)?)?;
+    let work = async |reader: Reader, mut writer: Writer| {
+        let (format, mut reader) = FileFormat::detect(reader).await?;
+        let (key_id, context, plaintext_bytes) = match format {
+            FileFormat::Strongroom => {
+                let how = Decryption::new().with_context(expected);
+                let how = args.key_id.iter().fold(how, Decryption::with_key_id);
+                let done = how.run(&session.client, &mut reader, &mut writer).await?;
+                (done.key_id, done.context, done.plaintext_bytes)
+            }
+            FileFormat::AwsEsdk => {
+                let how = esdk::Decryption::new()
+                    .with_context(expected)
+                    .with_dangerous_uncommitted_suites(args.allow_uncommitted)
+                    .with_frame_bytes_max(args.max_frame_bytes);
+                let how = args.key_id.iter().fold(how, esdk::Decryption::with_key_id);
+                let done = how.run(&session.client, &mut reader, &mut writer).await;
+                let done = done.map_err(format::told)?;
+                (done.key_id, done.context, done.plaintext_bytes)
+            }
+        };
+        let encryption_context = context.pairs().iter().cloned().collect();
+        Ok(Answer { format, key_id, encryption_context, plaintext_bytes })
     };
-    let file = File::open(path).await;
-    let file = file.with_context(|| format!("can't read {}", path.display()))?;
-    let metadata = file.metadata().await;
-    // Pipes and devices have no known length.
-    let bytes = metadata.ok().filter(|metadata| metadata.is_file()).map(|metadata| metadata.len());
-    Ok((Box::new(file), Transfer::new(session.output, doing, bytes)))
-}
-
-impl TargetArgs {
-    fn is_standard(&self) -> bool {
-        is_standard_output(&self.out)
-    }
-
-    /// Refuses a file that must not be overwritten, before the cluster is called.
-    fn open(&self, privacy: Privacy) -> anyhow::Result<Writing> {
-        let mut target = files::target(&self.out, privacy, self.force.into())?;
-        if target.is_terminal() && !self.force {
-            bail!(
-                "the result may be binary, which a terminal can't show: use --out FILE, a pipe, or \
-                 --force if you know that it is text"
-            );
-        }
-        if self.is_standard() {
-            return Ok((Box::new(tokio::io::stdout()), target));
-        }
-        let writer = target.writer().map_err(files::told)?;
-        Ok((Box::new(File::from_std(writer)), target))
-    }
-
-    /// Moves a written file to its final name.
-    async fn keep(&self, target: Target) -> anyhow::Result<()> {
-        let keep = if self.sync { Target::keep } else { Target::keep_soon };
-        let kept = tokio::task::spawn_blocking(move || keep(target)).await;
-        kept.context("writing was aborted")?.map_err(files::told)
-    }
-
-    /// Shows a JSON document if one was requested and standard output is free.
-    fn answer(&self, session: &Session, answer: &impl Serialize) -> anyhow::Result<()> {
-        if session.output.is_json() && !self.is_standard() {
-            session.output.json(answer)?;
-        }
-        Ok(())
-    }
-}
-
-/// Does the work unless the process is told to end; in that case temporary files are removed.
-async fn uninterrupted<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    let mut terminate = signal(SignalKind::terminate()).context("can't watch for signals")?;
-    let mut hang_up = signal(SignalKind::hangup()).context("can't watch for signals")?;
-    tokio::select! {
-        done = work => done,
-        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
-        _ = terminate.recv() => bail!("terminated"),
-        _ = hang_up.recv() => bail!("the terminal was closed"),
-    }
+    let words = ("decrypting", "envelope");
+    let answer = args.target.fill(Privacy::Owner, &args.input, session.output, words, work).await?;
+    args.target.answer(&session, &answer)?;
+    Ok(DONE)
 }

@@ -1,0 +1,180 @@
+//! `strongroom credential`: secrets of systemd services, decrypted by the cluster at each start.
+//!
+//! A credential is the envelope `DIR/UNIT/NAME`. Its encryption context names unit and credential,
+//! so a file that is copied to another place is refused there.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, anyhow, ensure};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_client::envelope::Context;
+
+use crate::{
+    args::GlobalArgs,
+    boot::{self, Patience, Protection},
+    bytes::Input,
+    commands::DONE,
+    connect::{Session, with_session},
+    files::{self, Privacy},
+    key_socket::Connection,
+    settings::Environment,
+};
+
+const DIR: &str = "/etc/strongroom-host/credentials";
+const SOCKET: &str = "/run/strongroom-host/credential.sock";
+/// systemd accepts 1 MiB for all credentials of a unit, with their names.
+const SECRET_BYTES_MAX: usize = 1_000_000;
+/// More than systemd accepts, and more than the envelope of any credential has.
+const TOO_MANY_BYTES: usize = 2 * 1024 * 1024;
+/// What the name of systemd's socket has room for: unit and credential together.
+const NAMES_BYTES_MAX: usize = 83;
+
+#[derive(Subcommand)]
+pub(crate) enum CredentialCommand {
+    /// Encrypt a secret for one unit, and store it on this host
+    Encrypt(EncryptArgs),
+    /// Answer one LoadCredential= on standard input; strongroom-credential.socket runs this
+    Answer(AnswerArgs),
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The secret is stored exactly as given, including a line end. The service reads it from
+$CREDENTIALS_DIRECTORY/NAME if its unit has
+  LoadCredential=NAME:/run/strongroom-host/credential.sock
+
+Example:
+  strongroom credential encrypt shop.service db-password --key-id alias/hosts --in password.txt")]
+pub(crate) struct EncryptArgs {
+    /// The unit: shop.service, or shop@.service for all instances of a template
+    #[arg(value_name = "UNIT", value_parser = unit_name)]
+    unit: String,
+    /// Name of the credential
+    #[arg(value_name = "NAME", value_parser = credential_name)]
+    name: String,
+    #[command(flatten)]
+    protection: Protection,
+    #[command(flatten)]
+    input: Input,
+    /// Directory of the encrypted credentials
+    #[arg(long, value_name = "DIR", default_value = DIR)]
+    dir: PathBuf,
+    /// Replace an existing credential
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct AnswerArgs {
+    /// Directory of the encrypted credentials
+    #[arg(long, value_name = "DIR", default_value = DIR)]
+    dir: PathBuf,
+    #[command(flatten)]
+    patience: Patience,
+}
+
+pub(crate) fn run(
+    command: CredentialCommand,
+    global: &GlobalArgs,
+    environment: &Environment,
+) -> anyhow::Result<u8> {
+    match command {
+        CredentialCommand::Encrypt(args) => {
+            with_session(global, environment, |it| encrypt(args, it))
+        }
+        CredentialCommand::Answer(args) => {
+            let connection = Connection::take("strongroom-credential.socket")?;
+            let answered = connection.request("unit").and_then(|request| {
+                with_session(global, environment, |it| answer(&args, &request, &connection, it))
+                    .with_context(|| format!("no credential for {request}"))
+            });
+            if answered.is_err() {
+                // systemd takes a closed connection for an empty secret, and starts the service.
+                // An answer that is too long fails the start; systemd hangs up in the middle of it.
+                let _ = connection.send(&vec![0; TOO_MANY_BYTES]);
+            }
+            answered
+        }
+    }
+}
+
+async fn encrypt(args: EncryptArgs, session: Session) -> anyhow::Result<u8> {
+    let EncryptArgs { unit, name, .. } = &args;
+    ensure!(
+        unit.len() + name.len() <= NAMES_BYTES_MAX,
+        "systemd can pass only {NAMES_BYTES_MAX} characters of unit and name: use a shorter name"
+    );
+    let secret = args.input.read("secret", SECRET_BYTES_MAX)?;
+    let folder = args.dir.join(unit);
+    files::private_directory(&folder)?;
+    let path = folder.join(name);
+    let target = files::target(&path, Privacy::Owner, args.force.into())?;
+    let envelope = args.protection.encrypt(&session.client, &purpose(unit, name)?, &secret).await?;
+    target.write(&envelope).map_err(files::told)?;
+    let (file, setting) = (path.display().to_string(), format!("LoadCredential={name}:{SOCKET}"));
+    if session.output.is_json() {
+        session.output.json(&json!({ "file": file, "setting": setting }))?;
+    }
+    session.output.say(format!(
+        "Wrote {file}. Add this with `systemctl edit {unit}`:\n\n[Service]\n{setting}"
+    ))?;
+    Ok(DONE)
+}
+
+async fn answer(
+    args: &AnswerArgs,
+    request: &str,
+    connection: &Connection,
+    session: Session,
+) -> anyhow::Result<u8> {
+    let (unit, name) = request.split_once('/').context("the request names no credential")?;
+    file_name(unit).and(file_name(name)).map_err(|problem| anyhow!(problem))?;
+    let path = |unit: &str| args.dir.join(unit).join(name);
+    let mut owners = [Some(unit.to_owned()), template(unit)].into_iter().flatten();
+    let owner = owners.find(|owner| path(owner).exists()).with_context(|| {
+        format!(
+            "{} is missing: create it with `strongroom credential encrypt`",
+            path(unit).display()
+        )
+    })?;
+    let envelope = files::read_bounded(files::open(&path(&owner))?, TOO_MANY_BYTES)?;
+    let purpose = purpose(&owner, name)?;
+    let decrypt = async || boot::decrypt(&session.client, &purpose, &envelope).await;
+    connection.send(&args.patience.until_decided(decrypt).await?)?;
+    Ok(DONE)
+}
+
+fn purpose(unit: &str, name: &str) -> anyhow::Result<Context> {
+    let pairs = [("systemd-unit", unit), ("systemd-credential", name)];
+    Ok(Context::new(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())))?)
+}
+
+/// `shop@.service` for `shop@1.service`.
+fn template(unit: &str) -> Option<String> {
+    Some(format!("{}@.{}", unit.split_once('@')?.0, unit.rsplit_once('.')?.1))
+}
+
+fn unit_name(text: &str) -> Result<String, String> {
+    // The kinds of units that start processes.
+    if ![".service", ".socket", ".mount", ".swap"].iter().any(|kind| text.ends_with(kind)) {
+        return Err("give the full name of the unit, such as shop.service".to_owned());
+    }
+    file_name(text)
+}
+
+/// A name that can't lead out of its directory.
+fn file_name(text: &str) -> Result<String, String> {
+    let allowed = |c: char| c.is_ascii_alphanumeric() || "-_.@:\\".contains(c);
+    if text.is_empty() || text.starts_with('.') || !text.chars().all(allowed) {
+        return Err("use letters, digits, '-', '_' and '.', and begin with no dot".to_owned());
+    }
+    Ok(text.to_owned())
+}
+
+fn credential_name(text: &str) -> Result<String, String> {
+    if text.contains([':', '\\']) {
+        return Err("LoadCredential= can't name a credential with ':' or '\\'".to_owned());
+    }
+    file_name(text)
+}

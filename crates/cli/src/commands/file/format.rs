@@ -1,0 +1,58 @@
+//! The two formats of encrypted files.
+
+use std::io::Cursor;
+
+use anyhow::{Context as _, anyhow, bail};
+use serde::Serialize;
+use strongroom_client::{
+    Error,
+    esdk::{self, MessageError},
+};
+use tokio::io::AsyncReadExt as _;
+
+use super::streams::Reader;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum FileFormat {
+    /// Strongroom's envelope: faster, and its keys can be replaced
+    Strongroom,
+    /// Message of the AWS Encryption SDK
+    AwsEsdk,
+}
+
+impl FileFormat {
+    /// The format of a stream, and the stream from its beginning. Unknown bytes count as an
+    /// envelope, whose reader then refuses them.
+    pub(super) async fn detect(mut reader: Reader) -> anyhow::Result<(Self, Reader)> {
+        let mut beginning = Vec::new();
+        (&mut reader).take(4).read_to_end(&mut beginning).await.context("can't read the stream")?;
+        if data_encoding::BASE64.decode(&beginning).is_ok_and(|bytes| esdk::is_message(&bytes)) {
+            bail!(
+                "this is a message of the AWS Encryption SDK in base64: pipe it through `base64 -d`"
+            );
+        }
+        let format = if esdk::is_message(&beginning) { Self::AwsEsdk } else { Self::Strongroom };
+        Ok((format, Box::new(Cursor::new(beginning).chain(reader))))
+    }
+}
+
+/// Adds the flag that helps.
+pub(super) fn told(error: MessageError) -> anyhow::Error {
+    match &error {
+        MessageError::Uncommitted => {
+            anyhow!("{error}. If you trust its writer, use --allow-uncommitted")
+        }
+        MessageError::LongFrame { bytes } => {
+            anyhow!("{error}. If you have that much, use --max-frame-bytes {bytes}")
+        }
+        MessageError::NotUnwrapped(cause)
+            if cause.downcast_ref().is_some_and(|it: &Error| it.reason() == "INVALID_CIPHERTEXT") =>
+        {
+            anyhow::Error::new(error).context(
+                "the message is damaged, belongs to another cluster, or needs other --context pairs",
+            )
+        }
+        _ => error.into(),
+    }
+}

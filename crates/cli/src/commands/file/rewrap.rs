@@ -1,0 +1,66 @@
+//! `strongroom file rewrap`: another list of keys for an envelope.
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use serde_json::json;
+use strongroom_client::envelope::{Context, Decryption, Rewrap};
+
+use super::{
+    format::FileFormat,
+    streams::{Reader, TargetArgs, Writer},
+};
+use crate::{bytes::Input, commands::DONE, connect::Session, context, files::Privacy};
+
+#[derive(Args)]
+#[command(after_help = "\
+The content is copied and verified. Its data key stays the same, so anyone who has that key, or an
+old copy and the right to an old key, can still read the result. To prevent this, decrypt the file
+and encrypt it again.
+
+Examples:
+  strongroom file rewrap --key-id alias/new --in orders.db.sre --out orders.db.sre --force
+  strongroom file rewrap --add --key-id alias/escrow < photos.tar.sre > escrowed.sre")]
+pub(crate) struct RewrapArgs {
+    /// Key of the result: key id, alias, or ARN. May be repeated: each key alone can decrypt it
+    #[arg(long, value_name = "KEY", required = true)]
+    key_id: Vec<String>,
+    /// Keep the present keys, too
+    #[arg(long)]
+    add: bool,
+    /// Key that must decrypt the input. May be repeated: any one is enough
+    #[arg(long, value_name = "KEY")]
+    source_key_id: Vec<String>,
+    /// Pair that the encryption context must contain; the context is not changed. May be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = context::pair)]
+    context: Vec<(String, String)>,
+    #[command(flatten)]
+    input: Input,
+    #[command(flatten)]
+    target: TargetArgs,
+}
+
+pub(super) async fn run(args: RewrapArgs, session: Session) -> anyhow::Result<u8> {
+    let source = Decryption::new().with_context(Context::new(context::map(&args.context)?)?);
+    let source = args.source_key_id.iter().fold(source, Decryption::with_key_id);
+    let (first, others) = args.key_id.split_first().context("no key is given")?;
+    let rewrap = Rewrap::new(first).with_present_keys(args.add).with_source(source);
+    let rewrap = others.iter().fold(rewrap, Rewrap::with_key_id);
+    let work = async |reader: Reader, mut writer: Writer| {
+        let (FileFormat::Strongroom, mut reader) = FileFormat::detect(reader).await? else {
+            bail!(
+                "a message of the AWS Encryption SDK can't be rewrapped: use `strongroom file \
+                 decrypt`, then `strongroom file encrypt --format aws-esdk`"
+            );
+        };
+        Ok(rewrap.run(&session.client, &mut reader, &mut writer).await?)
+    };
+    let words = ("rewrapping", "envelope");
+    let done = args.target.fill(Privacy::Usual, &args.input, session.output, words, work).await?;
+    let answer = json!({
+        "source_key_id": done.source_key_id,
+        "key_ids": done.key_ids,
+        "envelope_bytes": done.envelope_bytes,
+    });
+    args.target.answer(&session, &answer)?;
+    Ok(DONE)
+}

@@ -1,0 +1,23 @@
+//! Finds a volume in crypttab(5), whose lines are: name, device, key file, options.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use strongroom_files::read;
+
+const FILE_BYTES_MAX: usize = 1024 * 1024;
+
+/// Where the LUKS header of a volume is: on its device, or in the file of the option `header=`.
+pub(super) fn header_of(crypttab: &Path, volume: &str) -> anyhow::Result<PathBuf> {
+    let shown = crypttab.display();
+    let text =
+        read::text(crypttab, FILE_BYTES_MAX).with_context(|| format!("can't read {shown}"))?;
+    let header = text.lines().find_map(|line| {
+        let mut fields = line.split_whitespace();
+        fields.next().filter(|name| *name == volume && !name.starts_with('#'))?;
+        let device = fields.next()?;
+        let mut options = fields.nth(1).unwrap_or_default().split(',');
+        Some(options.find_map(|option| option.strip_prefix("header=")).unwrap_or(device))
+    });
+    header.map(PathBuf::from).with_context(|| format!("{shown} has no line for it: add one"))
+}

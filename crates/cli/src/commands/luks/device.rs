@@ -1,0 +1,157 @@
+//! A LUKS2 device, as `cryptsetup` reads and changes it.
+//!
+//! Passphrases reach `cryptsetup` through a pipe, never through arguments or files.
+
+use std::{
+    env, fmt,
+    io::{self, Write as _},
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    path::{Path, PathBuf},
+    process::{Command, Output, Stdio},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use zeroize::Zeroizing;
+
+use super::{WayIn, header::Header};
+
+/// Exit code of `cryptsetup` for a wrong passphrase.
+const WRONG_PASSPHRASE: i32 = 2;
+/// Otherwise a TPM could open the slot, and a wrong passphrase would seem right.
+const NO_TOKENS: &str = "--disable-external-tokens";
+
+/// A block device, an image or a detached header.
+pub(super) struct Device(PathBuf);
+
+impl Device {
+    /// From a path, or a tag as in crypttab.
+    pub(super) fn find(given: &Path) -> anyhow::Result<Self> {
+        let path = match given.to_str().and_then(|text| text.split_once('=')) {
+            Some((tag @ ("UUID" | "PARTUUID" | "LABEL" | "PARTLABEL"), value)) => {
+                let value = value.trim_matches(['"', '\'']);
+                format!("/dev/disk/by-{}/{value}", tag.to_lowercase()).into()
+            }
+            _ => given.to_owned(),
+        };
+        path.metadata().with_context(|| format!("can't find {}", path.display()))?;
+        Ok(Self(path))
+    }
+
+    pub(super) fn header(&self) -> anyhow::Result<Header> {
+        let json = match self.call("luksDump --dump-json-metadata", None, &[]) {
+            Err(_) if self.call("isLuks --type luks1", None, &[]).is_ok() => bail!(
+                "{self} is LUKS1, which has no tokens: save its header, then run `cryptsetup \
+                 convert --type luks2`"
+            ),
+            outcome => outcome?,
+        };
+        serde_json::from_slice(&json).with_context(|| format!("can't read the header of {self}"))
+    }
+
+    pub(super) fn uuid(&self) -> anyhow::Result<String> {
+        // `luksUUID` fails without a message; `luksDump` says what is wrong.
+        let uuid =
+            self.call("luksUUID", None, &[]).or_else(|error| self.header().and(Err(error)))?;
+        Ok(String::from_utf8_lossy(&uuid).trim().to_owned())
+    }
+
+    /// Keeps other `strongroom` commands from changing slots until the result is dropped. Two
+    /// removals could otherwise each count on the other's slot.
+    ///
+    /// The lock is the abstract name of a socket, because `cryptsetup` locks the file itself.
+    pub(super) fn lock(&self) -> anyhow::Result<UnixDatagram> {
+        let name = SocketAddr::from_abstract_name(format!("strongroom-luks/{}", self.uuid()?))?;
+        match UnixDatagram::bind_addr(&name) {
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
+                bail!("another command is changing {self}: try again when it has ended")
+            }
+            outcome => outcome.with_context(|| format!("can't lock {self}")),
+        }
+    }
+
+    pub(super) fn opens(&self, slot: u8, passphrase: &[u8]) -> anyhow::Result<bool> {
+        let words = format!("open --test-passphrase --key-file - --key-slot {slot} {NO_TOKENS}");
+        let output = self.run(&words, None, passphrase)?;
+        if output.status.code() == Some(WRONG_PASSPHRASE) {
+            return Ok(false);
+        }
+        succeeded(output).map(|_| true)
+    }
+
+    pub(super) fn open(&self, way: &WayIn, name: &str) -> anyhow::Result<()> {
+        let words = format!("open --key-file - --key-slot {} {NO_TOKENS}", way.slot);
+        self.call(&words, Some(name), &way.passphrase).map(drop)
+    }
+
+    /// Adds a slot for a random passphrase, which needs no slow derivation.
+    pub(super) fn add_slot(&self, slot: u8, present: &[u8], new: &[u8]) -> anyhow::Result<()> {
+        let words = format!(
+            "luksAddKey --pbkdf pbkdf2 --pbkdf-force-iterations 1000 --key-slot {slot} \
+             --key-file - --keyfile-size {} --new-keyfile-size {}",
+            present.len(),
+            new.len()
+        );
+        self.call(&words, Some("-"), &Zeroizing::new([present, new].concat())).map(drop)
+    }
+
+    /// Has the slot tried first, so that a boot does not wait for the slow slots of people.
+    pub(super) fn prefer_slot(&self, slot: u8) -> anyhow::Result<()> {
+        self.call(&format!("config --priority prefer --key-slot {slot}"), None, &[]).map(drop)
+    }
+
+    pub(super) fn add_token(&self, json: &str) -> anyhow::Result<()> {
+        self.call("token import --json-file -", None, json.as_bytes()).map(drop)
+    }
+
+    /// Wipes a slot, then removes our tokens that have none. `cryptsetup` checks `remaining` again.
+    pub(super) fn remove_slot(&self, slot: u8, remaining: &WayIn) -> anyhow::Result<()> {
+        assert_ne!(slot, remaining.slot, "another slot must remain");
+        self.call("luksKillSlot --key-file -", Some(&slot.to_string()), &remaining.passphrase)?;
+        for id in self.header()?.spent_tokens() {
+            self.call(&format!("token remove --token-id {id}"), None, &[])?;
+        }
+        Ok(())
+    }
+
+    fn call(&self, words: &str, last: Option<&str>, input: &[u8]) -> anyhow::Result<Vec<u8>> {
+        succeeded(self.run(words, last, input)?)
+    }
+
+    /// Runs `cryptsetup WORDS DEVICE LAST` to its end.
+    fn run(&self, words: &str, last: Option<&str>, input: &[u8]) -> anyhow::Result<Output> {
+        // The path of an ordinary user often lacks these two directories.
+        let mut path = env::var_os("PATH").filter(|it| !it.is_empty()).unwrap_or("/usr/bin".into());
+        path.push(":/usr/sbin:/sbin");
+        let mut child = Command::new("cryptsetup")
+            .args(words.split(' '))
+            .arg("--")
+            .arg(&self.0)
+            .args(last)
+            .env("PATH", path)
+            .env_remove("STRONGROOM_TOKEN")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .context(
+                "can't run cryptsetup: install version 2.4 or later (Debian: cryptsetup-bin)",
+            )?;
+        // If it ends before it has read everything, its exit code and message say why.
+        let _ = child.stdin.take().expect("it is piped").write_all(input);
+        child.wait_with_output().context("can't wait for cryptsetup")
+    }
+}
+
+impl fmt::Display for Device {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.display().fmt(f)
+    }
+}
+
+fn succeeded(Output { status, stdout, stderr }: Output) -> anyhow::Result<Vec<u8>> {
+    ensure!(status.success(), "cryptsetup: {} ({status})", String::from_utf8_lossy(&stderr).trim());
+    Ok(stdout)
+}

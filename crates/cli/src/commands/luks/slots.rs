@@ -1,0 +1,234 @@
+//! Adds, lists and removes enrolments.
+//!
+//! A slot is removed only after another one was opened. That another slot exists proves nothing:
+//! its key may be deleted, or its passphrase forgotten.
+
+use std::{
+    collections::BTreeMap,
+    io::{self, IsTerminal as _},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use data_encoding::HEXLOWER;
+use serde::Serialize;
+use serde_json::json;
+use strongroom_client::envelope::{Context, Description};
+use zeroize::Zeroizing;
+
+use super::{Disk, WayIn, by_cluster, device::Device, header};
+use crate::{
+    args::GlobalArgs,
+    boot::{self, Protection, Secret},
+    commands::DONE,
+    connect::{Session, with_session},
+    files,
+    output::{Output, Tone, printable},
+    settings::Environment,
+};
+
+/// The limit of `cryptsetup`.
+const KEY_FILE_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Context of the error if no other enrolment opens the disk.
+const USE_PASSPHRASE: &str =
+    "no other enrolled slot opens (for a passphrase, use --unlock-key-file -)";
+
+#[derive(Args)]
+#[command(after_help = "\
+The present slots stay. Keep a passphrase in a safe place: it opens the disk if the cluster can't.
+Run this with the host's own token, because it also checks that the token can unlock the disk.
+
+Example:
+  strongroom luks enroll /dev/sdb1 --key-id alias/hosts --context host=db-1")]
+pub(crate) struct EnrollArgs {
+    #[command(flatten)]
+    disk: Disk,
+    #[command(flatten)]
+    protection: Protection,
+    #[command(flatten)]
+    proof: Proof,
+}
+
+#[derive(Args)]
+pub(crate) struct RemoveArgs {
+    #[command(flatten)]
+    disk: Disk,
+    /// The slot, as `luks list` shows it
+    #[arg(long, value_name = "NUMBER")]
+    slot: u8,
+    #[command(flatten)]
+    proof: Proof,
+}
+
+/// How the user shows that a slot opens.
+#[derive(Args)]
+struct Proof {
+    /// File with the passphrase of another slot; - is standard input [default: ask the cluster if
+    /// another slot is enrolled, otherwise ask you]
+    #[arg(long, value_name = "FILE")]
+    unlock_key_file: Option<PathBuf>,
+}
+
+impl Proof {
+    /// Opens one of `slots` with the user's passphrase.
+    fn by_passphrase(&self, device: &Device, slots: &[u8]) -> anyhow::Result<WayIn> {
+        let passphrase = self.read(device)?;
+        ensure!(!passphrase.is_empty(), "the passphrase is empty");
+        let mut failure = None;
+        for &slot in slots {
+            match device.opens(slot, &passphrase) {
+                Ok(true) => return Ok(WayIn { slot, passphrase }),
+                Ok(false) => {}
+                Err(error) => failure = Some(error),
+            }
+        }
+        let hint =
+            if passphrase.ends_with(b"\n") { "; its line end counts as part of it" } else { "" };
+        Err(failure.unwrap_or_else(|| {
+            anyhow::anyhow!("the passphrase opens no other slot of {device}{hint}")
+        }))
+    }
+
+    /// Byte for byte, as `cryptsetup --key-file` reads it.
+    fn read(&self, device: &Device) -> anyhow::Result<Secret> {
+        match self.unlock_key_file.as_deref() {
+            Some(path) if path != Path::new("-") => {
+                files::read_bounded(files::open(path)?, KEY_FILE_BYTES_MAX)
+                    .with_context(|| format!("can't read {}", path.display()))
+            }
+            _ if io::stdin().is_terminal() => {
+                let typed =
+                    rpassword::prompt_password(format!("Passphrase of {device} (not shown): "));
+                Ok(Zeroizing::new(typed.context("can't ask for a passphrase")?.into_bytes()))
+            }
+            Some(_) => files::read_bounded(io::stdin(), KEY_FILE_BYTES_MAX),
+            None => bail!("this needs a passphrase of {device}: give it with --unlock-key-file"),
+        }
+    }
+}
+
+pub(super) async fn enroll(args: EnrollArgs, session: Session) -> anyhow::Result<u8> {
+    let (device, client) = (Device::find(&args.disk.device)?, &session.client);
+    let _lock = device.lock()?;
+    let (header, uuid) = (device.header()?, device.uuid()?);
+    let slot = header.free_slot().context("all key slots are in use: remove one")?;
+    let purpose = Context::new([("luks-uuid".to_owned(), uuid.clone())])?;
+    let envelope = args.protection.encrypt(client, &purpose, &new_passphrase()?).await?;
+    // The slot gets what the cluster returns, so a missing right shows now and not at boot.
+    let passphrase = boot::decrypt(client, &purpose, &envelope).await;
+    let passphrase = passphrase.context("this token could not unlock the disk")?;
+    let enrolments = header.enrolments();
+    let present = if args.proof.unlock_key_file.is_some() || enrolments.is_empty() {
+        args.proof.by_passphrase(&device, &header.slots())?
+    } else {
+        by_cluster(&device, &enrolments, client).await.context(USE_PASSPHRASE)?
+    };
+
+    device.add_slot(slot, &present.passphrase, &passphrase)?;
+    let complete = || {
+        ensure!(device.opens(slot, &passphrase)?, "the new slot does not open");
+        device.prefer_slot(slot)?;
+        let stored = device.add_token(&header::token(slot, &envelope));
+        stored.context("can't store the token; if the header is full, use fewer keys or pairs")
+    };
+    if let Err(error) = complete() {
+        if let Err(left) = device.remove_slot(slot, &present) {
+            eprintln!("warning: the unused slot {slot} is left: {}", printable(&left.to_string()));
+        }
+        return Err(error);
+    }
+    if session.output.is_json() {
+        session.output.json(&json!({ "slot": slot, "uuid": uuid }))?;
+    }
+    session.output.say(format!(
+        "Enrolled {device} in slot {slot}. To open it at boot, enable strongroom-luks.socket and \
+         add to /etc/crypttab:\n\nNAME UUID={} /run/strongroom-host/luks.sock luks,_netdev",
+        printable(&uuid)
+    ))?;
+    Ok(DONE)
+}
+
+/// 256 random bits as text, which a person can type at a boot prompt.
+fn new_passphrase() -> anyhow::Result<Secret> {
+    let mut random = Zeroizing::new([0; 32]);
+    getrandom::fill(&mut *random).context("can't get random bytes from the operating system")?;
+    Ok(Zeroizing::new(HEXLOWER.encode(&*random).into_bytes()))
+}
+
+/// Calls the cluster only if the proof needs it, so that a disk can leave a cluster that is gone.
+pub(super) fn remove(
+    args: &RemoveArgs,
+    global: &GlobalArgs,
+    environment: &Environment,
+    local: Output,
+) -> anyhow::Result<u8> {
+    let (device, slot) = (&Device::find(&args.disk.device)?, args.slot);
+    let _lock = device.lock()?;
+    let header = device.header()?;
+    let (own, enrolments): (Vec<_>, Vec<_>) =
+        header.enrolments().into_iter().partition(|enrolment| enrolment.slot == slot);
+    ensure!(!own.is_empty(), "slot {slot} is not enrolled: see `strongroom luks list {device}`");
+    let others: Vec<_> = header.slots().into_iter().filter(|other| *other != slot).collect();
+    ensure!(
+        !others.is_empty(),
+        "slot {slot} is the only way to unlock {device}: add a passphrase or another enrolment first"
+    );
+    let remove = |remaining: WayIn, output: Output| {
+        device.remove_slot(slot, &remaining)?;
+        if output.is_json() {
+            output.json(&json!({ "slot": slot, "proved_slot": remaining.slot }))?;
+        }
+        output.say(format!("Removed slot {slot}. Slot {} unlocks {device}.", remaining.slot))?;
+        Ok(DONE)
+    };
+    if args.proof.unlock_key_file.is_some() || enrolments.is_empty() {
+        return remove(args.proof.by_passphrase(device, &others)?, local);
+    }
+    with_session(global, environment, |session| async move {
+        let remaining = by_cluster(device, &enrolments, &session.client).await;
+        remove(remaining.context(USE_PASSPHRASE)?, session.output)
+    })
+}
+
+pub(super) async fn list(disk: Disk, output: Output) -> anyhow::Result<u8> {
+    #[derive(Default, Serialize)]
+    struct Row<'a> {
+        slot: u8,
+        kind: &'a str,
+        damaged: bool,
+        key_ids: Vec<String>,
+        encryption_context: BTreeMap<String, String>,
+    }
+    let header = Device::find(&disk.device)?.header()?;
+    let (enrolments, mut rows) = (header.enrolments(), Vec::new());
+    for slot in header.slots() {
+        let mut row = Row { slot, kind: header.kind(slot), ..Row::default() };
+        if let Some(enrolment) = enrolments.iter().find(|enrolment| enrolment.slot == slot) {
+            match Description::read(&mut &*enrolment.envelope().unwrap_or_default()).await {
+                Ok(envelope) => {
+                    row.key_ids = envelope.key_ids;
+                    row.encryption_context.extend(envelope.context.pairs().iter().cloned());
+                }
+                Err(_) => row.damaged = true,
+            }
+        }
+        rows.push(row);
+    }
+    if output.is_json() {
+        return output.json(&json!({ "slots": rows })).map(|()| DONE);
+    }
+    let mut table = output.table(["SLOT", "KIND", "KEYS"]);
+    for row in rows {
+        let keys = match row.damaged {
+            true => output.cell("the token is damaged", Tone::Bad),
+            false => output.cell(row.key_ids.join(" "), Tone::Plain),
+        };
+        table.add_row([
+            output.cell(row.slot, Tone::Plain),
+            output.cell(row.kind, Tone::Plain),
+            keys,
+        ]);
+    }
+    output.show(&table).map(|()| DONE)
+}

@@ -1,0 +1,78 @@
+//! One connection of systemd to a socket that stands for a key file or a credential.
+//!
+//! systemd accepts the connection (`Accept=yes`) and passes it as standard input. The peer sends
+//! nothing and reads to the end. The abstract name of its own socket says what it wants:
+//!
+//! | peer | name | manual |
+//! |---|---|---|
+//! | `systemd-cryptsetup` | `RANDOM/cryptsetup/VOLUME` | crypttab(5) |
+//! | `LoadCredential=` | `RANDOM/unit/UNIT/CREDENTIAL` | systemd.exec(5) |
+//!
+//! Any process can choose any name. So only root and this process's own user get an answer.
+
+use std::{
+    io::{self, Write as _},
+    os::{fd::AsFd as _, linux::net::SocketAddrExt as _, unix::net::UnixStream},
+    time::Duration,
+};
+
+use anyhow::{Context as _, ensure};
+
+use crate::connect;
+
+/// A peer that does not read can't keep a secret in memory for longer.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) struct Connection(UnixStream);
+
+impl Connection {
+    /// Takes standard input; `unit` is the socket unit that normally passes it.
+    pub(crate) fn take(unit: &str) -> anyhow::Result<Self> {
+        let take = || {
+            let stream = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+            stream.peer_addr()?;
+            stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
+            io::Result::Ok(Self(stream))
+        };
+        take().ok().with_context(|| {
+            format!(
+                "standard input is not a connection. systemd runs this command for you after \
+                 `systemctl enable --now {unit}`"
+            )
+        })
+    }
+
+    /// What the peer wants: its name after `RANDOM/kind/`.
+    pub(crate) fn request(&self, kind: &str) -> anyhow::Result<String> {
+        let user = self.peer_user().context("can't find out who is connected")?;
+        ensure!(
+            user == 0 || user == rustix::process::geteuid().as_raw(),
+            "user {user} gets no secrets here: the socket should have mode 0600"
+        );
+        let address = self.0.peer_addr()?;
+        let name = address.as_abstract_name().and_then(|name| str::from_utf8(name).ok());
+        match name.unwrap_or_default().splitn(3, '/').collect::<Vec<_>>()[..] {
+            [_random, found, wanted] if found == kind => Ok(wanted.to_owned()),
+            _ => anyhow::bail!(
+                "the name of the peer's socket is not RANDOM/{kind}/…: use luks.sock in crypttab, \
+                 and credential.sock with LoadCredential="
+            ),
+        }
+    }
+
+    pub(crate) fn send(&self, bytes: &[u8]) -> anyhow::Result<()> {
+        // Not passed on as an I/O error: a broken pipe would not be reported.
+        (&self.0).write_all(bytes).map_err(|error| anyhow::anyhow!("can't answer systemd: {error}"))
+    }
+
+    /// The standard library has no stable way to ask this.
+    fn peer_user(&self) -> anyhow::Result<u32> {
+        let runtime = connect::runtime()?;
+        let _entered = runtime.enter();
+        self.0.set_nonblocking(true)?;
+        let peer =
+            self.0.try_clone().and_then(|it| tokio::net::UnixStream::from_std(it)?.peer_cred());
+        self.0.set_nonblocking(false)?;
+        Ok(peer?.uid())
+    }
+}
