@@ -78,6 +78,9 @@ pub(crate) fn ensure_for_tests() -> anyhow::Result<()> {
     if !["chromium", "chromium-browser", "google-chrome"].iter().any(|it| works(it.as_ref())) {
         missing.push("chromium");
     }
+    if !["cryptsetup", "/usr/sbin/cryptsetup"].iter().any(|it| works(it.as_ref())) {
+        missing.push("cryptsetup-bin");
+    }
     if FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty()) {
         missing.push("libfaketime");
     }

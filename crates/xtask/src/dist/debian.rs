@@ -32,6 +32,7 @@ pub(super) fn package(release: &Release, shared: &Path) -> anyhow::Result<()> {
          Architecture: {architecture}\n\
          Maintainer: the Strongroom project <strongroom@localhost>\n\
          Depends: adduser, {}\n\
+         Suggests: cryptsetup-bin (>= 2:2.4)\n\
          Section: admin\n\
          Priority: optional\n\
          Description: key management service with a replicated, sealed root key\n \
@@ -61,6 +62,8 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
             "usr/lib/systemd/system/strongroom-front.service",
             0o644,
         ),
+        ("deploy/host/keyscript", "usr/lib/cryptsetup/scripts/strongroom", 0o755),
+        ("deploy/host/initramfs-hook", "usr/share/initramfs-tools/hooks/strongroom", 0o755),
         ("deploy/strongroom.toml", "etc/strongroom/strongroom.toml", 0o640),
         ("deploy/strongroom-front.toml", "etc/strongroom-front/strongroom-front.toml", 0o640),
         ("deploy/strongroom-s3.service", "usr/lib/systemd/system/strongroom-s3.service", 0o644),
@@ -80,6 +83,10 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
         ("ARCHITECTURE.md", "usr/share/doc/strongroom/ARCHITECTURE.md", 0o644),
     ] {
         copy(&shared.join(from), &tree.join(to), mode)?;
+    }
+    for unit in ["luks.socket", "luks@.service", "credential.socket", "credential@.service"] {
+        let to = tree.join(format!("usr/lib/systemd/system/strongroom-{unit}"));
+        copy(&shared.join(format!("deploy/host/strongroom-{unit}")), &to, 0o644)?;
     }
     copy_folder(&shared.join("docs"), &tree.join("usr/share/doc/strongroom/docs"))?;
     let alerts = "usr/share/doc/strongroom/prometheus";
