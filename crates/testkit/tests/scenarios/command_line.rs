@@ -5,6 +5,7 @@ mod algorithms;
 mod call;
 mod care;
 mod disks;
+mod hosts;
 mod imports;
 mod joining;
 mod life;

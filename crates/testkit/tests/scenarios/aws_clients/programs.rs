@@ -7,13 +7,14 @@ use super::Site;
 use crate::programs::Programs;
 
 /// In `tests/clients`. Each exits with 0, or says what is wrong.
-const PROGRAMS: [&str; 10] = [
+const PROGRAMS: [&str; 11] = [
     "model.py",
     "sdk.py",
     "signatures.py",
     "cli.py",
     "sdk.mjs",
     "encryption_sdk.py",
+    "encryption_sdk_files.py",
     "sops.py",
     "tink_keys.py",
     "mongo.py",

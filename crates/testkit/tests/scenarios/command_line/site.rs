@@ -111,6 +111,16 @@ impl Site {
 
     /// Starts a process that keeps running; its output goes to `<name>.out` and `<name>.err`.
     pub(super) fn start(&self, name: &str, arguments: &[&str]) -> Background {
+        self.start_with_input(name, arguments, Stdio::null())
+    }
+
+    /// The same with this standard input.
+    pub(super) fn start_with_input(
+        &self,
+        name: &str,
+        arguments: &[&str],
+        input: Stdio,
+    ) -> Background {
         let (out, err) = (self.path(&format!("{name}.out")), self.path(&format!("{name}.err")));
         let open = |path: &Path| OpenOptions::new().create(true).append(true).open(path).unwrap();
         let process = Command::new(&self.program)
@@ -118,7 +128,7 @@ impl Site {
             .current_dir(&self.folder)
             .env_clear()
             .envs(self.environment())
-            .stdin(Stdio::null())
+            .stdin(input)
             .stdout(open(&out))
             .stderr(open(&err))
             .spawn()

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use super::{ORDERS, call::field, site::Site, uses::Keys};
+use super::{ADMINISTRATOR, ORDERS, call::field, site::Site, uses::Keys};
 
 /// More than a few chunks, and not a whole number of them.
 const BYTES: usize = 3 * 1024 * 1024 + 17;
@@ -37,6 +37,7 @@ pub(super) async fn files(site: &Site, keys: &Keys) {
     assert!(field(&done, "key_id").ends_with(&keys.second), "{done}");
 
     cut_and_changed(site, &envelope, &plaintext).await;
+    rewrapped(site, keys, &plaintext).await;
 
     // Through pipes, an empty one included.
     for text in [&b""[..], b"a line\n"] {
@@ -45,6 +46,29 @@ pub(super) async fn files(site: &Site, keys: &Keys) {
         let opened = decrypt(&[]).with_input(&made.stdout).succeeds().await;
         assert_eq!(opened.stdout, text);
     }
+}
+
+async fn rewrapped(site: &Site, keys: &Keys, plaintext: &[u8]) {
+    let alias = "alias/files";
+    site.call(&["alias", "create", alias, &keys.second]).with_token(ADMINISTRATOR).succeeds().await;
+    fs::copy(site.path("orders.db.sre"), site.path("moved.sre")).unwrap();
+    let file = |arguments: &[&str]| {
+        site.call(&[&["file"], arguments, &["--in", "moved.sre"]].concat()).with_token(ORDERS)
+    };
+    let rewrap =
+        |more: &[&str]| file(&[&["rewrap", "--out", "moved.sre", "--force"], more].concat());
+    let by_alias = ["decrypt", "--key-id", alias];
+    let before = file(&["inspect"]).prints().await;
+    assert_eq!(before["encryption_context"]["table"], "orders");
+
+    rewrap(&["--key-id", "alias/none"]).refused("").await;
+    assert!(site.read("moved.sre") == site.read("orders.db.sre"));
+    rewrap(&["--key-id", &keys.first]).succeeds().await;
+    file(&by_alias).refused("the envelope is not encrypted under any of the expected keys").await;
+    rewrap(&["--add", "--key-id", alias]).succeeds().await;
+    assert!(file(&by_alias).succeeds().await.stdout == plaintext);
+    assert_eq!(file(&["inspect"]).prints().await, before);
+    site.call(&["alias", "delete", alias]).with_token(ADMINISTRATOR).succeeds().await;
 }
 
 async fn cut_and_changed(site: &Site, envelope: &[u8], plaintext: &[u8]) {
