@@ -3,6 +3,8 @@
 //! A bound that callers can notice has the value of AWS KMS, if AWS KMS has such a bound. All sizes
 //! are in bytes, all times in milliseconds, unless the name says otherwise.
 
+pub mod gateway;
+
 /// Largest plaintext of `Encrypt` (AWS KMS API, `Encrypt`).
 pub const PLAINTEXT_BYTES_MAX: usize = 4096;
 /// Largest plaintext that AWS KMS has encrypted under a key of its external key store (AWS KMS External Key Store Proxy

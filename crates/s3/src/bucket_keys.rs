@@ -10,13 +10,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use strongroom_base::limits::gateway::BUCKET_KEYS_MAX;
 use strongroom_client::{envelope::EnvelopeDataKey, proto::ObjectKeyUse};
 
 use crate::records::{Pairs, Wrapped};
 
 const PERIOD: Duration = Duration::from_secs(5 * 60);
-/// Beyond it, objects get data keys of their own.
-const KEYS_MAX: usize = 4096;
 
 /// A data key that the cluster has released.
 #[derive(Clone)]
@@ -50,7 +49,7 @@ impl BucketKeys {
     pub(crate) fn keep(&self, bucket: &str, asked: &ObjectKeyUse, released: &Released) {
         let Some(slot) = slot(bucket, asked) else { return };
         let mut keys = self.0.lock();
-        if keys.len() < KEYS_MAX {
+        if keys.len() < BUCKET_KEYS_MAX {
             keys.insert(slot, (released.clone(), Instant::now()));
         }
     }

@@ -10,6 +10,7 @@ use futures::{Stream, TryStreamExt as _};
 use quick_cache::sync::Cache;
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use strongroom_base::limits::gateway::RECORD_KEYS_MAX;
 use strongroom_client::{
     Client, Error, ErrorKind,
     envelope::{
@@ -31,8 +32,6 @@ pub(crate) const READS_AT_ONCE: usize = 16;
 const FORMAT: u32 = 1;
 /// Most records fit into one.
 const CHUNK_BYTES: usize = 4096;
-/// Record keys that are kept: one for each start of a gateway.
-const KEYS_MAX: usize = 4096;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -57,8 +56,12 @@ impl Catalog {
     pub(crate) fn new(store: Arc<Store>, client: Client) -> Self {
         let context = Context::new([("strongroom:s3".to_owned(), "records".to_owned())]);
         let context = context.expect("one short pair");
-        let keys =
-            RecordKeys { client, context, own: OnceCell::new(), known: Cache::new(KEYS_MAX) };
+        let keys = RecordKeys {
+            client,
+            context,
+            own: OnceCell::new(),
+            known: Cache::new(RECORD_KEYS_MAX),
+        };
         Self { store, keys }
     }
 

@@ -18,7 +18,7 @@ use strongroom_client::envelope::{ChunkCipher, ChunkError, EnvelopeDataKey};
 
 pub(crate) use self::{
     read::read,
-    write::{BODY_BYTES_MAX, too_large, write},
+    write::{too_large, write},
 };
 use crate::records::Id;
 

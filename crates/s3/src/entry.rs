@@ -23,6 +23,7 @@ use s3s::{
     service::{S3Service, S3ServiceBuilder},
 };
 use strongroom_aws::s3::Signature;
+use strongroom_base::limits::gateway::XML_BYTES_MAX;
 
 pub(crate) use self::body::STALL;
 use crate::{
@@ -35,8 +36,6 @@ use crate::{
     records::{Pairs, Time},
 };
 
-/// The list of 10,000 parts with their checksums is the longest XML.
-const XML_BYTES_MAX: usize = 3 << 20;
 /// The headers that `s3s` needs to find the operation and read its XML.
 const ROUTING: [&str; 3] = ["content-length", "x-amz-copy-source", "x-amz-object-attributes"];
 

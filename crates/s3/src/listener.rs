@@ -16,6 +16,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use s3s::{Body, s3_error};
 use socket2::SockRef;
 use strongroom_base::limits::HANDSHAKE_TIMEOUT_MS;
+use strongroom_base::limits::gateway::HEADERS_MAX;
 use strongroom_net::WebCertificate;
 use tokio::{
     io::AsyncWriteExt as _,
@@ -36,8 +37,6 @@ use crate::{
 const LINGER: Duration = Duration::from_secs(10);
 /// Pause after the system could not accept, so that descriptors can be freed.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// An object's metadata can be many short headers.
-const HEADERS_MAX: usize = 512;
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
 const NOT_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n\

@@ -13,12 +13,11 @@ use object_store::{
     UpdateVersion, buffered::BufWriter, list::PaginatedListStore, path::Path,
 };
 use s3s::S3Result;
+use strongroom_base::limits::gateway::RECORD_BYTES_MAX;
 
 pub(crate) use self::{directory::Directory, paths::Paths};
 use crate::{config::StoreConfig, errors, layout};
 
-/// The record of an object with 10,000 parts has about 1 MiB.
-const RECORD_BYTES_MAX: u64 = 4 << 20;
 /// Bytes that are written at once. Remote stores take no parts below 5 MiB.
 const LOCAL_PART_BYTES: usize = 1 << 20;
 const REMOTE_PART_BYTES: usize = 8 << 20;

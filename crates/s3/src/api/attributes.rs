@@ -1,6 +1,7 @@
 //! What a request says about a new object, apart from its content.
 
 use s3s::{S3Result, s3_error};
+use strongroom_base::limits::gateway::HEADERS_BYTES_MAX;
 
 use super::tags;
 use crate::{
@@ -21,8 +22,6 @@ pub(super) const STANDARD: [&str; 6] = [
     "expires",
 ];
 const METADATA: &str = "x-amz-meta-";
-/// Amazon S3 has 2 KiB for the user's metadata, and 8 KiB for all headers.
-const HEADERS_BYTES_MAX: usize = 8 * 1024;
 
 /// Has a write allowed. Returns the object without content, and the keys for that.
 pub(super) async fn new_object(

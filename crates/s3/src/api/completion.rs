@@ -11,6 +11,7 @@ use s3s::{
     dto::*,
     s3_error,
 };
+use strongroom_base::limits::gateway::PART_BYTES_MIN;
 use strongroom_policy::Action;
 
 use super::{
@@ -27,9 +28,6 @@ use crate::{
     objects::discard,
     records::{Object, Part, Time, Upload, UploadState},
 };
-
-/// Bytes of each part but the last, as in Amazon S3.
-const PART_BYTES_MIN: u64 = 5 << 20;
 
 pub(super) async fn complete_multipart_upload(
     gateway: &Gateway,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use data_encoding::BASE64URL_NOPAD;
 use futures::{StreamExt as _, TryStreamExt as _};
 use s3s::{S3Result, dto::*, s3_error};
+use strongroom_base::limits::gateway::PAGE_BUCKETS_MAX;
 use strongroom_policy::Action;
 
 use super::{owner, page_size};
@@ -18,8 +19,6 @@ use crate::{
     records::{self, Time, Upload},
 };
 
-/// Buckets of a page, as in Amazon S3.
-const BUCKETS_MAX: i32 = 10_000;
 const STANDARD: &str = "STANDARD";
 
 fn query<'a>(call: &'a Call, after: Option<&'a str>, most: Option<i32>) -> S3Result<Query<'a>> {
@@ -65,7 +64,7 @@ pub(super) async fn list_buckets(
 ) -> S3Result<ListBucketsOutput> {
     let allowed =
         gateway.access(call, "").await?.ask(Action::ListAllMyBuckets, "", Vec::new()).await?;
-    let most = input.max_buckets.unwrap_or(BUCKETS_MAX).clamp(1, BUCKETS_MAX) as usize;
+    let most = input.max_buckets.unwrap_or(PAGE_BUCKETS_MAX).clamp(1, PAGE_BUCKETS_MAX) as usize;
     let mut paths = gateway.store.paths(layout::BUCKETS.to_owned());
     paths.skip_through(layout::bucket(input.continuation_token.as_deref().unwrap_or_default()));
     let (mut buckets, mut continuation_token) = (Vec::<Bucket>::new(), None);

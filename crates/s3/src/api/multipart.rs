@@ -6,6 +6,7 @@ use s3s::{
     dto::{self, *},
     s3_error,
 };
+use strongroom_base::limits::gateway::PARTS_MAX;
 use strongroom_policy::Action;
 
 use super::{attributes::new_object, download::Readable, owner, page_size, receive::Incoming};
@@ -22,8 +23,6 @@ use crate::{
     records::{Id, Object, Part, Time, Upload, UploadState},
 };
 
-/// As in Amazon S3.
-const PARTS_MAX: i32 = 10_000;
 /// What the condition keys begin with that describe the object.
 const OF_OBJECT: [&str; 2] = ["s3:x-amz-server-side-encryption", "s3:x-amz-acl"];
 

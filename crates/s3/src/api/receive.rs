@@ -8,6 +8,7 @@ use s3s::{
     dto::StreamingBlob,
     s3_error,
 };
+use strongroom_base::limits::gateway::BODY_BYTES_MAX;
 
 use crate::{
     call::Call,
@@ -39,7 +40,7 @@ impl<'a> Incoming<'a> {
     /// The body of a request.
     pub(super) fn sent(call: &'a Call, body: Option<StreamingBlob>) -> S3Result<Self> {
         let length = call.header("x-amz-decoded-content-length").or(call.header("content-length"));
-        if length.and_then(|text| text.parse().ok()) > Some(content::BODY_BYTES_MAX) {
+        if length.and_then(|text| text.parse().ok()) > Some(BODY_BYTES_MAX) {
             return Err(content::too_large());
         }
         let md5 = call.header("content-md5").map(|text| {

@@ -2,6 +2,7 @@
 
 use futures::{StreamExt as _, stream};
 use s3s::{S3ErrorCode, S3Result, dto::*, s3_error};
+use strongroom_base::limits::gateway::{BODY_BYTES_MAX, DELETIONS_MAX};
 use strongroom_policy::Action;
 
 use super::{
@@ -17,9 +18,6 @@ use crate::{
     objects::discard,
     records::{Object, Time},
 };
-
-/// Objects that one request deletes, as in Amazon S3.
-const DELETIONS_MAX: usize = 1000;
 
 pub(super) async fn put_object(
     gateway: &Gateway,
@@ -49,7 +47,7 @@ pub(super) async fn copy_object(
     };
     let source = Readable::source(gateway, call, &input.copy_source).await?;
     let bytes = source.object.bytes();
-    if bytes > content::BODY_BYTES_MAX {
+    if bytes > BODY_BYTES_MAX {
         return Err(content::too_large());
     }
     let access = gateway.access(call, &input.bucket).await?;

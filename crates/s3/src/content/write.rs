@@ -4,6 +4,7 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use object_store::buffered::BufWriter;
 use s3s::{S3Error, S3Result, s3_error};
+use strongroom_base::limits::gateway::BODY_BYTES_MAX;
 use tokio::io::AsyncWriteExt as _;
 
 use super::{CHUNK_BYTES, DataKeys, Layers};
@@ -12,9 +13,6 @@ use crate::{
     records::{Body, Id},
     store::Store,
 };
-
-/// Bytes of one upload, part or copy, as in Amazon S3.
-pub(crate) const BODY_BYTES_MAX: u64 = 5 << 30;
 
 pub(crate) fn too_large() -> S3Error {
     s3_error!(EntityTooLarge, "One request can write at most 5 GiB. Use a multipart upload.")

@@ -17,6 +17,7 @@ use s3s::{
     s3_error,
 };
 use strongroom_aws::s3::Signature;
+use strongroom_base::limits::gateway::{FORM_FIELDS_BYTES_MAX, FORM_HELD_BYTES_MAX};
 
 use super::{Routed, encoded};
 use crate::{
@@ -26,10 +27,6 @@ use crate::{
     records::{Pairs, Time},
 };
 
-/// Bytes of all fields before the file. Amazon S3 has 20 KiB.
-const FIELDS_BYTES_MAX: usize = 64 * 1024;
-/// Bytes that the parser may take before it returns the next piece of the file.
-const HELD_BYTES_MAX: usize = 2 << 20;
 /// The first boundary is within so many bytes.
 const FIRST_BYTES: usize = 1024;
 /// Fields that the policy does not need to name.
@@ -133,7 +130,7 @@ async fn metered(mut body: Plaintext, held: Arc<AtomicUsize>) -> S3Result<Plaint
         let before = held.fetch_add(piece.as_ref().map_or(0, |piece| piece.len()), Relaxed);
         async move {
             tokio::task::yield_now().await;
-            if before > HELD_BYTES_MAX {
+            if before > FORM_HELD_BYTES_MAX {
                 Err(malformed("no file follows its fields"))
             } else {
                 piece
@@ -154,7 +151,7 @@ async fn fields(mut multipart: Multipart<'static>) -> S3Result<(Form, Field<'sta
         let value =
             String::from_utf8(field.bytes().await.map_err(malformed)?.into()).map_err(malformed)?;
         bytes += name.len() + value.len();
-        if bytes > FIELDS_BYTES_MAX || fields.insert(name, value).is_some() {
+        if bytes > FORM_FIELDS_BYTES_MAX || fields.insert(name, value).is_some() {
             return Err(malformed("a field comes twice, or the fields have more than 64 KiB"));
         }
     }
