@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use strongroom_model::{self as model, Cluster};
+use strongroom_model::{self as model, Cluster, PolicyName};
 use strongroom_raft::RaftRole;
 use strongroom_state::Verdict;
 use tonic::Status;
@@ -94,6 +94,18 @@ pub(crate) fn require_rekey(core: &Core) -> Result<(), Status> {
 /// `FAILED_PRECONDITION`.
 pub(crate) fn require_objects(core: &Core) -> Result<(), Status> {
     require(core, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
+}
+
+/// Whether every member knows this policy. An older one would fail all calls of its holder.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
+    match name.as_str() {
+        "strongroom/ObjectGateway" => require_objects(core),
+        _ => Ok(()),
+    }
 }
 
 fn require(core: &Core, version: u32, lacks: &str) -> Result<(), Status> {

@@ -195,6 +195,7 @@ impl Policies for PoliciesService {
         let caller = self.changes(&request)?;
         let request = request.into_inner();
         let name = policy_name(&request.policy_name)?;
+        versions::require_policy(&self.core, &name)?;
         let holder = match request.holder {
             Some(Holder::Principal(principal)) => holder(Some(principal), None)?,
             Some(Holder::GroupName(group)) => holder(None, Some(group))?,
@@ -238,6 +239,7 @@ impl Policies for PoliciesService {
             "" => None,
             name => Some(policy_name(name)?),
         };
+        boundary.iter().try_for_each(|name| versions::require_policy(&self.core, name))?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
             model::set_permissions_boundary(basis, by, &of, boundary.as_ref())
         })
