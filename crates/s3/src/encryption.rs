@@ -151,6 +151,13 @@ impl Encryption {
             })
     }
 
+    /// Stands for `digest`, but shows nothing of it to those who lack `keys`, and differs in each object.
+    /// It is the commitment to a header with this text, so there must be a layer.
+    pub(crate) fn disguise(&self, keys: &DataKeys, digest: &str) -> [u8; 16] {
+        let (commitment, _) = derived(&keys[0], self.layers[0].salt).commit(digest.as_bytes());
+        *commitment.first_chunk().expect("a commitment has 32 bytes")
+    }
+
     /// The customer's key in a request. It must be the object's, and be missing if the object has none.
     pub(crate) fn customer_key(
         &self,

@@ -99,7 +99,8 @@ impl<'a> Named<'a> {
                 algorithm.name()
             ));
         }
-        let received = incoming.store(self.gateway, upload.object.encryption.mode, &keys).await?;
+        incoming.part = Some(number);
+        let received = incoming.store(self.gateway, &upload.object.encryption, &keys).await?;
         let (etag, checksum, body) = (received.etag, received.checksum, received.body);
         let _stays_open = locks.of(self.bucket, self.name).read().await;
         if let Err(error) = self.open().await {

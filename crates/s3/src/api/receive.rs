@@ -16,7 +16,7 @@ use crate::{
     content::{self, DataKeys, Plaintext},
     gateway::Gateway,
     objects::discard,
-    records::{Body, Id, Mode},
+    records::{Body, Encryption},
 };
 
 /// Content that is to be stored.
@@ -26,12 +26,14 @@ pub(super) struct Incoming<'a> {
     /// The request, if its digests are those of this content.
     sender: Option<&'a Call>,
     md5: Option<[u8; 16]>,
+    /// Its number, if it is a part of a multipart upload.
+    pub(super) part: Option<i32>,
 }
 
 /// Content that is stored. No record names it yet.
 pub(super) struct Received {
     pub(super) body: Body,
-    /// Its MD5, or as many random digits.
+    /// Its MD5, or as many digits that say nothing about the content.
     pub(super) etag: String,
     pub(super) checksum: Option<Checksum>,
 }
@@ -62,24 +64,32 @@ impl<'a> Incoming<'a> {
             _ => return Err(s3_error!(InvalidRequest, "A request can have only one checksum.")),
         };
         let content = stream::iter(body).flatten().map_err(|_| s3_error!(IncompleteBody));
-        Ok(Self { content: content.boxed(), algorithm, sender: Some(call), md5: md5.transpose()? })
+        Ok(Self {
+            content: content.boxed(),
+            algorithm,
+            sender: Some(call),
+            md5: md5.transpose()?,
+            part: None,
+        })
     }
 
     pub(super) fn copied(content: Plaintext, algorithm: Option<Algorithm>) -> Self {
-        Self { content, algorithm, sender: None, md5: None }
+        Self { content, algorithm, sender: None, md5: None, part: None }
     }
 
     pub(super) async fn store(
         self,
         gateway: &Gateway,
-        mode: Mode,
+        encryption: &Encryption,
         keys: &DataKeys,
     ) -> S3Result<Received> {
-        let mut md5 = (self.md5.is_some() || !mode.hides_digests()).then(Md5::new);
+        let hides_digests = encryption.mode.hides_digests();
+        let mut md5 = (self.md5.is_some() || !hides_digests).then(Md5::new);
         let mut hasher = self.algorithm.map(Hasher::new);
+        let mut crc = hides_digests.then(|| Hasher::new(Algorithm::Crc64Nvme));
         let content = self.content.inspect_ok(|piece| {
             md5.iter_mut().for_each(|md5| md5.update(piece));
-            hasher.iter_mut().for_each(|hasher| hasher.update(piece));
+            hasher.iter_mut().chain(&mut crc).for_each(|hasher| hasher.update(piece));
         });
         let body = content::write(&gateway.store, keys, content).await?;
         let (md5, checksum) = (md5.map(Md5::finalize), hasher.map(Hasher::finish));
@@ -94,11 +104,12 @@ impl<'a> Incoming<'a> {
             discard(&gateway.store, &[body]).await;
             return Err(error);
         }
-        let etag = match md5.filter(|_| !mode.hides_digests()) {
-            Some(md5) => HEXLOWER.encode(&md5),
-            None => HEXLOWER.encode(&Id::random().0[..16]),
-        };
-        Ok(Received { body, etag, checksum })
+        // A part that is sent twice must keep its tag: the attempt that the client gave up can end last.
+        let etag = crc.map_or(md5.unwrap_or_default(), |crc| {
+            let (part, crc) = (self.part.unwrap_or_default(), crc.finish().value);
+            encryption.disguise(keys, &format!("{part} {} {crc}", body.bytes))
+        });
+        Ok(Received { body, etag: HEXLOWER.encode(&etag), checksum })
     }
 }
 

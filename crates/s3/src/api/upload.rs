@@ -78,7 +78,7 @@ async fn write(
     incoming: Incoming<'_>,
 ) -> S3Result<Object> {
     let mode = object.encryption.mode;
-    let received = incoming.store(gateway, mode, &keys).await?;
+    let received = incoming.store(gateway, &object.encryption, &keys).await?;
     // Clients take an entity tag without `-` for an MD5.
     object.etag = if mode.hides_digests() { received.etag + "-1" } else { received.etag };
     (object.bodies, object.checksum) = (vec![received.body], received.checksum);

@@ -106,6 +106,21 @@ def parts_need_the_customers_key():
     refused("400", part, begin(place), 1, LAST, **CUSTOMER)
 
 
+def a_part_that_is_sent_again_keeps_its_etag():
+    bucket, etags = new_bucket(), set()
+    for name in ("kms", "bucket-key", "bucket-key", "dsse", "customer", "customer"):
+        kind, place = kinds()[name], at(bucket, name)
+        upload = begin(place, **kind.write)
+        other, first = part(upload, 1, body(1000), **kind.read), part(upload, 1, LAST, **kind.read)
+        expect(part(upload, 1, LAST, **kind.read), first)
+        etags |= {other["ETag"], first["ETag"], part(upload, 2, LAST, **kind.read)["ETag"]}
+        refused("400 InvalidPart", complete, upload, [other])
+        complete(upload, [first])
+        kind.check_stored(place, LAST)
+    # Equal content can't be recognised in another part or upload, even under the same data key.
+    expect(len(etags), 18)
+
+
 def paged(operation, member, **request):
     pages = s3.get_paginator(operation).paginate(**request, PaginationConfig={"PageSize": 1})
     return [entry for page in pages for entry in page.get(member, [])]
@@ -184,5 +199,6 @@ def checksums_of_uploads():
 if __name__ == "__main__":
     run(
         each_kind, refusals_leave_the_upload_usable, parts_need_the_customers_key,
-        listings_and_abort, checksums_of_objects, checksums_of_uploads,
+        a_part_that_is_sent_again_keeps_its_etag, listings_and_abort, checksums_of_objects,
+        checksums_of_uploads,
     )
