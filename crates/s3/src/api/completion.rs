@@ -46,7 +46,14 @@ pub(super) async fn complete_multipart_upload(
         access.ask(Action::PutObject, &input.key, Vec::new()).await?;
         begun.encryption.is_key_sent(call)?;
     }
-    let listed = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
+    let mut listed = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
+    if !has_checksum && begun.encryption.mode.hides_digests() {
+        // The caller has shown no key, so the answer must not confirm a guessed checksum of a part.
+        for part in &mut listed {
+            let (part_number, e_tag) = (part.part_number, part.e_tag.take());
+            *part = CompletedPart { part_number, e_tag, ..Default::default() };
+        }
+    }
     let object = named.complete(call, listed).await?;
     object.encryption.announce(call);
     let output = CompleteMultipartUploadOutput {

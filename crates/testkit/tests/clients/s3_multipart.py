@@ -196,9 +196,19 @@ def checksums_of_uploads():
         expect(read(place, PartNumber=2, **kind.read), LAST)
 
 
+def a_completion_without_the_key_confirms_no_checksum():
+    for name in ("kms", "customer"):
+        kind = kinds()[name]
+        upload = begin(at(new_bucket()), **kind.write)
+        first = part(upload, 1, LAST, **checksum("SHA256", LAST), **kind.read)
+        second = part(upload, 2, LAST, **kind.read)
+        for guess in (LAST, b"wrong"):
+            refused("400 EntityTooSmall", complete, upload, [first | checksum("SHA256", guess), second])
+
+
 if __name__ == "__main__":
     run(
         each_kind, refusals_leave_the_upload_usable, parts_need_the_customers_key,
         a_part_that_is_sent_again_keeps_its_etag, listings_and_abort, checksums_of_objects,
-        checksums_of_uploads,
+        checksums_of_uploads, a_completion_without_the_key_confirms_no_checksum,
     )
