@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use data_encoding::BASE64;
-use s3s::{S3Result, s3_error};
+use s3s::{S3Error, S3Result, s3_error};
 use strongroom_aws::s3::{Signature, SigningKey};
 use strongroom_client::proto::{
     AccessObjectRequest, AccessObjectResponse, ObjectKeyUse, ObjectSignature,
@@ -32,6 +32,8 @@ pub(crate) struct Access<'a> {
     call: &'a Call,
     name: &'a str,
     pub(crate) bucket: Option<Found<Bucket>>,
+    /// The record of the bucket is damaged, so its policy is not known and nothing is allowed.
+    damage: Option<S3Error>,
     pub(crate) values: Pairs,
 }
 
@@ -42,9 +44,13 @@ impl Gateway {
         call: &'a Call,
         name: &'a str,
     ) -> S3Result<Access<'a>> {
-        let bucket =
-            if name.is_empty() { None } else { self.catalog.read(&layout::bucket(name)).await? };
-        Ok(Access { gateway: self, call, name, bucket, values: call.values() })
+        let read =
+            if name.is_empty() { Ok(None) } else { self.catalog.read(&layout::bucket(name)).await };
+        let (bucket, damage) = match read {
+            Err(error) if errors::is_damage(&error) => (None, Some(error)),
+            read => (read?, None),
+        };
+        Ok(Access { gateway: self, call, name, bucket, damage, values: call.values() })
     }
 
     /// Has an action allowed that needs no key. `object` is empty for one on the bucket.
@@ -68,7 +74,7 @@ pub(crate) struct Allowed {
     pub(crate) region: String,
 }
 
-pub(crate) fn no_such_bucket() -> s3s::S3Error {
+pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "The bucket does not exist.")
 }
 
@@ -121,6 +127,9 @@ impl Access<'_> {
             .is_some_and(|owner| owner != answer.account)
         {
             return Err(s3_error!(AccessDenied, "The bucket belongs to another account."));
+        }
+        if let Some(damage) = &self.damage {
+            return Err(errors::again(damage));
         }
         let key = Some(std::mem::take(&mut answer.signing_key)).filter(|key| !key.is_empty());
         *self.call.progress.signing_key.lock() = key.map(SigningKey::new);

@@ -32,6 +32,11 @@ pub(crate) fn damaged(path: &str, why: impl Display) -> S3Error {
     error
 }
 
+/// Damage that was found and logged before.
+pub(crate) fn again(damage: &S3Error) -> S3Error {
+    custom(StatusCode::INTERNAL_SERVER_ERROR, DAMAGED, damage.message().unwrap_or_default())
+}
+
 pub(crate) fn is_damage(error: &S3Error) -> bool {
     error.code().as_str() == DAMAGED
 }

@@ -54,6 +54,9 @@ async fn swapped_and_changed_files_are_refused_and_a_sweep_takes_only_leftovers(
                 refused(client.download("/data/a", Sse::Customer).await, DAMAGED);
             }
         }
+        // A stranger does not learn of the damage.
+        let stranger = site.gateway.client((client.id.clone(), "wrong".to_owned())).unwrap();
+        refused(stranger.download("/data/a", Sse::Customer).await, "403 SignatureDoesNotMatch");
         fs::write(&record, whole).unwrap();
     }
 
