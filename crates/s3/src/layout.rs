@@ -7,6 +7,7 @@
 //! | `uploads/<bucket>/<name>.<upload id>` | record of a multipart upload |
 //! | `parts/<upload id>/<number, 5 digits>` | record of one of its parts |
 //! | `bodies/<2 digits of the id>/<id>` | content of an object or part; never changed |
+//! | `clock` | nothing: the sweep writes it to learn the time of a remote store |
 //!
 //! Names of objects can be what no file can be called: `a` beside `a/b`, `..`, 1,024 bytes. So
 //! `<name>` is a *stem* and `-`. The stem has the name's bytes in hexadecimal digits, with `/` after
@@ -23,6 +24,7 @@ pub(crate) const OBJECTS: &str = "objects/";
 pub(crate) const UPLOADS: &str = "uploads/";
 pub(crate) const PARTS: &str = "parts/";
 pub(crate) const BODIES: &str = "bodies/";
+pub(crate) const CLOCK: &str = "clock";
 /// With bucket, hash, upload id and a prefix of the store, a path stays below 1,024 bytes.
 const STEM_CHARS_MAX: usize = 700;
 /// With hash and upload id, the name of a file stays below 255 bytes.

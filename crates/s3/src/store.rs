@@ -4,7 +4,7 @@ mod directory;
 mod paths;
 mod remote;
 
-use std::{ops::Range, sync::Arc};
+use std::{ops::Range, sync::Arc, time::SystemTime};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -127,6 +127,17 @@ impl Store {
 
     pub(crate) async fn describe(&self, path: &str) -> S3Result<Option<ObjectMeta>> {
         found(self.files.head(&self.location(path)).await)
+    }
+
+    /// The time that the store gives a file that is written now.
+    pub(crate) async fn now(&self) -> S3Result<SystemTime> {
+        // A directory has the clock of this machine, and its disk may be full.
+        if self.directory().is_some() {
+            return Ok(SystemTime::now());
+        }
+        let location = self.location(layout::CLOCK);
+        self.files.put(&location, Bytes::from_static(b"\n").into()).await.map_err(errors::store)?;
+        Ok(self.files.head(&location).await.map_err(errors::store)?.last_modified.into())
     }
 
     /// Begins to read a range of a body, which must have `bytes` in all.

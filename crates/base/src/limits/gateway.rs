@@ -13,6 +13,8 @@ pub const FORM_FIELDS_BYTES_MAX: usize = 64 * 1024;
 pub const FORM_HELD_BYTES_MAX: usize = 2 << 20;
 /// Bytes of one upload, part or copy, as in Amazon S3.
 pub const BODY_BYTES_MAX: u64 = 5 << 30;
+/// Time for one upload, part or copy. The sweep counts on it: no write in progress is older.
+pub const BODY_WRITE_MS_MAX: u64 = 12 * 3600 * 1000;
 /// Parts of an upload, as in Amazon S3.
 pub const PARTS_MAX: i32 = 10_000;
 /// Bytes of each part but the last, as in Amazon S3.

@@ -1,10 +1,12 @@
 //! Encrypts a stream into a new body.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use object_store::buffered::BufWriter;
 use s3s::{S3Error, S3Result, s3_error};
-use strongroom_base::limits::gateway::BODY_BYTES_MAX;
+use strongroom_base::limits::gateway::{BODY_BYTES_MAX, BODY_WRITE_MS_MAX};
 use tokio::io::AsyncWriteExt as _;
 
 use super::{CHUNK_BYTES, DataKeys, Layers};
@@ -47,7 +49,14 @@ async fn encrypt(
     };
     let full = layers.heads_bytes() + CHUNK_BYTES;
     let (mut frame, mut number, mut bytes) = (vec![0; layers.heads_bytes()], 0, 0);
+    let deadline = Instant::now() + Duration::from_millis(BODY_WRITE_MS_MAX);
     while let Some(mut piece) = plaintext.try_next().await? {
+        if Instant::now() > deadline {
+            return Err(s3_error!(
+                RequestTimeout,
+                "One request can write for at most 12 hours. Use a multipart upload."
+            ));
+        }
         bytes += piece.len() as u64;
         if bytes > BODY_BYTES_MAX {
             return Err(too_large());

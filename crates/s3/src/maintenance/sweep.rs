@@ -12,6 +12,7 @@ use anyhow::{Context as _, ensure};
 use futures::TryStreamExt as _;
 use s3s::S3Result;
 use serde::Serialize;
+use strongroom_base::limits::gateway::BODY_WRITE_MS_MAX;
 
 use super::Maintenance;
 use crate::{
@@ -21,8 +22,8 @@ use crate::{
     records::{Id, Object, Part, Upload},
 };
 
-/// Younger files may belong to a write in progress.
-const AGE_MIN: Duration = Duration::from_secs(24 * 3600);
+/// Younger files may belong to a write in progress. S3 dates a large file by the start of its upload.
+const AGE_MIN: Duration = Duration::from_millis(2 * BODY_WRITE_MS_MAX);
 
 /// What belongs to no object and no upload.
 #[derive(Default, Serialize)]
@@ -40,12 +41,14 @@ impl Maintenance {
     ///
     /// If a record can't be read, or the store fails.
     pub async fn sweep(&self, dry_run: bool) -> anyhow::Result<Swept> {
-        let (store, before) = (&self.0.store, SystemTime::now() - AGE_MIN);
+        let store = &self.0.store;
         let bucket = store.paths(layout::BUCKETS.to_owned()).next().await.map_err(errors::told)?;
         ensure!(
             bucket.is_some(),
             "the store has no bucket, so its records may be missing: nothing was deleted"
         );
+        // The store's clock dates the files. Either clock can be ahead.
+        let before = store.now().await.map_err(errors::told)?.min(SystemTime::now()) - AGE_MIN;
         let mut used = HashSet::new();
         // Twice: a listing can miss a file that is replaced at that moment.
         for _ in 0..2 {
