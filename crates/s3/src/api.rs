@@ -9,6 +9,7 @@ mod conditions;
 mod download;
 mod lists;
 mod multipart;
+mod new_object;
 mod receive;
 mod tags;
 mod upload;
@@ -17,6 +18,7 @@ use std::sync::Arc;
 
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 
+pub(crate) use self::attributes::unquote_etag;
 use crate::{call::Call, gateway::Gateway};
 
 pub(crate) struct Api(pub(crate) Arc<Gateway>);
@@ -58,6 +60,7 @@ operations! {
     download::get_object(GetObjectInput) -> GetObjectOutput;
     download::head_object(HeadObjectInput) -> HeadObjectOutput;
     download::get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
+    attributes::get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
     upload::put_object(PutObjectInput) -> PutObjectOutput;
     upload::copy_object(CopyObjectInput) -> CopyObjectOutput;
     upload::delete_object(DeleteObjectInput) -> DeleteObjectOutput;

@@ -116,9 +116,15 @@ impl Checksum {
         kind(!self.value.contains('-'))
     }
 
+    /// The same without the number of parts.
+    pub(crate) fn without_count(&self) -> Self {
+        let value = self.value.split('-').next().unwrap_or_default().to_owned();
+        Self { algorithm: self.algorithm, value }
+    }
+
     /// Compares it with what a client sent, which may lack the number of parts.
     pub(crate) fn require(&self, sent: &str) -> S3Result<()> {
-        if self.value == sent || self.value.split('-').next() == Some(sent) {
+        if self.value == sent || self.without_count().value == sent {
             return Ok(());
         }
         Err(s3_error!(

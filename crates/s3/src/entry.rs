@@ -27,7 +27,7 @@ use strongroom_base::limits::gateway::XML_BYTES_MAX;
 
 pub(crate) use self::body::STALL;
 use crate::{
-    api::Api,
+    api::{self, Api},
     call::{Call, Progress, bytewise},
     checksum,
     content::Plaintext,
@@ -37,7 +37,13 @@ use crate::{
 };
 
 /// The headers that `s3s` needs to find the operation and read its XML.
-const ROUTING: [&str; 3] = ["content-length", "x-amz-copy-source", "x-amz-object-attributes"];
+const ROUTING: [&str; 5] = [
+    "content-length",
+    "x-amz-copy-source",
+    "x-amz-max-parts",
+    "x-amz-object-attributes",
+    "x-amz-part-number-marker",
+];
 
 pub(crate) struct Entry {
     operations: S3Service,
@@ -148,6 +154,9 @@ impl Entry {
             if answer.headers().contains_key(header::CONTENT_RANGE) {
                 *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
             }
+        }
+        if call.progress.operation.get() == Some(&"GetObjectAttributes") {
+            api::unquote_etag(answer.body_mut());
         }
         Ok(answer)
     }

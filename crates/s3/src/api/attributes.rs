@@ -1,77 +1,71 @@
-//! What a request says about a new object, apart from its content.
+//! `GetObjectAttributes`. As in Amazon S3, it needs the same rights and keys as a download.
 
-use s3s::{S3Result, s3_error};
-use strongroom_base::limits::gateway::HEADERS_BYTES_MAX;
+use s3s::{Body, S3Result, dto::*, s3_error};
 
-use super::tags;
-use crate::{
-    access::Access,
-    call::Call,
-    content::DataKeys,
-    gateway::Gateway,
-    records::{Id, Object, Pairs, Time},
-};
+use super::{download::Readable, page_size};
+use crate::{call::Call, checksum::with_checksum, encryption::CUSTOMER, gateway::Gateway, records};
 
-/// Headers that are stored with an object, and that a download can override.
-pub(super) const STANDARD: [&str; 6] = [
-    "cache-control",
-    "content-disposition",
-    "content-encoding",
-    "content-language",
-    "content-type",
-    "expires",
-];
-const METADATA: &str = "x-amz-meta-";
+const NAMES: [&str; 5] = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
 
-/// Has a write allowed. Returns the object without content, and the keys for that.
-pub(super) async fn new_object(
+pub(super) async fn get_object_attributes(
     gateway: &Gateway,
     call: &Call,
-    access: &Access<'_>,
-    name: String,
-) -> S3Result<(Object, DataKeys)> {
-    call.require_plain_write()?;
-    let headers = headers(call)?;
-    let sent = form_urlencoded::parse(call.header("x-amz-tagging").unwrap_or_default().as_bytes());
-    let tags = tags::checked(sent.into_owned())?;
-    let (encryption, keys) = access.encrypt(&name).await?;
-    gateway.catalog.prepare().await?;
-    encryption.announce(call);
-    let object = Object {
-        id: Id::ascending(),
-        name,
-        modified: Time::now(),
-        etag: String::new(),
-        checksum: None,
-        headers,
-        tags,
-        encryption,
-        bodies: Vec::new(),
-        multipart: None,
-    };
-    Ok((object, keys))
+    input: GetObjectAttributesInput,
+) -> S3Result<GetObjectAttributesOutput> {
+    let asked = input.object_attributes.iter().flat_map(|list| list.as_str().split(','));
+    let asked: Vec<_> = asked.map(str::trim).collect();
+    if let Some(other) = asked.iter().find(|name| !NAMES.contains(name)) {
+        return Err(s3_error!(InvalidArgument, "{other} is none of {}.", NAMES.join(", ")));
+    }
+    let [etag, checksum, parts, class, size] = NAMES.map(|name| asked.contains(&name));
+    let object = Readable::open(gateway, call, &input.bucket, &input.key, CUSTOMER).await?.object;
+    let checksum = object.checksum.as_ref().filter(|_| checksum).map(|stored| {
+        let checksum_type = Some(ChecksumType::from_static(stored.kind()));
+        with_checksum!(
+            Checksum { checksum_type, ..Default::default() },
+            Some(stored.without_count())
+        )
+    });
+    let has_parts = parts && object.multipart.is_some();
+    Ok(GetObjectAttributesOutput {
+        checksum,
+        e_tag: etag.then(|| object.e_tag()),
+        last_modified: Some(object.modified.shown()),
+        object_parts: has_parts.then(|| page(&object.bodies, &input)).transpose()?,
+        object_size: size.then(|| object.bytes().cast_signed()),
+        storage_class: class.then(|| StorageClass::from_static(StorageClass::STANDARD)),
+        ..Default::default()
+    })
 }
 
-fn headers(call: &Call) -> S3Result<Pairs> {
-    let kept = call
-        .headers
-        .iter()
-        .filter(|(name, _)| name.starts_with(METADATA) || STANDARD.contains(&name.as_str()));
-    let mut kept: Pairs = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
-    if kept.iter().map(|(name, value)| name.len() + value.chars().count()).sum::<usize>()
-        > HEADERS_BYTES_MAX
-    {
-        return Err(s3_error!(
-            MetadataTooLarge,
-            "The metadata of an object can have at most 8 KiB."
-        ));
+/// The parts are counted from 1 without gaps, as in a download.
+fn page(
+    bodies: &[records::Body],
+    input: &GetObjectAttributesInput,
+) -> S3Result<GetObjectAttributesParts> {
+    let (most, after) = (page_size(input.max_parts)?, input.part_number_marker.unwrap_or(0));
+    let mut later = bodies.iter().zip(1..).filter(|(_, number)| *number > after);
+    let part = |(body, number): (&records::Body, i32)| ObjectPart {
+        part_number: Some(number),
+        size: Some(body.bytes.cast_signed()),
+        ..Default::default()
+    };
+    let parts: Vec<_> = later.by_ref().take(most).map(part).collect();
+    Ok(GetObjectAttributesParts {
+        is_truncated: Some(later.next().is_some()),
+        max_parts: most.try_into().ok(),
+        next_part_number_marker: parts.last().and_then(|part| part.part_number),
+        part_number_marker: Some(after),
+        parts: Some(parts),
+        total_parts_count: bodies.len().try_into().ok(),
+    })
+}
+
+/// Takes the quotes off the entity tag in an answer. `s3s` always writes them, and Amazon S3 does not
+/// in this operation.
+pub(crate) fn unquote_etag(answer: &mut Body) {
+    if let Some(xml) = answer.bytes() {
+        let xml = String::from_utf8_lossy(&xml);
+        *answer = xml.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>").into();
     }
-    // That one describes the request, not the object.
-    if let Some((name, value)) = kept.remove_entry("content-encoding") {
-        let rest: Vec<_> = value.split(',').filter(|it| it.trim() != "aws-chunked").collect();
-        if !rest.is_empty() {
-            kept.insert(name, rest.join(",").trim().to_owned());
-        }
-    }
-    Ok(kept)
 }

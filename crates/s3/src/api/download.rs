@@ -13,7 +13,7 @@ use s3s::{
 };
 use strongroom_policy::Action;
 
-use super::{attributes::STANDARD, conditions, owner, private, require_no_version};
+use super::{conditions, new_object::STANDARD, owner, private, require_no_version};
 use crate::{
     call::{Call, bytewise},
     content::{self, DataKeys, Plaintext},
@@ -32,7 +32,7 @@ pub(super) struct Readable {
 }
 
 impl Readable {
-    async fn open(
+    pub(super) async fn open(
         gateway: &Gateway,
         call: &Call,
         bucket: &str,

@@ -9,7 +9,7 @@ use s3s::{
 use strongroom_base::limits::gateway::PARTS_MAX;
 use strongroom_policy::Action;
 
-use super::{attributes::new_object, download::Readable, owner, page_size, receive::Incoming};
+use super::{download::Readable, new_object::new_object, owner, page_size, receive::Incoming};
 use crate::{
     access::Access,
     call::Call,

@@ -6,7 +6,7 @@ use strongroom_base::limits::gateway::{BODY_BYTES_MAX, DELETIONS_MAX};
 use strongroom_policy::Action;
 
 use super::{
-    attributes::new_object, conditions, download::Readable, receive::Incoming, require_no_version,
+    conditions, download::Readable, new_object::new_object, receive::Incoming, require_no_version,
 };
 use crate::{
     access::Access,

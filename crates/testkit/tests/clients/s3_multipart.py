@@ -5,14 +5,18 @@ import hashlib
 import zlib
 
 from s3_common import (
-    CUSTOMER, CUSTOMER_KEY, METADATA, OTHER_CUSTOMER, PART_BYTES_MIN, WRONG_ETAG, at, b64, begin,
+    CUSTOMER, METADATA, OTHER_CUSTOMER, PART_BYTES_MIN, WRONG_ETAG, at, b64, begin,
     body, complete, expect, has, keys, kinds, md5, new_bucket, part, put, read, refused, run, s3,
 )
 
 # The odd size puts the boundary between the parts inside a block of any cipher.
 FIRST, LAST = body(PART_BYTES_MIN + 1), body(1000)
-# boto3 does not encode the customer's key for ListParts.
-ENCODED_KEY = {"SSECustomerKey": b64(CUSTOMER_KEY), "SSECustomerKeyMD5": b64(md5(CUSTOMER_KEY))}
+
+
+def encoded(customer):
+    """boto3 does not encode the customer's key for ListParts and GetObjectAttributes."""
+    key = customer["SSECustomerKey"]
+    return customer | {"SSECustomerKey": b64(key), "SSECustomerKeyMD5": b64(md5(key))}
 
 
 def crc(polynomial, size):
@@ -175,7 +179,7 @@ def checksums_of_uploads():
         for number, content in enumerate((FIRST, LAST), 1):
             value = checksum(algorithm, content)
             parts.append(part(upload, number, content, **value, **kind.read) | value)
-        key = CUSTOMER | ENCODED_KEY if kind.read else {}
+        key = encoded(CUSTOMER) if kind.read else {}
         # A listing uses no KMS key, so it must not reveal a digest of what such a key protects.
         under_kms = kind.write.get("ServerSideEncryption", "").startswith("aws:kms")
         shown = parts[1] | (dict.fromkeys(value) if under_kms else {})
@@ -206,9 +210,32 @@ def a_completion_without_the_key_confirms_no_checksum():
             refused("400 EntityTooSmall", complete, upload, [first | checksum("SHA256", guess), second])
 
 
+def attributes():
+    everything = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"]
+    ask = functools.partial(s3.get_object_attributes, ObjectAttributes=everything)
+    place, value = at(new_bucket()), checksum("SHA1", LAST)
+    refused("404 NoSuchKey", ask, **place)
+    etag = s3.put_object(**place, Body=LAST, **value, **CUSTOMER)["ETag"]
+    key = encoded(CUSTOMER)
+    refused("400 InvalidRequest", ask, **place)
+    refused("400 InvalidArgument", ask, **place, **encoded(OTHER_CUSTOMER))
+    refused("400 InvalidArgument", ask, **place, **key, ObjectAttributes=["Colour"])
+    whole = value | {"ChecksumType": "FULL_OBJECT"}
+    answer = ask(**place, **key)
+    has(answer, ETag=etag.strip('"'), Checksum=whole, ObjectSize=len(LAST), ObjectParts=None)
+    has(ask(**place, **key, ObjectAttributes=["StorageClass"]), StorageClass="STANDARD", ETag=None)
+
+    upload = begin(place)
+    complete(upload, [part(upload, 1, FIRST), part(upload, 2, LAST)])
+    first = ask(**place, MaxParts=1)["ObjectParts"]
+    has(first, TotalPartsCount=2, IsTruncated=True, Parts=[{"PartNumber": 1, "Size": len(FIRST)}])
+    rest = ask(**place, PartNumberMarker=first["NextPartNumberMarker"])["ObjectParts"]
+    has(rest, IsTruncated=False, Parts=[{"PartNumber": 2, "Size": len(LAST)}])
+
+
 if __name__ == "__main__":
     run(
         each_kind, refusals_leave_the_upload_usable, parts_need_the_customers_key,
         a_part_that_is_sent_again_keeps_its_etag, listings_and_abort, checksums_of_objects,
-        checksums_of_uploads, a_completion_without_the_key_confirms_no_checksum,
+        checksums_of_uploads, a_completion_without_the_key_confirms_no_checksum, attributes,
     )
