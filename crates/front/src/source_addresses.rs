@@ -10,7 +10,7 @@
 
 use std::{
     collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
+    net::IpAddr,
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
@@ -20,7 +20,7 @@ use strongroom_base::limits::{
     FRONT_ARRIVAL_MS, FRONT_PROBES_PER_SOURCE, FRONT_SOURCES_KEPT, FRONT_STREAMS_PER_SOURCE,
 };
 use strongroom_edge::budget::{Budget, Portion};
-use strongroom_net::Places;
+use strongroom_net::{Places, source_network};
 
 use crate::connection::Connection;
 
@@ -209,7 +209,7 @@ impl SourceAddresses {
 
     /// The entry for `address`. All its connections share it, as long as one is open.
     pub(crate) fn of(&self, address: IpAddr, now: Instant) -> Arc<SourceAddress> {
-        let network = network(address);
+        let network = source_network(address);
         let mut known = self.known.lock();
         if let Some(source) = known.get(&network) {
             return Arc::clone(source);
@@ -249,16 +249,6 @@ fn forget_quietest(
     let (forgotten, _, _) = idle.select_nth_unstable(FRONT_SOURCES_KEPT / 8);
     for (_, address) in forgotten {
         known.remove(address);
-    }
-}
-
-fn network(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) => {
-            let prefix = u128::from(address) >> 64 << 64;
-            IpAddr::V6(Ipv6Addr::from(prefix))
-        }
-        address => address,
     }
 }
 
@@ -340,14 +330,6 @@ mod tests {
         let _at_work = [first.1.begin(), second.1.begin()];
         assert!(open(&sources, 3, now + IDLE_LEAST).is_some());
         assert!(is_to_go(&other.1));
-    }
-
-    #[test]
-    fn hosts_of_one_ipv6_network_are_one_source() {
-        let of = |text: &str| network(text.parse().unwrap());
-        assert_eq!(of("2001:db8:0:1::1"), of("2001:db8:0:1:ffff::2"));
-        assert_ne!(of("2001:db8:0:1::1"), of("2001:db8:0:2::1"));
-        assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
     }
 
     #[test]

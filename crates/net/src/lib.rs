@@ -40,6 +40,7 @@ mod places;
 mod rest;
 mod roots;
 mod signing_request;
+mod source;
 mod stats;
 mod store;
 #[cfg(test)]
@@ -62,6 +63,7 @@ pub use listen::listen;
 pub use places::{Place, Places};
 pub use rest::read_rest;
 pub use signing_request::{CertificateKey, SigningRequest};
+pub use source::source_network;
 pub use stats::{AcceptorCounts, AcceptorStats};
 pub use store::{CertStore, ReloadCounts};
 pub use unread::{OnItsWay, Unread, hold_data, hold_headers};

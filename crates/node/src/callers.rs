@@ -17,11 +17,9 @@ use std::{
 
 use parking_lot::{Mutex, RwLock};
 use strongroom_base::{PrincipalId, limits};
+use strongroom_net::source_network;
 
-use crate::{
-    denials::{RateLimit, network},
-    metrics::operations,
-};
+use crate::{denials::RateLimit, metrics::operations};
 
 /// What stands for each operation without a rate of its own.
 const ANY: &str = "*";
@@ -111,7 +109,8 @@ impl Callers {
         (free, now): (usize, Instant),
     ) -> Result<Share, TooMuch> {
         let principal = tag.and_then(|tag| self.known.read().get(&tag).copied());
-        let account = principal.map_or(Account::Address(address.map(network)), Account::Principal);
+        let account =
+            principal.map_or(Account::Address(address.map(source_network)), Account::Principal);
         let mut all = self.taken.lock();
         if all.len() >= limits::CALLERS_KNOWN_MAX && !all.contains_key(&account) {
             all.retain(|_, taken| !taken.is_nothing(now));

@@ -7,15 +7,12 @@
 //! Other refusals don't count. Outsiders control how often an application that verifies their data
 //! is refused, so they could lock it out.
 
-use std::{
-    collections::HashMap,
-    net::{IpAddr, Ipv6Addr},
-    time::Instant,
-};
+use std::{collections::HashMap, net::IpAddr, time::Instant};
 
 use parking_lot::Mutex;
 use strongroom_base::{PrincipalId, limits};
 use strongroom_model::{Class, Refusal};
+use strongroom_net::source_network;
 
 struct Bucket {
     tokens: f64,
@@ -129,7 +126,7 @@ impl ShareEntries {
     /// Takes one entry from `peer` (`None`: its address is not known); false if its rate, or that
     /// of the node, is used up. A peer over its own rate takes nothing from the node's.
     pub(crate) fn take(&self, peer: Option<IpAddr>, now: Instant) -> bool {
-        peer.is_none_or(|peer| self.take_of(network(peer), now)) && self.node.take(now)
+        peer.is_none_or(|peer| self.take_of(source_network(peer), now)) && self.node.take(now)
     }
 
     fn take_of(&self, peer: IpAddr, now: Instant) -> bool {
@@ -142,15 +139,6 @@ impl ShareEntries {
             }
         }
         peers.entry(peer).or_insert_with(|| RateLimit::new(rate, now)).take(now)
-    }
-}
-
-/// What distinguishes one peer from another: its IPv4 address, or its IPv6 /64 network, because the
-/// holder of one address in it usually has all of them.
-pub(crate) fn network(peer: IpAddr) -> IpAddr {
-    match peer.to_canonical() {
-        IpAddr::V4(address) => address.into(),
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
     }
 }
 

@@ -109,6 +109,8 @@ pub struct StoreConfig {
 pub struct LimitsConfig {
     /// Connections at a time. Each has at most one request in progress.
     pub connections: usize,
+    /// The same from one address; 0: no bound. Without it: half of all.
+    pub connections_per_source: Option<usize>,
     /// A request waits this long for the cluster, milliseconds.
     pub cluster_timeout_ms: u64,
 }
@@ -116,7 +118,7 @@ pub struct LimitsConfig {
 impl Default for LimitsConfig {
     fn default() -> Self {
         // The time is enough for an election.
-        Self { connections: 1024, cluster_timeout_ms: 5000 }
+        Self { connections: 1024, connections_per_source: None, cluster_timeout_ms: 5000 }
     }
 }
 

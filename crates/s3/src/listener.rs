@@ -1,5 +1,7 @@
 //! Connections of clients: HTTP/1.1 over TLS, as Amazon S3 has it.
 
+mod sources;
+
 use std::{
     convert::Infallible,
     io,
@@ -26,7 +28,9 @@ use tokio::{
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::sources::Sources;
 use crate::{
+    config::LimitsConfig,
     entry::{self, Entry, STALL},
     monitor::Metrics,
     records::Id,
@@ -52,12 +56,19 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Serves up to `connections` at a time. Further ones wait in the system's queue.
-    pub(crate) async fn run(self: Arc<Self>, tcp: TcpListener, connections: usize) {
-        let places = Arc::new(Semaphore::new(connections));
+    /// Serves up to `limits.connections` at a time. Further ones wait in the system's queue. Those of an
+    /// address that is over its own bound are closed.
+    pub(crate) async fn run(self: Arc<Self>, tcp: TcpListener, limits: LimitsConfig) {
+        let places = Arc::new(Semaphore::new(limits.connections));
+        let sources =
+            Sources::new(limits.connections_per_source.unwrap_or(limits.connections.div_ceil(2)));
         while let Ok(place) = Arc::clone(&places).acquire_owned().await {
             match tcp.accept().await {
                 Ok((tcp, remote)) => {
+                    let Some(counted) = sources.admit(remote.ip()) else {
+                        self.metrics.refused_connections.inc();
+                        continue;
+                    };
                     let (listener, requests) = (Arc::clone(&self), TaskTracker::new());
                     self.tasks.spawn(async move {
                         if let Err(error) =
@@ -67,7 +78,7 @@ impl Listener {
                         }
                         requests.close();
                         requests.wait().await;
-                        drop(place);
+                        drop((place, counted));
                     });
                 }
                 Err(error) => {

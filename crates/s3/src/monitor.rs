@@ -4,7 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use axum::{Router, routing::get};
 use http::StatusCode;
-use prometheus::{HistogramVec, IntCounterVec, Registry, TextEncoder, histogram_opts, opts};
+use prometheus::{
+    HistogramVec, IntCounter, IntCounterVec, Registry, TextEncoder, histogram_opts, opts,
+};
 use s3s::S3Result;
 use strongroom_client::proto::WhoAmIRequest;
 
@@ -14,6 +16,7 @@ pub(crate) struct Metrics {
     registry: Registry,
     requests: IntCounterVec,
     durations: HistogramVec,
+    pub(crate) refused_connections: IntCounter,
 }
 
 impl Metrics {
@@ -25,10 +28,15 @@ impl Metrics {
             "Time until the answer began."
         );
         let durations = HistogramVec::new(durations, &["operation"])?;
+        let refused_connections = IntCounter::new(
+            "strongroom_s3_connections_refused_total",
+            "Connections that were closed because their address had too many.",
+        )?;
         let registry = Registry::new();
+        registry.register(Box::new(refused_connections.clone()))?;
         registry.register(Box::new(requests.clone()))?;
         registry.register(Box::new(durations.clone()))?;
-        Ok(Self { registry, requests, durations })
+        Ok(Self { registry, requests, durations, refused_connections })
     }
 
     pub(crate) fn answered(&self, operation: &str, status: StatusCode, time: Duration) {
@@ -61,4 +69,23 @@ pub(crate) async fn ready(gateway: &Gateway) -> S3Result<()> {
         .await
         .map_err(|error| errors::cluster(&error))?;
     gateway.catalog.prepare().await
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_interface::{Item, hold};
+
+    use super::*;
+
+    #[test]
+    fn metrics_are_as_recorded() {
+        let metrics = Metrics::new().unwrap();
+        // A metric with labels appears once it has values for them.
+        metrics.answered("GetObject", StatusCode::OK, Duration::ZERO);
+        let items = metrics.registry.gather().into_iter().map(|family| {
+            let labels = family.get_metric()[0].get_label().iter();
+            labels.fold(Item::new(family.name()), |item, it| item.with(format!("by {}", it.name())))
+        });
+        hold("metrics", "gateway", items);
+    }
 }

@@ -97,7 +97,7 @@ impl Server {
             closing: closing.clone(),
             tasks: TaskTracker::new(),
         });
-        let serving = Arc::clone(&listener).run(client, gateway.config.limits.connections);
+        let serving = Arc::clone(&listener).run(client, gateway.config.limits.clone());
         let chores = chores(gateway, Arc::clone(&listener));
         let all =
             async { tokio::join!(serving, chores, axum::serve(monitor, router).into_future()) };

@@ -115,3 +115,21 @@ async fn bucket_policies_allow_and_deny(site: &Site, reader: &AwsClient) {
     refused(site.client.s3("DELETE", "/data?policy=", &[], "").await, "403 AccessDenied");
     site.command(&["remove-policy", "data"]).unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_address_can_t_take_all_connections() {
+    let site = Site::new("s3-connections", 1, "limits.connections = 6").await;
+    let address = site.client.endpoint.trim_start_matches("https://").parse().unwrap();
+    let mut silent = Vec::new();
+    for _ in 0..10 {
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind(([127, 0, 0, 2], 0).into()).unwrap();
+        silent.push(socket.connect(address).await.unwrap());
+    }
+    // With a new connection, which is accepted after those.
+    let client = site.gateway.client((site.client.id.clone(), site.client.secret.clone()));
+    client.unwrap().s3("HEAD", "/data", &[], "").await.unwrap();
+    let metrics = site.gateway.fetch("/metrics").await.unwrap();
+    assert!(metrics.contains("strongroom_s3_connections_refused_total 7\n"), "{metrics}");
+    site.finish().await;
+}
