@@ -1,8 +1,12 @@
 //! Requests to an S3 gateway. Nothing is repeated, and names must need no percent-encoding.
 
 use anyhow::{Context as _, bail};
+use aws_lc_rs::hmac;
 use bytes::Bytes;
+use data_encoding::BASE64;
+use jiff::{SignedDuration, Timestamp};
 use reqwest::{Body, Response};
+use serde_json::json;
 
 use super::{AwsClient, Target};
 
@@ -37,8 +41,7 @@ impl Sse {
     /// The headers of an upload.
     #[must_use]
     pub fn to_write(self, key_id: &str) -> Headers {
-        let (key, of_customer) =
-            (("-aws-kms-key-id", key_id), data_encoding::BASE64.encode(Self::CUSTOMER_KEY));
+        let (key, of_customer) = (("-aws-kms-key-id", key_id), BASE64.encode(Self::CUSTOMER_KEY));
         let ends = match self {
             Self::Default => vec![],
             Self::S3 => vec![("", "AES256")],
@@ -69,6 +72,16 @@ fn xml_texts(xml: &str, name: &str) -> Vec<String> {
     xml.split(&start).skip(1).filter_map(|rest| rest.split('<').next()).map(Into::into).collect()
 }
 
+async fn accepted(answer: Response) -> anyhow::Result<Response> {
+    let status = answer.status();
+    if status.is_success() {
+        return Ok(answer);
+    }
+    let xml = answer.text().await?;
+    let [code, message] = ["Code", "Message"].map(|name| xml_texts(&xml, name).concat());
+    bail!("{} {code}: {message}", status.as_u16())
+}
+
 impl AwsClient {
     /// Sends a request to S3. The parameters in `target` must be sorted, each with its `=`.
     ///
@@ -86,18 +99,44 @@ impl AwsClient {
         let own = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let headers: Vec<_> = own.chain([("x-amz-content-sha256", UNSIGNED)]).collect();
         let to = Target { service: "s3", path: target, headers: &headers, unsigned: &[] };
-        let answer = self.signed(method.parse()?, to, UNSIGNED).body(body).send().await?;
-        let status = answer.status();
-        if status.is_success() {
-            return Ok(answer);
-        }
-        let xml = answer.text().await?;
-        bail!(
-            "{} {}: {}",
-            status.as_u16(),
-            xml_texts(&xml, "Code").concat(),
-            xml_texts(&xml, "Message").concat()
-        )
+        accepted(self.signed(method.parse()?, to, UNSIGNED).body(body).send().await?).await
+    }
+
+    /// Uploads an object by an HTML form, with these further fields. It is signed by Version 2.
+    ///
+    /// # Errors
+    ///
+    /// As for [`AwsClient::s3`].
+    pub async fn post_form(
+        &self,
+        path: &str,
+        fields: Headers,
+        content: &[u8],
+    ) -> anyhow::Result<()> {
+        const BOUNDARY: &str = "boundary-of-the-form";
+        let (bucket, name) = path[1..].split_once('/').context("the path names no object")?;
+        let mut fields = [vec![("key".to_owned(), name.to_owned())], fields].concat();
+        let named = fields.iter().map(|(name, value)| json!({ name: value }));
+        let conditions: Vec<_> = named.chain([json!({ "bucket": bucket })]).collect();
+        let end = (Timestamp::now() + SignedDuration::from_hours(1)).strftime("%FT%TZ").to_string();
+        let policy = json!({ "expiration": end, "conditions": conditions }).to_string();
+        let policy = BASE64.encode(policy.as_bytes());
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, self.secret.as_bytes());
+        let signature = BASE64.encode(hmac::sign(&key, policy.as_bytes()).as_ref());
+        let own =
+            [("AWSAccessKeyId", self.id.clone()), ("policy", policy), ("signature", signature)];
+        fields.extend(own.map(|(name, value)| (name.to_owned(), value)));
+        let head = |name: &str| {
+            format!("--{BOUNDARY}\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n")
+        };
+        let before: String =
+            fields.iter().map(|(name, value)| head(name) + value + "\r\n").collect();
+        let (before, after) = (before + &head("file"), format!("\r\n--{BOUNDARY}--\r\n"));
+        let request = self.http.post(format!("{}/{bucket}", self.endpoint));
+        let request =
+            request.header("content-type", format!("multipart/form-data; boundary={BOUNDARY}"));
+        let body = [before.as_bytes(), content, after.as_bytes()].concat();
+        accepted(request.body(body).send().await?).await.map(drop)
     }
 
     /// Downloads an object.

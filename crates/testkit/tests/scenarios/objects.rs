@@ -1,5 +1,6 @@
 //! The S3 gateway.
 
+mod kills;
 mod outages;
 mod programs;
 mod rights;
