@@ -7,6 +7,7 @@ mod debian;
 mod licences;
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     fs,
     os::unix::fs::PermissionsExt as _,
@@ -41,11 +42,21 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         ["--profile", profile @ ("release" | "dev")] => profile,
         _ => bail!(USAGE),
     };
+    pack(&format!("build strongroom with the profile {profile}"), || {
+        build_in_profile(program::SERVER, profile)
+    })
+}
+
+/// The same with the program that `build` makes; `doing` names that step.
+pub(crate) fn pack(
+    doing: &str,
+    build: impl FnOnce() -> anyhow::Result<BTreeMap<String, PathBuf>>,
+) -> anyhow::Result<bool> {
     prerequisites::ensure()?;
     let mut steps = Steps::new();
     let mut release = None;
-    steps.step(&format!("build strongroom with the profile {profile}"), || {
-        let programs = build_in_profile(program::SERVER, profile)?;
+    steps.step(doing, || {
+        let programs = build()?;
         let binary = program::find(&programs, program::SERVER)?;
         let out = root().join("target/dist");
         // Leftovers of an earlier call would be in the checksums.

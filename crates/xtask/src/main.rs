@@ -13,6 +13,7 @@
 )]
 
 mod bench;
+mod boot;
 mod cargo;
 mod check;
 mod demo;
@@ -68,6 +69,8 @@ Tasks:
                  open; run it once for each release
   upgrade        builds the program of the first release, or of a COMMIT, and upgrades a cluster
                  of it node by node under load
+  boot           boots Debian with the package in qemu: a cluster unlocks its disks and gives a
+                 service its secret, until the key is disabled. Needs root
   graph          prints which of our crates imports which
   help           prints this text
 ";
@@ -86,6 +89,7 @@ fn main() -> ExitCode {
         Some("fuzz") => fuzz::run(&rest),
         Some("fixture") => fixture::run(&rest),
         Some("upgrade") => upgrade::run(&rest),
+        Some("boot") if rest.is_empty() => boot::run(),
         Some("pictures") if rest.is_empty() => test::pictures(),
         Some("record") if rest.is_empty() => record::run(),
         Some("check") if rest.is_empty() => check::run(),

@@ -93,6 +93,17 @@ pub(crate) fn ensure_for_tests() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Installs the package of each program that is missing.
+///
+/// # Errors
+///
+/// As for [`ensure`].
+pub(crate) fn ensure_programs(programs: &[(&str, &str)]) -> anyhow::Result<()> {
+    let missing = programs.iter().filter(|(program, _)| !works(program.as_ref()));
+    let packages: Vec<_> = missing.map(|(_, package)| *package).collect();
+    if packages.is_empty() { Ok(()) } else { install(&packages) }
+}
+
 /// What is missing, in words.
 fn missing() -> Vec<&'static str> {
     let mut missing = Vec::new();
@@ -205,10 +216,13 @@ fn install(wanted: &[&str]) -> anyhow::Result<()> {
         .with_context(|| format!("install by hand and try again: {packages}"))
 }
 
+pub(crate) fn is_root() -> bool {
+    Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n")
+}
+
 /// The prefix for a command that only root may run; `None` if there is no way.
 fn privilege() -> Option<&'static [&'static str]> {
-    let root = Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n");
-    if root {
+    if is_root() {
         return Some(&[]);
     }
     let sudo = Command::new("sudo")
