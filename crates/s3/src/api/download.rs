@@ -3,7 +3,6 @@
 use std::{ops::Range, sync::Arc};
 
 use futures::{StreamExt as _, TryStreamExt as _};
-use http::StatusCode;
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::{
@@ -18,10 +17,9 @@ use crate::{
     call::{Call, bytewise},
     content::{self, DataKeys, Plaintext},
     encryption::{CUSTOMER, MODE, SOURCE_CUSTOMER},
-    errors,
     gateway::Gateway,
     objects::Lease,
-    records::Object,
+    records::{Body, Object},
 };
 
 /// An object that the caller may read.
@@ -42,6 +40,12 @@ impl Readable {
         let (access, found) =
             tokio::join!(gateway.access(call, bucket), gateway.object(bucket, name));
         let access = access?;
+        // A request for a part that does not exist needs no key.
+        let part = call.query.get("partNumber").filter(|_| headers == CUSTOMER);
+        let found = found.and_then(|found| match part.and_then(|number| number.parse().ok()) {
+            Some(number) => part_of(&found.0, number).map(drop).map(|()| found),
+            None => Ok(found),
+        });
         let (object, lease) = access.reveal(Action::GetObject, name, found).await?;
         let keys = access.decrypt(Action::GetObject, name, &object.encryption, headers).await?;
         Ok(Self { object, keys, lease })
@@ -179,21 +183,19 @@ fn range(call: &Call, object: &Object, part: Option<i32>) -> S3Result<Option<Ran
             Err(_) => Err(s3_error!(InvalidRange, "The object has {} bytes.", object.bytes())),
         },
         (None, Some(number)) => {
-            let count = object.bodies.len();
-            let through =
-                usize::try_from(number).ok().and_then(|number| object.bodies.get(..number));
-            let (own, before) = through.and_then(<[_]>::split_last).ok_or_else(|| {
-                errors::custom(
-                    StatusCode::RANGE_NOT_SATISFIABLE,
-                    "InvalidPartNumber",
-                    format!("The object has {count} parts."),
-                )
-            })?;
+            let (own, before) = part_of(object, number)?;
             if object.multipart.is_some() {
-                call.answer("x-amz-mp-parts-count", &count.to_string());
+                call.answer("x-amz-mp-parts-count", &object.bodies.len().to_string());
             }
             let start: u64 = before.iter().map(|body| body.bytes).sum();
             Ok(Some(start..start + own.bytes))
         }
     }
+}
+
+/// The body of a part, and those before it.
+fn part_of(object: &Object, number: i32) -> S3Result<(&Body, &[Body])> {
+    let through = usize::try_from(number).ok().and_then(|number| object.bodies.get(..number));
+    let missing = || s3_error!(InvalidPart, "The object has {} parts.", object.bodies.len());
+    through.and_then(<[_]>::split_last).ok_or_else(missing)
 }

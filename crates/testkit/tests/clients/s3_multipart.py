@@ -64,6 +64,7 @@ def each_kind():
         has(kind.check_stored(place, FIRST + LAST), ETag=etag, Metadata=METADATA, TagCount=1)
         expect(read(place, Range=border, **kind.read), FIRST[-100:] + LAST[:100])
         expect(read(place, PartNumber=2, **kind.read), LAST)
+        refused("400 InvalidPart", read, place, PartNumber=3)
         head = s3.head_object(**place, PartNumber=1, **kind.read)
         has(head, PartsCount=2, ContentLength=len(FIRST))
 
