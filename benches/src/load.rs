@@ -209,6 +209,12 @@ impl Counted {
     }
 }
 
+/// Makes one call at a time.
+pub trait Calling: Send + 'static {
+    /// Calls once. `pick` is a random number, to choose a key.
+    fn call(&mut self, pick: usize) -> impl Future<Output = Result<(), Status>> + Send;
+}
+
 /// Who calls, over one lane.
 #[derive(Clone)]
 struct Caller {
@@ -234,8 +240,9 @@ impl Caller {
             message: Message::of(target.call, key),
         }
     }
+}
 
-    /// Calls once, with the key that `pick` falls on.
+impl Calling for Caller {
     async fn call(&mut self, pick: usize) -> Result<(), Status> {
         let other = (self.keys.len() > 1).then(|| &self.keys[pick % self.keys.len()]);
         match &self.message {

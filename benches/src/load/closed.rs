@@ -21,7 +21,7 @@ use hdrhistogram::Histogram;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::task::JoinSet;
 
-use super::{Caller, Counted, LEAD_IN, Reading, Slice, Target, micros};
+use super::{Caller, Calling, Counted, LEAD_IN, Reading, Slice, Target, micros};
 
 /// Pause after a refusal, so that a server that refuses isn't asked without end.
 const BACKOFF: Duration = Duration::from_millis(5);
@@ -40,18 +40,32 @@ pub async fn slice(
     in_flight: usize,
     length: Duration,
 ) -> anyhow::Result<Slice> {
+    let callers = (0..in_flight).map(|position| Caller::of(target, position));
+    slice_of(callers, target.servers, length).await
+}
+
+/// The same with any callers, which the processes `servers` answer.
+///
+/// # Errors
+///
+/// As for [`slice()`].
+pub async fn slice_of(
+    all: impl Iterator<Item = impl Calling>,
+    servers: &[u32],
+    length: Duration,
+) -> anyhow::Result<Slice> {
     let phase = Arc::new(AtomicU8::new(WARMING));
     let mut callers = JoinSet::new();
-    for position in 0..in_flight {
+    for (position, caller) in all.enumerate() {
         let random = StdRng::seed_from_u64(position as u64);
-        callers.spawn(calls(Caller::of(target, position), random, Arc::clone(&phase)));
+        callers.spawn(calls(caller, random, Arc::clone(&phase)));
     }
     tokio::time::sleep(LEAD_IN).await;
-    let before = Reading::take(target.servers)?;
+    let before = Reading::take(servers)?;
     phase.store(COUNTING, Ordering::Relaxed);
     tokio::time::sleep(length).await;
     phase.store(OVER, Ordering::Relaxed);
-    let after = Reading::take(target.servers)?;
+    let after = Reading::take(servers)?;
 
     let mut slice = after.since(&before);
     while let Some(counted) = callers.join_next().await {
@@ -61,7 +75,7 @@ pub async fn slice(
 }
 
 /// Calls until the slice is over.
-async fn calls(mut caller: Caller, mut random: StdRng, phase: Arc<AtomicU8>) -> Counted {
+async fn calls(mut caller: impl Calling, mut random: StdRng, phase: Arc<AtomicU8>) -> Counted {
     let mut counted = Counted::default();
     loop {
         let pick = random.random_range(0..usize::MAX);

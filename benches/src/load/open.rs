@@ -17,7 +17,7 @@ use anyhow::Context as _;
 use rand::{RngExt as _, SeedableRng as _, rngs::StdRng};
 use tokio::{runtime::Handle, sync::Semaphore};
 
-use super::{Caller, Counted, LEAD_IN, Reading, Slice, Target};
+use super::{Caller, Calling as _, Counted, LEAD_IN, Reading, Slice, Target};
 
 /// Calls that wait for an answer at most. Beyond it calls are made late, and
 /// their latencies say so.

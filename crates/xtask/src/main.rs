@@ -55,6 +55,7 @@ Tasks:
   bench quick    builds the workspace and measures the main ratios; takes two minutes
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
+  bench peers    measures data keys beside three nodes of OpenBao; takes two minutes
   bench full     runs all benchmarks; takes hours. See --help
   jepsen [args]  builds the workspace and tests a cluster under faults (see --help):
                  --short (two minutes), --nemesis, --workload, --time, --nodes, --seed,

@@ -6,7 +6,6 @@
 use std::{
     fs,
     net::SocketAddr,
-    path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::Arc,
     time::{Duration, Instant},
@@ -21,7 +20,7 @@ use strongroom_benches::{
     load::{Call, Target, closed, histogram, quantile_ms},
     stats::Sample,
 };
-use strongroom_testkit::{AwsClient, create_access_key, free_address, python, wait};
+use strongroom_testkit::{AwsClient, create_access_key, free_address, wait};
 use tokio::task::JoinSet;
 
 use crate::{report::Figures, stand};
@@ -53,7 +52,8 @@ struct Moto(Child, SocketAddr);
 
 impl Moto {
     async fn start() -> anyhow::Result<Self> {
-        let programs = install().context("moto comes from PyPI, and needs python3 with venv")?;
+        let programs = stand::install("moto", REQUIREMENTS)
+            .context("moto comes from PyPI, and needs python3 with venv")?;
         let address = free_address()?;
         let mut command = Command::new(programs.join("moto_server"));
         command.args(["-H", "127.0.0.1", "-p", &address.port().to_string()]);
@@ -72,15 +72,6 @@ impl Drop for Moto {
         let _gone = self.0.kill();
         let _ended = self.0.wait();
     }
-}
-
-/// Installs moto beside this program, once.
-fn install() -> anyhow::Result<PathBuf> {
-    let program = std::env::current_exe()?;
-    let folder = program.parent().unwrap_or(Path::new(".")).join("moto");
-    let requirements = folder.with_extension("txt");
-    fs::write(&requirements, REQUIREMENTS)?;
-    Ok(python::environment(&folder, &requirements)?)
 }
 
 /// Where a client of AWS calls, with which key.

@@ -19,8 +19,10 @@ mod joining;
 mod keys;
 mod measured;
 mod objects;
+mod openbao;
 mod outages;
 mod pages;
+mod peers;
 mod progress;
 mod quick;
 mod report;
@@ -61,6 +63,8 @@ enum What {
     Rights(rights::Rights),
     /// Compare the protocol of AWS KMS with moto, a stand-in for it, and with gRPC
     Aws(aws::Aws),
+    /// Compare data keys with those of three nodes of OpenBao
+    Peers(peers::Peers),
     /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
     Objects(objects::Objects),
 }
@@ -76,6 +80,7 @@ async fn main() -> anyhow::Result<()> {
         What::Uses(uses) => uses.run().await.map(listed)?,
         What::Rights(rights) => rights.run().await.map(listed)?,
         What::Aws(aws) => aws.run().await.map(listed)?,
+        What::Peers(peers) => peers.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };
     print!("{text}");

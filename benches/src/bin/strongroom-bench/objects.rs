@@ -12,7 +12,6 @@ use anyhow::{Context as _, ensure};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use bytes::Bytes;
 use clap::Args;
-use strongroom_benches::stats::Sample;
 use strongroom_testkit::{AwsClient, Gateway, Sse, create_access_key};
 use tokio::task::JoinSet;
 
@@ -108,13 +107,6 @@ fn name(sse: Sse) -> &'static str {
     }
 }
 
-fn add(figures: &mut Figures, name: &str, values: Vec<f64>, unit: &'static str) {
-    let sample = Sample::new(values);
-    figures.round(name, sample.median(), 0, unit);
-    let spread = (sample.quantile(1.0) - sample.quantile(0.0)) / 2.0 / sample.median();
-    figures.round(format!("{name}: half the range of the rounds"), spread * 100.0, 0, "%");
-}
-
 impl Objects {
     pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
         let cluster = stand::cluster("objects", 3).serving().await?;
@@ -145,10 +137,10 @@ impl Objects {
                 }
             }
             for (sse, method, rates) in rates {
-                add(&mut figures, &format!("{kib} KiB, {method}, {}", name(sse)), rates, unit);
+                figures.rounds(&format!("{kib} KiB, {method}, {}", name(sse)), rates, 0, unit);
             }
         }
-        add(&mut figures, "AES-256-GCM alone, one core", limits, "MiB/s");
+        figures.rounds("AES-256-GCM alone, one core", limits, 0, "MiB/s");
         let status =
             fs::read_to_string(format!("/proc/{}/status", gateway.pid().context("no gateway")?))?;
         let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1);

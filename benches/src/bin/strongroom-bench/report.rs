@@ -3,6 +3,7 @@
 use std::{fmt, time::Duration};
 
 use serde_json::{Map, Value, json};
+use strongroom_benches::stats::Sample;
 
 /// Figures in the order in which they are shown.
 #[derive(Clone, Default)]
@@ -29,6 +30,14 @@ impl Figures {
     ) {
         let scale = 10f64.powi(digits);
         self.add(name, (value * scale).round() / scale, unit);
+    }
+
+    /// The median of a figure's rounds, and their spread.
+    pub(crate) fn rounds(&mut self, name: &str, values: Vec<f64>, digits: i32, unit: &'static str) {
+        let sample = Sample::new(values);
+        self.round(name, sample.median(), digits, unit);
+        let spread = (sample.quantile(1.0) - sample.quantile(0.0)) / 2.0 / sample.median();
+        self.round(format!("{name}: half the range of the rounds"), spread * 100.0, 0, "%");
     }
 
     /// A time in milliseconds.

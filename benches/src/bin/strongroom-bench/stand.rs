@@ -1,13 +1,13 @@
 //! A cluster with the echo beside it, and connections to both.
 
-use std::{num::NonZero, sync::Arc, thread::available_parallelism};
+use std::{fs, num::NonZero, path::PathBuf, sync::Arc, thread::available_parallelism};
 
 use strongroom_benches::{
     lanes::{Lanes, Server},
     limit::EchoProcess,
     load::{Call, Target},
 };
-use strongroom_testkit::{Builder, Cluster, Node};
+use strongroom_testkit::{Builder, Cluster, Node, python};
 
 /// A cluster whose `nodes` divide the cores of this machine among them, as each would have
 /// all cores of its own.
@@ -74,4 +74,12 @@ impl Stand {
 /// The nodes with their addresses.
 pub(crate) fn servers(nodes: &[Arc<Node>]) -> anyhow::Result<Vec<Server>> {
     nodes.iter().map(|node| Ok(Server { node: node.id, address: node.client_address()? })).collect()
+}
+
+/// Installs packages of PyPI beside this program, once. Returns the folder of their programs.
+pub(crate) fn install(name: &str, requirements: &str) -> anyhow::Result<PathBuf> {
+    let folder = std::env::current_exe()?.with_file_name(name);
+    let file = folder.with_extension("txt");
+    fs::write(&file, requirements)?;
+    Ok(python::environment(&folder, &file)?)
 }
