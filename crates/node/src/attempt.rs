@@ -40,7 +40,7 @@ use crate::{
     caller::Caller,
     clock,
     core::Core,
-    entropy::{OsEntropy, random_id},
+    entropy::{CallEntropy, pooled_id},
     errors,
     ledger::{Attempt, Settled},
     lifecycle::Secrets,
@@ -143,13 +143,14 @@ pub(crate) async fn commit<R: Send>(
     core: &Core,
     caller: &Caller,
     effect: Effect,
-    decide: impl Fn(&Basis<'_>, &Authenticated, &mut OsEntropy) -> Result<Decided<R>, ReadError>
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
     + Send
     + Sync,
 ) -> Result<R, Status> {
+    let entropy = if effect == Effect::Use { CallEntropy::Pooled } else { CallEntropy::Direct };
     let think = |confirmed| {
         let thought = Ground::new(core, caller, confirmed).and_then(|ground| {
-            let round = round(&ground, caller, &decide)?;
+            let round = round(&ground, caller, &decide, entropy)?;
             Ok((ground, round))
         });
         future::ready(thought)
@@ -405,7 +406,8 @@ async fn deny<R>(
 fn round<R>(
     ground: &Ground<'_>,
     caller: &Caller,
-    decide: &impl Fn(&Basis<'_>, &Authenticated, &mut OsEntropy) -> Result<Decided<R>, ReadError>,
+    decide: &impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>,
+    mut entropy: CallEntropy,
 ) -> Result<Round<R>, Status> {
     let rows = ground.rows();
     let basis = ground.basis(&rows);
@@ -417,7 +419,7 @@ fn round<R>(
     };
     counted(ground.core, caller, &authenticated);
     within_denials(ground.core, &authenticated)?;
-    match decide(&basis, &authenticated, &mut OsEntropy) {
+    match decide(&basis, &authenticated, &mut entropy) {
         Ok(decided) => Ok(Round::Decided { authenticated, decided }),
         Err(_) if rows.abandoned() => Err(ground.abandoned()),
         Err(error) => unreadable(error),
@@ -471,7 +473,7 @@ async fn settle(ground: &Ground<'_>, caller: &Caller, decision: &Decision) -> Se
     let core = ground.core;
     let circumstances = record::circumstances(core, Some(caller));
     let mut sealer = KeyringSealer::new(ground.secrets.keyring(), ground.secrets.cluster.history);
-    let encoded = model::encode_transaction(decision, &circumstances, random_id(), &mut sealer);
+    let encoded = model::encode_transaction(decision, &circumstances, pooled_id(), &mut sealer);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Settled::TooLarge };
     core.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await
 }

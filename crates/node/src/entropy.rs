@@ -1,6 +1,22 @@
 //! The operating system's generator as the entropy of the pure crates.
 
+use std::{
+    cell::RefCell,
+    time::{Duration, Instant},
+};
+
 use strongroom_crypto::Entropy;
+use strongroom_secmem::Secret;
+
+/// Enough for about twenty uses of a key.
+const POOL_BYTES: usize = 2048;
+/// Older bytes are not used. A virtual machine that is restored twice with its memory would repeat
+/// them, while the kernel's generator would notice.
+const POOL_LIFE: Duration = Duration::from_millis(10);
+
+thread_local! {
+    static POOL: RefCell<Option<Pool>> = const { RefCell::new(None) };
+}
 
 /// `getrandom(2)`.
 #[derive(Clone, Copy, Debug, Default)]
@@ -14,6 +30,58 @@ impl Entropy for OsEntropy {
     fn fill(&mut self, bytes: &mut [u8]) {
         getrandom::fill(bytes).expect("the operating system gives entropy");
     }
+}
+
+/// The entropy of a call.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum CallEntropy {
+    /// A system call for each request: for key material, tokens and everything else that is stored.
+    Direct,
+    /// The same bytes, fetched ahead for many requests: for the data keys, nonces and ids of uses.
+    Pooled,
+}
+
+impl Entropy for CallEntropy {
+    fn fill(&mut self, bytes: &mut [u8]) {
+        match self {
+            Self::Pooled if bytes.len() <= POOL_BYTES / 8 => {
+                POOL.with_borrow_mut(|pool| Pool::take(pool, bytes, Instant::now()));
+            }
+            _ => OsEntropy.fill(bytes),
+        }
+    }
+}
+
+/// Random bytes in secret memory. Those before `used` were handed out, and are wiped.
+///
+/// A forked child would find only zeros here. A node does not fork.
+struct Pool {
+    bytes: Secret<POOL_BYTES>,
+    used: usize,
+    filled: Instant,
+}
+
+impl Pool {
+    fn take(slot: &mut Option<Self>, bytes: &mut [u8], now: Instant) {
+        slot.take_if(|pool| pool.used + bytes.len() > POOL_BYTES || now - pool.filled > POOL_LIFE);
+        let pool = slot.get_or_insert_with(|| Self {
+            bytes: Secret::init_with(|bytes| OsEntropy.fill(bytes)),
+            used: 0,
+            filled: now,
+        });
+        let taken = &mut pool.bytes.expose_mut()[pool.used..][..bytes.len()];
+        bytes.copy_from_slice(taken);
+        taken.fill(0);
+        pool.used += bytes.len();
+    }
+}
+
+/// Sixteen random bytes, for the id of a request or an attempt.
+#[must_use]
+pub(crate) fn pooled_id() -> [u8; 16] {
+    let mut bytes = [0; 16];
+    CallEntropy::Pooled.fill(&mut bytes);
+    bytes
 }
 
 /// Sixteen random bytes, for an id.
@@ -30,4 +98,36 @@ pub(crate) fn random_u64() -> u64 {
     let mut bytes = [0; 8];
     OsEntropy.fill(&mut bytes);
     u64::from_be_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+
+    use super::*;
+
+    #[test]
+    fn the_pool_hands_out_each_byte_once_and_keeps_none_of_them() {
+        let (mut slot, now, mut seen) = (None, Instant::now(), HashSet::new());
+        for len in (16..=256).cycle().take(2000) {
+            let mut bytes = vec![0; len];
+            Pool::take(&mut slot, &mut bytes, now);
+            for part in bytes.windows(12) {
+                assert!(part != [0; 12] && seen.insert(part.to_vec()));
+            }
+            let pool = slot.as_ref().unwrap();
+            assert!(pool.bytes.expose()[..pool.used].iter().all(|byte| *byte == 0));
+        }
+    }
+
+    #[test]
+    fn old_bytes_are_not_handed_out() {
+        let (mut slot, now, mut bytes) = (None, Instant::now(), [0; 16]);
+        Pool::take(&mut slot, &mut bytes, now);
+        let ahead = slot.as_ref().unwrap().bytes.expose()[16..48].to_vec();
+        Pool::take(&mut slot, &mut bytes, now + POOL_LIFE);
+        assert_eq!(bytes, ahead[..16]);
+        Pool::take(&mut slot, &mut bytes, now + 2 * POOL_LIFE);
+        assert_ne!(bytes, ahead[16..]);
+    }
 }

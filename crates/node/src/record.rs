@@ -10,16 +10,16 @@ use crate::{
     caller::Caller,
     clock,
     core::Core,
-    entropy::{OsEntropy, random_id},
+    entropy::{CallEntropy, OsEntropy, pooled_id},
 };
 
 /// The circumstances of an attempt that begins now; `None` for the node's own act.
 #[must_use]
 pub(crate) fn circumstances(core: &Core, caller: Option<&Caller>) -> Circumstances {
     Circumstances {
-        attempt: AttemptId::from_random(random_id()),
+        attempt: AttemptId::from_random(pooled_id()),
         request: caller
-            .map_or_else(|| RequestId::from_random(random_id()), |caller| caller.info.request_id),
+            .map_or_else(|| RequestId::from_random(pooled_id()), |caller| caller.info.request_id),
         source_address: caller
             .and_then(|caller| caller.source_address)
             .map(|address| address.to_string())
@@ -59,7 +59,7 @@ impl Sealer for KeyringSealer<'_> {
     }
 
     fn seal_body(&mut self, leaf_digest: &[u8; 32], plaintext: &[u8]) -> Vec<u8> {
-        let nonces = Nonces::draw(&mut OsEntropy);
+        let nonces = Nonces::draw(&mut CallEntropy::Pooled);
         self.keyring.seal_body(nonces, self.history, leaf_digest, plaintext)
     }
 }

@@ -11,7 +11,7 @@ use super::{Effect, Ground, authenticate, drive, glance, looked, round, within_d
 use crate::{
     caller::Caller,
     core::Core,
-    entropy::OsEntropy,
+    entropy::CallEntropy,
     errors,
     metrics::Bound,
     turns::{Turn, Turns},
@@ -26,7 +26,7 @@ pub(crate) async fn commit_aside<R: Send + 'static>(
     core: &Arc<Core>,
     caller: Caller,
     effect: Effect,
-    decide: impl Fn(&Basis<'_>, &Authenticated, &mut OsEntropy) -> Result<Decided<R>, ReadError>
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
     + Send
     + Sync
     + 'static,
@@ -36,7 +36,7 @@ pub(crate) async fn commit_aside<R: Send + 'static>(
         let (there, by, decide) = (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
         let thought = aside(core, &caller, move || {
             let ground = Ground::new(&there, &by, confirmed)?;
-            let round = round(&ground, &by, &*decide)?;
+            let round = round(&ground, &by, &*decide, CallEntropy::Direct)?;
             let Ground { secrets, cluster_time, deadline, .. } = ground;
             Ok::<_, Status>((secrets, cluster_time, deadline, round))
         });

@@ -17,7 +17,7 @@ use crate::{
     attempt::{Effect, commit, commit_aside},
     caller::Caller,
     core::Core,
-    entropy::OsEntropy,
+    entropy::CallEntropy,
     errors,
 };
 
@@ -103,7 +103,7 @@ async fn use_key<R: Send + 'static>(
     core: &Arc<Core>,
     caller: Caller,
     slow: bool,
-    decide: impl Fn(&Basis<'_>, &Authenticated, &mut OsEntropy) -> Result<Decided<R>, ReadError>
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
     + Send
     + Sync
     + 'static,
