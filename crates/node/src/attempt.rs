@@ -268,7 +268,7 @@ fn in_vain(core: &Core, unreadable: Option<&UnreadableRow>) -> Status {
 fn require_member(core: &Core) -> Result<(), Status> {
     let message = if core.is_draining() {
         "this node is shutting down"
-    } else if core.reports.say_removed(core.raft.status().members.len()) {
+    } else if core.reports.say_removed(|| core.raft.status().members.len()) {
         "this node was removed from the cluster: use another one"
     } else {
         return Ok(());

@@ -4,7 +4,10 @@
 //! together once, in `server/open.rs`, and lives as long as the process.
 
 use std::{
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Instant,
 };
 
@@ -122,6 +125,8 @@ pub(crate) struct Core {
     pub(crate) key_index: Arc<KeyIndex>,
     /// Records in the audit log, as applied here.
     pub(crate) audit_size: watch::Sender<u64>,
+    /// Cluster time in milliseconds, as applied here.
+    pub(crate) applied_time: Arc<AtomicU64>,
     /// Held while deleted key material is erased from this node's files.
     pub(crate) erasing: tokio::sync::Mutex<crate::erasure::Seen>,
     /// Limits how many searches of the audit log and of keys run at a time.
@@ -154,10 +159,10 @@ impl Core {
         self.reports.median_clock(self.raft.status().members.len())
     }
 
-    /// Cluster time as applied here; the epoch if it can't be read. Expiries are also guarded at
-    /// commit, so nothing lives longer because of that.
+    /// Cluster time as applied here. It is never ahead of the state, and never behind the applied
+    /// index that was published before.
     #[must_use]
     pub(crate) fn cluster_time(&self) -> UnixMillis {
-        strongroom_state::cluster_time(&self.state.latest()).unwrap_or_default()
+        UnixMillis(self.applied_time.load(Ordering::Acquire))
     }
 }

@@ -3,7 +3,13 @@
 //! Runs on the state thread, in the order of the log, before the new applied index is published. So
 //! a task that sees the index also sees the effects here.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
 use strongroom_base::LogIndex;
 use strongroom_format::store::PlainName;
@@ -40,6 +46,8 @@ pub(crate) struct Observer {
     pub(crate) verification: Arc<Verification>,
     /// Receives the size of the audit log.
     pub(crate) audit_size: watch::Sender<u64>,
+    /// Receives cluster time, in milliseconds.
+    pub(crate) applied_time: Arc<AtomicU64>,
     /// Receives how long applying takes.
     pub(crate) metrics: Arc<Metrics>,
 }
@@ -94,6 +102,7 @@ impl Observer {
 
 impl ApplyObserver for Observer {
     fn applied(&self, index: LogIndex, applied: &Applied) {
+        self.applied_time.store(applied.stamp.0, Ordering::Release);
         let known = |table: u32, id: &[u8]| {
             Some((RowTable::from_number(table)?, RowId::from_slice(id).ok()?))
         };
@@ -133,6 +142,10 @@ impl ApplyObserver for Observer {
     }
 
     fn installed(&self) {
+        // If it can't be read, the old one stays. Expiries are also guarded at commit.
+        if let Ok(time) = strongroom_state::cluster_time(&self.state.latest()) {
+            self.applied_time.store(time.0, Ordering::Release);
+        }
         self.rows.clear();
         self.key_index.forget();
         self.hash_points.clear();

@@ -56,8 +56,7 @@ impl Room {
 }
 
 fn is_quorum_threatened(core: &Core) -> bool {
-    let (members, own) = (core.raft.status().members.len(), core.disk.is_low());
-    core.reports.disks_threaten_quorum(members, own)
+    core.reports.disks_threaten_quorum(|| core.raft.status().members.len(), core.disk.is_low())
 }
 
 /// What is known about a node.
@@ -88,7 +87,7 @@ impl Standing {
             phase: core.lifecycle.phase(),
             certificate_ended: core.certificates.not_after() < clock::wall_now(),
             is_cut_off: is_cut_off(core, silence),
-            was_removed: core.reports.say_removed(core.raft.status().members.len()),
+            was_removed: core.reports.say_removed(|| core.raft.status().members.len()),
             stalls: core.ledger.stats().oldest > STALL,
             room: Room::of(core),
             other_has_room: has_room && !is_quorum_threatened(core),

@@ -127,12 +127,15 @@ impl Reports {
 
     /// Whether so many members' disks are below their reserve that no majority is left once those
     /// are full. Counts this node's disk if `own` is set, and those of the other members by their
-    /// recent reports.
+    /// recent reports. Every use asks this, so the members are counted only if a disk is low.
     #[must_use]
-    pub(crate) fn disks_threaten_quorum(&self, members: usize, own: bool) -> bool {
-        let low = self.fresh().iter().filter(|(_, report)| report.disk_low).count();
+    pub(crate) fn disks_threaten_quorum(&self, members: impl FnOnce() -> usize, own: bool) -> bool {
+        let low = self.newest.read().values().filter(|it| it.disk_low && it.is_fresh()).count();
         let low = low + usize::from(own);
-        low > 0 && members - low.min(members) < members / 2 + 1
+        low > 0 && {
+            let members = members();
+            members - low.min(members) < members / 2 + 1
+        }
     }
 
     /// Asks `node` for a report at once.
@@ -213,10 +216,9 @@ impl Reports {
 
     /// Whether most of the members say that this node is none.
     #[must_use]
-    pub(crate) fn say_removed(&self, members: usize) -> bool {
-        let removed = self.removed.read();
-        let count = removed.values().filter(|at| at.elapsed() < FRESH).count();
-        count > members.saturating_sub(1) / 2
+    pub(crate) fn say_removed(&self, members: impl FnOnce() -> usize) -> bool {
+        let count = self.removed.read().values().filter(|at| at.elapsed() < FRESH).count();
+        count > 0 && count > members().saturating_sub(1) / 2
     }
 
     /// Asks every other member repeatedly, for ever, also those that join later.

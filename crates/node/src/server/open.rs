@@ -221,6 +221,7 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
         hash_points: Arc::default(),
         verification: Arc::default(),
         audit_size: audit_size.clone(),
+        applied_time: Arc::new(strongroom_state::cluster_time(&state.latest())?.0.into()),
         metrics: Arc::clone(&metrics),
     });
     let (observed, signatures) = (Arc::clone(&observer), Arc::new(Signatures::default()));
@@ -293,6 +294,7 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
         unseal_recorded: AtomicU64::new(0),
         share_entries: ShareEntries::new(Instant::now()),
         audit_size,
+        applied_time: Arc::clone(&observed.applied_time),
         erasing: tokio::sync::Mutex::default(),
         searches: Turns::new(limits::SEARCHES_MAX),
         computations: Turns::new(computations()),
