@@ -97,3 +97,26 @@ pub(super) fn token(slot: u8, envelope: &[u8]) -> String {
     let envelope = BASE64.encode(envelope);
     json!({ "type": TOKEN_TYPE, "keyslots": [slot.to_string()], "envelope": envelope }).to_string()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Disks keep this form for ever.
+    const TOKEN: &str = r#"{"type": "strongroom", "keyslots": ["1"], "envelope": "gVNSRU5W"}"#;
+
+    #[test]
+    fn a_stored_token_is_found_beside_those_of_other_programs() {
+        let stored: Value = serde_json::from_str(TOKEN).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(&token(1, b"\x81SRENV")).unwrap(), stored);
+        let header = json!({
+            "keyslots": { "0": {}, "1": {}, "2": {} },
+            "tokens": { "0": { "type": "systemd-tpm2", "keyslots": ["0"] }, "1": stored },
+            "digests": { "0": { "keyslots": ["0", "1"], "segments": ["0"] } },
+        });
+        let header: Header = serde_json::from_str(&header.to_string()).unwrap();
+        let [enrolment] = &header.enrolments()[..] else { panic!("one slot is enrolled") };
+        assert_eq!((enrolment.slot, &*enrolment.envelope().unwrap()), (1, &b"\x81SRENV"[..]));
+        assert_eq!((header.slots(), header.free_slot()), (vec![0, 1], Some(3)));
+    }
+}
