@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
+use serde_json::Value;
 use strongroom_interface::{Comparison, Item, RECORD, compare, merged, path};
 
 use crate::{
@@ -77,12 +78,28 @@ fn hold(name: &str, record: &str, items: &[Item]) -> anyhow::Result<()> {
 /// The public items of one of our crates, according to the compiler.
 fn items(name: &str) -> anyhow::Result<Vec<Item>> {
     let json = rustdoc(name)?;
+    let provided = provided(&serde_json::from_slice(&std::fs::read(&json)?)?);
     let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build();
     let api = api.context(
         "can't read rustdoc's JSON: `public-api` in Cargo.toml must match the compiler in \
          rust-toolchain.toml",
     )?;
-    Ok(grouped(api.items().map(ToString::to_string).filter(|line| counts(line))))
+    Ok(grouped(api.items().map(ToString::to_string).filter(|line| counts(line)), &provided))
+}
+
+/// The methods of traits that have a default, as `::Trait::method`. `public-api` does not show that.
+fn provided(rustdoc: &Value) -> Vec<String> {
+    let (index, mut found) = (&rustdoc["index"], Vec::new());
+    for owner in index.as_object().into_iter().flat_map(|all| all.values()) {
+        let ids = owner["inner"]["trait"]["items"].as_array().into_iter().flatten();
+        for method in ids.map(|id| &index[id.to_string()]) {
+            if method["inner"]["function"]["has_body"] == true {
+                let [owner, method] = [owner, method].map(|it| it["name"].as_str().unwrap_or("?"));
+                found.push(format!("::{owner}::{method}"));
+            }
+        }
+    }
+    found
 }
 
 /// Makes `rustdoc` write JSON; returns the file.
@@ -112,7 +129,7 @@ fn counts(line: &str) -> bool {
 
 /// Lines as `public-api` writes them, each with a name and its description: a function's parameters
 /// and result, a field's type.
-fn grouped(lines: impl Iterator<Item = String>) -> Vec<Item> {
+fn grouped(lines: impl Iterator<Item = String>, provided: &[String]) -> Vec<Item> {
     let mut all = BTreeMap::<String, BTreeSet<String>>::new();
     for line in lines {
         let (name, meaning) = split(&line);
@@ -120,9 +137,11 @@ fn grouped(lines: impl Iterator<Item = String>) -> Vec<Item> {
     }
     let names: BTreeSet<String> = all.keys().cloned().collect();
     let items = all.into_iter().map(|(name, meanings)| {
-        let burdened = burdened(&name, &names);
+        let (burdened, has_default) =
+            (burdened(&name, &names), provided.iter().any(|it| name.ends_with(it)));
         let item = meanings.into_iter().fold(Item::new(name), Item::with);
         match burdened {
+            _ if has_default => item.with("has a default"),
             Some(parent) => item.burdening(parent),
             None => item,
         }
@@ -197,7 +216,7 @@ pub c::Pair::first | u8
         });
         let added =
             change.iter().filter(|(from, _)| from.is_empty()).map(|(_, to)| (*to).to_owned());
-        compare(RECORD, &grouped(lines.into_iter().chain(added))).broken
+        compare(RECORD, &grouped(lines.into_iter().chain(added), &[])).broken
     }
 
     #[test]
@@ -220,6 +239,22 @@ pub c::Pair::first | u8
         // Made by its constructor.
         assert_eq!(broken(&[("", "pub c::Client::name: u8")]), <[String; 0]>::default());
         assert_eq!(broken(&[("", "pub fn c::Client::name(&self)")]), <[String; 0]>::default());
+    }
+
+    #[test]
+    fn a_method_of_a_trait_is_a_break_unless_it_has_a_default() {
+        let broken = |record: &str, has_body: bool| {
+            let rustdoc = serde_json::json!({ "index": {
+                "1": { "name": "Source", "inner": { "trait": { "items": [2] } } },
+                "2": { "name": "read", "inner": { "function": { "has_body": has_body } } },
+            } });
+            let lines = ["pub trait c::Source", "pub fn c::Source::read(&self)"].map(str::to_owned);
+            compare(record, &grouped(lines.into_iter(), &provided(&rustdoc))).broken.len()
+        };
+        let later = "pub trait c::Source\npub fn c::Source::read | (&self) | has a default\n";
+        for record in ["pub trait c::Source\n", later] {
+            assert_eq!([broken(record, true), broken(record, false)], [0, 1], "{record}");
+        }
     }
 
     #[test]
