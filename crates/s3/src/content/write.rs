@@ -1,13 +1,13 @@
 //! Encrypts a stream into a new body.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{Stream, TryStreamExt as _};
 use object_store::buffered::BufWriter;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_base::limits::gateway::{BODY_BYTES_MAX, BODY_WRITE_MS_MAX};
-use tokio::io::AsyncWriteExt as _;
+use tokio::{io::AsyncWriteExt as _, time::timeout};
 
 use super::{CHUNK_BYTES, DataKeys, Layers};
 use crate::{
@@ -28,7 +28,14 @@ pub(crate) async fn write(
 ) -> S3Result<Body> {
     let id = Id::random();
     let mut writer = store.write_body(&layout::body(id));
-    match encrypt(&Layers::new(keys, id), plaintext, &mut writer).await {
+    let (layers, limit) = (Layers::new(keys, id), Duration::from_millis(BODY_WRITE_MS_MAX));
+    let too_slow = |_| {
+        Err(s3_error!(
+            RequestTimeout,
+            "One request can write for at most 12 hours. Use a multipart upload."
+        ))
+    };
+    match timeout(limit, encrypt(&layers, plaintext, &mut writer)).await.unwrap_or_else(too_slow) {
         Ok(bytes) => writer.shutdown().await.map(|()| Body { id, bytes }).map_err(errors::store),
         Err(error) => {
             let _logged = writer.abort().await.map_err(errors::store);
@@ -49,14 +56,7 @@ async fn encrypt(
     };
     let full = layers.heads_bytes() + CHUNK_BYTES;
     let (mut frame, mut number, mut bytes) = (vec![0; layers.heads_bytes()], 0, 0);
-    let deadline = Instant::now() + Duration::from_millis(BODY_WRITE_MS_MAX);
     while let Some(mut piece) = plaintext.try_next().await? {
-        if Instant::now() > deadline {
-            return Err(s3_error!(
-                RequestTimeout,
-                "One request can write for at most 12 hours. Use a multipart upload."
-            ));
-        }
         bytes += piece.len() as u64;
         if bytes > BODY_BYTES_MAX {
             return Err(too_large());
