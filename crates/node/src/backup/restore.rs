@@ -26,6 +26,10 @@ use crate::{
 
 /// The new cluster has this long to elect its first leader before the restore is confirmed.
 const ELECTION: Duration = Duration::from_secs(20);
+/// A node needs no longer than this to ask members that run.
+const RECALL: Duration = Duration::from_secs(10);
+/// Between two checks whether it has asked them.
+const LOOK: Duration = Duration::from_millis(20);
 
 /// The restore in progress on this node. There is one at a time.
 #[derive(Default)]
@@ -317,6 +321,7 @@ async fn form_cluster(
     let contents = checked.map_err(|error| errors::internal(&error))??;
     require_authentic(&contents, &opening)?;
     let members = form::gather(core, false).await?;
+    wait_for_recall(core).await;
     if versions::supported_by_all(core).await < Cluster::VERSION_KNOWN {
         return Err(errors::precondition(
             "MEMBER_TOO_OLD",
@@ -365,6 +370,15 @@ async fn form_cluster(
         index: contents.index.0,
         audit_size: contents.audit_size() + 1,
     })
+}
+
+/// Waits until this node takes part in Raft. All members have just answered, but they may have started
+/// a moment ago, and this node only asks them from time to time what they remember of it.
+async fn wait_for_recall(core: &Core) {
+    let end = tokio::time::Instant::now() + RECALL;
+    while !core.raft.takes_part() && tokio::time::Instant::now() < end {
+        tokio::time::sleep(LOOK).await;
+    }
 }
 
 /// Header and state agree, and an unsealed node signed them, if there is a signature.
