@@ -38,6 +38,7 @@ mod dialer;
 pub mod envelope;
 mod error;
 pub mod esdk;
+mod fill;
 mod import;
 mod node;
 mod repeats;

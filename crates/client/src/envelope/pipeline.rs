@@ -4,11 +4,11 @@
 //! and writes. So reading, cryptography and writing overlap, with [`FRAMES`] chunks in memory. An
 //! error keeps its place in the queue: everything before it is written, nothing after it.
 
-use std::{io, ops::Range, panic::resume_unwind, sync::Arc};
+use std::{ops::Range, panic::resume_unwind, sync::Arc};
 
 use strongroom_crypto::ChunkKey;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _},
+    io::{AsyncRead, AsyncWrite, AsyncWriteExt as _},
     sync::mpsc,
     task::{JoinHandle, spawn_blocking},
     try_join,
@@ -227,14 +227,5 @@ pub(super) async fn fill(
     reader: &mut (impl AsyncRead + Unpin),
     buffer: &mut [u8],
 ) -> Result<usize, EnvelopeError> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match reader.read(&mut buffer[filled..]).await {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(EnvelopeError::Read(error)),
-        }
-    }
-    Ok(filled)
+    crate::fill::fill(reader, buffer).await.map_err(EnvelopeError::Read)
 }

@@ -1,8 +1,6 @@
 //! A message that is being read. Everything that is read is shown to a [`Witness`].
 
-use std::io;
-
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncRead;
 
 use super::{MessageError, signature::Verifier};
 
@@ -60,14 +58,5 @@ pub(super) async fn fill(
     reader: &mut (impl AsyncRead + Unpin),
     buffer: &mut [u8],
 ) -> Result<usize, MessageError> {
-    let mut filled = 0;
-    while filled < buffer.len() {
-        match reader.read(&mut buffer[filled..]).await {
-            Ok(0) => break,
-            Ok(read) => filled += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(MessageError::Read(error)),
-        }
-    }
-    Ok(filled)
+    crate::fill::fill(reader, buffer).await.map_err(MessageError::Read)
 }
