@@ -35,7 +35,7 @@ impl Entropy for OsEntropy {
 /// The entropy of a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum CallEntropy {
-    /// A system call for each request: for key material, tokens and everything else that is stored.
+    /// A system call for each request: for key material, tokens and the nonces of rows.
     Direct,
     /// The same bytes, fetched ahead for many requests: for the data keys, nonces and ids of uses.
     Pooled,
