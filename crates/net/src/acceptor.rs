@@ -27,7 +27,7 @@ use tonic::transport::server::TcpIncoming;
 use crate::{
     connection::{ConnectInfo, Gate, TlsConn},
     credentials::{Credentials, validity},
-    handshake::{self, ALPN_HTTP2, HandshakeError},
+    handshake::{self, HandshakeError},
     identity::PeerIdentity,
     listen::canonical,
     stats::{AcceptorStats, OpenGuard},
@@ -316,7 +316,7 @@ pub(crate) async fn shake_hands(
     let acceptor = TlsAcceptor::from(Arc::clone(credentials.server_config(listener)));
     let stream = acceptor.accept(tcp).await?;
     let session = stream.get_ref().1;
-    if listener == Listener::Peer && session.alpn_protocol() != Some(ALPN_HTTP2) {
+    if listener == Listener::Peer && session.alpn_protocol().is_none() {
         return Err(HandshakeError::NoHttp2);
     }
     // The verifier read the same bytes; a listener that requires a certificate

@@ -22,7 +22,7 @@ use crate::{
     credentials::validity,
     ending::Ending,
     gather::Gathered,
-    handshake::{self, ALPN_HTTP2, HandshakeError},
+    handshake::{self, ALPN_HTTP2, ALPN_LINK, HandshakeError},
     store::CertStore,
 };
 
@@ -30,7 +30,9 @@ use crate::{
 ///
 /// It ends by itself when the peer's certificate expires, and when a CA is removed from the set
 /// under which the peer was verified.
-pub type PeerStream = TokioIo<Gathered<Ending<TlsStream<TcpStream>>>>;
+pub type PeerStream = TokioIo<LinkStream>;
+/// The same without the adapter for hyper.
+pub type LinkStream = Gathered<Ending<TlsStream<TcpStream>>>;
 
 /// Idle time after which the kernel probes whether the peer is still there.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -87,6 +89,18 @@ pub struct Connector {
     node: Option<NodeId>,
     timeout: Duration,
     tcp: HttpConnector,
+    /// Whether the protocol of links is offered beside HTTP/2.
+    offers_link: bool,
+}
+
+/// Dials a node for a link. The response is `None` if its program only has HTTP/2.
+#[derive(Clone)]
+pub struct LinkConnector(Connector);
+
+/// An open connection.
+struct Dialled {
+    stream: LinkStream,
+    is_link: bool,
 }
 
 impl Connector {
@@ -110,10 +124,16 @@ impl Connector {
         tcp.set_keepalive(Some(KEEPALIVE));
         // Several addresses of one name share the time.
         tcp.set_connect_timeout(Some(timeout));
-        Self { store, node, timeout, tcp }
+        Self { store, node, timeout, tcp, offers_link: false }
     }
 
-    async fn connect(mut self, uri: Uri) -> Result<PeerStream, ConnectError> {
+    /// Dials the same node for a link.
+    #[must_use]
+    pub fn for_link(self) -> LinkConnector {
+        LinkConnector(Self { offers_link: true, ..self })
+    }
+
+    async fn connect(mut self, uri: Uri) -> Result<Dialled, ConnectError> {
         let address = uri.authority().map(ToString::to_string).unwrap_or_default();
         match tokio::time::timeout(self.timeout, self.dial(&uri, &address)).await {
             Ok(result) => result,
@@ -124,7 +144,7 @@ impl Connector {
         }
     }
 
-    async fn dial(&mut self, uri: &Uri, address: &str) -> Result<PeerStream, ConnectError> {
+    async fn dial(&mut self, uri: &Uri, address: &str) -> Result<Dialled, ConnectError> {
         let dial = |source: Box<dyn StdError + Send + Sync>| ConnectError::Dial {
             address: address.to_owned(),
             source,
@@ -133,7 +153,7 @@ impl Connector {
             .await
             .map_err(|error| dial(error.into()))?;
         let tcp = self.tcp.call(uri.clone()).await.map_err(|error| dial(error.into()))?;
-        self.handshake(tcp.into_inner(), uri).await.map(TokioIo::new).map_err(|source| {
+        self.handshake(tcp.into_inner(), uri).await.map_err(|source| {
             let address = address.to_owned();
             match self.node {
                 Some(node) => ConnectError::Handshake { node, address, source },
@@ -142,22 +162,22 @@ impl Connector {
         })
     }
 
-    async fn handshake(
-        &self,
-        tcp: TcpStream,
-        uri: &Uri,
-    ) -> Result<Gathered<Ending<TlsStream<TcpStream>>>, HandshakeError> {
+    async fn handshake(&self, tcp: TcpStream, uri: &Uri) -> Result<Dialled, HandshakeError> {
         let credentials = self.store.current();
-        let config = handshake::client_config(&credentials, self.node)?;
+        let mut config = handshake::client_config(&credentials, self.node)?;
+        if self.offers_link {
+            config.alpn_protocols.insert(0, ALPN_LINK.to_vec());
+        }
         let tls = TlsConnector::from(Arc::new(config)).connect(server_name(uri), tcp).await?;
         let session = tls.get_ref().1;
-        if session.alpn_protocol() != Some(ALPN_HTTP2) {
+        let is_link = session.alpn_protocol() == Some(ALPN_LINK);
+        if !is_link && session.alpn_protocol() != Some(ALPN_HTTP2) {
             return Err(HandshakeError::NoHttp2);
         }
         let certificate = session.peer_certificates().and_then(<[_]>::first);
         let (_, not_after) = validity(certificate.ok_or(HandshakeError::NoCertificate)?)?;
         let stream = Ending::new(tls, Some(not_after), credentials.trust().child_token());
-        Ok(Gathered::new(stream))
+        Ok(Dialled { stream: Gathered::new(stream), is_link })
     }
 }
 
@@ -179,7 +199,26 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        Box::pin(self.clone().connect(uri))
+        let dialling = self.clone().connect(uri);
+        Box::pin(async { Ok(TokioIo::new(dialling.await?.stream)) })
+    }
+}
+
+impl Service<Uri> for LinkConnector {
+    type Response = Option<LinkStream>;
+    type Error = ConnectError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, ConnectError>> + Send>>;
+
+    fn poll_ready(&mut self, _cx: &mut Context<'_>) -> Poll<Result<(), ConnectError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, uri: Uri) -> Self::Future {
+        let dialling = self.0.clone().connect(uri);
+        Box::pin(async {
+            let Dialled { stream, is_link } = dialling.await?;
+            Ok(is_link.then_some(stream))
+        })
     }
 }
 

@@ -26,6 +26,8 @@ use crate::{
 
 /// HTTP/2 over TLS (RFC 9113, section 3.2), the only protocol between members.
 pub(crate) const ALPN_HTTP2: &[u8] = b"h2";
+/// The protocol of links between a leader and its followers (crate `raft`).
+pub(crate) const ALPN_LINK: &[u8] = b"strongroom-link/1";
 /// HTTP/1.1 over TLS (RFC 7301): clients of AWS speak it.
 const ALPN_HTTP1: &[u8] = b"http/1.1";
 
@@ -153,7 +155,7 @@ pub(crate) fn server_config(
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(key))));
     config.alpn_protocols = match listener {
-        Listener::Peer => vec![ALPN_HTTP2.to_vec()],
+        Listener::Peer => vec![ALPN_LINK.to_vec(), ALPN_HTTP2.to_vec()],
         Listener::Client => vec![ALPN_HTTP2.to_vec(), ALPN_HTTP1.to_vec()],
     };
     // A resumed session skips the verifier: a ticket would keep an expired certificate valid, or

@@ -52,7 +52,7 @@ mod web;
 pub use acceptor::{AcceptorLimits, Incoming, Listener};
 pub use authority::{Authority, AuthorityError};
 pub use connection::{Admitted, ConnectInfo, Gate, TlsConn};
-pub use connector::{ConnectError, Connector, PeerStream};
+pub use connector::{ConnectError, Connector, LinkConnector, LinkStream, PeerStream};
 pub use credentials::{Credentials, LoadError, TlsPaths, not_after};
 pub use ending::Ending;
 pub use gather::Gathered;

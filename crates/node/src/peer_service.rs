@@ -32,6 +32,41 @@ impl PeerService {
         Self { core }
     }
 
+    /// Answers the batches that come over links, too.
+    pub(crate) fn admit_from_links(&self) {
+        // The links are a part of the core.
+        let core = Arc::downgrade(&self.core);
+        self.core.peers.links().admit_batches(move |from, request| {
+            let service = core.upgrade().map(Self::new);
+            Box::pin(async move {
+                let Some(service) = service else { return peer::ProposeResponse::default() };
+                service.admit(from, request).await
+            })
+        });
+    }
+
+    /// Proposes the batch of a member.
+    async fn admit(&self, from: NodeId, request: peer::ProposeRequest) -> peer::ProposeResponse {
+        use peer::{not_proposed::Cause, propose_response::Result as Answer};
+        let peer::ProposeRequest { batch, signature } = request;
+        let signed: Option<BatchSignature> = signature.as_ref().try_into().ok();
+        match self.core.admission.admit(from, batch, signature).await {
+            Admitted::Applied { index, outcome } => {
+                let mac = signed.map(|signed| self.prove(Question::Batch(&signed), &outcome));
+                let (log_index, mac) = (index.0, mac.unwrap_or_default());
+                let applied = peer::Applied { log_index, outcome, mac };
+                peer::ProposeResponse { result: Some(Answer::Applied(applied)) }
+            }
+            Admitted::NotLeader { leader } => not_proposed(Cause::NotLeader, leader),
+            Admitted::NoQuorum => not_proposed(Cause::NoQuorum, None),
+            Admitted::Refused => not_proposed(Cause::Refused, None),
+            Admitted::Sealed => not_proposed(Cause::Sealed, None),
+            Admitted::Unknown => {
+                peer::ProposeResponse { result: Some(Answer::Unknown(peer::Unknown {})) }
+            }
+        }
+    }
+
     /// The MAC that proves to another unsealed member that the answer comes from an unsealed one;
     /// empty while sealed.
     fn prove(&self, question: Question<'_>, answer: &[u8]) -> Bytes {
@@ -63,26 +98,7 @@ impl Node for PeerService {
         &self,
         request: Request<peer::ProposeRequest>,
     ) -> Result<Response<peer::ProposeResponse>, Status> {
-        use peer::{not_proposed::Cause, propose_response::Result as Answer};
-        let from = from(&request)?;
-        let peer::ProposeRequest { batch, signature } = request.into_inner();
-        let signed: Option<BatchSignature> = signature.as_ref().try_into().ok();
-        let answer = match self.core.admission.admit(from, batch, signature).await {
-            Admitted::Applied { index, outcome } => {
-                let mac = signed.map(|signed| self.prove(Question::Batch(&signed), &outcome));
-                let (log_index, mac) = (index.0, mac.unwrap_or_default());
-                let applied = peer::Applied { log_index, outcome, mac };
-                peer::ProposeResponse { result: Some(Answer::Applied(applied)) }
-            }
-            Admitted::NotLeader { leader } => not_proposed(Cause::NotLeader, leader),
-            Admitted::NoQuorum => not_proposed(Cause::NoQuorum, None),
-            Admitted::Refused => not_proposed(Cause::Refused, None),
-            Admitted::Sealed => not_proposed(Cause::Sealed, None),
-            Admitted::Unknown => {
-                peer::ProposeResponse { result: Some(Answer::Unknown(peer::Unknown {})) }
-            }
-        };
-        Ok(Response::new(answer))
+        Ok(Response::new(self.admit(from(&request)?, request.into_inner()).await))
     }
 
     async fn read_index(

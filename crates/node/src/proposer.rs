@@ -15,9 +15,10 @@ use std::{
 use bytes::Bytes;
 use strongroom_base::{LogIndex, NodeId, Plant, UnixMillis, planted};
 use strongroom_crypto::{BatchSignature, Question};
-use strongroom_raft::{PeerPool, RaftNode};
+use strongroom_raft::{PeerChannel, PeerPool, RaftNode};
 use strongroom_state::{BatchOutcome, Outcome};
-use strongroom_wire::peer;
+use strongroom_wire::peer::{self, node_client::NodeClient};
+use tokio::time::timeout;
 
 use crate::{
     admission::{Admission, Admitted},
@@ -203,17 +204,16 @@ impl Proposer {
         signature: Option<BatchSignature>,
     ) -> Tried {
         use peer::propose_response::Result as Answer;
-        let Ok(mut client) = peers::node_client(&self.peers, leader) else {
-            return Tried::NotProposed;
-        };
         let proposed = peer::ProposeRequest { batch, signature: to_bytes(signature) };
-        let mut request = tonic::Request::new(proposed);
-        request.set_timeout(CALL_TIMEOUT);
-        let answer = match tokio::time::timeout(CALL_TIMEOUT, client.propose(request)).await {
-            Ok(Ok(answer)) => answer.into_inner(),
-            // The call may have arrived, whatever its status says.
-            Ok(Err(_)) | Err(_) => return Tried::Unknown,
+        let sent = match self.peers.links().to(leader) {
+            Some(link) => timeout(CALL_TIMEOUT, link.propose(proposed)).await,
+            None => match peers::node_client(&self.peers, leader) {
+                Ok(client) => timeout(CALL_TIMEOUT, call(client, proposed)).await,
+                Err(_) => return Tried::NotProposed,
+            },
         };
+        // The batch may have arrived, whatever went wrong.
+        let Ok(Some(answer)) = sent else { return Tried::Unknown };
         match answer.result {
             Some(Answer::Applied(answer)) => match signature {
                 Some(signature) if !self.is_proven(&signature, &answer) => {
@@ -235,6 +235,16 @@ impl Proposer {
             Some(Answer::Unknown(_)) | None => Tried::Unknown,
         }
     }
+}
+
+/// Sends a batch to a leader that has no link to this node.
+async fn call(
+    mut client: NodeClient<PeerChannel>,
+    proposed: peer::ProposeRequest,
+) -> Option<peer::ProposeResponse> {
+    let mut request = tonic::Request::new(proposed);
+    request.set_timeout(CALL_TIMEOUT);
+    client.propose(request).await.ok().map(tonic::Response::into_inner)
 }
 
 fn to_bytes(signature: Option<BatchSignature>) -> Bytes {
@@ -334,7 +344,7 @@ impl Confirmer {
 
 impl Confirm for Confirmer {
     async fn confirm(&self) -> Option<ReadPoint> {
-        let point = tokio::time::timeout(CONFIRM_TIMEOUT, self.ask()).await.ok().flatten();
+        let point = timeout(CONFIRM_TIMEOUT, self.ask()).await.ok().flatten();
         if point.is_none() {
             // Most likely there is no leader: leave time for an election to end.
             tokio::time::sleep(PAUSE.0 * 5).await;

@@ -9,6 +9,7 @@
 //! | `snapshots` | callers that wait for a snapshot of this node's state |
 //! | `network`, `pipeline`, `snapshot_send` | calls to the other members |
 //! | `service`, `validate`, `snapshot_receive` | calls from them |
+//! | [`Links`] | one connection from a leader to each follower, for entries and batches |
 //! | [`PeerPool`], [`PeerGuard`] | connections to peers, and who may call |
 //! | [`MemberLists`] | the members that the administrators want |
 //! | `memory` | position of each peer, sent to it when it restarts |
@@ -36,6 +37,7 @@ mod gate;
 mod group_commit;
 mod identity;
 mod known_members;
+mod link;
 mod log_store;
 mod member_list;
 mod memory;
@@ -63,6 +65,7 @@ pub use authority::{Authority, SnapshotProofs};
 pub use config::{ConfigError, RaftConfig};
 pub use errors::{FatalReason, ProposeError, RaftError, ReadError, Stopped};
 pub use identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal};
+pub use link::{LeaderLink, Links};
 pub use member_list::{MemberListProofs, MemberLists};
 pub use memory::Position;
 pub use node::{MembershipStep, PeerService, Proposed, RaftNode};

@@ -27,7 +27,7 @@ use crate::{
     errors::node_id,
     memory::PeerMemory,
     peers::{Lane, PeerChannel, PeerPool},
-    pipeline,
+    pipeline::{self, Destination},
     retention::Transfers,
     snapshot_send,
     state_machine::Snapshot,
@@ -251,7 +251,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         Box::pin(async move {
             let timeout = self.timeout(RPCTypes::AppendEntries, self.patience);
             let remember = self.remember()?;
-            pipeline::open(self.client()?, input, self.patience, timeout, remember).await
+            let Remember { peer, incarnation, .. } = remember;
+            let to =
+                Destination { client: self.client()?, pool: self.pool.clone(), peer, incarnation };
+            pipeline::open(to, input, self.patience, timeout, remember).await
         })
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -19,10 +20,11 @@ use strongroom_base::{
     Incarnation, LogIndex, NodeId,
     limits::{BATCH_BYTES_MAX, MEMBERS_MAX, PEER_MESSAGE_BYTES_MAX},
 };
-use strongroom_net::CertStore;
+use strongroom_net::{CertStore, Incoming, TlsConn};
 use strongroom_storage::{RaftLog, StateDb};
 use strongroom_wire::peer::raft_server::RaftServer;
 use tokio::sync::{mpsc, watch};
+use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::interceptor::InterceptedService;
 
@@ -34,6 +36,7 @@ use crate::{
     group_commit::{self, Groups, Proposals},
     identity::{LocalIdentity, PeerGuard, PeerOrigin},
     known_members::KnownMembers,
+    link,
     log_store::LogStore,
     memory::{PeerMemory, Position, position},
     monitor::{Bounds, Monitor},
@@ -166,7 +169,7 @@ impl RaftNode {
             patience,
         );
         let mut log_store = LogStore::new(log.clone(), state.clone());
-        let unreadable = |error: std::io::Error| RaftError::Storage(Box::new(error));
+        let unreadable = |error: io::Error| RaftError::Storage(Box::new(error));
         let vote = log_store.read_vote().await.map_err(unreadable)?;
         let last = log_store.get_log_state().await.map_err(unreadable)?.last_log_id;
         // A node that never voted counts as having voted for itself, as in the library.
@@ -229,6 +232,24 @@ impl RaftNode {
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
         InterceptedService::new(server, self.0.guard.clone().requiring_target())
+    }
+
+    /// Serves the links among the connections of the peer listener, and passes on the others.
+    pub fn without_links(
+        &self,
+        incoming: Incoming,
+    ) -> impl Stream<Item = io::Result<TlsConn>> + use<> {
+        let Inner { guard, service, pool, cancel, tasks, .. } = &*self.0;
+        let (guard, service) = (guard.clone().requiring_target(), service.clone());
+        let (links, cancel, tasks) = (pool.links().clone(), cancel.clone(), tasks.clone());
+        incoming.filter_map(move |accepted| match accepted {
+            Ok(connection) if !connection.agreed_on_http2() => {
+                let served = link::serve(connection, guard.clone(), service.clone(), links.clone());
+                tasks.spawn(cancel.clone().run_until_cancelled_owned(served));
+                None
+            }
+            other => Some(other),
+        })
     }
 
     /// Checks calls to the node's own services on the peer listener, and adds a `PeerOrigin` to the

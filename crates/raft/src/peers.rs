@@ -12,15 +12,18 @@ use std::{
 
 use parking_lot::Mutex;
 use strongroom_base::{Incarnation, NodeId};
-use strongroom_net::{CertStore, Connector};
+use strongroom_net::{CertStore, Connector, LinkConnector, LinkStream};
 use tonic::{
+    Status,
     service::interceptor::InterceptedService,
     transport::{Channel, Endpoint},
 };
+use tower::Service as _;
 
 use crate::{
     identity::{LocalIdentity, PeerMetadata},
     known_members::KnownMembers,
+    link::{Follower, Links},
     route::{self, Addresses, Route},
     status::directory,
     types::Membership,
@@ -43,7 +46,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// What goes over a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// AppendEntries with entries, votes, leader transfer.
+    /// Votes, leader transfer, and AppendEntries with entries for a peer that has no links.
     Replication,
     /// Heartbeats and confirmations of leadership.
     Heartbeat,
@@ -63,6 +66,7 @@ struct Inner {
     /// From the configuration; they override those of the membership.
     configured: BTreeMap<NodeId, String>,
     members: KnownMembers,
+    links: Links,
     known: Mutex<Known>,
 }
 
@@ -73,6 +77,8 @@ struct Known {
     /// Addresses that nodes gave for themselves, or that a member gave for them.
     told: BTreeMap<NodeId, String>,
     channels: BTreeMap<(NodeId, Lane), (Addresses, Channel)>,
+    /// They share the addresses of the channels for replication.
+    link_routes: BTreeMap<NodeId, Route<LinkConnector>>,
 }
 
 impl PeerPool {
@@ -82,8 +88,14 @@ impl PeerPool {
         configured: BTreeMap<NodeId, String>,
         members: KnownMembers,
     ) -> Self {
-        let known = Mutex::default();
-        Self(Arc::new(Inner { local, store, configured, members, known }))
+        let (links, known) = (Links::default(), Mutex::default());
+        Self(Arc::new(Inner { local, store, configured, members, links, known }))
+    }
+
+    /// The links between this node and its leader or followers.
+    #[must_use]
+    pub fn links(&self) -> &Links {
+        &self.0.links
     }
 
     /// Adopts the membership; drops what belongs to nodes that are no members.
@@ -95,9 +107,10 @@ impl PeerPool {
         let mut known = self.0.known.lock();
         known.addresses =
             members.iter().map(|(node, (address, _))| (*node, address.clone())).collect();
-        let Known { addresses, told, channels } = &mut *known;
+        let Known { addresses, told, channels, link_routes } = &mut *known;
         told.retain(|node, _| !self.0.members.excludes(*node));
         channels.retain(|(node, _), _| !self.0.members.excludes(*node));
+        link_routes.retain(|node, _| !self.0.members.excludes(*node));
         for ((node, _), (route, _)) in channels {
             if !self.0.configured.contains_key(node) {
                 route.add(addresses.get(node).map(String::as_str));
@@ -217,6 +230,31 @@ impl PeerPool {
         };
         drop(known);
         Some(InterceptedService::new(channel, self.metadata(incarnation)))
+    }
+
+    /// Dials a link to the data directory `incarnation` of a node for which there is a
+    /// [`PeerPool::connection`] for replication. `None` if its program has no links.
+    pub(crate) async fn dial_link(
+        &self,
+        node: NodeId,
+        incarnation: Incarnation,
+    ) -> Result<Option<(LinkStream, PeerMetadata, Follower)>, Status> {
+        let dialling = {
+            let Known { channels, link_routes, .. } = &mut *self.0.known.lock();
+            let Some((addresses, _)) = channels.get(&(node, Lane::Replication)) else {
+                return Ok(None);
+            };
+            let Some(first) = addresses.first() else { return Ok(None) };
+            let route = link_routes.entry(node).or_insert_with(|| {
+                let connector = Connector::new(Arc::clone(&self.0.store), node, CONNECT_TIMEOUT);
+                Route::new(connector.for_link(), addresses.clone())
+            });
+            route.call(first)
+        };
+        let connection = dialling.await.map_err(|error| Status::unavailable(error.to_string()))?;
+        let follower =
+            Follower { node, members: self.0.members.clone(), links: self.0.links.clone() };
+        Ok(connection.map(|connection| (connection, self.metadata(Some(incarnation)), follower)))
     }
 
     fn metadata(&self, to: Option<Incarnation>) -> PeerMetadata {

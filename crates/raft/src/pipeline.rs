@@ -15,21 +15,22 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use openraft::{
-    base::BoxStream,
+    base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, Timeout},
     raft::StreamAppendError,
 };
 use parking_lot::Mutex;
+use strongroom_base::{Incarnation, NodeId};
 use strongroom_wire::peer::{RaftRequest, RaftResponse};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tonic::Streaming;
+use tonic::Status;
 
 use crate::{
-    codec,
+    codec, link,
     network::{CallError, Client, Remember, decode, refused, require_credible},
-    peers::CONNECT_TIMEOUT,
+    peers::{CONNECT_TIMEOUT, PeerPool},
     types::{AppendRequest, AppendResult, TypeConfig},
 };
 
@@ -77,10 +78,38 @@ impl InFlight {
     }
 }
 
+/// The answers of a peer as they arrive.
+type Responses = BoxStream<'static, Result<RaftResponse, Status>>;
+
+/// The peer that gets the requests.
+pub(crate) struct Destination {
+    pub(crate) client: Client,
+    pub(crate) pool: PeerPool,
+    pub(crate) peer: NodeId,
+    pub(crate) incarnation: Incarnation,
+}
+
+impl Destination {
+    /// Sends over a link, or by `StreamAppend` if the peer's program has no links.
+    fn send(
+        mut self,
+        requests: impl Stream<Item = RaftRequest> + Send + 'static,
+    ) -> BoxFuture<'static, Result<Responses, Status>> {
+        Box::pin(async move {
+            match self.pool.dial_link(self.peer, self.incarnation).await? {
+                Some((connection, metadata, follower)) => {
+                    link::open(connection, metadata, follower, requests).await
+                }
+                None => Ok(self.client.stream_append(requests).await?.into_inner().boxed()),
+            }
+        })
+    }
+}
+
 /// Opens the stream. `patience` bounds how long a request may stay unanswered; a stream without
 /// requests in flight may be silent for any time.
 pub(crate) async fn open<'s, S>(
-    mut client: Client,
+    to: Destination,
     input: S,
     patience: Duration,
     timeout: Timeout<TypeConfig>,
@@ -92,9 +121,9 @@ where
     let in_flight = InFlight::new();
     let (input, lease) = Input::lend(input);
     let requests = requests(input, Arc::clone(&in_flight));
-    let opened = tokio::time::timeout(CONNECT_TIMEOUT + patience, client.stream_append(requests));
+    let opened = tokio::time::timeout(CONNECT_TIMEOUT + patience, to.send(requests));
     let answers = match opened.await {
-        Ok(Ok(response)) => response.into_inner(),
+        Ok(Ok(responses)) => responses,
         Ok(Err(status)) => return Err(refused(&status)),
         Err(_) => return Err(timeout.into()),
     };
@@ -178,7 +207,7 @@ impl<S: Stream + Unpin> Stream for Input<S> {
 }
 
 struct Answers {
-    stream: Streaming<RaftResponse>,
+    stream: Responses,
     in_flight: Arc<InFlight>,
     patience: Duration,
     timeout: Timeout<TypeConfig>,
@@ -201,7 +230,7 @@ impl Answers {
     /// The next answer; `None` once all requests are sent and answered.
     async fn next(&mut self) -> Option<Result<AppendResult, CallError>> {
         loop {
-            match tokio::time::timeout(self.patience, self.stream.message()).await {
+            match tokio::time::timeout(self.patience, self.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
                     self.in_flight.leave();
                     return Some(decode(&response).and_then(|answer| self.take(answer)));

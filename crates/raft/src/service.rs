@@ -1,7 +1,6 @@
 //! Raft's calls from the other members.
 
 use std::{
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -9,7 +8,10 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use futures::{Stream, StreamExt as _, stream};
+use futures::{
+    Stream, StreamExt as _,
+    stream::{self, BoxStream},
+};
 use openraft::{
     errors::Fatal,
     raft::{TransferLeaderRequest, VoteRequest},
@@ -105,6 +107,42 @@ impl RaftService {
             ));
         }
         self.serving.read().clone().ok_or_else(unavailable)
+    }
+
+    /// Answers the appends of a leader in their order, up to the first one that is refused.
+    pub(crate) fn append_all(
+        &self,
+        origin: Option<PeerOrigin>,
+        requests: impl Stream<Item = Result<RaftRequest, Status>> + Send + Unpin + 'static,
+    ) -> Result<BoxStream<'static, Result<RaftResponse, Status>>, Status> {
+        let refusal = Arc::new(Mutex::new(None));
+        let refused = Arc::clone(&refusal);
+        let service = self.clone();
+        let appends = stream::unfold(requests, move |mut requests| {
+            let refused = Arc::clone(&refused);
+            let service = service.clone();
+            async move {
+                let append = requests.next().await?.and_then(|request| decode_append(&request));
+                let admitted = match append {
+                    Ok(append) => service.admit(origin.as_ref(), &append).await.map(|()| append),
+                    refused => refused,
+                };
+                match admitted {
+                    Ok(append) => Some((append, requests)),
+                    Err(status) => {
+                        *refused.lock() = Some(status);
+                        None
+                    }
+                }
+            }
+        });
+        let answers = self.serving()?.raft.stream_append(appends).map(|answer| match answer {
+            Ok(answer) => Ok(codec::response(&answer)),
+            Err(fatal) => Err(stopped(fatal)),
+        });
+        let end = stream::once(async move { refusal.lock().take() });
+        let end = end.filter_map(|status| async move { status.map(Err) });
+        Ok(Box::pin(answers.chain(end)))
     }
 
     /// Lets the request of a leader in.
@@ -252,46 +290,14 @@ fn call_stopped(error: openraft::errors::RaftError<TypeConfig>) -> Status {
 
 #[tonic::async_trait]
 impl raft_server::Raft for RaftService {
-    type StreamAppendStream =
-        Pin<Box<dyn Stream<Item = Result<RaftResponse, Status>> + Send + 'static>>;
+    type StreamAppendStream = BoxStream<'static, Result<RaftResponse, Status>>;
 
     async fn stream_append(
         &self,
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<Self::StreamAppendStream>, Status> {
         let origin = request.extensions().get::<PeerOrigin>().copied();
-        let refusal = Arc::new(Mutex::new(None));
-        let refused = Arc::clone(&refusal);
-        let service = self.clone();
-        let appends = stream::unfold(request.into_inner(), move |mut requests| {
-            let refused = Arc::clone(&refused);
-            let service = service.clone();
-            async move {
-                let append = match requests.message().await {
-                    Ok(Some(request)) => decode_append(&request),
-                    Ok(None) => return None,
-                    Err(status) => Err(status),
-                };
-                let admitted = match append {
-                    Ok(append) => service.admit(origin.as_ref(), &append).await.map(|()| append),
-                    refused => refused,
-                };
-                match admitted {
-                    Ok(append) => Some((append, requests)),
-                    Err(status) => {
-                        *refused.lock() = Some(status);
-                        None
-                    }
-                }
-            }
-        });
-        let answers = self.serving()?.raft.stream_append(appends).map(|answer| match answer {
-            Ok(answer) => Ok(codec::response(&answer)),
-            Err(fatal) => Err(stopped(fatal)),
-        });
-        let end = stream::once(async move { refusal.lock().take() });
-        let end = end.filter_map(|status| async move { status.map(Err) });
-        Ok(Response::new(Box::pin(answers.chain(end))))
+        self.append_all(origin, request.into_inner()).map(Response::new)
     }
 
     async fn append_entries(

@@ -183,3 +183,14 @@ fn any_host_gives_a_server_name() {
         assert_eq!(matches!(name, ServerName::IpAddress(_)), host.contains(['[', '2']), "{host}");
     }
 }
+
+#[tokio::test]
+async fn a_link_is_dialled_only_to_a_node_that_has_links() {
+    let pki = Pki::new(cluster(1));
+    for (alpn, is_link) in [(ALPN_HTTP2, false), (ALPN_LINK, true)] {
+        let (address, server) = serve(&pki.node_files(2), &pki, Some(alpn)).await;
+        let mut connector = Connector::new(pki.store(1), node(2), LONG).for_link();
+        assert_eq!(connector.call(uri(address)).await.unwrap().is_some(), is_link);
+        server.await.unwrap();
+    }
+}

@@ -160,6 +160,7 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
 
     let until = node.peers_serving.clone();
     let ended = until.clone().cancelled_owned();
+    let peer = node.core.raft.without_links(peer);
     let serving = between_peers(node).serve_with_incoming_shutdown(peer, ended);
     node.watch_part("the peer listener", until, serving);
 
@@ -294,7 +295,9 @@ async fn tell_health(node: Weak<Running>, health: HealthReporter) {
 /// The service that members use among themselves.
 fn between_peers(node: &Arc<Running>) -> Router {
     let core = &node.core;
-    let service = NodeServer::new(PeerService::new(Arc::clone(core)))
+    let service = PeerService::new(Arc::clone(core));
+    service.admit_from_links();
+    let service = NodeServer::new(service)
         .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
     Server::builder()

@@ -78,7 +78,7 @@ pub(crate) struct Node {
     /// Holds the port until the first start.
     reserved: Option<TcpListener>,
     pub(crate) directory: PathBuf,
-    tls: TlsPaths,
+    pub(crate) tls: TlsPaths,
     /// Changes with each wiped directory.
     entropy: u8,
     pub(crate) before_sync: Option<BeforeSync>,
@@ -371,7 +371,8 @@ async fn serve(
 ) {
     let limits = AcceptorLimits::of(Listener::Peer);
     let stats = Arc::new(AcceptorStats::default());
-    let incoming = Incoming::new(listener, Listener::Peer, store, limits, stats);
+    let incoming =
+        raft.without_links(Incoming::new(listener, Listener::Peer, store, limits, stats));
     let server = tonic::transport::Server::builder().add_service(raft.peer_service());
     let serve = server.serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned());
     tokio::select! {

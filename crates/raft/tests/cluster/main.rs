@@ -7,6 +7,7 @@
 mod batch;
 mod disk;
 mod harness;
+mod links;
 mod membership;
 mod refusals;
 mod replication;

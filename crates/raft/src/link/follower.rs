@@ -1,0 +1,150 @@
+//! The follower's end of a link.
+
+use std::{collections::BTreeMap, io, sync::Arc};
+
+use futures::{
+    SinkExt as _, Stream, StreamExt as _,
+    stream::{self, BoxStream, SplitStream},
+};
+use parking_lot::Mutex;
+use strongroom_base::limits::PEER_MESSAGE_BYTES_MAX;
+use strongroom_net::TlsConn;
+use strongroom_wire::peer::{ProposeResponse, RaftRequest, RaftResponse};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
+    time::timeout,
+};
+use tokio_stream::wrappers::{ReceiverStream, UnboundedReceiverStream};
+use tokio_util::{codec::Framed, sync::CancellationToken};
+use tonic::{Request, Status, metadata::MetadataMap, service::Interceptor as _};
+
+use super::{
+    Links, SILENCE_MAX,
+    frame::{Frame, Frames},
+};
+use crate::{
+    identity::{PeerGuard, PeerOrigin},
+    service::RaftService,
+};
+
+/// Kibibytes of appends that may wait for Raft. A leader sends less, so its verdicts never wait for
+/// this node's disk.
+const WAITING_KIB: usize = 2 * PEER_MESSAGE_BYTES_MAX / 1024;
+
+type Link = Framed<TlsConn, Frames>;
+/// An append, and its part of [`WAITING_KIB`].
+type Append = (RaftRequest, OwnedSemaphorePermit);
+/// Senders for the answers to batches, by their numbers.
+type Waiting = Mutex<BTreeMap<u64, oneshot::Sender<ProposeResponse>>>;
+
+/// Serves a link that another member opened, until it ends.
+pub(crate) async fn serve(connection: TlsConn, guard: PeerGuard, raft: RaftService, links: Links) {
+    let remote = connection.info().remote;
+    if let Err(error) = run(Framed::new(connection, Frames::default()), guard, &raft, &links).await
+    {
+        tracing::debug!(%remote, %error, "a link broke");
+    }
+}
+
+async fn run(
+    mut link: Link,
+    mut guard: PeerGuard,
+    raft: &RaftService,
+    links: &Links,
+) -> io::Result<()> {
+    let Some(Frame::Hello(metadata)) = next(&mut link).await? else { return Err(unexpected()) };
+    let mut hello = Request::new(());
+    *hello.metadata_mut() = MetadataMap::from_headers(metadata);
+    hello.extensions_mut().insert(link.get_ref().info().clone());
+    let (appended, appends) = mpsc::unbounded_channel::<Append>();
+    let appends = UnboundedReceiverStream::new(appends).map(|(request, _room)| Ok(request));
+    let accepted = guard.call(hello).and_then(|hello| {
+        let origin = hello.extensions().get::<PeerOrigin>().copied();
+        let origin = origin.ok_or_else(|| Status::internal("a link that was not checked"))?;
+        Ok((origin.node, raft.append_all(Some(origin), appends)?))
+    });
+    let (leader, answers) = match accepted {
+        Ok(accepted) => accepted,
+        Err(refusal) => return link.send(Frame::End(refusal)).await,
+    };
+    link.send(Frame::Ping).await?;
+
+    let (replaced, waiting, mut number) = (CancellationToken::new(), Waiting::default(), 0);
+    let batches =
+        ReceiverStream::new(links.accept(leader, replaced.clone())).map(|(batch, answer)| {
+            number += 1;
+            let mut waiting = waiting.lock();
+            waiting.retain(|_, answer| !answer.is_closed());
+            waiting.insert(number, answer);
+            Frame::Propose(number, batch)
+        });
+    let (sink, mut frames) = link.split();
+    let send = until_end(stream::select(frames_of(answers), batches)).map(Ok).forward(sink);
+    tokio::select! {
+        biased;
+        ended = receive(&mut frames, appended, &waiting) => return ended,
+        sent = send => sent?,
+        () = replaced.cancelled() => return Ok(()),
+    }
+    waiting.lock().clear();
+    // Closing with unread frames would reset the connection, and the leader could miss the last answers.
+    let _ = timeout(SILENCE_MAX, async { while let Some(Ok(_)) = frames.next().await {} }).await;
+    Ok(())
+}
+
+/// Passes on what the leader sends, until it closes the link.
+async fn receive(
+    frames: &mut SplitStream<Link>,
+    appended: mpsc::UnboundedSender<Append>,
+    waiting: &Waiting,
+) -> io::Result<()> {
+    let (mut appended, room) = (Some(appended), Arc::new(Semaphore::new(WAITING_KIB)));
+    while let Some(frame) = next(frames).await? {
+        match (frame, &appended) {
+            (Frame::Append(request), Some(appended)) => {
+                let kib =
+                    u32::try_from(request.payload.len() / 1024 + 1).map_err(io::Error::other)?;
+                let room = timeout(SILENCE_MAX, Arc::clone(&room).acquire_many_owned(kib)).await?;
+                // Raft takes no more appends after one that it refuses.
+                let _ = appended.send((request, room.map_err(io::Error::other)?));
+            }
+            (Frame::Proposed(number, response), _) => {
+                let answer = waiting.lock().remove(&number);
+                // Its proposer may have given up.
+                let _ = answer.map(|answer| answer.send(response));
+            }
+            (Frame::End(_), _) => appended = None,
+            (Frame::Ping, _) => {}
+            _ => return Err(unexpected()),
+        }
+    }
+    Ok(())
+}
+
+async fn next(
+    frames: &mut (impl Stream<Item = io::Result<Frame>> + Unpin),
+) -> io::Result<Option<Frame>> {
+    timeout(SILENCE_MAX, frames.next()).await?.transpose()
+}
+
+/// The answers to appends, and then their end.
+fn frames_of(
+    answers: BoxStream<'static, Result<RaftResponse, Status>>,
+) -> impl Stream<Item = Frame> + Unpin {
+    let frames = answers.map(|answer| answer.map_or_else(Frame::End, Frame::Appended));
+    frames.chain(stream::iter([Frame::End(Status::ok(""))]))
+}
+
+/// `frames` up to and including the first end.
+fn until_end(frames: impl Stream<Item = Frame> + Unpin) -> impl Stream<Item = Frame> {
+    stream::unfold(Some(frames), |frames| async {
+        let mut frames = frames?;
+        let frame = frames.next().await?;
+        let rest = (!matches!(frame, Frame::End(_))).then_some(frames);
+        Some((frame, rest))
+    })
+}
+
+fn unexpected() -> io::Error {
+    io::Error::other("the peer did not send what a leader sends")
+}

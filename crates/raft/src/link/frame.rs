@@ -1,0 +1,140 @@
+//! What goes over a link.
+//!
+//! A frame is its length (4) ‖ kind (1) ‖ number (8) ‖ content. Integers are big endian. The number
+//! is 0 unless the table names it. Other frames need another name of the protocol (ALPN).
+//!
+//! | kind | from | number | content |
+//! |---|---|---|---|
+//! | 1, hello | leader, first | | the metadata of a call between members, a line `name:value` each |
+//! | 2, ping | leader; follower, to accept the hello | | nothing |
+//! | 3, append | leader | | `RaftRequest` |
+//! | 4, appended | follower, in the order of the appends | | `RaftResponse` |
+//! | 5, propose | follower | of the batch on this link | `ProposeRequest` |
+//! | 6, proposed | leader | the same | `ProposeResponse` |
+//! | 7, end | both: no more appends, or no more answers | gRPC code | the reason, UTF-8 |
+
+use std::io;
+
+use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use prost::Message;
+use strongroom_base::limits::PEER_MESSAGE_BYTES_MAX;
+use strongroom_wire::peer::{ProposeRequest, ProposeResponse, RaftRequest, RaftResponse};
+use tokio_util::codec::{Decoder, Encoder, LengthDelimitedCodec};
+use tonic::{Code, Status};
+
+/// Bytes of kind and number.
+const HEAD_BYTES: usize = 1 + 8;
+/// Entries of the metadata in a hello; a node sends five.
+const ENTRIES_MAX: usize = 32;
+
+/// One message.
+pub(super) enum Frame {
+    Hello(HeaderMap),
+    Ping,
+    Append(RaftRequest),
+    Appended(RaftResponse),
+    Propose(u64, ProposeRequest),
+    Proposed(u64, ProposeResponse),
+    End(Status),
+}
+
+/// Turns frames into bytes and back.
+pub(super) struct Frames(LengthDelimitedCodec);
+
+impl Default for Frames {
+    fn default() -> Self {
+        let bytes_max = HEAD_BYTES + PEER_MESSAGE_BYTES_MAX;
+        Self(LengthDelimitedCodec::builder().max_frame_length(bytes_max).new_codec())
+    }
+}
+
+impl Encoder<Frame> for Frames {
+    type Error = io::Error;
+
+    fn encode(&mut self, frame: Frame, out: &mut BytesMut) -> io::Result<()> {
+        match frame {
+            Frame::Hello(metadata) => {
+                let line = |(name, value): (&HeaderName, &HeaderValue)| {
+                    [name.as_ref(), &b":"[..], value.as_bytes(), b"\n"].concat()
+                };
+                put_bytes(out, 1, 0, &metadata.iter().flat_map(line).collect::<Vec<u8>>())
+            }
+            Frame::Ping => put_bytes(out, 2, 0, &[]),
+            Frame::Append(request) => put_message(out, 3, 0, &request),
+            Frame::Appended(response) => put_message(out, 4, 0, &response),
+            Frame::Propose(number, request) => put_message(out, 5, number, &request),
+            Frame::Proposed(number, response) => put_message(out, 6, number, &response),
+            Frame::End(status) => {
+                put_bytes(out, 7, status.code() as u64, status.message().as_bytes())
+            }
+        }
+    }
+}
+
+fn put_head(out: &mut BytesMut, kind: u8, number: u64, content_bytes: usize) -> io::Result<()> {
+    if content_bytes > PEER_MESSAGE_BYTES_MAX {
+        return Err(io::Error::other("a frame is too long"));
+    }
+    let length = HEAD_BYTES + content_bytes;
+    out.reserve(4 + length);
+    out.put_u32(u32::try_from(length).expect("messages are far below 4 GiB"));
+    out.put_u8(kind);
+    out.put_u64(number);
+    Ok(())
+}
+
+fn put_bytes(out: &mut BytesMut, kind: u8, number: u64, content: &[u8]) -> io::Result<()> {
+    put_head(out, kind, number, content.len())?;
+    out.put_slice(content);
+    Ok(())
+}
+
+fn put_message(
+    out: &mut BytesMut,
+    kind: u8,
+    number: u64,
+    content: &impl Message,
+) -> io::Result<()> {
+    put_head(out, kind, number, content.encoded_len())?;
+    content.encode(out).map_err(io::Error::other)
+}
+
+impl Decoder for Frames {
+    type Item = Frame;
+    type Error = io::Error;
+
+    fn decode(&mut self, bytes: &mut BytesMut) -> io::Result<Option<Frame>> {
+        let Some(frame) = self.0.decode(bytes)? else { return Ok(None) };
+        parse(frame.freeze()).map(Some).ok_or_else(|| io::Error::other("a frame is malformed"))
+    }
+}
+
+fn parse(mut bytes: Bytes) -> Option<Frame> {
+    let (kind, number) = (bytes.try_get_u8().ok()?, bytes.try_get_u64().ok()?);
+    Some(match kind {
+        1 => Frame::Hello(metadata(&bytes)?),
+        2 => Frame::Ping,
+        3 => Frame::Append(Message::decode(bytes).ok()?),
+        4 => Frame::Appended(Message::decode(bytes).ok()?),
+        5 => Frame::Propose(number, Message::decode(bytes).ok()?),
+        6 => Frame::Proposed(number, Message::decode(bytes).ok()?),
+        7 => {
+            let code = Code::from_i32(number.try_into().ok()?);
+            Frame::End(Status::new(code, str::from_utf8(&bytes).ok()?))
+        }
+        _ => return None,
+    })
+}
+
+fn metadata(bytes: &[u8]) -> Option<HeaderMap> {
+    let mut metadata = HeaderMap::new();
+    for line in str::from_utf8(bytes).ok()?.lines() {
+        let (name, value) = line.split_once(':').filter(|_| metadata.len() < ENTRIES_MAX)?;
+        metadata.append(HeaderName::try_from(name).ok()?, value.try_into().ok()?);
+    }
+    Some(metadata)
+}
+
+#[cfg(test)]
+mod fuzz;
