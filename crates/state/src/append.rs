@@ -2,17 +2,21 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
+use prost::Message as _;
 use strongroom_audit::{Frontier, LeafIndexes, committed_leaf_hash};
 use strongroom_base::{AuditSequence, Plant, UnixMillis, planted};
-use strongroom_format::store::EpochKind;
+use strongroom_format::store::{ClusterRecord, EpochKind, PlainName};
 
 use crate::{
-    Table, Tables, TablesError, TablesReader,
+    Packing, Table, Tables, TablesError, TablesReader,
     epochs::EpochCounts,
     layout::{META_FRONTIER, look_up_key, node_key, sealed_epoch},
     read,
     uses::{self, Uses},
 };
+
+/// Cluster version from which on every member can read runs.
+const VERSION_WITH_RUNS: u32 = 8;
 
 /// A record whose form was checked.
 pub(crate) struct Record<'a> {
@@ -29,6 +33,7 @@ pub(crate) struct Appender {
     frontier: Frontier,
     first: AuditSequence,
     stamp: UnixMillis,
+    packing: Packing,
     uses: Uses,
     value: Vec<u8>,
 }
@@ -43,7 +48,8 @@ impl Appender {
         } else {
             stamp
         };
-        Ok(Self { frontier, first, stamp, uses: Uses::default(), value: Vec::new() })
+        let packing = packing(tables)?;
+        Ok(Self { frontier, first, stamp, packing, uses: Uses::default(), value: Vec::new() })
     }
 
     /// Sequence number of the entry's first record, or of the next one.
@@ -64,28 +70,30 @@ impl Appender {
         record: &Record<'_>,
     ) -> Result<(), TablesError> {
         let sequence = AuditSequence(self.frontier.size());
-        let key = sequence.0.to_be_bytes();
+        let (key, packing) = (sequence.0.to_be_bytes(), self.packing);
         self.value.clear();
         self.value.extend(self.stamp.0.to_be_bytes());
         self.value.extend_from_slice(record.leaf);
-        tables.put(Table::Leaves, &key, &self.value)?;
+        tables.append(Table::Leaves, &key, &self.value, packing)?;
         if let Some(epoch) = sealed_epoch(record.body) {
-            tables.put(Table::Bodies, &key, record.body)?;
+            tables.append(Table::Bodies, &key, record.body, packing)?;
             epochs.increase(tables, EpochKind::Audit, epoch)?;
         }
         for id in record.indexes.keys() {
             uses::look_up_value(&record.indexes, &id, &mut self.value);
-            tables.put(Table::LeavesByKey, &look_up_key(id.as_bytes(), sequence.0), &self.value)?;
+            let key = look_up_key(id.as_bytes(), sequence.0);
+            tables.append(Table::LeavesByKey, &key, &self.value, packing)?;
         }
         record.indexes.uses().for_each(|used| self.uses.add(&used, sequence));
         if let Some(id) = record.indexes.principal {
-            tables.put(Table::LeavesByPrincipal, &look_up_key(id.as_bytes(), sequence.0), &[])?;
+            let key = look_up_key(id.as_bytes(), sequence.0);
+            tables.append(Table::LeavesByPrincipal, &key, &[], packing)?;
         }
         let hash = committed_leaf_hash(sequence, self.stamp, record.leaf);
         let mut written = Ok(());
         self.frontier.push(hash, |level, index, hash| {
             if written.is_ok() {
-                written = tables.put(Table::Tree, &node_key(level, index), hash);
+                written = tables.append(Table::Tree, &node_key(level, index), hash, packing);
             }
         });
         written
@@ -98,5 +106,37 @@ impl Appender {
         }
         tables.put(Table::Meta, META_FRONTIER, &self.frontier.encode())?;
         self.uses.store(tables)
+    }
+}
+
+/// How records may be stored at the cluster's present version.
+fn packing(tables: &impl TablesReader) -> Result<Packing, TablesError> {
+    let record = read::plain(tables, PlainName::Cluster)?;
+    let cluster = record.and_then(|record| ClusterRecord::decode(&record.value[..]).ok());
+    let has_runs = cluster.is_some_and(|cluster| cluster.version >= VERSION_WITH_RUNS);
+    Ok(if has_runs { Packing::Runs } else { Packing::Single })
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_base::Revision;
+
+    use super::*;
+    use crate::{
+        MapTables,
+        layout::{plain_key, versioned},
+    };
+
+    #[test]
+    fn records_are_stored_singly_while_a_member_may_not_know_runs() {
+        let mut tables = MapTables::new();
+        assert_eq!(packing(&tables).unwrap(), Packing::Single);
+        for (version, expected) in [(1, Packing::Single), (7, Packing::Single), (8, Packing::Runs)]
+        {
+            let record = ClusterRecord { version, ..ClusterRecord::default() }.encode_to_vec();
+            let key = plain_key(PlainName::Cluster).unwrap();
+            tables.put(Table::Plain, &key, &versioned(Revision(1), &record)).unwrap();
+            assert_eq!(packing(&tables).unwrap(), expected, "version {version}");
+        }
     }
 }

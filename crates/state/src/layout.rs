@@ -1,7 +1,8 @@
 //! Keys and values of the tables.
 //!
 //! Format 1 of the state (`strongroom_format::STATE_FORMAT`). Integers big
-//! endian, so that keys sort as their numbers do.
+//! endian, so that keys sort as their numbers do. A database may store neighbouring entries of the
+//! audit log under one key ([`Packing`](crate::Packing)); readers don't see that.
 //!
 //! | table | key | value |
 //! |---|---|---|

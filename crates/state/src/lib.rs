@@ -45,5 +45,5 @@ pub use scrub::{
     Finding, RowsPart, ScrubReport, recomputed_hash, scrub, scrub_audit, scrub_audit_quickly,
     scrub_rows, scrub_summed_rows, sum_rows,
 };
-pub use table::{Entry, Order, Table, Tables, TablesError, TablesReader, Visit};
+pub use table::{Entry, Order, Packing, Table, Tables, TablesError, TablesReader, Visit};
 pub use uses::{VersionUses, last_use, uses_of_key};

@@ -80,6 +80,15 @@ impl Table {
     }
 }
 
+/// How a database may store entries that are appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Packing {
+    /// Each under its own key. Every release reads this, also in the snapshot of another node.
+    Single,
+    /// Neighbours under one key, which is faster.
+    Runs,
+}
+
 /// Direction of a walk over a table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
@@ -218,6 +227,23 @@ pub trait Tables: TablesReader {
     ///
     /// [`TablesError`]: the changes made so far must be thrown away.
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), TablesError>;
+
+    /// Like [`Tables::put`], for the tables of the audit log. The key ends with a number (8). That is
+    /// higher than the number of each other key in the table that begins with the same bytes.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Tables::put`].
+    fn append(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+        packing: Packing,
+    ) -> Result<(), TablesError> {
+        let _ = packing;
+        self.put(table, key, value)
+    }
 
     /// Removes a key if it exists.
     ///

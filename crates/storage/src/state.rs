@@ -20,6 +20,7 @@ mod fuzz;
 mod generation;
 mod reader;
 mod rewrite;
+mod runs;
 mod snapshot;
 mod writer;
 

@@ -146,6 +146,7 @@ async fn run(
             core.data.path().display()
         )),
         _ if core.is_draining() => false,
+        Ok(Err(error @ TablesError::Damaged { .. })) => core.fatal.diverged(&error.to_string()),
         Ok(Err(error)) => core.fatal.storage(&error),
         Err(_) => core.fatal.diverged("checking the state panicked"),
     }

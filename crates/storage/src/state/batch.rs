@@ -8,16 +8,20 @@ use std::{
 
 use rocksdb::ReadOptions;
 use strongroom_base::{LogIndex, Plant, planted};
-use strongroom_state::{Entry, Order, Table, Tables, TablesError, TablesReader};
+use strongroom_state::{Entry, Order, Packing, Table, Tables, TablesError, TablesReader};
 
-use super::{StateDb, generation::Generation};
+use super::{
+    StateDb,
+    generation::Generation,
+    runs::{self, Bounds, Visit},
+};
 use crate::StorageError;
 
 /// Entries that are looked up in advance and kept: most rows have a few hundred bytes, the largest
 /// 64 KiB. Further entries are read when they are needed.
 const AHEAD_MAX: usize = 1024;
 
-/// Changed keys of one table; `None`: deleted.
+/// Changed keys of one table, as they are to be stored; `None`: deleted.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 /// One of them.
 type Change<'a> = (&'a Vec<u8>, &'a Option<Vec<u8>>);
@@ -82,80 +86,77 @@ impl StateBatch {
         })
     }
 
-    fn merged(
+    /// Changes one entry. If it lies in a run, the entries of that run are stored singly from now on.
+    fn change(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), TablesError> {
+        let run = runs::around(&Changed(self), table, key)?;
+        let changes = &mut self.changes[table.position()];
+        if let Some(run) = run {
+            changes.insert(run.stored, None);
+            changes.extend(run.entries.into_iter().map(|(key, value)| (key, Some(value))));
+        }
+        changes.insert(key.to_vec(), value.map(<[u8]>::to_vec));
+        Ok(())
+    }
+}
+
+/// The database as it will be after the commit.
+struct Changed<'a>(&'a StateBatch);
+
+impl runs::Stored for Changed<'_> {
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        let StateBatch { changes, stored, generation, .. } = self.0;
+        let changed = changes[table.position()].get(key);
+        if let Some(value) = changed.or_else(|| stored[table.position()].get(key)) {
+            return Ok(value.clone());
+        }
+        generation.value(table, key, &ReadOptions::default()).map_err(TablesError::database)
+    }
+
+    fn walk(
         &self,
         table: Table,
-        bounds: (&[u8], Option<&[u8]>),
+        (from, to): Bounds<'_>,
         order: Order,
-        limit: usize,
-    ) -> Result<Vec<Entry>, StorageError> {
-        let changes = &self.changes[table.position()];
-        let (from, to) = bounds;
+        visit: &mut Visit<'_>,
+    ) -> Result<(), TablesError> {
         let range = (Bound::Included(from), to.map_or(Bound::Unbounded, Bound::Excluded));
-        let overlay: Box<dyn Iterator<Item = Change<'_>>> = match order {
-            Order::Ascending => Box::new(changes.range::<[u8], _>(range)),
-            Order::Descending => Box::new(changes.range::<[u8], _>(range).rev()),
+        let changes = self.0.changes[table.position()].range::<[u8], _>(range);
+        let changes: Box<dyn Iterator<Item = Change<'_>>> = match order {
+            Order::Ascending => Box::new(changes),
+            Order::Descending => Box::new(changes.rev()),
         };
-        let mut merge = Merge { overlay: overlay.peekable(), order, limit, merged: Vec::new() };
-        self.generation.walk(table, bounds, order, ReadOptions::default(), |key, value| {
-            merge.before(key) && merge.stored(key, value)
-        })?;
-        Ok(merge.finish())
-    }
-}
-
-/// Merges changes with stored entries that come in the same order.
-struct Merge<'a> {
-    overlay: std::iter::Peekable<Box<dyn Iterator<Item = Change<'a>> + 'a>>,
-    order: Order,
-    limit: usize,
-    merged: Vec<Entry>,
-}
-
-impl Merge<'_> {
-    /// Takes the changes that come before the stored `key`; returns false if that is enough.
-    fn before(&mut self, key: &[u8]) -> bool {
-        let order = self.order;
-        while self.merged.len() < self.limit
-            && let Some((changed, value)) = self.overlay.next_if(|(changed, _)| match order {
-                Order::Ascending => changed.as_slice() < key,
-                Order::Descending => changed.as_slice() > key,
-            })
-        {
-            self.merged.extend(value.clone().map(|value| (changed.clone(), value)));
-        }
-        self.merged.len() < self.limit
-    }
-
-    /// Takes the stored entry, or its change; returns false if that is enough.
-    fn stored(&mut self, key: &[u8], value: &[u8]) -> bool {
-        match self.overlay.next_if(|(changed, _)| changed.as_slice() == key) {
-            Some((_, changed)) => {
-                self.merged.extend(changed.clone().map(|value| (key.to_vec(), value)));
+        let (mut changes, mut goes_on) = (changes.peekable(), true);
+        let merge = |key: &[u8], value: &[u8]| {
+            let is_due = |(changed, _): &Change<'_>| match order {
+                Order::Ascending => changed.as_slice() <= key,
+                Order::Descending => changed.as_slice() >= key,
+            };
+            let mut is_changed = false;
+            while goes_on && let Some((changed, new)) = changes.next_if(is_due) {
+                is_changed = changed == key;
+                goes_on = new.as_ref().is_none_or(|new| visit(changed, new));
             }
-            None => self.merged.push((key.to_vec(), value.to_vec())),
+            goes_on = goes_on && (is_changed || visit(key, value));
+            goes_on
+        };
+        let walked =
+            self.0.generation.walk(table, (from, to), order, ReadOptions::default(), merge);
+        walked.map_err(TablesError::database)?;
+        while goes_on && let Some((changed, new)) = changes.next() {
+            goes_on = new.as_ref().is_none_or(|new| visit(changed, new));
         }
-        self.merged.len() < self.limit
-    }
-
-    /// Takes the changes beyond the last stored entry.
-    fn finish(mut self) -> Vec<Entry> {
-        while self.merged.len() < self.limit
-            && let Some((key, value)) = self.overlay.next()
-        {
-            self.merged.extend(value.clone().map(|value| (key.clone(), value)));
-        }
-        self.merged
+        Ok(())
     }
 }
 
 impl TablesReader for StateBatch {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        let changed = self.changes[table.position()].get(key);
-        if let Some(value) = changed.or_else(|| self.stored[table.position()].get(key)) {
-            return Ok(value.clone());
-        }
-        self.generation.value(table, key, &ReadOptions::default()).map_err(TablesError::database)
+        runs::get(&Changed(self), table, key)
     }
 
     fn range(
@@ -166,10 +167,7 @@ impl TablesReader for StateBatch {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Entry>, TablesError> {
-        if limit == 0 || to.is_some_and(|to| to <= from) {
-            return Ok(Vec::new());
-        }
-        self.merged(table, (from, to), order, limit).map_err(TablesError::database)
+        runs::range(&Changed(self), table, (from, to), order, limit)
     }
 }
 
@@ -185,12 +183,33 @@ impl Tables for StateBatch {
     }
 
     fn put(&mut self, table: Table, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
-        self.changes[table.position()].insert(key.to_vec(), Some(value.to_vec()));
+        self.change(table, key, Some(value))
+    }
+
+    fn append(
+        &mut self,
+        table: Table,
+        key: &[u8],
+        value: &[u8],
+        packing: Packing,
+    ) -> Result<(), TablesError> {
+        let changes = &mut self.changes[table.position()];
+        if packing == Packing::Single || !runs::fits(table, key, value) {
+            changes.insert(key.to_vec(), Some(value.to_vec()));
+            return Ok(());
+        }
+        let mut before = changes.range_mut::<[u8], _>((Bound::Unbounded, Bound::Excluded(key)));
+        if let Some((stored, Some(run))) = before.next_back()
+            && runs::extend(table, (stored, run), (key, value))
+        {
+            return Ok(());
+        }
+        let (stored, run) = runs::begin(key, value);
+        changes.insert(stored, Some(run));
         Ok(())
     }
 
     fn delete(&mut self, table: Table, key: &[u8]) -> Result<(), TablesError> {
-        self.changes[table.position()].insert(key.to_vec(), None);
-        Ok(())
+        self.change(table, key, None)
     }
 }

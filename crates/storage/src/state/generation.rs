@@ -28,7 +28,7 @@ use rocksdb::{
 };
 use strongroom_base::ClusterId;
 use strongroom_format::STATE_FORMAT;
-use strongroom_state::{Entry, Order, Table};
+use strongroom_state::{Order, Table};
 
 use super::StateOptions;
 use crate::{
@@ -406,26 +406,6 @@ impl Generation {
             }
         }
         iterator.status().map_err(|error| self.unread(error))
-    }
-
-    /// At most `limit` entries of `from..to`.
-    pub(super) fn entries(
-        &self,
-        table: Table,
-        bounds: (&[u8], Option<&[u8]>),
-        order: Order,
-        limit: usize,
-        read: ReadOptions,
-    ) -> Result<Vec<Entry>, StorageError> {
-        let mut entries = Vec::new();
-        if limit == 0 || bounds.1.is_some_and(|to| to <= bounds.0) {
-            return Ok(entries);
-        }
-        self.walk(table, bounds, order, read, |key, value| {
-            entries.push((key.to_vec(), value.to_vec()));
-            entries.len() < limit
-        })?;
-        Ok(entries)
     }
 
     /// A numeric property of a table.

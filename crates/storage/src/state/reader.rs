@@ -6,7 +6,10 @@ use rocksdb::{ReadOptions, Snapshot};
 use strongroom_base::LogIndex;
 use strongroom_state::{Entry, Order, Table, TablesError, TablesReader, Visit};
 
-use super::generation::Generation;
+use super::{
+    generation::Generation,
+    runs::{self, Bounds, Stored},
+};
 
 /// Bytes that are read ahead of a walk through a table.
 const READ_AHEAD_BYTES: usize = 1024 * 1024;
@@ -48,17 +51,55 @@ impl StateView {
     }
 }
 
-impl StateReader<'_> {
+/// How a generation is read.
+struct Reading<'a> {
+    generation: &'a Generation,
+    /// `None`: the state as it is at each read.
+    snapshot: Option<&'a Snapshot<'a>>,
+    /// Much is read, once. It bypasses the cache, in which the blocks stay that calls need.
+    is_scan: bool,
+}
+
+impl Reading<'_> {
     fn options(&self) -> ReadOptions {
         let mut options = ReadOptions::default();
-        options.set_snapshot(&self.snapshot);
+        if let Some(snapshot) = self.snapshot {
+            options.set_snapshot(snapshot);
+        }
+        if self.is_scan {
+            options.fill_cache(false);
+            options.set_readahead_size(READ_AHEAD_BYTES);
+        }
         options
+    }
+}
+
+impl Stored for Reading<'_> {
+    fn value(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        self.generation.value(table, key, &self.options()).map_err(TablesError::database)
+    }
+
+    fn walk(
+        &self,
+        table: Table,
+        bounds: Bounds<'_>,
+        order: Order,
+        visit: &mut runs::Visit<'_>,
+    ) -> Result<(), TablesError> {
+        let walked = self.generation.walk(table, bounds, order, self.options(), visit);
+        walked.map_err(TablesError::database)
+    }
+}
+
+impl StateView {
+    fn reading(&self) -> Reading<'_> {
+        Reading { generation: &self.generation, snapshot: None, is_scan: false }
     }
 }
 
 impl TablesReader for StateView {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        self.generation.value(table, key, &ReadOptions::default()).map_err(TablesError::database)
+        runs::get(&self.reading(), table, key)
     }
 
     fn range(
@@ -69,15 +110,19 @@ impl TablesReader for StateView {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Entry>, TablesError> {
-        self.generation
-            .entries(table, (from, to), order, limit, ReadOptions::default())
-            .map_err(TablesError::database)
+        runs::range(&self.reading(), table, (from, to), order, limit)
+    }
+}
+
+impl StateReader<'_> {
+    fn reading(&self) -> Reading<'_> {
+        Reading { generation: self.generation, snapshot: Some(&self.snapshot), is_scan: false }
     }
 }
 
 impl TablesReader for StateReader<'_> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
-        self.generation.value(table, key, &self.options()).map_err(TablesError::database)
+        runs::get(&self.reading(), table, key)
     }
 
     fn range(
@@ -88,12 +133,9 @@ impl TablesReader for StateReader<'_> {
         order: Order,
         limit: usize,
     ) -> Result<Vec<Entry>, TablesError> {
-        self.generation
-            .entries(table, (from, to), order, limit, self.options())
-            .map_err(TablesError::database)
+        runs::range(&self.reading(), table, (from, to), order, limit)
     }
 
-    /// Past the cache, in which the blocks stay that calls need.
     fn walk(
         &self,
         table: Table,
@@ -101,16 +143,11 @@ impl TablesReader for StateReader<'_> {
         to: Option<&[u8]>,
         visit: &mut Visit<'_>,
     ) -> Result<(), TablesError> {
-        let mut options = self.options();
-        options.fill_cache(false);
-        options.set_readahead_size(READ_AHEAD_BYTES);
-        let mut visited = Ok(());
-        self.generation
-            .walk(table, (from, to), Order::Ascending, options, |key, value| {
-                visited = visit(key, value);
-                visited.is_ok()
-            })
-            .map_err(TablesError::database)?;
+        let (scan, mut visited) = (Reading { is_scan: true, ..self.reading() }, Ok(()));
+        runs::walk(&scan, table, (from, to), Order::Ascending, &mut |key, value| {
+            visited = visit(key, value);
+            visited.is_ok()
+        })?;
         visited
     }
 }
