@@ -16,6 +16,9 @@
 //! Answers to calls give faster information: a node that says that it can't serve is avoided for a
 //! moment. If no node is healthy, all are tried.
 //!
+//! A use costs less at the leader. So a leader with room asks for a share of the calls that change
+//! nothing, and gets it unless it answers more slowly than the node that was picked (ADR 0049).
+//!
 //! A forwarder of bytes, which does not know the messages, uses [`Pool::call`] with
 //! [`tonic::client::Grpc`] on [`Attempt::connection`] and a codec that passes bytes on. Of
 //! [`tower`]'s own balancer, only the budget is used here. It chooses among services that are
@@ -29,6 +32,7 @@ mod connection;
 mod details;
 mod endpoint;
 mod health;
+mod leader_share;
 mod leave;
 mod load;
 mod outcome;

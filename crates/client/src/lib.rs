@@ -15,11 +15,11 @@
 //! A server is trusted if its certificate chains to the configured CA and names a node or a front
 //! of the cluster. Calls that act on one node, above all those with shares, go to nodes only. Host
 //! names are not checked, so that nodes may be reached under any address. Calls are spread over the
-//! nodes that serve, each attempt separately. A call that certainly had no effect is tried at
-//! another node. A call of unknown outcome is repeated only if it changes nothing or if the cluster
-//! recognises the repeat, always under the same request id and never past its deadline. Once an
-//! attempt of a change may have taken effect, a later refusal is never reported in its place: the
-//! outcome is unknown.
+//! nodes that serve, each attempt separately. Those that change nothing go to the leader while it
+//! has room. A call that certainly had no effect is tried at another node. A call of unknown
+//! outcome is repeated only if it changes nothing or if the cluster recognises the repeat, always
+//! under the same request id and never past its deadline. Once an attempt of a change may have taken
+//! effect, a later refusal is never reported in its place: the outcome is unknown.
 //!
 //! Tokens and private keys are wiped when dropped. This crate can't wipe the copies that the gRPC
 //! library makes (headers, message buffers).

@@ -192,6 +192,8 @@ pub struct LimitsConfig {
     /// Calls a second that one caller may make: `Decrypt=500`, or `*=2000` for each other operation.
     #[serde(deserialize_with = "configuration::list")]
     pub rates: Vec<String>,
+    /// Whether this node asks clients and fronts for their uses, while it leads and has room.
+    pub prefer_leader: bool,
 }
 
 impl Default for LimitsConfig {
@@ -201,6 +203,7 @@ impl Default for LimitsConfig {
             worker_threads: 0,
             shutdown_ms: 10_000,
             rates: Vec::new(),
+            prefer_leader: true,
         }
     }
 }

@@ -17,7 +17,7 @@
 //! | `verify` | whether this node's state is the cluster's |
 //! | `recall` | whether this node's directory was put back to an older copy |
 //! | `read_index`, `reports`, `clock`, `ahead`, `leadership`, `peers`, `peer_service` | the other members |
-//! | `services`, `layers`, `caller`, `errors`, `denials` | the public interface |
+//! | `services`, `layers`, `caller`, `errors`, `denials`, `leader_share` | the public interface |
 //! | `aws` | requests of AWS clients |
 //! | `readiness`, `monitor`, `metrics`, `samples`, `key_index`, `status`, `disk` | watching |
 //! | `fatal` | ends a process that must not go on |
@@ -58,6 +58,7 @@ mod key_index;
 mod lag;
 mod latencies;
 mod layers;
+mod leader_share;
 mod leadership;
 mod ledger;
 mod lifecycle;

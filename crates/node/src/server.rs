@@ -22,8 +22,8 @@ use crate::{
     fatal::{EXIT_CLEAN, EXIT_START},
     form, join, key_index,
     layers::CallLayer,
-    leadership, ledger, members, metrics, readiness, recall, regions, rewrite, samples, schedule,
-    unseal, verify, versions,
+    leader_share, leadership, ledger, members, metrics, readiness, recall, regions, rewrite,
+    samples, schedule, unseal, verify, versions,
 };
 
 /// A running node.
@@ -168,6 +168,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(ceremony::run(Arc::clone(core)));
     node.spawn(ceremony::count_refusals(Arc::clone(core)));
     node.spawn(leadership::watch(Arc::clone(core)));
+    node.spawn(leader_share::run(Arc::clone(core), node.calls.clone()));
     node.spawn(form::bind_absent(Arc::clone(core)));
     node.spawn(versions::run(Arc::clone(core)));
     node.spawn(unseal::watch(Arc::clone(core)));

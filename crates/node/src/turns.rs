@@ -60,6 +60,14 @@ impl Turns {
         Some(Turn { _permits: Arc::new(permits.expect("no semaphore is ever closed")) })
     }
 
+    /// Whether the next piece of work of some owner would wait.
+    pub(crate) fn is_busy(&self) -> bool {
+        let shares = self.shares.lock();
+        let is_used_up = |share: Arc<Semaphore>| share.available_permits() == 0;
+        self.all.available_permits() == 0
+            || shares.values().filter_map(Weak::upgrade).any(is_used_up)
+    }
+
     fn share_of(&self, owner: Owner) -> Arc<Semaphore> {
         let mut shares = self.shares.lock();
         if let Some(share) = shares.get(&owner).and_then(Weak::upgrade) {

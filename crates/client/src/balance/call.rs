@@ -132,8 +132,7 @@ impl Pool {
             if !course.pays().await {
                 return Err(course.into_error());
             }
-            let lease = if course.round_over { None } else { self.pick(&mut course.tried) };
-            let Some(lease) = lease else {
+            let Some(lease) = course.pick() else {
                 if course.next_round().await {
                     continue;
                 }
@@ -299,6 +298,19 @@ impl<'a> Course<'a> {
             failures: Vec::new(),
             failed: 0,
             doubt: None,
+        }
+    }
+
+    /// The node for the next attempt; `None` if the round is over.
+    fn pick(&mut self) -> Option<Lease> {
+        if self.round_over {
+            None
+        } else if self.plan.changes || self.plan.repeat != Repeat::Harmless {
+            // If the leader dies, a follower finds out what became of its calls. The leader's own
+            // callers never do.
+            self.pool.pick(&mut self.tried)
+        } else {
+            self.pool.pick_for_use(&mut self.tried)
         }
     }
 

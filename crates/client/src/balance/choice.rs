@@ -19,6 +19,8 @@ pub(crate) struct Look {
     pub(crate) picked: u64,
     /// Whether it was tried in this round.
     pub(crate) tried: bool,
+    /// Percent of the uses that it asks for, as the leader.
+    pub(crate) share: u8,
 }
 
 /// Indexes of the nodes that the next attempt may go to: the healthy ones that were not tried. If
@@ -55,6 +57,24 @@ pub(crate) fn first_is_better(a: &Look, b: &Look, now: Instant) -> bool {
     }
 }
 
+/// The leader, if it is to get a use instead of `picked`. `roll` is drawn from 0 to 99.
+///
+/// A use at another node waits for the leader, too. So if the leader is much slower than that node,
+/// its calls are queueing, or it hangs, or the way to it is bad.
+pub(crate) fn leader(
+    nodes: &[Look],
+    eligible: &[usize],
+    picked: usize,
+    roll: u8,
+    now: Instant,
+) -> Option<usize> {
+    let index = eligible.iter().copied().max_by_key(|index| nodes[*index].share)?;
+    let leader = &nodes[index];
+    let (of_leader, of_picked) = Load::latencies(&leader.load, &nodes[picked].load, now);
+    let is_fine = leader.condition.is_healthy(now) && of_leader < of_picked * ALIKE;
+    (roll < leader.share && is_fine).then_some(index)
+}
+
 /// Two different indexes below `count`, each pair equally likely; the same index twice only if
 /// there is just one.
 ///
@@ -83,7 +103,7 @@ mod tests {
     fn look(load: Load, health: Health, picked: u64) -> Look {
         let mut condition = Condition::default();
         condition.probed_as(health);
-        Look { load, condition, picked, tried: false }
+        Look { load, condition, picked, tried: false, share: 0 }
     }
 
     #[test]
@@ -107,6 +127,30 @@ mod tests {
         assert_eq!(eligible(&nodes, false, now), [0]);
         nodes[0].tried = true;
         assert!(eligible(&nodes, false, now).is_empty());
+    }
+
+    #[test]
+    fn the_leader_gets_the_share_that_it_asks_for_unless_it_is_slow_or_unwell() {
+        let now = Instant::now();
+        let node = |ms, health, share| {
+            let mut load = Load::new(now);
+            load.begin(now);
+            load.answered(now, Duration::from_millis(ms));
+            Look { share, ..look(load, health, 0) }
+        };
+        let percent = |other: Look, eligible: &[usize], now| {
+            let nodes = [node(10, Health::Serving, 0), other];
+            (0..100).filter(|roll| leader(&nodes, eligible, 0, *roll, now) == Some(1)).count()
+        };
+        for share in [0, 35, 100] {
+            assert_eq!(percent(node(19, Health::Serving, share), &[0, 1], now), usize::from(share));
+        }
+        assert_eq!(percent(node(21, Health::Serving, 100), &[0, 1], now), 0, "slow");
+        assert_eq!(percent(node(5, Health::NotServing, 100), &[0, 1], now), 0, "sealed");
+        let mut fast = node(5, Health::Serving, 100);
+        assert_eq!(percent(fast, &[0], now), 0, "tried already");
+        fast.load.begin(now);
+        assert_eq!(percent(fast, &[0, 1], now + Duration::from_millis(25)), 0, "it hangs");
     }
 
     /// Simulates a day of calls: `latencies` of the nodes, and the number of concurrent calls.

@@ -22,7 +22,10 @@ use tonic::body::Body;
 use tower::Service;
 use tracing::debug;
 
-use super::leave::{Kept, LeftAlone, Remains, ResponseBody, Sent, TakenBack};
+use super::{
+    leader_share::LeaderShare,
+    leave::{Kept, LeftAlone, Remains, ResponseBody, Sent, TakenBack},
+};
 use crate::{address::Address, dialer::Connector, tls::ConnectError};
 
 /// A connection without incoming data for this long is sent a keep-alive ping.
@@ -69,6 +72,7 @@ struct Inner {
     connector: Connector,
     state: Mutex<State>,
     left_alone: LeftAlone,
+    share: LeaderShare,
 }
 
 /// A connection to one node. It is a service of HTTP requests, so generated gRPC clients and
@@ -79,10 +83,15 @@ pub struct Connection(Arc<Inner>);
 impl Connection {
     /// Dials nothing yet.
     pub(crate) fn new(address: Address, connector: Connector) -> Self {
+        Self::telling(address, connector, LeaderShare::default())
+    }
+
+    /// The same; `share` learns from each answer.
+    pub(super) fn telling(address: Address, connector: Connector, share: LeaderShare) -> Self {
         let uri = Uri::try_from(format!("https://{address}"))
             .expect("Address lets only hosts and ports in");
         let (state, left_alone) = (Mutex::new(State::Idle), LeftAlone::default());
-        Self(Arc::new(Inner { address, uri, connector, state, left_alone }))
+        Self(Arc::new(Inner { address, uri, connector, state, left_alone, share }))
     }
 
     /// Its destination.
@@ -133,7 +142,10 @@ impl Connection {
             };
             let sent = Sent::new(link.sender.try_send_request(request), remains);
             let mut error = match sent.await {
-                Ok(response) => return Ok(response),
+                Ok(mut response) => {
+                    self.0.share.take_from(response.headers_mut());
+                    return Ok(response);
+                }
                 Err(error) => error,
             };
             match error.take_message() {

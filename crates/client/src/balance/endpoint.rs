@@ -14,6 +14,7 @@ use super::{
     choice::Look,
     connection::Connection,
     health::{Condition, Health},
+    leader_share::LeaderShare,
     load::Load,
     outcome::Outcome,
 };
@@ -31,6 +32,7 @@ pub(crate) struct Endpoint {
     pub(crate) address: Address,
     lanes: Vec<Lane>,
     state: Mutex<State>,
+    share: LeaderShare,
     /// The result of the probes, for tasks that wait for a change.
     health: watch::Sender<Health>,
     /// Asks for a probe at once.
@@ -62,15 +64,16 @@ impl Endpoint {
         connector: &Connector,
         now: Instant,
     ) -> Self {
+        let share = LeaderShare::default();
         let lane = || Lane {
-            connection: Connection::new(address.clone(), connector.clone()),
+            connection: Connection::telling(address.clone(), connector.clone(), share.clone()),
             calls: AtomicUsize::new(0),
         };
         let lanes = (0..connections.max(1)).map(|_| lane()).collect();
         let state =
             State { load: Load::new(now), condition: Condition::default(), picked: 0, heard: None };
         let (health, _) = watch::channel(Health::default());
-        Self { id, address, lanes, state: Mutex::new(state), health, wake: Notify::new() }
+        Self { id, address, lanes, state: Mutex::new(state), share, health, wake: Notify::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -78,8 +81,8 @@ impl Endpoint {
     }
 
     pub(crate) fn look(&self, tried: bool) -> Look {
-        let state = self.lock();
-        Look { load: state.load, condition: state.condition, picked: state.picked, tried }
+        let State { load, condition, picked, .. } = *self.lock();
+        Look { load, condition, picked, tried, share: self.share.percent() }
     }
 
     pub(crate) fn is_healthy(&self, now: Instant) -> bool {

@@ -108,15 +108,20 @@ impl Load {
         (-age.as_secs_f64() / DECAY.as_secs_f64()).exp()
     }
 
-    /// Costs of two nodes, only to be compared with each other: an unknown node is assumed to be as
-    /// fast as the other.
-    pub(crate) fn costs(a: &Self, b: &Self, now: Instant) -> (f64, f64) {
+    /// Latencies of two nodes, only to be compared with each other: an unknown node is assumed to be
+    /// as fast as the other.
+    pub(crate) fn latencies(a: &Self, b: &Self, now: Instant) -> (f64, f64) {
         let (of_a, of_b) = (a.seconds(now), b.seconds(now));
         let least = LATENCY_LEAST.as_secs_f64();
-        let cost = |own: Option<f64>, other: Option<f64>, pending: u32| {
-            own.or(other).unwrap_or(least).max(least) * (f64::from(pending) + 1.0)
-        };
-        (cost(of_a, of_b, a.pending), cost(of_b, of_a, b.pending))
+        let latency =
+            |own: Option<f64>, other: Option<f64>| own.or(other).unwrap_or(least).max(least);
+        (latency(of_a, of_b), latency(of_b, of_a))
+    }
+
+    /// Costs of two nodes, only to be compared with each other.
+    pub(crate) fn costs(a: &Self, b: &Self, now: Instant) -> (f64, f64) {
+        let (of_a, of_b) = Self::latencies(a, b, now);
+        (of_a * (f64::from(a.pending) + 1.0), of_b * (f64::from(b.pending) + 1.0))
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use rand::random;
+use rand::{random, random_range};
 use strongroom_base::limits::CLIENT_NODES_MAX;
 use tokio::{
     sync::{Notify, watch},
@@ -20,7 +20,7 @@ use tracing::debug;
 
 use super::{
     budget::RetryBudget,
-    choice::{Look, eligible, first_is_better, two_of},
+    choice::{Look, eligible, first_is_better, leader, two_of},
     connection::Connection,
     endpoint::{Endpoint, Lease},
     health::Health,
@@ -118,6 +118,17 @@ impl Tried {
     fn holds(&self, endpoint: &Endpoint) -> bool {
         self.0.contains(&endpoint.id)
     }
+}
+
+/// Which node an attempt is to go to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wish {
+    /// The best one there is.
+    Any,
+    /// A healthy one, or none.
+    Healthy,
+    /// The leader if it has room, otherwise any.
+    Leader,
 }
 
 /// What a pool knows of one node.
@@ -228,15 +239,20 @@ impl Pool {
     /// is over: every node, or every one that is worth the time, was tried. Must be called within a
     /// Tokio runtime, and picks nothing before [`Pool::resolved`].
     pub fn pick(&self, tried: &mut Tried) -> Option<Lease> {
-        self.pick_at(tried, Instant::now(), false)
+        self.pick_at(tried, Instant::now(), Wish::Any)
     }
 
     /// Like [`Pool::pick`], but only for healthy nodes: for hedges.
     pub fn pick_healthy(&self, tried: &mut Tried) -> Option<Lease> {
-        self.pick_at(tried, Instant::now(), true)
+        self.pick_at(tried, Instant::now(), Wish::Healthy)
     }
 
-    fn pick_at(&self, tried: &mut Tried, now: Instant, healthy_only: bool) -> Option<Lease> {
+    /// Like [`Pool::pick`], but the leader gets the share that it asks for.
+    pub(crate) fn pick_for_use(&self, tried: &mut Tried) -> Option<Lease> {
+        self.pick_at(tried, Instant::now(), Wish::Leader)
+    }
+
+    fn pick_at(&self, tried: &mut Tried, now: Instant, wish: Wish) -> Option<Lease> {
         self.start();
         let endpoints = self.0.endpoints();
         if self.0.activity.touch(now) {
@@ -244,13 +260,17 @@ impl Pool {
         }
         let looks: Vec<Look> =
             endpoints.iter().map(|endpoint| endpoint.look(tried.holds(endpoint))).collect();
-        let eligible = eligible(&looks, healthy_only, now);
+        let eligible = eligible(&looks, wish == Wish::Healthy, now);
         if eligible.is_empty() {
             return None;
         }
         let (a, b) = two_of(eligible.len(), random());
         let (a, b) = (eligible[a], eligible[b]);
-        let picked = &endpoints[if first_is_better(&looks[a], &looks[b], now) { a } else { b }];
+        let mut picked = if first_is_better(&looks[a], &looks[b], now) { a } else { b };
+        if wish == Wish::Leader {
+            picked = leader(&looks, &eligible, picked, random_range(0..100), now).unwrap_or(picked);
+        }
+        let picked = &endpoints[picked];
         tried.0.push(picked.id);
         let pick = self.0.picks.fetch_add(1, Ordering::Relaxed) + 1;
         Some(Lease::new(Arc::clone(picked), pick, now))

@@ -30,6 +30,7 @@ use super::{
 use crate::{
     callers::{Callers, CredentialTag, Share, TooMuch},
     entropy, errors,
+    leader_share::LeaderShare,
     metrics::{Bound, Metrics, operation_of},
 };
 
@@ -54,13 +55,26 @@ pub(crate) struct CallLayer {
     bounds: Arc<CallBounds>,
     metrics: Arc<Metrics>,
     callers: Arc<Callers>,
+    leader_share: LeaderShare,
 }
 
 impl CallLayer {
     /// A layer whose calls count against one node's bounds.
     #[must_use]
     pub(crate) fn new(metrics: Arc<Metrics>, callers: Arc<Callers>) -> Self {
-        Self { bounds: Arc::default(), metrics, callers }
+        Self { bounds: Arc::default(), metrics, callers, leader_share: LeaderShare::default() }
+    }
+
+    /// The share of the uses that answers ask for.
+    #[must_use]
+    pub(crate) fn leader_share(&self) -> LeaderShare {
+        self.leader_share.clone()
+    }
+
+    /// Whether more calls are in progress than there is room left.
+    #[must_use]
+    pub(crate) fn is_half_full(&self) -> bool {
+        self.held().calls > self.bounds.free_calls()
     }
 
     /// What calls hold at present.
@@ -263,6 +277,7 @@ where
         // The service that was polled ready is the one that is called.
         let clone = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, clone);
+        let leader_share = self.layer.leader_share();
         let call = async move {
             // A service stops waiting at its own deadline. This timeout also ends the wait for a
             // request that doesn't arrive.
@@ -291,6 +306,7 @@ where
             if let Ok(value) = HeaderValue::from_str(&request_id.to_string()) {
                 response.headers_mut().insert(metadata::REQUEST_ID, value);
             }
+            leader_share.tell(response.headers_mut());
             Ok(response)
         };
         Box::pin(call.instrument(span))
