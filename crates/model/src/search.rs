@@ -180,6 +180,53 @@ pub struct KeySummary {
 }
 
 impl KeySummary {
+    /// Bytes of [`KeySummary::encode`].
+    pub const BYTES: usize = 19;
+
+    /// Positions of state, spec and usage among all of them (1 each) ‖ Bloom filter (16). Only a
+    /// program with the same [`KeySummary::encoding`] may decode them.
+    #[must_use]
+    pub fn encode(&self) -> [u8; Self::BYTES] {
+        fn position<T: PartialEq>(all: &[T], one: &T) -> u8 {
+            let position = all.iter().position(|other| other == one);
+            position.and_then(|it| u8::try_from(it).ok()).expect("it is one of a few")
+        }
+        let mut bytes = [0; Self::BYTES];
+        bytes[0] = position(&KeyState::ALL, &self.state);
+        bytes[1] = position(KeySpec::ALL, &self.spec);
+        bytes[2] = position(KeyUsage::ALL, &self.usage);
+        bytes[3..].copy_from_slice(self.marks.0.map(u32::to_be_bytes).as_flattened());
+        bytes
+    }
+
+    /// Reads the output of [`KeySummary::encode`].
+    #[must_use]
+    pub fn decode(bytes: &[u8; Self::BYTES]) -> Option<Self> {
+        let (words, _) = bytes[3..].as_chunks();
+        Some(Self {
+            state: *KeyState::ALL.get(usize::from(bytes[0]))?,
+            spec: *KeySpec::ALL.get(usize::from(bytes[1]))?,
+            usage: *KeyUsage::ALL.get(usize::from(bytes[2]))?,
+            marks: Marks(std::array::from_fn(|word| u32::from_be_bytes(words[word]))),
+        })
+    }
+
+    /// Differs between programs whose summaries differ. Another compiler can have another hash
+    /// function, and a new release more specs or other marks.
+    #[must_use]
+    pub fn encoding() -> Vec<u8> {
+        let mut sample = Self {
+            state: KeyState::Enabled,
+            spec: KeySpec::SymmetricDefault,
+            usage: KeyUsage::EncryptDecrypt,
+            marks: Marks::default(),
+        };
+        sample.add_aliases(&KeyAliases(["alias/one/two".to_owned()].into()));
+        sample.add_tags(&KeyTags([("three".to_owned(), "four".to_owned())].into()));
+        let kinds = format!("{:?}", (KeyState::ALL, KeySpec::ALL, KeyUsage::ALL));
+        [&sample.encode(), kinds.as_bytes()].concat()
+    }
+
     /// Of a key without aliases and tags.
     #[must_use]
     pub fn of(key: &Key) -> Self {
@@ -348,6 +395,18 @@ mod tests {
         let values = values.iter().map(ToString::to_string).collect();
         let filter = KeyFilter::default().with_tag("tags", key.into(), values);
         filter.unwrap()
+    }
+
+    #[test]
+    fn every_kind_of_summary_is_read_back() {
+        let marks = Marks([1, 2, 3, u32::MAX]);
+        for (state, spec) in KeyState::ALL.into_iter().cycle().zip(KeySpec::ALL) {
+            for usage in KeyUsage::ALL {
+                let summary = KeySummary { state, spec: *spec, usage: *usage, marks };
+                assert!(KeySummary::decode(&summary.encode()) == Some(summary));
+            }
+        }
+        assert!(KeySummary::decode(&[u8::MAX; KeySummary::BYTES]).is_none());
     }
 
     #[test]

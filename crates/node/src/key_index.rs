@@ -1,7 +1,7 @@
 //! An index of all keys, for searches and for metrics.
 //!
 //! Rows are encrypted and ordered by random ids, so the disk does not show which keys are disabled
-//! or have a tag. An unsealed node therefore keeps a summary of each key in memory: 36 bytes,
+//! or have a tag. An unsealed node therefore keeps a summary of each key in memory: 44 bytes,
 //! without any name. A search checks the summaries first, and reads only the keys that may match.
 //! The index is dropped when the node is sealed. (ADR 0017.)
 //!
@@ -10,18 +10,24 @@
 //! `apply` names the keys that changed, and they are read again before the next search of the zone.
 //! So a search that begins after a ReadIndex misses nothing that was acknowledged before.
 //!
+//! Known zones are saved from time to time. After a start, only the keys that changed since then are
+//! decrypted again.
+//!
 //! Above [`limits::KEYS_INDEXED_MAX`] keys, each search reads the remaining zones again, and there
 //! are no counts.
 
+mod fingerprint;
 mod follow;
 mod read;
+mod saved;
 mod zone;
 
 use parking_lot::Mutex;
 use strongroom_base::{KeyId, limits};
-use strongroom_model::{KeyFilter, KeyState, KeySummary, ReadError, RowId};
+use strongroom_model::{KeyFilter, KeyState, ReadError, RowId};
 use tokio::sync::Notify;
 
+pub(crate) use fingerprint::{TABLES, ZoneFingerprints};
 pub(crate) use follow::run;
 pub(crate) use read::KeyReader;
 
@@ -38,7 +44,7 @@ const ZONE_BITS: u32 = 10;
 pub(crate) type Counts = [u64; STATES.len()];
 
 /// A key that was read; `None` if there is no such key.
-type Summary = (KeyId, Option<KeySummary>);
+type Summary = (KeyId, Option<Entry>);
 
 /// Summaries of keys, by zone.
 pub(crate) struct KeyIndex {
@@ -89,6 +95,18 @@ impl KeyIndex {
         }
         if any {
             self.arrival.notify_one();
+        }
+    }
+
+    /// A scrub of the rows is about to fix the state that it reads.
+    pub(crate) fn scrub_begins(&self) {
+        self.places.iter().for_each(|place| place.zone.lock().scrub_begins());
+    }
+
+    /// That scrub has seen every row, each in one of `parts`.
+    pub(crate) fn scrub_found(&self, parts: &[ZoneFingerprints]) {
+        for (zone, place) in self.places.iter().enumerate() {
+            place.zone.lock().scrub_found(parts.iter().map(|part| part.0[zone]).sum());
         }
     }
 
@@ -155,11 +173,11 @@ impl KeyIndex {
         loop {
             let todo = place.zone.lock().begin();
             match todo {
-                Todo::ReadAll => {
-                    let keys = reader.zone(zone)?;
-                    let seen = (look(&keys), keys.len());
+                Todo::ReadAll(fingerprint) => {
+                    let read::Read { keys, work, is_saved } = reader.zone(zone, fingerprint)?;
+                    let seen = (look(&keys), work);
                     let room = self.known() + keys.len() <= limits::KEYS_INDEXED_MAX;
-                    place.zone.lock().end(room.then_some(keys));
+                    place.zone.lock().end(room.then_some(keys), is_saved);
                     return Ok(seen);
                 }
                 Todo::ReadAgain(ids) => {
@@ -223,8 +241,8 @@ mod tests {
     #[test]
     fn nobody_waits_for_whoever_looks_at_a_zone() {
         let place = Place::default();
-        assert!(matches!(place.zone.lock().begin(), Todo::ReadAll));
-        place.zone.lock().end(Some(Vec::new()));
+        assert!(matches!(place.zone.lock().begin(), Todo::ReadAll(None)));
+        place.zone.lock().end(Some(Vec::new()), false);
         let free = place.update(Vec::new(), |_| place.zone.try_lock().is_some());
         assert_eq!(free, Some(true), "`apply` would wait");
     }
@@ -235,8 +253,8 @@ mod tests {
         assert_eq!(index.counts(), None);
         for place in &index.places {
             let mut zone = place.zone.lock();
-            assert!(matches!(zone.begin(), Todo::ReadAll));
-            zone.end(Some(Vec::new()));
+            assert!(matches!(zone.begin(), Todo::ReadAll(None)));
+            zone.end(Some(Vec::new()), false);
         }
         assert_eq!(index.counts(), Some([0; 5]));
         index.forget();

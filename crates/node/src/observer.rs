@@ -20,8 +20,15 @@ use strongroom_storage::{DataDir, StateDb};
 use tokio::sync::watch;
 
 use crate::{
-    fatal::Fatal, hash_points::HashPoints, key_index::KeyIndex, lifecycle::Lifecycle,
-    metrics::Metrics, outcomes::Outcomes, rows::RowCache, unseal, verify::Verification,
+    fatal::Fatal,
+    hash_points::HashPoints,
+    key_index::{self, KeyIndex},
+    lifecycle::Lifecycle,
+    metrics::Metrics,
+    outcomes::Outcomes,
+    rows::RowCache,
+    unseal,
+    verify::Verification,
 };
 
 /// Notifies the parts of a node of applied entries.
@@ -112,9 +119,7 @@ impl ApplyObserver for Observer {
                 changed.filter_map(|row| known(row.table.into(), &row.row_id))
             };
             self.rows.changed(changed());
-            // The row ids of these tables are ids of keys.
-            let of_keys = [RowTable::Keys, RowTable::KeyAliases, RowTable::KeyTags];
-            let keys = changed().filter(|(table, _)| of_keys.contains(table));
+            let keys = changed().filter(|(table, _)| key_index::TABLES.contains(table));
             self.key_index.changed(keys.map(|(_, id)| id));
         }
         if applied.plain_changed.contains(&PlainName::SealConfig) {

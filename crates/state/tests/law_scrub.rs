@@ -65,7 +65,7 @@ fn assert_quick_ways_agree(tables: &MapTables) {
     assert_eq!(scrub_audit_quickly(tables, &[7; 32]).unwrap(), scrub_audit(tables).unwrap());
     let whole = scrub_rows(tables).unwrap();
     for parts in [2, 3, 8] {
-        let summed = (0..parts).map(|part| sum_rows(tables, part, parts).unwrap());
+        let summed = (0..parts).map(|part| sum_rows(tables, part, parts, |_, _| {}).unwrap());
         assert_eq!(scrub_summed_rows(tables, summed).unwrap(), whole, "{parts} parts");
     }
 }

@@ -13,6 +13,7 @@
 //! | `log/SYNCED`, `state/<generation>/SYNCED` | how far the lists of their files are synced |
 //! | `log/torn-*`, `state/<generation>/torn-*` | a torn last write that was cut off |
 //! | `snapshots/` | checkpoints and snapshots received |
+//! | `summaries/` | encrypted summaries of keys; may be missing, old or damaged |
 //! | `erased` | how far deleted data has been erased from the files |
 //!
 //! A directory without `identity.json` is created anew only if it is empty or contains `CREATING`:

@@ -11,6 +11,7 @@
 //! | [`StateDb`] | the tables of the replicated state, without a log of their own |
 //! | [`SnapshotDir`], [`SnapshotWriter`] | checkpoints of the state, kept and received |
 //! | [`CeremonyBacklog`] | ceremony records that wait for a quorum |
+//! | [`SummaryFiles`] | summaries of keys, which make the first search after a start fast |
 //!
 //! All calls block, so callers keep them off the threads of async runtimes. The exception is
 //! submissions to the [`RaftLog`], which only queue.
@@ -30,6 +31,7 @@ mod manifest;
 mod options;
 mod records;
 mod state;
+mod summaries;
 mod torn;
 
 pub use ceremony::{CEREMONY_RECORD_BYTES_MAX, CeremonyBacklog, CeremonyError, CeremonyRecord};
@@ -40,3 +42,4 @@ pub use state::{
     Checkpoint, Erasure, ErasureProgress, SnapshotDir, SnapshotError, SnapshotManifest,
     SnapshotWriter, StateBatch, StateDb, StateOptions, StateReader, StateStats, StateView,
 };
+pub use summaries::SummaryFiles;

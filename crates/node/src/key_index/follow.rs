@@ -1,5 +1,5 @@
 //! Reads the zones that no search has read yet, so that searches are fast and metrics have their
-//! counts.
+//! counts. Saves the zones that changed.
 
 use std::{
     sync::Arc,
@@ -8,6 +8,7 @@ use std::{
 
 use strongroom_base::limits;
 use strongroom_model::ReadError;
+use strongroom_storage::StorageError;
 
 use super::{KeyIndex, KeyReader, ZONES};
 use crate::{core::Core, lifecycle::Phase};
@@ -18,6 +19,8 @@ const STEP: usize = 256;
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Pause after a row that can't be read.
 const AGAIN: Duration = Duration::from_secs(5);
+/// Between two times that zones are saved. Each time writes at most 44 bytes for each key.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Keeps the index up to date while the node is unsealed, for ever.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -28,6 +31,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         tokio::select! {
             () = follow(&core) => {}
+            () = save(&core) => {}
             _ = phases.wait_for(|phase| *phase != Phase::Unsealed) => {}
         }
         core.key_index.forget();
@@ -69,6 +73,38 @@ fn step(core: &Core, mut zone: usize) -> Result<Option<usize>, ReadError> {
         zone = behind + 1;
     }
     Ok(Some(zone))
+}
+
+async fn save(core: &Arc<Core>) {
+    let mut pause = SAVE_EVERY;
+    loop {
+        tokio::time::sleep(pause).await;
+        let (begin, saving) = (Instant::now(), Arc::clone(core));
+        match tokio::task::spawn_blocking(move || save_zones(&saving)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(error)) => tracing::warn!(
+                %error,
+                "can't save summaries of keys; the first search after a start will be slower"
+            ),
+            Err(_) => return,
+        }
+        pause = SAVE_EVERY.max(begin.elapsed() * 50);
+    }
+}
+
+fn save_zones(core: &Core) -> Result<(), StorageError> {
+    for (zone, place) in core.key_index.places.iter().enumerate() {
+        if core.disk.is_low() || core.is_draining() {
+            break;
+        }
+        // For one zone at a time: sealing waits for them.
+        let Ok(secrets) = core.lifecycle.serving() else { break };
+        let unsaved = place.zone.lock().take_unsaved();
+        if let Some(keys) = unsaved {
+            KeyReader::new(core, &secrets).save(zone, &keys)?;
+        }
+    }
+    Ok(())
 }
 
 impl KeyIndex {

@@ -1,26 +1,50 @@
 //! Reads the rows from which summaries are made. Bypasses the cache: there are many rows, and most
 //! are not needed again soon.
 
-use strongroom_base::KeyId;
-use strongroom_model::{KeySummary, Opened, ReadError, RowId, RowTable, TypedRow};
+use std::collections::BTreeMap;
 
-use super::{ZONES, last_of, zone::Entry};
+use strongroom_base::KeyId;
+use strongroom_model::{KeySummary, ReadError, RowTable, TypedRow};
+use strongroom_state::StoredRow;
+use strongroom_storage::{StorageError, SummaryFiles};
+
+use super::{
+    ZONES,
+    fingerprint::{Fingerprint, TABLES},
+    last_of, saved,
+    zone::Entry,
+};
 use crate::{core::Core, lifecycle::Secrets, rows};
 
 /// Rows held at a time; some have 60 KiB.
 const PAGE: usize = 64;
+/// So many saved summaries take as long to load as one key takes to decrypt.
+const SAVED_PER_KEY: usize = 64;
+/// So many keys take as long to compare with their summaries as one takes to decrypt.
+const COMPARED_PER_KEY: usize = 4;
 
 /// Reads keys with their aliases and tags.
 pub(crate) struct KeyReader<'a> {
     core: &'a Core,
     secrets: &'a Secrets,
+    files: SummaryFiles,
+}
+
+/// A whole zone.
+pub(super) struct Read {
+    /// By ascending id.
+    pub(super) keys: Vec<Entry>,
+    /// The time that it took, in keys that could have been decrypted.
+    pub(super) work: usize,
+    /// Whether the zone's file has the same.
+    pub(super) is_saved: bool,
 }
 
 impl<'a> KeyReader<'a> {
     /// Reads the applied state of `core` with `secrets`.
     #[must_use]
     pub(crate) fn new(core: &'a Core, secrets: &'a Secrets) -> Self {
-        Self { core, secrets }
+        Self { core, secrets, files: SummaryFiles::of(&core.data) }
     }
 
     /// Whether what was read may stay in memory: these secrets are still in force.
@@ -28,19 +52,62 @@ impl<'a> KeyReader<'a> {
         self.core.lifecycle.may_release(self.secrets.generation)
     }
 
-    /// All keys of a zone, by ascending id.
-    pub(super) fn zone(&self, zone: usize) -> Result<Vec<Entry>, ReadError> {
-        let mut keys: Vec<Entry> = Vec::new();
-        self.rows(RowTable::Keys, zone, |id, row| {
-            if let TypedRow::Key(key) = row {
-                keys.push(Entry { id, summary: KeySummary::of(key) });
+    /// Keeps the keys of a zone for the next start.
+    pub(super) fn save(&self, zone: usize, keys: &[Entry]) -> Result<(), StorageError> {
+        saved::save(&self.files, self.secrets, zone, keys)
+    }
+
+    /// All keys of a zone. `present` is the fingerprint of its rows, if that is known.
+    pub(super) fn zone(
+        &self,
+        zone: usize,
+        present: Option<Fingerprint>,
+    ) -> Result<Read, ReadError> {
+        let Some(saved) = saved::load(&self.files, self.secrets, zone) else {
+            let keys = self.decrypt_zone(zone)?;
+            return Ok(Read { work: keys.len(), keys, is_saved: false });
+        };
+        if present == Some(saved.iter().map(|key| key.fingerprint).sum()) {
+            return Ok(Read { work: saved.len() / SAVED_PER_KEY, keys: saved, is_saved: true });
+        }
+        self.compare_zone(zone, &saved)
+    }
+
+    /// Takes the saved summaries that are still true, and decrypts the other keys.
+    fn compare_zone(&self, zone: usize, saved: &[Entry]) -> Result<Read, ReadError> {
+        let mut present: BTreeMap<KeyId, Fingerprint> = BTreeMap::new();
+        for table in TABLES {
+            self.rows(table, zone, |id, stored| {
+                *present.entry(id).or_default() += Fingerprint::of(&stored.value);
+                Ok(())
+            })?;
+        }
+        let (mut keys, mut decrypted) = (Vec::with_capacity(present.len()), 0);
+        for (id, fingerprint) in present {
+            match saved.binary_search_by_key(&id, |key| key.id) {
+                Ok(place) if saved[place].fingerprint == fingerprint => keys.push(saved[place]),
+                _ => {
+                    decrypted += 1;
+                    keys.extend(self.key(id)?);
+                }
             }
+        }
+        let is_saved = decrypted == 0 && keys.len() == saved.len();
+        Ok(Read { work: decrypted + keys.len() / COMPARED_PER_KEY, keys, is_saved })
+    }
+
+    fn decrypt_zone(&self, zone: usize) -> Result<Vec<Entry>, ReadError> {
+        let mut keys: Vec<Entry> = Vec::new();
+        self.rows(RowTable::Keys, zone, |id, stored| {
+            keys.extend(self.begin(id, stored)?);
+            Ok(())
         })?;
         keys.shrink_to_fit();
         for table in [RowTable::KeyAliases, RowTable::KeyTags] {
-            self.rows(table, zone, |id, row| {
-                if let Ok(place) = keys.binary_search_by_key(&id, |key| key.id) {
-                    add(&mut keys[place].summary, row);
+            self.rows(table, zone, |id, stored| {
+                match keys.binary_search_by_key(&id, |key| key.id) {
+                    Ok(place) => self.add(&mut keys[place], table, stored),
+                    Err(_) => Ok(()),
                 }
             })?;
         }
@@ -48,24 +115,39 @@ impl<'a> KeyReader<'a> {
     }
 
     /// One key; `None` if there is none.
-    pub(super) fn key(&self, id: KeyId) -> Result<Option<KeySummary>, ReadError> {
-        let Some(key) = self.row(RowTable::Keys, id)? else { return Ok(None) };
-        let TypedRow::Key(key) = &key.row else { return Ok(None) };
-        let mut summary = KeySummary::of(key);
+    pub(super) fn key(&self, id: KeyId) -> Result<Option<Entry>, ReadError> {
+        let Some(stored) = self.row(RowTable::Keys, id)? else { return Ok(None) };
+        let Some(mut key) = self.begin(id, &stored)? else { return Ok(None) };
         for table in [RowTable::KeyAliases, RowTable::KeyTags] {
-            if let Some(opened) = self.row(table, id)? {
-                add(&mut summary, &opened.row);
+            if let Some(stored) = self.row(table, id)? {
+                self.add(&mut key, table, &stored)?;
             }
         }
-        Ok(Some(summary))
+        Ok(Some(key))
     }
 
-    fn row(&self, table: RowTable, id: KeyId) -> Result<Option<Opened>, ReadError> {
-        let id = RowId::key(id);
-        let state = self.core.state.latest();
-        let stored = strongroom_state::row(&state, table.number(), id.as_bytes())
-            .map_err(|error| ReadError { table, source: Box::new(error) })?;
-        stored.map(|stored| rows::open(self.secrets, table, id.as_bytes(), &stored)).transpose()
+    /// A key without its aliases and tags.
+    fn begin(&self, id: KeyId, stored: &StoredRow) -> Result<Option<Entry>, ReadError> {
+        let opened = rows::open(self.secrets, RowTable::Keys, id.as_bytes(), stored)?;
+        let TypedRow::Key(key) = &opened.row else { return Ok(None) };
+        let fingerprint = Fingerprint::of(&stored.value);
+        Ok(Some(Entry { id, fingerprint, summary: KeySummary::of(key) }))
+    }
+
+    /// Adds the aliases or the tags of a key.
+    fn add(&self, key: &mut Entry, table: RowTable, stored: &StoredRow) -> Result<(), ReadError> {
+        match &rows::open(self.secrets, table, key.id.as_bytes(), stored)?.row {
+            TypedRow::KeyAliases(aliases) => key.summary.add_aliases(aliases),
+            TypedRow::KeyTags(tags) => key.summary.add_tags(tags),
+            _ => {}
+        }
+        key.fingerprint += Fingerprint::of(&stored.value);
+        Ok(())
+    }
+
+    fn row(&self, table: RowTable, id: KeyId) -> Result<Option<StoredRow>, ReadError> {
+        strongroom_state::row(&self.core.state.latest(), table.number(), id.as_bytes())
+            .map_err(|error| ReadError { table, source: Box::new(error) })
     }
 
     /// Goes through the rows of a zone in a table whose row ids are keys'.
@@ -73,7 +155,7 @@ impl<'a> KeyReader<'a> {
         &self,
         table: RowTable,
         zone: usize,
-        mut each: impl FnMut(KeyId, &TypedRow),
+        mut each: impl FnMut(KeyId, &StoredRow) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
         let state = self.core.state.latest();
         let mut from = match zone {
@@ -86,9 +168,8 @@ impl<'a> KeyReader<'a> {
                 strongroom_state::rows_between(&state, table.number(), &from, to.as_deref(), PAGE)
                     .map_err(|error| ReadError { table, source: Box::new(error) })?;
             for (id, stored) in &page {
-                let opened = rows::open(self.secrets, table, id, stored)?;
                 if let Ok(id) = KeyId::from_slice(id) {
-                    each(id, &opened.row);
+                    each(id, stored)?;
                 }
             }
             match page.last() {
@@ -102,12 +183,4 @@ impl<'a> KeyReader<'a> {
 /// The least row id after `id`.
 fn after(id: &[u8]) -> Vec<u8> {
     [id, &[0]].concat()
-}
-
-fn add(summary: &mut KeySummary, row: &TypedRow) {
-    match row {
-        TypedRow::KeyAliases(aliases) => summary.add_aliases(aliases),
-        TypedRow::KeyTags(tags) => summary.add_tags(tags),
-        _ => {}
-    }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use strongroom_base::KeyId;
 use strongroom_model::{KeyFilter, KeySummary};
 
-use super::{STATES, Summary};
+use super::{STATES, Summary, fingerprint::Fingerprint};
 
 /// How many changed keys of a zone are remembered. If there are more, the zone is read as a whole
 /// again.
@@ -15,6 +15,8 @@ const CHANGED_MAX: usize = 256;
 #[derive(Clone, Copy)]
 pub(super) struct Entry {
     pub(super) id: KeyId,
+    /// Of the rows that the summary was made of.
+    pub(super) fingerprint: Fingerprint,
     pub(super) summary: KeySummary,
 }
 
@@ -34,6 +36,19 @@ impl Entry {
 pub(super) struct Zone {
     content: Content,
     changed: Vec<KeyId>,
+    scrubbed: Scrubbed,
+    /// Whether the zone's file has what is known.
+    is_saved: bool,
+}
+
+/// What a scrub has found out about the rows of a zone. It holds until one of them changes.
+#[derive(Clone, Copy, Default)]
+enum Scrubbed {
+    #[default]
+    Nothing,
+    /// A scrub is at work.
+    Awaited,
+    Found(Fingerprint),
 }
 
 #[derive(Default)]
@@ -48,8 +63,8 @@ enum Content {
 
 /// What must be read before the zone can be searched.
 pub(super) enum Todo {
-    /// All of it.
-    ReadAll,
+    /// All of it. Its rows have this fingerprint, if a scrub has found one.
+    ReadAll(Option<Fingerprint>),
     /// These keys; can be empty.
     ReadAgain(Vec<KeyId>),
 }
@@ -57,6 +72,7 @@ pub(super) enum Todo {
 impl Zone {
     /// A key changed. Returns whether it must be read.
     pub(super) fn changed(&mut self, key: KeyId) -> bool {
+        self.scrubbed = Scrubbed::Nothing;
         if matches!(self.content, Content::Unknown) {
             return false;
         }
@@ -65,6 +81,24 @@ impl Zone {
             *self = Self::default();
         }
         true
+    }
+
+    /// A scrub is about to fix the state that it reads.
+    pub(super) fn scrub_begins(&mut self) {
+        self.scrubbed = Scrubbed::Awaited;
+    }
+
+    /// The scrub has summed up the rows. That counts only if none has changed since it began.
+    pub(super) fn scrub_found(&mut self, fingerprint: Fingerprint) {
+        if matches!(self.scrubbed, Scrubbed::Awaited) {
+            self.scrubbed = Scrubbed::Found(fingerprint);
+        }
+    }
+
+    /// The keys, if the zone's file has others. From now on they count as saved.
+    pub(super) fn take_unsaved(&mut self) -> Option<Arc<Vec<Entry>>> {
+        let Content::Known(keys) = &self.content else { return None };
+        (!std::mem::replace(&mut self.is_saved, true)).then(|| Arc::clone(keys))
     }
 
     /// The keys, as far as they were read.
@@ -85,13 +119,17 @@ impl Zone {
         if self.known().is_some() {
             return Todo::ReadAgain(std::mem::take(&mut self.changed));
         }
-        *self = Self { content: Content::Awaited, changed: Vec::new() };
-        Todo::ReadAll
+        (self.content, self.changed) = (Content::Awaited, Vec::new());
+        match self.scrubbed {
+            Scrubbed::Found(fingerprint) => Todo::ReadAll(Some(fingerprint)),
+            Scrubbed::Nothing | Scrubbed::Awaited => Todo::ReadAll(None),
+        }
     }
 
     /// The whole zone was read, and is kept if there is room. Does nothing if the zone was dropped
     /// meanwhile.
-    pub(super) fn end(&mut self, keys: Option<Vec<Entry>>) {
+    pub(super) fn end(&mut self, keys: Option<Vec<Entry>>, is_saved: bool) {
+        self.is_saved = is_saved;
         match (&self.content, keys) {
             (Content::Awaited, Some(keys)) => self.content = Content::Known(Arc::new(keys)),
             (Content::Awaited, None) => *self = Self::default(),
@@ -103,22 +141,22 @@ impl Zone {
     /// dropped meanwhile.
     pub(super) fn update(&mut self, read: Vec<Summary>) -> Option<Arc<Vec<Entry>>> {
         let Content::Known(known) = &mut self.content else { return None };
-        // This copies nothing: only one reader at a time shares the keys, and it is the one that
-        // updates them.
+        self.is_saved &= read.is_empty();
+        // This copies the keys only while they are being saved: there is one reader at a time.
         let keys = Arc::make_mut(known);
-        for (id, summary) in read {
+        for (id, key) in read {
             let place = keys.binary_search_by_key(&id, |key| key.id);
-            match (place, summary) {
-                (Ok(place), Some(summary)) => keys[place].summary = summary,
+            match (place, key) {
+                (Ok(place), Some(key)) => keys[place] = key,
                 (Ok(place), None) => {
                     keys.remove(place);
                 }
-                (Err(place), Some(summary)) => {
+                (Err(place), Some(key)) => {
                     if keys.len() == keys.capacity() {
                         // Doubling would waste memory: there are many zones.
                         keys.reserve_exact(keys.len() / 8 + 1);
                     }
-                    keys.insert(place, Entry { id, summary });
+                    keys.insert(place, key);
                 }
                 (Err(_), None) => {}
             }
@@ -168,11 +206,15 @@ mod tests {
         })
     }
 
+    fn entry(byte: u8, state: KeyState) -> Entry {
+        Entry { id: id(byte), fingerprint: Fingerprint::default(), summary: summary(state) }
+    }
+
     fn known(ids: &[u8]) -> Zone {
         let mut zone = Zone::default();
-        assert!(matches!(zone.begin(), Todo::ReadAll));
-        let key = |byte: &u8| Entry { id: id(*byte), summary: summary(KeyState::Enabled) };
-        zone.end(Some(ids.iter().map(key).collect()));
+        assert!(matches!(zone.begin(), Todo::ReadAll(None)));
+        let key = |byte: &u8| entry(*byte, KeyState::Enabled);
+        zone.end(Some(ids.iter().map(key).collect()), true);
         zone
     }
 
@@ -185,14 +227,38 @@ mod tests {
     fn a_key_that_changes_while_the_zone_is_read_is_read_again() {
         let mut zone = Zone::default();
         assert!(!zone.changed(id(1)), "nothing is known: nothing to read again");
-        assert!(matches!(zone.begin(), Todo::ReadAll));
+        assert!(matches!(zone.begin(), Todo::ReadAll(None)));
         assert!(zone.changed(id(2)));
-        zone.end(Some(Vec::new()));
+        zone.end(Some(Vec::new()), false);
         assert!(zone.is_behind());
         assert!(matches!(zone.begin(), Todo::ReadAgain(ids) if ids == [id(2)]));
-        let keys = zone.update(vec![(id(2), Some(summary(KeyState::Enabled)))]).unwrap();
+        let keys = zone.update(vec![(id(2), Some(entry(2, KeyState::Enabled)))]).unwrap();
         assert_eq!(keys.len(), 1);
         assert!(!zone.is_behind());
+    }
+
+    #[test]
+    fn the_fingerprint_of_a_scrub_counts_only_if_no_key_changed_since_it_began() {
+        for changes_at in 0..4 {
+            let mut zone = Zone::default();
+            let change = |zone: &mut Zone, step| step == changes_at && zone.changed(id(1));
+            change(&mut zone, 0);
+            zone.scrub_begins();
+            change(&mut zone, 1);
+            zone.scrub_found(Fingerprint([7; 8]));
+            change(&mut zone, 2);
+            let expected = [0, 3].contains(&changes_at).then_some(Fingerprint([7; 8]));
+            assert!(matches!(zone.begin(), Todo::ReadAll(found) if found == expected));
+        }
+    }
+
+    #[test]
+    fn a_zone_is_saved_once_after_it_changed() {
+        let mut zone = known(&[1]);
+        zone.update(Vec::new());
+        assert!(zone.take_unsaved().is_none());
+        zone.update(vec![(id(1), None)]);
+        assert!(zone.take_unsaved().is_some() && zone.take_unsaved().is_none());
     }
 
     #[test]
@@ -201,9 +267,9 @@ mod tests {
         assert!(matches!(zone.begin(), Todo::ReadAgain(ids) if ids.is_empty()));
         zone = Zone::default();
         assert!(zone.update(Vec::new()).is_none());
-        assert!(matches!(zone.begin(), Todo::ReadAll));
+        assert!(matches!(zone.begin(), Todo::ReadAll(None)));
         zone = Zone::default();
-        zone.end(Some(Vec::new()));
+        zone.end(Some(Vec::new()), false);
         assert!(zone.known().is_none());
     }
 
@@ -213,14 +279,14 @@ mod tests {
         for _ in 0..=CHANGED_MAX {
             assert!(zone.changed(id(1)));
         }
-        assert!(matches!(zone.begin(), Todo::ReadAll));
+        assert!(matches!(zone.begin(), Todo::ReadAll(None)));
     }
 
     #[test]
     fn keys_come_change_and_go_in_the_order_of_their_ids() {
         let mut zone = known(&[2, 4]);
-        let disabled = Some(summary(KeyState::Disabled));
-        let keys = zone.update(vec![(id(3), disabled), (id(4), disabled), (id(2), None)]).unwrap();
+        let disabled = |byte| (id(byte), Some(entry(byte, KeyState::Disabled)));
+        let keys = zone.update(vec![disabled(3), disabled(4), (id(2), None)]).unwrap();
         assert_eq!(ids(&keys, &KeyFilter::default(), None), [3, 4]);
         assert_eq!(ids(&keys, &KeyFilter::default(), Some(3)), [4]);
         let enabled = KeyFilter::of_kinds(vec![KeyState::Enabled], vec![], vec![]);

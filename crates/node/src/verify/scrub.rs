@@ -10,12 +10,14 @@ use std::{
 
 use strongroom_base::is_planted;
 use strongroom_crypto::Entropy as _;
-use strongroom_state::{Entry, Order, ScrubReport, Table, TablesError, TablesReader, Visit};
+use strongroom_state::{
+    Entry, Order, RowsPart, ScrubReport, Table, TablesError, TablesReader, Visit,
+};
 use strongroom_storage::StateReader;
 use tokio::sync::oneshot;
 
 use super::Known;
-use crate::{core::Core, entropy::OsEntropy};
+use crate::{core::Core, entropy::OsEntropy, key_index::ZoneFingerprints};
 
 /// Maximum number of threads that sum up rows.
 const THREADS_MAX: usize = 8;
@@ -71,6 +73,7 @@ impl TablesReader for Subject<'_> {
 pub(crate) async fn scrub_rows(core: Arc<Core>) {
     loop {
         let due = core.verification.until(|known| !known.is_scrubbed()).await;
+        core.key_index.scrub_begins();
         if !run(&core, "rows", rows).await {
             return;
         }
@@ -94,12 +97,25 @@ fn rows(state: &Subject<'_>) -> Result<ScrubReport, TablesError> {
     let threads = available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
     let parts = u8::try_from(threads).expect("threads are few");
     let summed = thread::scope(|scope| {
-        let sum = |part| scope.spawn(move || strongroom_state::sum_rows(state, part, parts));
-        let threads: Vec<_> = (0..parts).map(sum).collect();
+        let threads: Vec<_> =
+            (0..parts).map(|part| scope.spawn(move || sum(state, part, parts))).collect();
         let ended = threads.into_iter().map(|thread| thread.join().expect("sums don't panic"));
         ended.collect::<Result<Vec<_>, _>>()
     })?;
+    let (summed, zones): (Vec<_>, Vec<_>) = summed.into_iter().unzip();
+    state.core.key_index.scrub_found(&zones);
     strongroom_state::scrub_summed_rows(state, summed)
+}
+
+/// Sums up one part of the rows, for the state hash and for the index of keys.
+fn sum(
+    state: &Subject<'_>,
+    part: u8,
+    parts: u8,
+) -> Result<(RowsPart, ZoneFingerprints), TablesError> {
+    let mut zones = ZoneFingerprints::default();
+    let rows = strongroom_state::sum_rows(state, part, parts, |key, row| zones.see(key, row))?;
+    Ok((rows, zones))
 }
 
 fn audit(state: &Subject<'_>) -> Result<ScrubReport, TablesError> {

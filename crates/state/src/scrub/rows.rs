@@ -26,12 +26,17 @@ pub struct RowsPart {
 }
 
 /// Sums up part `part` of `parts`, counted from 0. Each part has the same share of the ids of each
-/// row table, which are random.
+/// row table, which are random. `see` is shown key and value of each of these rows.
 ///
 /// # Errors
 ///
 /// [`TablesError`] when the tables can't be read.
-pub fn sum_rows(tables: &impl TablesReader, part: u8, parts: u8) -> Result<RowsPart, TablesError> {
+pub fn sum_rows(
+    tables: &impl TablesReader,
+    part: u8,
+    parts: u8,
+    mut see: impl FnMut(&[u8], &[u8]),
+) -> Result<RowsPart, TablesError> {
     let mut sum = RowsPart {
         accumulator: Accumulator::new(),
         counts: BTreeMap::new(),
@@ -54,6 +59,7 @@ pub fn sum_rows(tables: &impl TablesReader, part: u8, parts: u8) -> Result<RowsP
         let to = begin(part + 1).map(|id| vec![table, id]).or_else(|| next.clone());
         tables.walk(Table::Rows, &from, to.as_deref(), &mut |key, stored| {
             sum.add(key, stored);
+            see(key, stored);
             Ok(())
         })?;
     }
@@ -79,7 +85,7 @@ impl RowsPart {
 ///
 /// As for [`scrub`](super::scrub).
 pub fn scrub_rows(tables: &impl TablesReader) -> Result<ScrubReport, TablesError> {
-    scrub_summed_rows(tables, [sum_rows(tables, 0, 1)?])
+    scrub_summed_rows(tables, [sum_rows(tables, 0, 1, |_, _| {})?])
 }
 
 /// Like [`scrub_rows`], with the rows summed up before: all parts, each once, of the same `tables`.

@@ -43,6 +43,7 @@ mod power_cut;
 mod programs;
 mod rekey;
 mod releases;
+mod saved_summaries;
 mod scheduled_work;
 mod sealed_restart;
 mod service_keys;

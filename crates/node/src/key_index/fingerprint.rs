@@ -1,0 +1,60 @@
+//! Fingerprints of rows, which show without decrypting them whether a summary is still true.
+//!
+//! The fingerprint of a row is half of its tag. Each write gives a row another random one. That of a
+//! key or a zone is the sum over its rows, so the scrub can add up all zones on its way.
+
+use std::{iter::Sum, ops::AddAssign};
+
+use strongroom_base::KeyId;
+use strongroom_model::RowTable;
+
+use super::{ZONES, zone_of};
+
+/// The tables that summaries are made of. Their row ids are ids of keys.
+pub(crate) const TABLES: [RowTable; 3] = [RowTable::Keys, RowTable::KeyAliases, RowTable::KeyTags];
+
+/// Of some rows. Bytes, so that an entry of the index needs no padding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Fingerprint(pub(super) [u8; 8]);
+
+impl Fingerprint {
+    /// Of a row, which ends with its tag.
+    pub(super) fn of(row: &[u8]) -> Self {
+        Self(row.last_chunk().copied().unwrap_or_default())
+    }
+}
+
+impl AddAssign for Fingerprint {
+    fn add_assign(&mut self, other: Self) {
+        self.0 = u64::from_le_bytes(self.0).wrapping_add(u64::from_le_bytes(other.0)).to_le_bytes();
+    }
+}
+
+impl Sum for Fingerprint {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        let mut sum = Self::default();
+        all.for_each(|one| sum += one);
+        sum
+    }
+}
+
+/// Of each zone, over the rows that were seen.
+pub(crate) struct ZoneFingerprints(pub(super) Vec<Fingerprint>);
+
+impl Default for ZoneFingerprints {
+    fn default() -> Self {
+        Self(vec![Fingerprint::default(); ZONES])
+    }
+}
+
+impl ZoneFingerprints {
+    /// Adds an entry of the state's table of rows, if summaries depend on it.
+    pub(crate) fn see(&mut self, key: &[u8], stored: &[u8]) {
+        if let Some((table, id)) = key.split_first()
+            && TABLES.iter().any(|known| known.number() == u32::from(*table))
+            && let Ok(id) = KeyId::from_slice(id)
+        {
+            self.0[zone_of(id)] += Fingerprint::of(stored);
+        }
+    }
+}

@@ -1,0 +1,58 @@
+//! Summaries of keys that a node keeps for its next start: `summaries/<zone>`.
+//!
+//! The content is opaque here. The node encrypts it, checks it against the rows, and can do without
+//! it. So the files are not synced, and a failed write does not end the node.
+
+use std::{
+    fs::{self, File, OpenOptions},
+    io::{self, Read as _, Write as _},
+    os::unix::fs::OpenOptionsExt as _,
+    path::PathBuf,
+};
+
+use crate::{DataDir, StorageError, files};
+
+/// A longer file is not read to its end. It would have 20,000 keys of one zone.
+const BYTES_MAX: u64 = 1024 * 1024;
+
+/// The files with summaries.
+pub struct SummaryFiles(PathBuf);
+
+impl SummaryFiles {
+    /// Those of a data directory.
+    #[must_use]
+    pub fn of(directory: &DataDir) -> Self {
+        Self(directory.join("summaries"))
+    }
+
+    /// What was last written for a zone, a part of it, or anything else. `None` if it can't be read.
+    #[must_use]
+    pub fn read(&self, zone: usize) -> Option<Vec<u8>> {
+        let file = File::open(self.0.join(zone.to_string())).ok()?;
+        let length = file.metadata().ok()?.len().min(BYTES_MAX);
+        let mut bytes = Vec::with_capacity(usize::try_from(length).ok()?);
+        file.take(length).read_to_end(&mut bytes).ok()?;
+        Some(bytes)
+    }
+
+    /// Replaces the file of a zone, or removes it if there are no `bytes`.
+    ///
+    /// # Errors
+    ///
+    /// The system's error.
+    pub fn write(&self, zone: usize, bytes: Option<&[u8]>) -> Result<(), StorageError> {
+        let path = self.0.join(zone.to_string());
+        let written = match (fs::remove_file(&path), bytes) {
+            (Err(error), _) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            (_, None) => Ok(()),
+            (_, Some(bytes)) => {
+                if !self.0.is_dir() {
+                    files::make_directory(&self.0)?;
+                }
+                let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path);
+                file.and_then(|mut file| file.write_all(bytes))
+            }
+        };
+        written.map_err(|error| StorageError::io(&path, "writing", error))
+    }
+}
