@@ -21,6 +21,7 @@ mod measured;
 mod objects;
 mod openbao;
 mod outages;
+mod own_processors;
 mod pages;
 mod peers;
 mod progress;
@@ -31,6 +32,7 @@ mod searches;
 mod section_ten;
 mod serving;
 mod size;
+mod spread;
 mod stand;
 mod uses;
 
@@ -65,6 +67,8 @@ enum What {
     Aws(aws::Aws),
     /// Compare data keys with those of three nodes of OpenBao
     Peers(peers::Peers),
+    /// Compare uses at all nodes, at the leader, and where the client library sends them
+    Spread(spread::Spread),
     /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
     Objects(objects::Objects),
 }
@@ -81,6 +85,7 @@ async fn main() -> anyhow::Result<()> {
         What::Rights(rights) => rights.run().await.map(listed)?,
         What::Aws(aws) => aws.run().await.map(listed)?,
         What::Peers(peers) => peers.run().await.map(listed)?,
+        What::Spread(spread) => spread.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };
     print!("{text}");
