@@ -121,7 +121,7 @@ fn compare(report: &mut Report, few: Option<&Size>, most: &Size) {
             )),
     );
     report.number("unseal_to_serving_million_s", most.one_served.as_secs_f64());
-    for (name, what, served, note) in [
+    for (name, what, time, note) in [
         (
             "unseal_to_serving_ms",
             "one node killed: last share to serving",
@@ -134,11 +134,17 @@ fn compare(report: &mut Report, few: Option<&Size>, most: &Size) {
             most.all_served,
             "three nodes start at the same time on one machine",
         ),
+        (
+            "first_search_ms",
+            "all nodes killed: first search",
+            most.first_search,
+            "by a tag, as soon as all nodes served",
+        ),
     ] {
         report.measured.push(
             Measured::new(name, what, "ms")
-                .of_runs(1, once(served.as_secs_f64() * 1000.0))
-                .with_goal(Goal::AtMost(2000.0, 500.0))
+                .of_runs(1, once(time.as_secs_f64() * 1000.0))
+                .with_goal(Goal::AtMost(500.0, 200.0))
                 .with_note(format!("{keys} keys, {note}")),
         );
     }

@@ -70,6 +70,7 @@ fn median(mut times: Vec<Duration>) -> Duration {
 
 /// Time of searches for the marked keys on one node; the first by itself, which may
 /// have to read what the node has not read yet. `when` ends the names of the figures.
+/// Returns the time of the first.
 ///
 /// # Errors
 ///
@@ -78,7 +79,7 @@ pub(crate) async fn searches(
     figures: &mut Figures,
     cluster: &Cluster,
     when: &str,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<Duration> {
     let administrator = cluster.administrator(cluster.node(1));
     let tags = vec![TagFilter { tag_key: TAG.to_owned(), tag_values: Vec::new() }];
     let by_tag = KeyFilter { tags, ..KeyFilter::default() };
@@ -100,7 +101,7 @@ pub(crate) async fn searches(
         }
         figures.ms(format!("search {name}{when}"), median(times));
     }
-    Ok(())
+    Ok(first)
 }
 
 /// Follows all pages; gives how many keys there were.

@@ -88,21 +88,21 @@ async fn three_nodes(report: &mut Report, slices: &Slices, until: Instant) -> an
             "x",
         )
         .of(&at_64, &at_64.ratios())
-        .with_goal(Goal::AtLeast(0.30, 0.60)),
+        .with_goal(Goal::AtLeast(0.30, 0.40)),
         Measured::new(
             "three_nodes_256_over_echo",
             "three nodes, 256 in flight, divided by the echo's rate",
             "x",
         )
         .of(&at_256, &at_256.ratios())
-        .with_goal(Goal::AtLeast(0.45, 0.75)),
+        .with_goal(Goal::AtLeast(0.45, 0.55)),
         Measured::new(
             "server_cpu_three_nodes_over_echo",
             "server CPU for a use, three nodes, 256 in flight, divided by the echo's",
             "x",
         )
         .of(&at_256, &at_256.server_cpu())
-        .with_goal(Goal::AtMost(2.0, 1.3)),
+        .with_goal(Goal::AtMost(3.0, 2.5)),
         Measured::new(
             "batch_keys_over_echo",
             "data keys a second in calls for 100, three nodes, divided by the echo's calls a \

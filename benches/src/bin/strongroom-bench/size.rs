@@ -54,6 +54,8 @@ pub(crate) struct Size {
     pub(crate) one_served: Duration,
     /// The same of all of them, until the last one serves.
     pub(crate) all_served: Duration,
+    /// The first search after that.
+    pub(crate) first_search: Duration,
 }
 
 /// Makes the cluster and measures it. One of three members comes when the keys are there.
@@ -97,7 +99,7 @@ pub(crate) async fn measure(wanted: Wanted, slices: &Slices) -> anyhow::Result<S
     let one_served = restart_one(&mut figures, &cluster).await?;
     let all_served = restart_all(&mut figures, &cluster).await?;
     drop(shown);
-    searches(&mut figures, &cluster, " after a restart").await?;
+    let first_search = searches(&mut figures, &cluster, " after a restart").await?;
     memory(&mut figures, &cluster, "after a restart")?;
 
     let more = wanted.keys..wanted.keys + MORE.min(wanted.keys);
@@ -107,7 +109,7 @@ pub(crate) async fn measure(wanted: Wanted, slices: &Slices) -> anyhow::Result<S
     backing_up::restore(&mut figures, backup).await?;
     let resident_bytes = resident.into_iter().max().unwrap_or(0);
     let keys = wanted.keys;
-    Ok(Size { keys, figures, uses, resident_bytes, events, one_served, all_served })
+    Ok(Size { keys, figures, uses, resident_bytes, events, one_served, all_served, first_search })
 }
 
 /// Makes the keys, then uses them in turn until there are enough events.
