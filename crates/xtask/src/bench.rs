@@ -2,12 +2,16 @@
 
 use std::ffi::OsString;
 
-use crate::program;
+use crate::program::{self, Build};
 
 /// The program that measures, of `benches`.
 const BENCH: &str = "strongroom-bench";
 
-/// Arguments after the task are passed to the program: `quick`, `full`, `--json FILE` …
+/// Arguments after the task are passed to the program: `quick`, `full`, `--json FILE` … Only
+/// `--release` is not: it chooses the profile.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
-    program::become_one(BENCH, &["strongroom-echo"], args)
+    let (release, args): (Vec<_>, Vec<_>) =
+        args.iter().cloned().partition(|arg| arg == "--release");
+    let build = if release.is_empty() { Build::Dev } else { Build::Release };
+    program::become_with(BENCH, &["strongroom-echo"], &args, build)
 }

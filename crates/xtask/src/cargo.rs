@@ -51,30 +51,20 @@ pub(crate) fn build_tests() -> anyhow::Result<BTreeMap<String, PathBuf>> {
     build(cargo(["test", "--workspace", "--no-run", MESSAGES]))
 }
 
-/// Builds these programs and their dependencies; returns them by name.
-///
-/// # Errors
-///
-/// As for [`build_tests`].
-pub(crate) fn build_programs(names: &[&str]) -> anyhow::Result<BTreeMap<String, PathBuf>> {
-    let mut command = cargo(BUILD);
-    for name in names {
-        command.args(["--bin", name]);
-    }
-    build(command)
-}
-
-/// Builds one program in another profile; returns it by name.
+/// Builds these programs and their dependencies in a profile; returns them by name.
 ///
 /// # Errors
 ///
 /// As for [`build_tests`].
 pub(crate) fn build_in_profile(
-    name: &str,
+    names: &[&str],
     profile: &str,
 ) -> anyhow::Result<BTreeMap<String, PathBuf>> {
     let mut command = cargo(BUILD);
-    command.args(["--profile", profile, "--bin", name]);
+    command.args(["--profile", profile]);
+    for name in names {
+        command.args(["--bin", name]);
+    }
     build(command)
 }
 

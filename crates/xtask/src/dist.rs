@@ -43,7 +43,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         _ => bail!(USAGE),
     };
     pack(&format!("build strongroom with the profile {profile}"), || {
-        build_in_profile(program::SERVER, profile)
+        build_in_profile(&[program::SERVER], profile)
     })
 }
 

@@ -2,14 +2,15 @@
 
 use std::ffi::{OsStr, OsString};
 
-use crate::program;
+use crate::program::{self, Build};
 
 /// The program that puts clusters through faults, of `jepsen`.
 pub(crate) const FAULTS: &str = "strongroom-faults";
 
 /// Arguments after the task are passed to the program: `--short`, `--nemesis`, `--help` …
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
-    program::become_with(FAULTS, &[], args, args.iter().any(|arg| proves(arg)))
+    let build = if args.iter().any(|arg| proves(arg)) { Build::WithPlanted } else { Build::Dev };
+    program::become_with(FAULTS, &[], args, build)
 }
 
 /// Whether an argument asks for servers with planted bugs.

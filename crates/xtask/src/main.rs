@@ -56,7 +56,7 @@ Tasks:
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
   bench peers    measures data keys beside three nodes of OpenBao; takes two minutes
-  bench full     runs all benchmarks; takes hours. See --help
+  bench full     runs all benchmarks; takes hours. See --help. Each takes --release
   jepsen [args]  builds the workspace and tests a cluster under faults (see --help):
                  --short (two minutes), --nemesis, --workload, --time, --nodes, --seed,
                  --all (the whole matrix), --prove (checks that planted bugs are found), --list

@@ -8,7 +8,7 @@ use std::{
 use anyhow::Context as _;
 
 use crate::{
-    cargo::{build_planted, build_programs},
+    cargo::{build_in_profile, build_planted},
     prerequisites,
     steps::Steps,
 };
@@ -20,26 +20,38 @@ pub(crate) const SERVER: &str = "strongroom";
 /// once the program runs: the program replaces this process, so that it receives interrupts from
 /// the terminal directly and its exit code is returned.
 pub(crate) fn become_one(name: &str, starts: &[&str], args: &[OsString]) -> anyhow::Result<bool> {
-    become_with(name, starts, args, false)
+    become_with(name, starts, args, Build::Dev)
 }
 
-/// Like [`become_one`]; `planted` says whether the program also gets servers with planted bugs.
+/// How programs are built.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Build {
+    /// In the profile `dev`.
+    Dev,
+    /// The same, and also a server with planted bugs.
+    WithPlanted,
+    /// In the profile `release`.
+    Release,
+}
+
+/// Like [`become_one`], with a choice of the build.
 pub(crate) fn become_with(
     name: &str,
     starts: &[&str],
     args: &[OsString],
-    planted: bool,
+    build: Build,
 ) -> anyhow::Result<bool> {
     prerequisites::ensure()?;
     let mut steps = Steps::new();
     let (mut program, mut servers) = (None, Vec::new());
     let mut built = steps.step("build programs", || {
-        let programs = build_programs(&[&[name, SERVER], starts].concat())?;
+        let profile = if build == Build::Release { "release" } else { "dev" };
+        let programs = build_in_profile(&[&[name, SERVER], starts].concat(), profile)?;
         program = Some(find(&programs, name)?);
         servers.push(("STRONGROOM_BIN", find(&programs, SERVER)?));
         Ok(())
     });
-    if built && planted {
+    if built && build == Build::WithPlanted {
         built = steps.step("build a server with planted bugs", || {
             servers.push(("STRONGROOM_PLANTED_BIN", find(&build_planted()?, SERVER)?));
             Ok(())
