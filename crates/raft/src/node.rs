@@ -290,6 +290,11 @@ impl RaftNode {
         self.0.service.takes_part()
     }
 
+    /// Waits until it does.
+    pub async fn until_takes_part(&self) {
+        self.0.service.until_takes_part().await;
+    }
+
     /// True if this node belongs to a formed cluster.
     #[must_use]
     pub fn is_initialised(&self) -> bool {

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant, SystemTime},
 };
@@ -20,6 +20,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::de::DeserializeOwned;
 use strongroom_base::{Plant, planted};
 use strongroom_wire::peer::{RaftRequest, RaftResponse, SnapshotPart, raft_server};
+use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
@@ -51,7 +52,7 @@ pub struct RaftService {
     memory: Arc<PeerMemory>,
     heard: Heard,
     /// Whether Raft's calls are answered yet.
-    silent: Arc<AtomicBool>,
+    silent: watch::Sender<bool>,
     /// Newest term in which a leader's log contradicted this node's.
     parted: Arc<AtomicU64>,
 }
@@ -79,19 +80,25 @@ impl RaftService {
             members,
             memory,
             heard,
-            silent: Arc::new(AtomicBool::new(silent)),
+            silent: watch::Sender::new(silent),
             parted: Arc::default(),
         }
     }
 
     /// Answers Raft's calls from now on.
     pub(crate) fn take_part(&self) {
-        self.silent.store(false, Ordering::Release);
+        self.silent.send_replace(false);
     }
 
     /// Whether Raft's calls are answered.
     pub(crate) fn takes_part(&self) -> bool {
-        !self.silent.load(Ordering::Acquire)
+        !*self.silent.borrow()
+    }
+
+    /// Waits until they are.
+    pub(crate) async fn until_takes_part(&self) {
+        // The sender lives as long as this.
+        let _ = self.silent.subscribe().wait_for(|silent| !silent).await;
     }
 
     /// Refuses every call from now on.
@@ -100,7 +107,7 @@ impl RaftService {
     }
 
     fn serving(&self) -> Result<Serving, Status> {
-        if self.silent.load(Ordering::Acquire) {
+        if !self.takes_part() {
             return Err(Status::unavailable(
                 "this node has just started, and has not asked a majority of the members yet what \
                  they remember of it",

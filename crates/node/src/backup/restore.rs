@@ -28,8 +28,6 @@ use crate::{
 const ELECTION: Duration = Duration::from_secs(20);
 /// A node needs no longer than this to ask members that run.
 const RECALL: Duration = Duration::from_secs(10);
-/// Between two checks whether it has asked them.
-const LOOK: Duration = Duration::from_millis(20);
 
 /// The restore in progress on this node. There is one at a time.
 #[derive(Default)]
@@ -375,10 +373,8 @@ async fn form_cluster(
 /// Waits until this node takes part in Raft. All members have just answered, but they may have started
 /// a moment ago, and this node only asks them from time to time what they remember of it.
 async fn wait_for_recall(core: &Core) {
-    let end = tokio::time::Instant::now() + RECALL;
-    while !core.raft.takes_part() && tokio::time::Instant::now() < end {
-        tokio::time::sleep(LOOK).await;
-    }
+    // If it is still silent then, forming the cluster is refused with that reason.
+    let _ = tokio::time::timeout(RECALL, core.raft.until_takes_part()).await;
 }
 
 /// Header and state agree, and an unsealed node signed them, if there is a signature.
