@@ -73,7 +73,7 @@ async fn run(
     answered: &mpsc::Sender<Answer>,
 ) -> Result<(), Status> {
     let (sink, mut frames) = link.split();
-    let (proposed, batches) = mpsc::channel(1);
+    let (proposed, batches) = mpsc::channel(BATCHES_MAX);
     let appends = requests.map(Frame::Append).chain(stream::iter([Frame::End(Status::ok(""))]));
     let verdicts = ReceiverStream::new(batches)
         .map(|(number, batch)| follower.admit(batch).map(move |it| Frame::Proposed(number, it)))
@@ -84,12 +84,11 @@ async fn run(
     let send = stream::select(stream::select(verdicts, appends), pings).map(Ok).forward(sink);
     let receive = async {
         loop {
-            // Both receivers live as long as this.
             match frames.next().await {
                 Some(Ok(Frame::Appended(response))) => drop(answered.send(Ok(response)).await),
-                Some(Ok(Frame::Propose(number, batch))) => {
-                    drop(proposed.send((number, batch)).await)
-                }
+                // Batches wait for acknowledgements, so reading must go on if too many are in
+                // progress. The follower sends a batch again that gets no answer.
+                Some(Ok(Frame::Propose(number, batch))) => drop(proposed.try_send((number, batch))),
                 Some(Ok(Frame::End(status))) if status.code() == Code::Ok => return Ok(()),
                 Some(Ok(Frame::End(refusal))) => return Err(refusal),
                 other => return Err(unexpected(other)),
