@@ -9,7 +9,10 @@
 
 use std::{
     collections::HashMap,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Instant,
 };
 
@@ -32,6 +35,24 @@ pub(crate) struct Turns {
     share: usize,
     /// The shares of owners that have a turn or wait for one.
     shares: Mutex<HashMap<Owner, Weak<Semaphore>>>,
+    /// Calls that wait for a turn.
+    waiting: AtomicUsize,
+}
+
+/// Counts one waiting call until it is dropped.
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl<'a> Waiting<'a> {
+    fn begin(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
 }
 
 /// Permission to begin a piece of work.
@@ -45,13 +66,13 @@ impl Turns {
     /// At most `max` at a time.
     #[must_use]
     pub(crate) fn new(max: usize) -> Self {
-        let shares = Mutex::default();
-        Self { all: Arc::new(Semaphore::new(max)), share: max.div_ceil(2), shares }
+        let (shares, waiting) = (Mutex::default(), AtomicUsize::new(0));
+        Self { all: Arc::new(Semaphore::new(max)), share: max.div_ceil(2), shares, waiting }
     }
 
     /// Waits for a turn; `None` if there was none before the deadline.
     pub(crate) async fn take(&self, owner: Owner, deadline: Instant) -> Option<Turn> {
-        let share = self.share_of(owner);
+        let (share, _waiting) = (self.share_of(owner), Waiting::begin(&self.waiting));
         let permits = async {
             let own = share.acquire_owned().await?;
             Ok::<_, AcquireError>([own, Arc::clone(&self.all).acquire_owned().await?])
@@ -60,12 +81,9 @@ impl Turns {
         Some(Turn { _permits: Arc::new(permits.expect("no semaphore is ever closed")) })
     }
 
-    /// Whether the next piece of work of some owner would wait.
+    /// Whether some work waits for a turn.
     pub(crate) fn is_busy(&self) -> bool {
-        let shares = self.shares.lock();
-        let is_used_up = |share: Arc<Semaphore>| share.available_permits() == 0;
-        self.all.available_permits() == 0
-            || shares.values().filter_map(Weak::upgrade).any(is_used_up)
+        self.waiting.load(Relaxed) > 0
     }
 
     fn share_of(&self, owner: Owner) -> Arc<Semaphore> {
@@ -164,5 +182,17 @@ mod tests {
             turns.take(owner(byte), late()).await.unwrap();
         }
         assert_eq!(turns.shares.lock().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn only_work_that_waits_counts_as_load() {
+        let (turns, late) = (Turns::new(1), Instant::now() + Duration::from_secs(60));
+        let _running = turns.take(None, late).await.unwrap();
+        assert!(!turns.is_busy());
+        let mut second = Box::pin(turns.take(None, late));
+        assert!(tokio::time::timeout(Duration::ZERO, &mut second).await.is_err());
+        assert!(turns.is_busy());
+        drop(second);
+        assert!(!turns.is_busy());
     }
 }
