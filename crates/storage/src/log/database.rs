@@ -50,7 +50,8 @@ fn database_options() -> Result<Options, StorageError> {
     options.set_max_write_buffer_number(3);
     options.set_max_total_wal_size(WAL_BYTES_MAX);
     options.set_track_and_verify_wals_in_manifest(true);
-    options.set_compression_type(DBCompressionType::Lz4);
+    // Entries are mostly ciphertext and hashes, and are soon purged.
+    options.set_compression_type(DBCompressionType::None);
     options.set_max_open_files(128);
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(&Cache::new_lru_cache(CACHE_BYTES));

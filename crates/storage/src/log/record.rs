@@ -12,8 +12,8 @@
 //! body. So a value that was corrupted in memory or in a cache, or found under another key, is
 //! detected. Integers are big endian.
 
+use aws_lc_rs::digest;
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
 
 use crate::error::{Damage, LogKey};
 
@@ -134,9 +134,13 @@ fn open<'a>(name: LogKey, key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Damag
     }
 }
 
+/// Every byte of the log passes here. On processors without SHA instructions, AWS-LC is twice as fast
+/// as the crate `sha2`.
 fn checksum(key: &[u8], framed: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let digest = Sha256::new().chain_update(key).chain_update(framed).finalize();
-    *digest.first_chunk().expect("SHA-256 has 32 bytes")
+    let mut context = digest::Context::new(&digest::SHA256);
+    context.update(key);
+    context.update(framed);
+    *context.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes")
 }
 
 #[cfg(test)]
