@@ -1,8 +1,8 @@
 //! The ledger: where attempts wait for their verdict.
 //!
 //! Each attempt brings a guarded transaction. One batch carries all attempts that arrived while the
-//! previous batch was in progress. A single attempt costs one commit, many attempts share one, and
-//! no timer is involved. The ledger sends a batch again, byte for byte, until its verdicts are
+//! previous batch was in progress. A single attempt costs one commit, and many attempts share one. A
+//! batch waits only for callers that are about to come back (`returning`). The ledger sends a batch again, byte for byte, until its verdicts are
 //! known or no caller waits for them any more; the replicated state counts it once. If a caller
 //! leaves after it was told that nothing was proposed, the other attempts continue in another
 //! batch.
@@ -12,6 +12,7 @@
 mod batch;
 mod journey;
 mod queue;
+mod returning;
 mod run;
 #[cfg(test)]
 mod simulation;

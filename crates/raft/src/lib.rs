@@ -34,6 +34,7 @@ mod errors;
 #[cfg(test)]
 mod fuzz;
 mod gate;
+mod gathering;
 mod group_commit;
 mod identity;
 mod known_members;
@@ -64,6 +65,7 @@ mod watchdog;
 pub use authority::{Authority, SnapshotProofs};
 pub use config::{ConfigError, RaftConfig};
 pub use errors::{FatalReason, ProposeError, RaftError, ReadError, Stopped};
+pub use gathering::Gathering;
 pub use identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal};
 pub use link::{LeaderLink, Links};
 pub use member_list::{MemberListProofs, MemberLists};

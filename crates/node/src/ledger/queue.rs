@@ -83,11 +83,16 @@ impl Queue {
         Ok(journey)
     }
 
-    /// Waits until something is queued.
-    pub(super) async fn ready(&self) {
+    /// Attempts that are queued.
+    pub(super) fn len(&self) -> usize {
+        self.inner.lock().waiting.len()
+    }
+
+    /// Waits until `count` attempts are queued.
+    pub(super) async fn ready(&self, count: usize) {
         loop {
             let arrival = self.arrival.notified();
-            if !self.inner.lock().waiting.is_empty() {
+            if self.len() >= count {
                 return;
             }
             arrival.await;

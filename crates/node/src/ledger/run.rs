@@ -13,9 +13,14 @@ use bytes::Bytes;
 use prometheus::Histogram;
 use strongroom_base::{BootId, NodeId, Plant, planted};
 use strongroom_crypto::BatchSignature;
+use strongroom_raft::Gathering;
 use strongroom_state::BatchOutcome;
 
-use super::{Ledger, Settled, batch, queue::Waiting};
+use super::{
+    Ledger, Settled, batch,
+    queue::{Queue, Waiting},
+    returning::Returning,
+};
 
 /// Proves that a batch comes from an unsealed member.
 pub(crate) trait BatchAuthority: Send + Sync + 'static {
@@ -85,9 +90,11 @@ pub(crate) async fn run(
 ) {
     let queue = ledger.queue;
     let mut open = queue.watch();
+    let mut returning = Returning::new(Gathering::of_this_thread(Instant::now()), Instant::now());
     loop {
-        queue.ready().await;
-        let mut waiting = queue.take(Instant::now());
+        gather(&queue, &mut returning).await;
+        let began = Instant::now();
+        let mut waiting = queue.take(began);
         if waiting.is_empty() {
             continue;
         }
@@ -126,7 +133,18 @@ pub(crate) async fn run(
             continue;
         }
         queue.settled();
+        returning.ended(began, waiting.len(), queue.len(), Instant::now());
         deliver(waiting, resolution);
+    }
+}
+
+/// Waits until the next batch is to be sent.
+async fn gather(queue: &Queue, returning: &mut Returning) {
+    queue.ready(1).await;
+    while let Some((count, end)) = returning.wait(queue.len(), Instant::now()) {
+        if tokio::time::timeout_at(end.into(), queue.ready(count)).await.is_err() {
+            return;
+        }
     }
 }
 

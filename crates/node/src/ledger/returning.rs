@@ -1,0 +1,171 @@
+//! Whether the next batch waits for the callers that were just answered (ADR 0052).
+//!
+//! Waiting pays if callers come back at once, as the workers of a bulk job do. It only adds delay if
+//! calls arrive regardless of answers. The difference shows in when they arrive: the first kind comes
+//! during the wait, and hardly any while the batch is in progress.
+
+use std::time::{Duration, Instant};
+
+use strongroom_raft::Gathering;
+
+/// Numbers of callers for which a batch waits. With fewer, the two kinds can't be told apart. With
+/// more, a commit costs each of them little anyway.
+const CALLERS: std::ops::RangeInclusive<usize> = 4..=128;
+/// A wait has not paid if fewer calls than this came. One or two often come by chance.
+const RETURNED_MIN: usize = 3;
+
+/// Attempts that arrived in some time.
+#[derive(Clone, Copy)]
+struct Arrivals {
+    count: usize,
+    time: Duration,
+}
+
+impl Arrivals {
+    /// Whether these came less than half as fast as `other`.
+    fn are_far_slower_than(self, other: Self) -> bool {
+        2 * self.count as u128 * other.time.as_micros()
+            < other.count as u128 * self.time.as_micros()
+    }
+}
+
+/// What a ledger knows about its callers.
+pub(super) struct Returning {
+    gathering: Gathering,
+    /// When the last batch ended, how many callers it answered, and how many others were queued.
+    ended: Instant,
+    answered: usize,
+    queued: usize,
+    /// Whether the next batch waits.
+    waits: bool,
+}
+
+impl Returning {
+    pub(super) fn new(gathering: Gathering, now: Instant) -> Self {
+        Self { gathering, ended: now, answered: 0, queued: 0, waits: false }
+    }
+
+    /// How many attempts to wait for, and until when, if `queued` are there. `None`: send them now.
+    /// Ask again if they come in time.
+    pub(super) fn wait(&mut self, queued: usize, now: Instant) -> Option<(usize, Instant)> {
+        let all = self.queued + self.answered;
+        if !CALLERS.contains(&all) {
+            return None;
+        }
+        let end = self.gathering.end_of_wait(0, now)?;
+        self.waits = true;
+        let half = self.queued + self.answered.div_ceil(2);
+        if queued < half {
+            return Some((half, end));
+        }
+        // The others may have gone to another node. They are awaited as long as some keep coming.
+        let quiet = now + self.gathering.commit_time() / 4;
+        (queued < all).then_some((queued + 1, quiet.min(end)))
+    }
+
+    /// Notes that a batch of `answered` attempts has ended, and that `queued` others are there.
+    pub(super) fn ended(&mut self, began: Instant, answered: usize, queued: usize, now: Instant) {
+        if std::mem::take(&mut self.waits) {
+            let count = answered.saturating_sub(self.queued);
+            let while_waiting = Arrivals { count, time: began - self.ended };
+            let afterwards = Arrivals { count: queued, time: now - began };
+            let have_returned = count >= RETURNED_MIN && 2 * count >= self.answered;
+            let paid = have_returned && afterwards.are_far_slower_than(while_waiting);
+            self.gathering.waited(paid, now);
+        }
+        self.gathering.committed(began, now);
+        (self.ended, self.answered, self.queued) = (now, answered, queued);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{cmp::Reverse, collections::BinaryHeap};
+
+    use super::*;
+
+    const COMMIT: Duration = Duration::from_millis(4);
+    const LIFE: Duration = Duration::from_secs(60);
+
+    /// Runs a ledger without a clock. Calls arrive at the times `first`. If `again` gives a time for
+    /// the position of a call in its batch, its caller comes back that long after the answer. Returns
+    /// the time that each call took, sorted.
+    fn life(
+        first: impl Iterator<Item = Duration>,
+        again: impl Fn(u32) -> Option<Duration>,
+    ) -> Vec<Duration> {
+        let start = Instant::now();
+        let mut returning = Returning::new(Gathering::with_free_processors(start), start);
+        let mut coming: BinaryHeap<_> = first.map(|time| Reverse(start + time)).collect();
+        let (mut now, mut queue, mut took) = (start, Vec::new(), Vec::new());
+        // Lets time pass until `count` are queued, or until `end`.
+        let pass = |coming: &mut BinaryHeap<_>, queue: &mut Vec<_>, now: Instant, (count, end)| {
+            while let Some(Reverse(next)) = coming.peek().copied()
+                && next <= end
+                && (queue.len() < count || next <= now)
+            {
+                queue.push(coming.pop().unwrap().0);
+            }
+            if queue.len() < count { end } else { now.max(queue[queue.len() - 1]) }
+        };
+        while now < start + LIFE {
+            now = pass(&mut coming, &mut queue, now, (1, start + LIFE));
+            while let Some(wait) = returning.wait(queue.len(), now) {
+                now = pass(&mut coming, &mut queue, now, wait);
+                if queue.len() < wait.0 {
+                    break;
+                }
+            }
+            let (began, batch) = (now, std::mem::take(&mut queue));
+            now = pass(&mut coming, &mut queue, now, (usize::MAX, began + COMMIT));
+            returning.ended(began, batch.len(), queue.len(), now);
+            took.extend(batch.iter().map(|arrived| now - *arrived));
+            let back = (0..).take(batch.len()).filter_map(&again);
+            coming.extend(back.map(|time| Reverse(now + time)));
+        }
+        took.sort_unstable();
+        took
+    }
+
+    /// Commits for each call of `callers` who come back after `pause`, and a little more for each.
+    fn commits_for_a_call(callers: u32, pause: Duration) -> f64 {
+        let step = Duration::from_micros(20);
+        let calls = life((0..callers).map(|at| step * at), |at| Some(pause + step * at)).len();
+        LIFE.div_duration_f64(COMMIT) * f64::from(callers) / calls as f64
+    }
+
+    #[test]
+    fn callers_that_come_back_at_once_share_one_batch() {
+        // Without waiting, each would need two.
+        let commits = commits_for_a_call(20, Duration::from_micros(300));
+        assert!(commits < 1.25, "{commits}");
+    }
+
+    #[test]
+    fn callers_that_come_back_late_are_not_awaited() {
+        let commits = commits_for_a_call(20, COMMIT * 3 / 2);
+        assert!(commits < 3.05, "{commits}");
+    }
+
+    #[test]
+    fn a_single_caller_never_waits() {
+        let took = life([Duration::ZERO].into_iter(), |_| Some(Duration::from_micros(300)));
+        assert_eq!(took.last(), Some(&COMMIT));
+    }
+
+    #[test]
+    fn calls_that_arrive_regardless_are_hardly_ever_delayed() {
+        for per_commit in [0.5, 2.0, 4.0, 10.0, 50.0] {
+            let (mut random, mut time) = (strongroom_fuzz::Random::new(1), Duration::ZERO);
+            let arrivals = std::iter::from_fn(|| {
+                let even = (random.below(1_000_000) + 1) as f64 / 1e6;
+                time += COMMIT.mul_f64(-even.ln() / per_commit);
+                (time < LIFE).then_some(time)
+            });
+            let took = life(arrivals, |_| None);
+            // Without waiting, a call takes the rest of one commit, and then its own.
+            let p99 = took[took.len() * 99 / 100];
+            assert!(p99 <= 2 * COMMIT, "{per_commit} calls for each commit: {p99:?}");
+        }
+    }
+}
