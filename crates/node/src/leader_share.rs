@@ -13,6 +13,7 @@ use std::{
 };
 
 use http::{HeaderMap, HeaderName, HeaderValue};
+use prometheus::Histogram;
 use strongroom_raft::RaftRole;
 use tokio::runtime::Handle;
 
@@ -24,6 +25,9 @@ const HEADER: HeaderName = HeaderName::from_static("strongroom-leader-share");
 const EVERY: Duration = Duration::from_millis(250);
 /// A leader is loaded if its threads for calls work for more than this part of the time.
 const BUSY_MAX: f64 = 0.85;
+/// A leader is also loaded if its batches have more attempts than this on average. Each follower then
+/// has enough for a batch of its own, and three nodes decide them at the same time.
+const BATCH_MAX: f64 = 16.0;
 /// Percent that a leader with room asks for in addition, after each measurement.
 const MORE: u8 = 10;
 /// Percent that a loaded leader gives up after each measurement.
@@ -51,10 +55,13 @@ pub(crate) async fn run(core: Arc<Core>, calls: CallLayer) {
         return;
     }
     let (share, mut before) = (calls.leader_share(), Work::now());
+    let mut batches = Batches::of(&core.metrics.batch_attempts);
     loop {
         tokio::time::sleep(EVERY).await;
         let now = Work::now();
+        let earlier = std::mem::replace(&mut batches, Batches::of(&core.metrics.batch_attempts));
         let is_loaded = now.busy_since(&before) > BUSY_MAX
+            || batches.are_large_since(earlier)
             || calls.is_half_full()
             || [&core.computations, &core.rsa_keys, &core.searches].into_iter().any(Turns::is_busy);
         let leads = core.raft.status().role == RaftRole::Leader
@@ -69,6 +76,23 @@ pub(crate) async fn run(core: Arc<Core>, calls: CallLayer) {
 /// The share after a measurement. It falls faster than it rises: too much costs more than too little.
 fn next(percent: u8, is_loaded: bool) -> u8 {
     if is_loaded { percent.saturating_sub(LESS) } else { (percent + MORE).min(100) }
+}
+
+/// This node's batches so far, and the attempts in them.
+#[derive(Clone, Copy)]
+struct Batches {
+    count: u64,
+    attempts: f64,
+}
+
+impl Batches {
+    fn of(sizes: &Histogram) -> Self {
+        Self { count: sizes.get_sample_count(), attempts: sizes.get_sample_sum() }
+    }
+
+    fn are_large_since(self, earlier: Self) -> bool {
+        self.attempts - earlier.attempts > BATCH_MAX * (self.count - earlier.count) as f64
+    }
 }
 
 /// How long the threads for calls have worked. This includes time in which they had work but no
@@ -121,5 +145,18 @@ mod tests {
         assert!(worked.worked.saturating_sub(before.worked) >= Duration::from_millis(200));
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(Work::now().busy_since(&worked) < BUSY_MAX);
+    }
+
+    #[test]
+    fn only_the_batches_since_the_last_measurement_count_as_load() {
+        let sizes = Histogram::with_opts(prometheus::HistogramOpts::new("a", "b")).unwrap();
+        let are_large = |batches: &[f64]| {
+            let earlier = Batches::of(&sizes);
+            batches.iter().for_each(|size| sizes.observe(*size));
+            Batches::of(&sizes).are_large_since(earlier)
+        };
+        assert!(are_large(&[64.0, 1.0]));
+        assert!(!are_large(&[]));
+        assert!(!are_large(&[20.0, 8.0]));
     }
 }
