@@ -5,6 +5,10 @@
 //! of a sealed cluster about its own unsealing, at a bounded rate. `apply` refuses everything else
 //! that enters the log, through any node (crate `state`, `provenance`). Admission prevents such
 //! entries from filling the log.
+//!
+//! Every node trusts the leader's verdicts. Until its scrub has ended, the leader's rows may be old
+//! ones that an attacker put back. So it then gives verdicts only after a majority has shown the same
+//! state hash, which includes them (ADR 0021).
 
 use std::{sync::Arc, time::Instant};
 
@@ -19,11 +23,12 @@ use strongroom_storage::StateDb;
 use crate::{
     clock::StampClock,
     denials::RateLimit,
+    entropy,
     lifecycle::Lifecycle,
     metrics::{Bound, Metrics},
     reports::Reports,
     signatures::Signatures,
-    verify::Verification,
+    verify::{Compared, Quorum},
 };
 
 /// Entries a second that are admitted without a signature.
@@ -67,7 +72,7 @@ pub(crate) struct Admission {
     raft: RaftNode,
     state: StateDb,
     lifecycle: Arc<Lifecycle>,
-    verification: Arc<Verification>,
+    quorum: Quorum,
     reports: Arc<Reports>,
     metrics: Arc<Metrics>,
     signatures: Arc<Signatures>,
@@ -77,22 +82,21 @@ pub(crate) struct Admission {
 }
 
 impl Admission {
-    /// Admission to `raft`'s log.
+    /// Admission to the log of the node that `quorum` belongs to.
     #[must_use]
     pub(crate) fn new(
-        raft: RaftNode,
+        quorum: Quorum,
         state: StateDb,
         lifecycle: Arc<Lifecycle>,
-        verification: Arc<Verification>,
         reports: Arc<Reports>,
         metrics: Arc<Metrics>,
         signatures: Arc<Signatures>,
     ) -> Self {
         Self {
-            raft,
+            raft: quorum.raft.clone(),
             state,
             lifecycle,
-            verification,
+            quorum,
             reports,
             metrics,
             signatures,
@@ -116,7 +120,30 @@ impl Admission {
         if let Err(refused) = self.check(from, &batch, &signature) {
             return refused;
         }
-        self.propose(store::command::Body::Batch(batch.into()), signature.into()).await
+        let is_doubtful = !signature.is_empty() && !self.lifecycle.verification().is_complete();
+        let batch = store::command::Body::Batch(batch.into());
+        match self.propose(batch, signature.into()).await {
+            // The future is large, and rarely needed.
+            Admitted::Applied { .. } if is_doubtful && !Box::pin(self.is_confirmed()).await => {
+                Admitted::Unknown
+            }
+            admitted => admitted,
+        }
+    }
+
+    /// Whether a majority has come to the same verdicts as this node so far.
+    async fn is_confirmed(&self) -> bool {
+        let (node_id, nonce) = (self.quorum.node.value(), entropy::random_u64());
+        let point = store::command::Body::HashPoint(store::HashPoint { node_id, nonce });
+        match self.propose(point, Vec::new()).await {
+            Admitted::Applied { index, .. } => self.quorum.compare(index).await == Compared::Agrees,
+            _ => false,
+        }
+    }
+
+    /// The voters that this node compares its state with.
+    pub(crate) fn quorum(&self) -> &Quorum {
+        &self.quorum
     }
 
     /// Appends a hash point.
@@ -140,7 +167,9 @@ impl Admission {
         match (signature.is_empty(), self.lifecycle.secrets()) {
             // The other members trust a leader's verdicts, so it gives none before its state was
             // compared with theirs.
-            (false, Some(_)) if !self.verification.is_complete() => Err(Admitted::Sealed),
+            (false, Some(_)) if !self.lifecycle.verification().is_compared() => {
+                Err(Admitted::Sealed)
+            }
             (false, Some(secrets)) => {
                 let public_key = secrets.cluster.batch_public_key;
                 if self.signatures.admits(public_key, batch, signature) {

@@ -76,7 +76,11 @@ struct Ground<'a> {
 
 impl<'a> Ground<'a> {
     fn new(core: &'a Core, caller: &Caller, cluster_time: UnixMillis) -> Result<Self, Status> {
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets = match caller.info.is_use {
+            true => core.lifecycle.serving_uses(),
+            false => core.lifecycle.serving(),
+        };
+        let secrets = secrets.map_err(|phase| errors::sealed(phase.name()))?;
         let cluster_time = cluster_time.max(core.cluster_time());
         Ok(Self { core, secrets, cluster_time, deadline: caller.deadline().0 })
     }
@@ -324,6 +328,8 @@ async fn looked<R: Send, G: Future<Output = Result<Glance<R>, Status>> + Send>(
     key: Option<&KeyReference>,
     glance: impl Fn(UnixMillis) -> G + Send + Sync,
 ) -> Result<R, Status> {
+    // A read has no guards, even if it is part of a use.
+    core.lifecycle.wait_for_scrub(caller.deadline().0).await;
     // A node without a cluster would wait in vain.
     core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
     require_member(core)?;

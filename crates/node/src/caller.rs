@@ -226,6 +226,7 @@ mod tests {
             request_id: RequestId::from_random([2; 16]),
             deadline: Deadline(Instant::now()),
             credentials: None,
+            is_use: false,
         };
         request.extensions_mut().insert(info);
         let identity = role.map(|role| Arc::new(PeerIdentity { cluster: CLUSTER, role }));

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use strongroom_base::LogIndex;
 use strongroom_state::StateHash;
 
-/// Hash points remembered.
-const REMEMBERED: usize = 64;
+/// Hash points remembered. A leader whose scrub is running appends one for each batch.
+const REMEMBERED: usize = 1024;
 
 /// The newest hash points of this node.
 #[derive(Default)]

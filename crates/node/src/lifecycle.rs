@@ -15,7 +15,7 @@ use std::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use arc_swap::ArcSwapOption;
@@ -26,6 +26,8 @@ use strongroom_barrier::{
 use strongroom_base::{Revision, SealEpoch};
 use strongroom_model::Cluster;
 use tokio::sync::watch;
+
+use crate::verify::Verification;
 
 /// Rekeys that can be about to be complete at once, on different nodes; only one of them will be.
 const EXPECTED_ROOTS_MAX: usize = 4;
@@ -124,6 +126,7 @@ pub(crate) struct Lifecycle {
     expected_roots: Mutex<VecDeque<(SealEpoch, RootKey)>>,
     /// Incremented by each unsealing and each sealing.
     generation: AtomicU64,
+    verification: Arc<Verification>,
 }
 
 impl Default for Lifecycle {
@@ -135,6 +138,7 @@ impl Default for Lifecycle {
             secrets: ArcSwapOption::empty(),
             expected_roots: Mutex::default(),
             generation: AtomicU64::new(0),
+            verification: Arc::default(),
         }
     }
 }
@@ -158,12 +162,36 @@ impl Lifecycle {
         self.secrets.load_full()
     }
 
-    /// The secrets of a node that serves.
+    /// What is known about this node's state.
+    #[must_use]
+    pub(crate) fn verification(&self) -> &Arc<Verification> {
+        &self.verification
+    }
+
+    /// The secrets of a node that serves, and whose rows can be trusted.
+    ///
+    /// # Errors
+    ///
+    /// The phase that the node is in instead; [`Phase::Verifying`] while the scrub is running.
+    pub(crate) fn serving(&self) -> Result<Arc<Secrets>, Phase> {
+        let secrets = self.serving_uses()?;
+        if self.verification.is_scrubbed() { Ok(secrets) } else { Err(Phase::Verifying) }
+    }
+
+    /// If the node answers only uses so far, waits until its scrub has ended, or until `deadline`.
+    pub(crate) async fn wait_for_scrub(&self, deadline: Instant) {
+        if self.phase() == Phase::Unsealed && !self.verification.is_scrubbed() {
+            let _ = tokio::time::timeout_at(deadline.into(), self.verification.scrubbed()).await;
+        }
+    }
+
+    /// As [`Lifecycle::serving`], also while the scrub is running. A row may then be an old one that
+    /// an attacker put back. What is decided on it MUST only take effect through a commit with guards.
     ///
     /// # Errors
     ///
     /// The phase that the node is in instead.
-    pub(crate) fn serving(&self) -> Result<Arc<Secrets>, Phase> {
+    pub(crate) fn serving_uses(&self) -> Result<Arc<Secrets>, Phase> {
         match self.phase() {
             Phase::Unsealed => self.secrets().ok_or(Phase::Sealed),
             other => Err(other),

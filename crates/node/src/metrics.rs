@@ -29,14 +29,14 @@ pub(crate) use self::{
     bound::Bound,
     elections::watch as watch_elections,
     fill::fill,
-    names::{operation_of, operations},
+    names::{is_use, operation_of, operations},
 };
 
 use crate::latencies::Latencies;
 
 use self::{
     gauges::Gauges,
-    names::{SHARE_REASONS, code_name, is_use},
+    names::{SHARE_REASONS, code_name},
     register::Register,
     tasks::Tasks,
 };

@@ -110,7 +110,8 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     config.listen.client = endpoints.client;
     let parts = open::core(config, Arc::clone(&certificates)).await?;
     let core = parts.core;
-    let calls = CallLayer::new(Arc::clone(&core.metrics), Arc::clone(&core.callers));
+    let (metrics, callers) = (Arc::clone(&core.metrics), Arc::clone(&core.callers));
+    let calls = CallLayer::new(metrics, callers, Arc::clone(&core.lifecycle));
     let node = Arc::new(Running {
         core: Arc::clone(&core),
         calls,

@@ -2,7 +2,7 @@
 //!
 //! The last share restores the root key, which opens the keyring: the node has its secrets. Before
 //! it serves, it does four things. It catches up with what a quorum acknowledged. It opens the
-//! keyring as of then. It compares its whole state with a majority. It commits the record of its
+//! keyring as of then. It compares its state hash with a majority. It commits the record of its
 //! unsealing. The first such record also has the mark that ends the time in which `init` may be
 //! repeated.
 
@@ -173,7 +173,7 @@ async fn drive(core: &Core, generation: u64) {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        verify::complete(core).await;
+        verify::compared(core).await;
         // If only the state had to be compared again, the record exists already.
         if core.unseal_recorded.load(Ordering::Acquire) == generation {
             break;
@@ -189,7 +189,7 @@ async fn drive(core: &Core, generation: u64) {
         tokio::time::sleep(PAUSE).await;
     }
     let verification = Arc::clone(&core.verification);
-    if core.lifecycle.verified(generation, || verification.is_complete()) {
+    if core.lifecycle.verified(generation, || verification.is_compared()) {
         tracing::info!("this node is unsealed and serves");
     }
 }

@@ -1,11 +1,13 @@
 //! Whether this node's state is the cluster's.
 //!
 //! An attacker who can write to a disk can't forge a row, but can put an old one back, or delete
-//! one. So before a node serves, it recomputes everything that is kept about its rows and records
-//! from the rows and records themselves. Then it compares its state hash with the others' at the
-//! same log entry. It serves once a majority of the voters, including itself, agrees. If a majority
-//! agrees on another state, the node stops. Otherwise it waits: two nodes that differ can't tell
-//! which of them is wrong.
+//! one. So a node recomputes everything that is kept about its rows from the rows themselves: the
+//! *scrub*. It also compares its state hash with the others' at the same log entry. It serves once a
+//! majority of the voters, including itself, agrees. If a majority agrees on another state, the node
+//! stops. Otherwise it waits: two nodes that differ can't tell which of them is wrong.
+//!
+//! The scrub takes seconds with a million keys. Until it has ended, the node only answers uses, whose
+//! guards are checked on other disks, too (`admission`).
 //!
 //! A single voter has no other node to compare with, so it checks only itself. Members that it does not
 //! know can still call it: then it was put back to an older copy (`recall`).
@@ -14,27 +16,26 @@
 //! tree are in the state hash. Its records are checked against them while the node serves, and the
 //! node returns events only after that. (ADR 0021.)
 
+mod quorum;
 mod scrub;
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use strongroom_base::{LogIndex, NodeId, is_planted};
-use strongroom_state::StateHash;
+use strongroom_base::LogIndex;
 use strongroom_wire::peer;
 use tokio::sync::watch;
 
-pub(crate) use self::scrub::{scrub_audit, scrub_rows};
+use self::quorum::ASK;
+pub(crate) use self::{
+    quorum::{Compared, Quorum},
+    scrub::{scrub_audit, scrub_rows},
+};
 use crate::{admission::Admitted, core::Core, entropy, peers, recall};
 
 /// Between two attempts at a comparison.
 const EVERY: Duration = Duration::from_millis(300);
-/// How long to ask for the hashes of one hash point.
-const ASK: Duration = Duration::from_secs(3);
-/// Pause before a peer that has not applied the hash point yet is asked again.
-const LOOK: Duration = Duration::from_millis(20);
+/// A node waits this long for its scrub before it goes on without. A small state needs less.
+const SHORT_SCRUB: Duration = Duration::from_millis(50);
 
 /// What is known about this node's state since it started.
 pub(crate) struct Verification(watch::Sender<Known>);
@@ -61,20 +62,13 @@ impl Known {
         self.audit == self.present
     }
 
-    const fn is_complete(self) -> bool {
-        self.is_scrubbed() && self.compared == self.present
+    const fn is_compared(self) -> bool {
+        self.compared == self.present
     }
-}
 
-/// The result of a comparison.
-#[derive(Debug, PartialEq, Eq)]
-enum Compared {
-    /// A majority agrees with this node.
-    Agrees,
-    /// A majority agrees on another state.
-    Diverged,
-    /// Too few answered, or no majority agrees.
-    Undecided,
+    const fn is_complete(self) -> bool {
+        self.is_scrubbed() && self.is_compared()
+    }
 }
 
 impl Default for Verification {
@@ -102,7 +96,24 @@ impl Verification {
         self.known().is_scrubbed()
     }
 
-    /// Whether they were recomputed, and the state compared.
+    /// Waits until they were.
+    pub(crate) async fn scrubbed(&self) {
+        self.until(Known::is_scrubbed).await;
+    }
+
+    /// Notes that they were, without a scrub.
+    #[cfg(test)]
+    pub(crate) fn assume_scrubbed(&self) {
+        self.0.send_modify(|known| known.rows = known.present);
+    }
+
+    /// Whether a majority agreed with the hash of this state.
+    #[must_use]
+    pub(crate) fn is_compared(&self) -> bool {
+        self.known().is_compared()
+    }
+
+    /// Whether the rows were recomputed, and the state compared.
     #[must_use]
     pub(crate) fn is_complete(&self) -> bool {
         self.known().is_complete()
@@ -120,12 +131,13 @@ impl Verification {
     }
 }
 
-/// Waits until the state was recomputed and a majority agrees with it.
-pub(crate) async fn complete(core: &Core) {
+/// Waits until a majority agrees with the state hash. The scrub may still be running.
+pub(crate) async fn compared(core: &Core) {
     let mut told = Instant::now();
+    let _ = tokio::time::timeout(SHORT_SCRUB, core.verification.scrubbed()).await;
     loop {
-        let known = core.verification.until(Known::is_scrubbed).await;
-        if known.is_complete() {
+        let known = core.verification.known();
+        if known.is_compared() {
             return;
         }
         match compare(core).await {
@@ -152,10 +164,10 @@ pub(crate) async fn complete(core: &Core) {
 }
 
 async fn compare(core: &Core) -> Compared {
-    let status = core.raft.status();
-    let voters: Vec<NodeId> =
-        status.members.iter().filter(|m| m.voter).map(|m| m.member.node).collect();
-    if voters.len() == 1 && voters[0] == core.node {
+    let quorum = core.admission.quorum();
+    if quorum.voters() == [core.node] {
+        // No other disk can vouch for its rows.
+        core.verification.scrubbed().await;
         // Others may know that it was not the only one for long.
         if let Some(member) = recall::contradicting_member(core) {
             tracing::error!(
@@ -171,47 +183,7 @@ async fn compare(core: &Core) -> Compared {
         };
     }
     let Some(point) = hash_point(core).await else { return Compared::Undecided };
-    if tokio::time::timeout(ASK, core.raft.wait_applied(point)).await.is_err() {
-        return Compared::Undecided;
-    }
-    let Some(own) = core.hash_points.at(point) else { return Compared::Undecided };
-    let mut answers = tokio::task::JoinSet::new();
-    for voter in voters.iter().copied().filter(|voter| *voter != core.node) {
-        let peers = core.peers.clone();
-        answers.spawn(async move {
-            let hash = tokio::time::timeout(ASK, ask(&peers, voter, point)).await.ok().flatten();
-            (voter, hash)
-        });
-    }
-    let mut heard = BTreeMap::new();
-    while let Some(answer) = answers.join_next().await {
-        if let Ok((voter, Some(hash))) = answer {
-            heard.insert(voter, hash);
-        }
-        match judge(voters.len(), own, &heard) {
-            Compared::Undecided => {}
-            decided => return decided,
-        }
-    }
-    for (voter, hash) in &heard {
-        if *hash != own {
-            tracing::error!(%voter, index = %point, "a member's state differs from this node's");
-        }
-    }
-    Compared::Undecided
-}
-
-/// Decides by the state hashes heard from the other voters; `voters` includes this node.
-fn judge(voters: usize, own: StateHash, heard: &BTreeMap<NodeId, StateHash>) -> Compared {
-    let majority = voters / 2 + 1;
-    let count = |hash: StateHash| heard.values().filter(|heard| **heard == hash).count();
-    if 1 + count(own) >= majority || is_planted() {
-        return Compared::Agrees;
-    }
-    if heard.values().any(|hash| *hash != own && count(*hash) >= majority) {
-        return Compared::Diverged;
-    }
-    Compared::Undecided
+    quorum.compare(point).await
 }
 
 async fn hash_point(core: &Core) -> Option<LogIndex> {
@@ -231,37 +203,9 @@ async fn hash_point(core: &Core) -> Option<LogIndex> {
     Some(answer.into_inner().log_index).filter(|index| *index != 0).map(LogIndex)
 }
 
-async fn ask(
-    peers: &strongroom_raft::PeerPool,
-    voter: NodeId,
-    point: LogIndex,
-) -> Option<StateHash> {
-    loop {
-        if let Ok(mut client) = peers::node_client(peers, voter) {
-            let request = tonic::Request::new(peer::StateHashRequest { log_index: point.0 });
-            let answer = client.state_hash(request).await;
-            let hash =
-                answer.ok().and_then(|answer| answer.into_inner().hash.as_ref().try_into().ok());
-            if let Some(hash) = hash {
-                return Some(StateHash(hash));
-            }
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn hash(byte: u8) -> StateHash {
-        StateHash([byte; 32])
-    }
-
-    fn heard(hashes: &[u8]) -> BTreeMap<NodeId, StateHash> {
-        let nodes = (2..).map(|id| NodeId::new(id).unwrap());
-        nodes.zip(hashes.iter().map(|byte| hash(*byte))).collect()
-    }
 
     #[test]
     fn what_was_found_about_a_state_says_nothing_of_the_snapshot_that_replaced_it() {
@@ -279,24 +223,5 @@ mod tests {
         assert!(verification.is_scrubbed() && !verification.is_complete());
         verification.0.send_modify(|known| known.compared = second);
         assert!(verification.is_complete());
-    }
-
-    #[test]
-    fn two_nodes_that_differ_decide_nothing() {
-        assert_eq!(judge(3, hash(1), &heard(&[2])), Compared::Undecided);
-        assert_eq!(judge(2, hash(1), &heard(&[2])), Compared::Undecided);
-    }
-
-    #[test]
-    fn a_majority_that_agrees_on_another_state_convicts_this_node() {
-        assert_eq!(judge(3, hash(1), &heard(&[2, 2])), Compared::Diverged);
-        assert_eq!(judge(5, hash(1), &heard(&[2, 2, 3])), Compared::Undecided);
-    }
-
-    #[test]
-    fn one_that_agrees_is_a_majority_of_three() {
-        assert_eq!(judge(3, hash(1), &heard(&[1])), Compared::Agrees);
-        assert_eq!(judge(3, hash(1), &heard(&[1, 2])), Compared::Agrees);
-        assert_eq!(judge(5, hash(1), &heard(&[1])), Compared::Undecided);
     }
 }

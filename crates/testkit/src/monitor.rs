@@ -23,6 +23,9 @@ pub struct Status {
     pub audit: AuditView,
     /// State hash at the newest hash point.
     pub state_hash: Option<HashView>,
+    /// Whether its rows were scrubbed, and its state compared with a quorum's.
+    #[serde(default)]
+    pub state_verified: bool,
     /// Cluster time, Unix milliseconds.
     #[serde(default)]
     pub cluster_time_ms: u64,

@@ -138,7 +138,7 @@ fn compare(report: &mut Report, few: Option<&Size>, most: &Size) {
             "first_search_ms",
             "all nodes killed: first search",
             most.first_search,
-            "by a tag, as soon as all nodes served",
+            "by a tag, as soon as all nodes had checked their rows",
         ),
     ] {
         report.measured.push(

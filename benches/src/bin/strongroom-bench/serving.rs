@@ -64,11 +64,13 @@ pub(crate) async fn restart_one(
     figures.ms("one node killed: until it listens", started.elapsed());
     let served = last_share_to_serving(cluster, &node).await?;
     figures.ms("one node killed: last share to serving", served);
+    checked(cluster).await?;
+    figures.ms("one node killed: start to rows checked", started.elapsed());
     Ok(served)
 }
 
 /// Kills all nodes at once, starts and unseals them. Gives the time from the
-/// first node's last share until all serve.
+/// first node's last share until all serve. Returns when all have checked their rows, too.
 pub(crate) async fn restart_all(
     figures: &mut Figures,
     cluster: &Cluster,
@@ -102,6 +104,8 @@ pub(crate) async fn restart_all(
     }
     let served = started.elapsed();
     figures.ms("all nodes killed: last share to all serving", served);
+    checked(cluster).await?;
+    figures.ms("all nodes killed: last share to all rows checked", started.elapsed());
     Ok(served)
 }
 
@@ -123,6 +127,14 @@ pub(crate) async fn last_share_to_serving(
     node.submit_share(last).await.explain("the last share")?;
     serves(cluster, node).await?;
     Ok(started.elapsed())
+}
+
+/// Waits until all nodes have checked their rows. Calls other than uses wait for that.
+async fn checked(cluster: &Cluster) -> anyhow::Result<()> {
+    for node in cluster.nodes() {
+        node.wait_status("its rows are checked", SERVING, |status| status.state_verified).await?;
+    }
+    Ok(())
 }
 
 /// Asks `node` for a data key until it gives one.

@@ -39,6 +39,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 async fn follow(core: &Arc<Core>) {
+    core.verification.scrubbed().await;
     loop {
         let mut next = Some(0);
         while let Some(zone) = next {

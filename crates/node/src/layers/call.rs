@@ -31,7 +31,8 @@ use crate::{
     callers::{Callers, CredentialTag, Share, TooMuch},
     entropy, errors,
     leader_share::LeaderShare,
-    metrics::{Bound, Metrics, operation_of},
+    lifecycle::Lifecycle,
+    metrics::{Bound, Metrics, is_use, operation_of},
 };
 
 /// When a call must have been answered: the caller's deadline minus a margin.
@@ -47,6 +48,8 @@ pub(crate) struct CallInfo {
     pub(crate) deadline: Deadline,
     /// Stands for its credentials, if it has some.
     pub(crate) credentials: Option<CredentialTag>,
+    /// Whether it uses a key.
+    pub(crate) is_use: bool,
 }
 
 /// Puts [`CallService`] around a service.
@@ -55,14 +58,20 @@ pub(crate) struct CallLayer {
     bounds: Arc<CallBounds>,
     metrics: Arc<Metrics>,
     callers: Arc<Callers>,
+    lifecycle: Arc<Lifecycle>,
     leader_share: LeaderShare,
 }
 
 impl CallLayer {
     /// A layer whose calls count against one node's bounds.
     #[must_use]
-    pub(crate) fn new(metrics: Arc<Metrics>, callers: Arc<Callers>) -> Self {
-        Self { bounds: Arc::default(), metrics, callers, leader_share: LeaderShare::default() }
+    pub(crate) fn new(
+        metrics: Arc<Metrics>,
+        callers: Arc<Callers>,
+        lifecycle: Arc<Lifecycle>,
+    ) -> Self {
+        let leader_share = LeaderShare::default();
+        Self { bounds: Arc::default(), metrics, callers, lifecycle, leader_share }
     }
 
     /// The share of the uses that answers ask for.
@@ -266,7 +275,11 @@ where
         };
         let Admitted { request_id, class, mut counted, credentials, share } = admitted;
         let deadline = deadline_of(request.headers(), start);
-        let info = CallInfo { request_id, deadline: Deadline(deadline.answer), credentials };
+        let is_use = is_use(operation);
+        let info =
+            CallInfo { request_id, deadline: Deadline(deadline.answer), credentials, is_use };
+        let needs_scrub = !is_use && matches!(class, Class::Ordinary | Class::Stream);
+        let lifecycle = needs_scrub.then(|| Arc::clone(&self.layer.lifecycle));
         request.extensions_mut().insert(info);
         let received = Received::new(bounds.request_bytes(class));
         let (parts, body) = request.into_parts();
@@ -279,6 +292,9 @@ where
         let mut inner = std::mem::replace(&mut self.inner, clone);
         let leader_share = self.layer.leader_share();
         let call = async move {
+            if let Some(lifecycle) = lifecycle {
+                lifecycle.wait_for_scrub(deadline.answer).await;
+            }
             // A service stops waiting at its own deadline. This timeout also ends the wait for a
             // request that doesn't arrive.
             let mut response =
@@ -387,7 +403,7 @@ mod tests {
 
     fn layer() -> CallLayer {
         let callers = Arc::new(Callers::new(Rates::default()));
-        CallLayer::new(Arc::new(Metrics::new("0")), callers)
+        CallLayer::new(Arc::new(Metrics::new("0")), callers, Arc::default())
     }
 
     fn request(path: &str, message: &[u8]) -> Request<Body> {

@@ -135,6 +135,19 @@ async fn secrets_with_an_older_keyring_count_until_nobody_borrows_them() {
 }
 
 #[test]
+fn only_uses_get_the_secrets_until_the_rows_are_scrubbed() {
+    let lifecycle = verifying(&init(1));
+    assert_eq!(lifecycle.serving_uses().err(), Some(Phase::Verifying));
+    assert!(lifecycle.verified(lifecycle.secrets().unwrap().generation, || true));
+    assert!(lifecycle.serving_uses().is_ok());
+    assert_eq!(lifecycle.serving().err(), Some(Phase::Verifying));
+    lifecycle.verification().assume_scrubbed();
+    assert!(lifecycle.serving().is_ok());
+    lifecycle.verification().installed();
+    assert_eq!(lifecycle.serving().err(), Some(Phase::Verifying));
+}
+
+#[test]
 fn long_work_is_of_use_until_its_deadline_and_while_its_secrets_rule() {
     let lifecycle = verifying(&init(1));
     let generation = lifecycle.secrets().unwrap().generation;

@@ -39,7 +39,7 @@ pub(crate) fn operation_of(path: &str) -> &'static str {
 
 /// Whether an operation uses a key.
 #[must_use]
-pub(super) fn is_use(operation: &str) -> bool {
+pub(crate) fn is_use(operation: &str) -> bool {
     static USES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let uses = Operation::ALL.iter().filter(|operation| operation.kind() == Kind::Use);
         uses.filter_map(|operation| operation.call()).map(Call::method).collect()

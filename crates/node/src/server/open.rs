@@ -47,6 +47,7 @@ use crate::{
     samples::Samples,
     signatures::{MemberListSignatures, Signatures, SnapshotSignatures},
     turns::Turns,
+    verify::Quorum,
 };
 
 /// A node's parts, assembled.
@@ -219,7 +220,7 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
         key_index: Arc::default(),
         outcomes: Arc::clone(&outcomes),
         hash_points: Arc::default(),
-        verification: Arc::default(),
+        verification: Arc::clone(lifecycle.verification()),
         audit_size: audit_size.clone(),
         applied_time: Arc::new(strongroom_state::cluster_time(&state.latest())?.0.into()),
         metrics: Arc::clone(&metrics),
@@ -240,11 +241,11 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
 
     let (peers, reports) = (raft.peers(), Arc::new(Reports::introducing(&config)));
     let authority = KeyringAuthority::new(&lifecycle, &signatures);
+    let hash_points = Arc::clone(&observed.hash_points);
     let admission = Arc::new(Admission::new(
-        raft.clone(),
+        Quorum { node: config.node.id, raft: raft.clone(), hash_points },
         state.clone(),
         Arc::clone(&lifecycle),
-        Arc::clone(&observed.verification),
         Arc::clone(&reports),
         Arc::clone(&metrics),
         signatures,

@@ -68,8 +68,8 @@ impl TablesReader for Subject<'_> {
     }
 }
 
-/// Recomputes rows and plain records, on all processors, because the node does not serve before
-/// this is done.
+/// Recomputes rows and plain records, on all processors, because the node only answers uses
+/// until this is done.
 pub(crate) async fn scrub_rows(core: Arc<Core>) {
     loop {
         let due = core.verification.until(|known| !known.is_scrubbed()).await;

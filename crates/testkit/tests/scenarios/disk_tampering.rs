@@ -2,6 +2,8 @@
 //! or restored from an old copy while the node was down is found before the node serves; in the
 //! audit log, before it returns any event.
 
+mod slow_scrub;
+
 use std::{
     fs,
     path::Path,
@@ -239,7 +241,10 @@ async fn settle(cluster: &Cluster, node: &Node) {
 
 /// A cluster with node 3 stopped, and the contents of its disk; the newest index applied there.
 async fn robbed(name: &str) -> (Cluster, Loot, u64) {
-    let cluster = Cluster::builder(name).serving().await.unwrap();
+    rob(Cluster::builder(name).serving().await.unwrap()).await
+}
+
+async fn rob(cluster: Cluster) -> (Cluster, Loot, u64) {
     let tenant = cluster.tenant().await.unwrap();
     let node = cluster.node(3);
     let earlier = prepare(&cluster, &tenant, node).await;
