@@ -25,9 +25,10 @@ const HEADER: HeaderName = HeaderName::from_static("strongroom-leader-share");
 const EVERY: Duration = Duration::from_millis(250);
 /// A leader is loaded if its threads for calls work for more than this part of the time.
 const BUSY_MAX: f64 = 0.85;
-/// A leader is also loaded if its batches have more attempts than this on average. Each follower then
-/// has enough for a batch of its own, and three nodes decide them at the same time.
-const BATCH_MAX: f64 = 16.0;
+/// A leader is also loaded if its batches have more attempts than this on average: while it asks for no
+/// uses, and while it asks for all. Each follower then has enough for a batch of its own. The limit rises
+/// faster than the batches do, so the share moves to one end: in between, the followers' batches are small.
+const BATCH_MAX: (f64, f64) = (4.0, 24.0);
 /// Percent that a leader with room asks for in addition, after each measurement.
 const MORE: u8 = 10;
 /// Percent that a loaded leader gives up after each measurement.
@@ -61,7 +62,7 @@ pub(crate) async fn run(core: Arc<Core>, calls: CallLayer) {
         let now = Work::now();
         let earlier = std::mem::replace(&mut batches, Batches::of(&core.metrics.batch_attempts));
         let is_loaded = now.busy_since(&before) > BUSY_MAX
-            || batches.are_large_since(earlier)
+            || batches.are_large_since(earlier, share.0.load(Relaxed))
             || calls.is_half_full()
             || [&core.computations, &core.rsa_keys, &core.searches].into_iter().any(Turns::is_busy);
         let leads = core.raft.status().role == RaftRole::Leader
@@ -90,8 +91,10 @@ impl Batches {
         Self { count: sizes.get_sample_count(), attempts: sizes.get_sample_sum() }
     }
 
-    fn are_large_since(self, earlier: Self) -> bool {
-        self.attempts - earlier.attempts > BATCH_MAX * (self.count - earlier.count) as f64
+    /// Whether they were large for a leader that asks for `percent` of the uses.
+    fn are_large_since(self, earlier: Self, percent: u8) -> bool {
+        let most = BATCH_MAX.0 + (BATCH_MAX.1 - BATCH_MAX.0) * f64::from(percent) / 100.0;
+        self.attempts - earlier.attempts > most * (self.count - earlier.count) as f64
     }
 }
 
@@ -150,13 +153,14 @@ mod tests {
     #[test]
     fn only_the_batches_since_the_last_measurement_count_as_load() {
         let sizes = Histogram::with_opts(prometheus::HistogramOpts::new("a", "b")).unwrap();
-        let are_large = |batches: &[f64]| {
+        let are_large = |batches: &[f64], percent| {
             let earlier = Batches::of(&sizes);
             batches.iter().for_each(|size| sizes.observe(*size));
-            Batches::of(&sizes).are_large_since(earlier)
+            Batches::of(&sizes).are_large_since(earlier, percent)
         };
-        assert!(are_large(&[64.0, 1.0]));
-        assert!(!are_large(&[]));
-        assert!(!are_large(&[20.0, 8.0]));
+        assert!(are_large(&[64.0, 1.0], 100));
+        assert!(!are_large(&[], 0));
+        assert!(!are_large(&[20.0, 8.0], 100));
+        assert!(are_large(&[20.0, 8.0], 25));
     }
 }
