@@ -1,6 +1,6 @@
 //! Scrubs rows and plain records, which decide about rights and keys.
 //!
-//! There are many rows, and a node waits for this before it serves. So they are summed up in parts,
+//! There are many rows, and all calls except uses wait for this. So they are summed up in parts,
 //! which can run on separate threads.
 
 use std::collections::BTreeMap;

@@ -1,6 +1,6 @@
 //! An attacker who writes to one node's disk gains nothing. Data that was forged, swapped, deleted
 //! or restored from an old copy while the node was down is found before the node serves; in the
-//! audit log, before it returns any event.
+//! audit log, before it returns any event. `slow_scrub` has nodes that serve before that check ends.
 
 mod slow_scrub;
 
