@@ -97,6 +97,7 @@ async fn ask(peers: &PeerPool, voter: NodeId, point: LogIndex) -> StateHash {
                 return StateHash(hash);
             }
         }
+        // A peer answers at once, and can't be asked to wait until it has applied the entry.
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(LOOK.1);
     }
