@@ -44,9 +44,39 @@ pub(crate) fn eligible(nodes: &[Look], healthy_only: bool, now: Instant) -> Vec<
     where_not_tried(&|node| worth(node) && Some(rank(node)) == least)
 }
 
+/// The node for the next attempt, of those that are `eligible`.
+///
+/// # Panics
+///
+/// Panics when none is.
+pub(crate) fn choose(nodes: &[Look], eligible: &[usize], random: u64, now: Instant) -> usize {
+    let (a, b) = two_of(eligible.len(), random);
+    let (a, b) = (eligible[a], eligible[b]);
+    let better = if first_is_better(&nodes[a], &nodes[b], now) { a } else { b };
+    least_busy(nodes, eligible, better, now)
+}
+
+/// The node with the fewest calls under way, of those that are not much slower than `better`.
+///
+/// A caller who calls again at once therefore returns to the node that answered, whose next batch
+/// waits for it (ADR 0052). Of nodes with equally few calls, `better` is taken.
+fn least_busy(nodes: &[Look], eligible: &[usize], better: usize, now: Instant) -> usize {
+    let is_as_fast = |index: &usize| !is_much_slower(&nodes[*index], &nodes[better], now);
+    let rank = |index: &usize| {
+        let node = &nodes[*index];
+        (node.load.pending(), *index != better, node.picked)
+    };
+    eligible.iter().copied().filter(is_as_fast).min_by_key(rank).unwrap_or(better)
+}
+
+fn is_much_slower(node: &Look, other: &Look, now: Instant) -> bool {
+    let (of_node, of_other) = Load::latencies(&node.load, &other.load, now);
+    of_node >= of_other * ALIKE
+}
+
 /// The better of two: the one with the lower cost, or, if the costs are about equal, the one that
 /// was picked longer ago. True for `a`.
-pub(crate) fn first_is_better(a: &Look, b: &Look, now: Instant) -> bool {
+fn first_is_better(a: &Look, b: &Look, now: Instant) -> bool {
     let (of_a, of_b) = Load::costs(&a.load, &b.load, now);
     if of_a * ALIKE <= of_b {
         true
@@ -70,8 +100,7 @@ pub(crate) fn leader(
 ) -> Option<usize> {
     let index = eligible.iter().copied().max_by_key(|index| nodes[*index].share)?;
     let leader = &nodes[index];
-    let (of_leader, of_picked) = Load::latencies(&leader.load, &nodes[picked].load, now);
-    let is_fine = leader.condition.is_healthy(now) && of_leader < of_picked * ALIKE;
+    let is_fine = leader.condition.is_healthy(now) && !is_much_slower(leader, &nodes[picked], now);
     (roll < leader.share && is_fine).then_some(index)
 }
 
@@ -81,7 +110,7 @@ pub(crate) fn leader(
 /// # Panics
 ///
 /// Panics when `count` is zero.
-pub(crate) fn two_of(count: usize, random: u64) -> (usize, usize) {
+fn two_of(count: usize, random: u64) -> (usize, usize) {
     assert!(count > 0, "somebody must be there to choose from");
     let (low, high) = (random as u32 as usize, (random >> 32) as usize);
     let first = low % count;
@@ -153,6 +182,27 @@ mod tests {
         assert_eq!(percent(fast, &[0, 1], now + Duration::from_millis(25)), 0, "it hangs");
     }
 
+    #[test]
+    fn a_caller_returns_to_the_node_that_answered_unless_that_node_is_slow() {
+        let now = Instant::now();
+        let node = |ms, pending| {
+            let mut load = Load::new(now);
+            (0..=pending).for_each(|_| load.begin(now));
+            load.answered(now, Duration::from_millis(ms));
+            // The node that answered was picked last, too: by the caller before this one.
+            look(load, Health::Serving, 100 - pending)
+        };
+        let chosen = |nodes: [Look; 3], eligible: &[usize]| {
+            let draws = (0..6).map(|draw| (draw % 3) | (draw / 3) << 32);
+            draws.map(|random| choose(&nodes, eligible, random, now)).collect::<Vec<_>>()
+        };
+        let answered_in = |ms| [node(10, 21), node(ms, 20), node(10, 21)];
+        assert_eq!(chosen(answered_in(10), &[0, 1, 2]), [1; 6]);
+        assert_eq!(chosen(answered_in(19), &[0, 1, 2]), [1; 6]);
+        assert!(!chosen(answered_in(25), &[0, 1, 2]).contains(&1), "slow");
+        assert!(!chosen(answered_in(10), &[0, 2]).contains(&1), "tried already");
+    }
+
     /// Simulates a day of calls: `latencies` of the nodes, and the number of concurrent calls.
     /// Returns the calls that each node got.
     fn simulate(latencies: &[Duration], at_once: usize, calls: usize) -> Vec<usize> {
@@ -160,6 +210,7 @@ mod tests {
         let mut loads: Vec<Load> = latencies.iter().map(|_| Load::new(now)).collect();
         let (mut picked, mut counts) = (vec![0; loads.len()], vec![0; loads.len()]);
         let mut under_way: Vec<(Instant, usize, Duration)> = Vec::new();
+        let all: Vec<usize> = (0..loads.len()).collect();
         let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
         let mut random = || {
             seed ^= seed << 13;
@@ -174,9 +225,9 @@ mod tests {
                 now = now.max(ends);
                 loads[node].answered(now, took);
             }
-            let (a, b) = two_of(loads.len(), random());
-            let look = |index: usize| look(loads[index], Health::Serving, picked[index]);
-            let node = if first_is_better(&look(a), &look(b), now) { a } else { b };
+            let look = |index: &usize| look(loads[*index], Health::Serving, picked[*index]);
+            let looks: Vec<Look> = all.iter().map(look).collect();
+            let node = choose(&looks, &all, random(), now);
             picked[node] = call as u64;
             counts[node] += 1;
             loads[node].begin(now);

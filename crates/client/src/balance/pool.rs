@@ -20,7 +20,7 @@ use tracing::debug;
 
 use super::{
     budget::RetryBudget,
-    choice::{Look, eligible, first_is_better, leader, two_of},
+    choice::{Look, choose, eligible, leader},
     connection::Connection,
     endpoint::{Endpoint, Lease},
     health::Health,
@@ -232,8 +232,8 @@ impl Pool {
         let _ = resolved.wait_for(|resolved| *resolved).await;
     }
 
-    /// Picks a node for an attempt and marks it as tried: of two healthy nodes
-    /// that were not tried, drawn at random, the one with the lower load.
+    /// Picks a node for an attempt and marks it as tried: a healthy one that was not tried, is not
+    /// slow, and has few calls in progress.
     ///
     /// If no node is healthy, picks the least bad of those that were not tried. `None` if the round
     /// is over: every node, or every one that is worth the time, was tried. Must be called within a
@@ -264,9 +264,7 @@ impl Pool {
         if eligible.is_empty() {
             return None;
         }
-        let (a, b) = two_of(eligible.len(), random());
-        let (a, b) = (eligible[a], eligible[b]);
-        let mut picked = if first_is_better(&looks[a], &looks[b], now) { a } else { b };
+        let mut picked = choose(&looks, &eligible, random(), now);
         if wish == Wish::Leader {
             picked = leader(&looks, &eligible, picked, random_range(0..100), now).unwrap_or(picked);
         }
