@@ -29,10 +29,10 @@ use crate::{
 /// File for the results.
 const FILE: &str = "jepsen/RESULTS.md";
 /// Runs with several kinds of faults: their names in the catalogue, and how many seconds callers
-/// work. 0: as long as in the runs with a single fault. Some bugs need two faults close together.
+/// work at least. Some bugs need two faults close together.
 const TOGETHER: [(&str, u64); 5] = [
-    ("usual", 0),
-    ("partitions", 0),
+    ("usual", 60),
+    ("partitions", 60),
     ("usual,partitions,clock-jump,restart-all,seal-all", 180),
     ("usual,disks,lost-answers,seal,transfer-leader", 180),
     ("partitions,lost-answers,clocks,snapshot,rolling-restart,rotate-barrier", 180),
@@ -269,7 +269,7 @@ mod tests {
 
     #[test]
     fn each_fault_has_a_run_with_a_schedule_and_a_seed_of_its_own() {
-        let orders = orders(Duration::from_secs(120), 100, Network::Proxy);
+        let orders = orders(Duration::from_secs(40), 100, Network::Proxy);
         for fault in Fault::ALL {
             assert!(orders.iter().any(|order| order.faults == [fault]), "{}", fault.name());
         }
