@@ -125,3 +125,28 @@ fn unexpected(read: Option<io::Result<Frame>>) -> Status {
         Some(Ok(_)) => Status::internal("the peer sent a frame that a follower does not send"),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use strongroom_wire::peer::{Applied, propose_response};
+
+    use super::*;
+    use crate::Authority;
+
+    #[tokio::test]
+    async fn a_follower_that_left_gets_no_verdict_over_a_link_that_is_still_open() {
+        let [leader, node] = [1, 2].map(|id| NodeId::new(id).unwrap());
+        let (members, links) = (KnownMembers::new(Authority::anyone().members), Links::default());
+        links.admit_batches(|_, _| {
+            let result = Some(propose_response::Result::Applied(Applied::default()));
+            future::ready(ProposeResponse { result }).boxed()
+        });
+        let follower = Follower { node, members: members.clone(), links };
+        members.replace(BTreeMap::from([(leader, None), (node, None)]), 1);
+        assert!(follower.admit(ProposeRequest::default()).await.result.is_some());
+        members.replace(BTreeMap::from([(leader, None)]), 2);
+        assert!(follower.admit(ProposeRequest::default()).await.result.is_none());
+    }
+}

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::{FutureExt as _, future::join_all};
+use futures::{
+    FutureExt as _,
+    future::{join_all, select_all},
+};
 use prost::Message as _;
 use strongroom_net::{CertStore, Connector, LinkStream};
 use strongroom_raft::LeaderLink;
@@ -75,6 +78,32 @@ async fn a_batch_has_no_answer_when_its_leader_ends_and_the_next_leader_opens_li
     assert_eq!(answer.unwrap(), None);
     assert!(cluster.raft(follower).peers().links().to(id(leader)).is_none());
     link(&cluster, cluster.follower().await, cluster.leader().await).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_reads_acknowledgements_while_too_many_batches_are_unanswered() {
+    // With two members, each commit needs an acknowledgement from this link.
+    let cluster = Cluster::formed(2).await;
+    let (leader, follower) = (cluster.leader().await, cluster.follower().await);
+    let (arrived, mut arrival) = tokio::sync::mpsc::unbounded_channel();
+    let (release, released) = tokio::sync::watch::channel(false);
+    cluster.raft(leader).peers().links().admit_batches(move |_, _| {
+        arrived.send(()).unwrap();
+        let mut released = released.clone();
+        Box::pin(async move {
+            released.wait_for(|released| *released).await.unwrap();
+            ProposeResponse::default()
+        })
+    });
+    let link = link(&cluster, follower, leader).await;
+    let first_answer = select_all((0..100).map(|_| link.propose(batch(vec![1])).boxed()));
+    let commits = async {
+        arrival.recv().await.unwrap();
+        cluster.create_many(20).await;
+        release.send(true).unwrap();
+    };
+    let ((answer, ..), ()) = tokio::join!(first_answer, commits);
+    assert!(answer.is_some(), "the link ended");
 }
 
 /// A link that is not opened by Raft.
