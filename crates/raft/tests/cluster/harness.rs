@@ -32,6 +32,13 @@ use crate::batch;
 /// On a healthy machine, no step of these tests takes longer.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Settings with which there is no second election, also on a machine that stalls.
+pub(crate) fn patient(config: &mut RaftConfig) {
+    config.election_min_ms = 30_000;
+    config.election_max_ms = 40_000;
+    config.flush_lag_max_ms = 40_000;
+}
+
 pub(crate) fn id(node: u64) -> NodeId {
     NodeId::new(node).unwrap()
 }

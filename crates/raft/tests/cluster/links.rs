@@ -20,14 +20,19 @@ use tokio::{
 use tonic::Code;
 use tower::Service as _;
 
-use crate::harness::{Cluster, PATIENCE, eventually, id};
+use crate::harness::{Cluster, PATIENCE, eventually, id, patient};
 
 const HELLO: u8 = 1;
 const PING: u8 = 2;
 const APPEND: u8 = 3;
 const END: u8 = 7;
 
+/// The link that lasts. A new leader first probes the follower's log, over links that end at once.
 async fn link(cluster: &Cluster, follower: u64, leader: u64) -> LeaderLink {
+    // The last probe can carry the first of these entries.
+    for _ in 0..2 {
+        cluster.agree_at(cluster.create(1).await).await;
+    }
     eventually("a link", || cluster.raft(follower).peers().links().to(id(leader))).await
 }
 
@@ -37,7 +42,7 @@ fn batch(bytes: Vec<u8>) -> ProposeRequest {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn batches_reach_the_leader_together_under_the_followers_id_and_each_gets_its_answer() {
-    let cluster = Cluster::formed(3).await;
+    let cluster = Cluster::formed_with(3, patient).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let together = Arc::new(Barrier::new(8));
     cluster.raft(leader).peers().links().admit_batches(move |from, request| {
@@ -83,7 +88,7 @@ async fn a_batch_has_no_answer_when_its_leader_ends_and_the_next_leader_opens_li
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_reads_acknowledgements_while_too_many_batches_are_unanswered() {
     // With two members, each commit needs an acknowledgement from this link.
-    let cluster = Cluster::formed(2).await;
+    let cluster = Cluster::formed_with(2, patient).await;
     let (leader, follower) = (cluster.leader().await, cluster.follower().await);
     let (arrived, mut arrival) = tokio::sync::mpsc::unbounded_channel();
     let (release, released) = tokio::sync::watch::channel(false);
@@ -129,7 +134,9 @@ impl Raw {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_link_passes_the_checks_of_a_call() {
-    let mut cluster = Cluster::formed(3).await;
+    let mut cluster = Cluster::formed_with(3, patient).await;
+    // A node checks data directories only once it has the membership.
+    cluster.agree_at(cluster.create(1).await).await;
     let (leader, to) = (cluster.leader().await, cluster.follower().await);
     let from = 6 - leader - to;
     let (members, cluster_id) = (cluster.members(), cluster.id);

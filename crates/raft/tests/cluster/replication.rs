@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use strongroom_base::LogIndex;
-use strongroom_raft::{ProposeError, RaftConfig, ReadError};
+use strongroom_raft::{ProposeError, ReadError};
 use strongroom_state::Outcome;
 
 use crate::{
     batch,
-    harness::{Cluster, eventually, id},
+    harness::{Cluster, eventually, id, patient},
 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -45,12 +45,6 @@ async fn concurrent_proposals_leave_equal_states_and_are_heard_of_once_and_in_or
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn followers_propose_nothing_and_name_the_leader() {
-    // No other election, also on a machine that stalls.
-    let patient = |config: &mut RaftConfig| {
-        config.election_min_ms = 30_000;
-        config.election_max_ms = 40_000;
-        config.flush_lag_max_ms = 40_000;
-    };
     let cluster = Cluster::formed_with(3, patient).await;
     let leader = cluster.leader().await;
     let follower = cluster.raft(cluster.follower().await).clone();
