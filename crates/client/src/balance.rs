@@ -12,10 +12,10 @@
 //!
 //! A node is picked for each attempt, independently of existing connections. Of two healthy nodes
 //! drawn at random, it is the one with the lower peak-EWMA load; if they are about equal, the one
-//! that was picked longer ago. A node that is about as fast and has fewer calls in progress is taken
-//! instead. Each node is probed with a `Check` of the standard health service. Answers to calls give
-//! faster information: a node that says that it can't serve is avoided for a moment. If no node is
-//! healthy, all are tried.
+//! that was picked longer ago. If that node has many calls in progress, one that is about as fast
+//! and has fewer is taken instead. Each node is probed with a `Check` of the standard health service.
+//! Answers to calls give faster information: a node that says that it can't serve is avoided for a
+//! moment. If no node is healthy, all are tried.
 //!
 //! A use costs less at the leader. So a leader with room asks for a share of the calls that change
 //! nothing, and gets it unless it answers more slowly than the node that was picked (ADR 0049).

@@ -7,6 +7,9 @@ use super::{health::Condition, load::Load};
 /// Costs that differ by less than this factor are equal: noise must not send everything to the node
 /// that happened to answer fastest.
 const ALIKE: f64 = 2.0;
+/// With this many calls under way at a node, callers return to their nodes. With fewer, batches are
+/// small anyway, and a slightly faster node would get more than its share.
+const BULK_CALLS_MIN: u32 = 8;
 
 /// A node as the choice sees it.
 #[derive(Clone, Copy, Debug)]
@@ -53,6 +56,9 @@ pub(crate) fn choose(nodes: &[Look], eligible: &[usize], random: u64, now: Insta
     let (a, b) = two_of(eligible.len(), random);
     let (a, b) = (eligible[a], eligible[b]);
     let better = if first_is_better(&nodes[a], &nodes[b], now) { a } else { b };
+    if nodes[better].load.pending() < BULK_CALLS_MIN {
+        return better;
+    }
     least_busy(nodes, eligible, better, now)
 }
 
@@ -247,6 +253,12 @@ mod tests {
                 assert!((1800..=2200).contains(count), "{at_once} at once: {counts:?}");
             }
         }
+    }
+
+    #[test]
+    fn a_few_callers_give_a_slightly_faster_node_no_more_than_the_others() {
+        let counts = simulate(&[7, 10, 10].map(Duration::from_millis), 10, 6000);
+        assert!(counts.iter().all(|count| (1800..=2200).contains(count)), "{counts:?}");
     }
 
     #[test]
