@@ -111,7 +111,7 @@ pub const OF_RESTORED_CLUSTER: [&str; 3] = ["decrypt-restored", "list-restored",
 /// Reasons that mean a loss when they are given for what was made before.
 pub const LOSSES: [&str; 3] = ["INVALID_CIPHERTEXT", "KEY_NOT_FOUND", "INTERNAL"];
 /// Reasons after which a call may have happened, or be recorded.
-pub const UNKNOWN: [&str; 8] = [
+pub const UNKNOWN: [&str; 9] = [
     "OUTCOME_UNKNOWN",
     "NO_QUORUM",
     "DEADLINE_EXCEEDED",
@@ -123,6 +123,8 @@ pub const UNKNOWN: [&str; 8] = [
     "NOT_TRANSFERRED",
     // Recorded before its first byte is sent.
     "BACKUP_BROKEN_OFF",
+    // The node is sealed, but has not wiped its secrets yet.
+    "STILL_BORROWED",
 ];
 /// Reasons by which a node says that it can't serve now.
 pub const UNAVAILABLE: [&str; 5] =
