@@ -1,11 +1,11 @@
 //! A user gets the right to use keys by a policy or by its group, and loses it again, while callers use its
 //! token on every node and through the front.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use strongroom_wire::v1::Role;
-use tokio::task::JoinSet;
+use tokio::{sync::Notify, task::JoinSet, time::timeout};
 
 use crate::{
     calls::{Blob, Credential, Way},
@@ -13,15 +13,20 @@ use crate::{
     stand::{Place, Stand},
 };
 
+/// A caller that waits for the loss of the right looks this often whether the run has ended.
+const LOOK: Duration = Duration::from_millis(500);
+
 /// The token and a blob, once they exist.
 type InUse = Arc<Mutex<Option<(Credential, Blob)>>>;
 
 pub(super) fn start(stand: &Arc<Stand>, callers: &mut JoinSet<()>) {
-    let used = InUse::default();
+    let (used, taken) = (InUse::default(), Arc::new(Notify::new()));
     for place in &stand.places {
         callers.spawn(use_it(Arc::clone(stand), place.clone(), Arc::clone(&used)));
+        let (used, taken) = (Arc::clone(&used), Arc::clone(&taken));
+        callers.spawn(use_when_taken(Arc::clone(stand), place.clone(), used, taken));
     }
-    callers.spawn(give_and_take(Arc::clone(stand), used));
+    callers.spawn(give_and_take(Arc::clone(stand), used, taken));
 }
 
 async fn use_it(stand: Arc<Stand>, place: Place, used: InUse) {
@@ -40,14 +45,35 @@ async fn use_it(stand: Arc<Stand>, place: Place, used: InUse) {
     }
 }
 
-async fn give_and_take(stand: Arc<Stand>, used: InUse) {
+/// Uses the token as soon as the loss of its right is acknowledged. A node that lags has the old
+/// right only for a moment, which other callers rarely hit.
+async fn use_when_taken(stand: Arc<Stand>, place: Place, used: InUse, taken: Arc<Notify>) {
     let mut scribe = stand.book.scribe();
-    let Some((credential, blob)) = prepare(&stand, &mut scribe).await else { return };
-    *used.lock() = Some((credential.clone(), blob));
-    for way in [Way::Policy, Way::Group].into_iter().cycle() {
-        for given in [true, false] {
-            if !set(&stand, &mut scribe, &credential, way, given).await {
-                return;
+    while stand.goes_on_at(&place).await {
+        if timeout(LOOK, taken.notified()).await.is_err() {
+            continue;
+        }
+        let Some((credential, blob)) = used.lock().clone() else { continue };
+        let caller = place.user.clone().with_token(&credential.token);
+        let _recorded = scribe.decrypt(&caller, &blob, Some(&credential.name)).await;
+    }
+}
+
+async fn give_and_take(stand: Arc<Stand>, used: InUse, taken: Arc<Notify>) {
+    let mut scribe = stand.book.scribe();
+    // A right that was given with an unknown outcome could explain every later use of that token. So
+    // the work continues with a new token.
+    'tokens: while let Some((credential, blob)) = prepare(&stand, &mut scribe).await {
+        *used.lock() = Some((credential.clone(), blob));
+        for way in [Way::Policy, Way::Group].into_iter().cycle() {
+            for given in [true, false] {
+                if !set(&stand, &mut scribe, &credential, way, given).await {
+                    continue 'tokens;
+                }
+                if !given {
+                    taken.notify_waiters();
+                }
+                scribe.pause(500..=1200).await;
             }
         }
     }
@@ -75,8 +101,8 @@ async fn prepare(stand: &Stand, scribe: &mut Scribe) -> Option<(Credential, Blob
     None
 }
 
-/// Gives or takes the right, repeatedly until it is acknowledged, and then gives callers time to use it.
-/// False at the end of the run.
+/// Gives or takes the right, repeatedly until it is acknowledged. False at the end of the run, and
+/// if it is unknown whether the right was given.
 async fn set(
     stand: &Stand,
     scribe: &mut Scribe,
@@ -87,9 +113,11 @@ async fn set(
     while stand.goes_on() {
         let place = stand.any_place(scribe).clone();
         let done = scribe.set_right(&place.administrator, credential, way, given).await;
-        if scribe.rest(done, 500..=1200).await.is_some() {
-            return true;
-        }
+        match &done {
+            Ok(()) => return true,
+            Err(failed) if given && failed.is_unknown => return false,
+            Err(_) => scribe.rest(done, 500..=1200).await,
+        };
     }
     false
 }
