@@ -44,7 +44,7 @@ pub(crate) struct Arguments {
     #[arg(long, conflicts_with_all = ["nemesis", "workload", "time"])]
     short: bool,
     /// Run every fault alone and some together, with all workloads. Takes over an hour, and
-    /// writes the results to jepsen/RESULTS.md; --time sets the time of each run
+    /// writes the results to jepsen/RESULTS.md; --time sets the shortest time of a run
     #[arg(long, conflicts_with_all = ["nemesis", "workload", "nodes", "short"])]
     pub(crate) all: bool,
     /// Plant bugs in the servers: all, or those named, separated by commas (see --list). The
