@@ -14,7 +14,7 @@ use std::{
     },
 };
 
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
 use strongroom_format::store::SnapshotFile;
 
 use super::{SnapshotDir, SnapshotError, SnapshotManifest, snapshot};
@@ -34,14 +34,14 @@ pub struct SnapshotWriter {
 struct OpenFile {
     file: File,
     path: PathBuf,
-    hasher: Sha256,
+    hasher: Context,
     written: u64,
 }
 
 impl OpenFile {
     /// Checks a file whose bytes have all arrived, and makes it durable.
     fn close(self, listed: &SnapshotFile) -> Result<(), SnapshotError> {
-        if self.hasher.finalize().as_slice() != listed.sha256 {
+        if self.hasher.finish().as_ref() != listed.sha256 {
             return Err(SnapshotError::Content { file: listed.name.clone() });
         }
         self.file.sync_all().map_err(|error| StorageError::io(&self.path, "syncing", error))?;
@@ -142,7 +142,7 @@ impl SnapshotWriter {
                 .mode(0o600)
                 .open(&path)
                 .map_err(|error| StorageError::io(&path, "creating", error))?;
-            let open = OpenFile { file, path, hasher: Sha256::new(), written: 0 };
+            let open = OpenFile { file, path, hasher: Context::new(&SHA256), written: 0 };
             if listed.length > 0 {
                 self.open = Some(open);
                 return Ok(());
