@@ -348,12 +348,24 @@ impl Snapshots {
 /// everything below `applied_next`.
 fn usable(path: &Path, applied_next: u64) -> Option<SnapshotManifest> {
     let manifest = contents::read(path)
-        .inspect_err(|error| tracing::warn!(%error, "removing a damaged snapshot"))
+        .inspect_err(|error| {
+            let cause = cause(error);
+            tracing::warn!(%cause, "removing an unusable snapshot; the state does not need it");
+        })
         .ok()?;
     let whole = manifest.files.iter().all(|file| {
         fs::metadata(path.join(&file.name)).is_ok_and(|found| found.len() == file.length)
     });
     (whole && manifest.applied_index <= applied_next.saturating_sub(1)).then_some(manifest)
+}
+
+/// What is wrong with a snapshot, without the advice to replace the node. A node that stops while
+/// it removes an old snapshot leaves a part of it.
+fn cause(error: &StorageError) -> String {
+    match error {
+        StorageError::Corrupt { file, damage } => format!("{}: {damage}", file.display()),
+        other => other.to_string(),
+    }
 }
 
 /// Gives a complete directory its number; durable on return.
@@ -385,5 +397,17 @@ fn digest(path: &Path) -> Result<(u64, [u8; 32]), StorageError> {
         }
         hasher.update(&buffer[..read]);
         length += read as u64;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_partly_removed_snapshot_is_no_reason_to_replace_the_node() {
+        let directory = tempfile::tempdir().unwrap();
+        let cause = cause(&contents::read(directory.path()).unwrap_err());
+        assert!(cause.contains(contents::CONTENTS) && !cause.contains("replace"), "{cause}");
     }
 }
