@@ -6,9 +6,10 @@
 //! The index is dropped when the node is sealed. (ADR 0017.)
 //!
 //! The ids are divided into [`ZONES`] zones. A zone is read as a whole when it is first needed: by
-//! a search, or by a task that goes through all zones and uses a tenth of one thread. From then on
-//! `apply` names the keys that changed, and they are read again before the next search of the zone.
-//! So a search that begins after a ReadIndex misses nothing that was acknowledged before.
+//! a search, or by a task that goes through all zones. That task does the work of one page at once,
+//! and then uses a tenth of one thread. Once a zone is read, `apply` names the keys that changed,
+//! and they are read again before the next search of the zone. So a search that begins after a
+//! ReadIndex misses nothing that was acknowledged before.
 //!
 //! Known zones are saved from time to time. After a start, only the keys that changed since then are
 //! decrypted again.

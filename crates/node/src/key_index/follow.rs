@@ -40,6 +40,10 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 async fn follow(core: &Arc<Core>) {
     core.verification.scrubbed().await;
+    let reading = Arc::clone(core);
+    if tokio::task::spawn_blocking(move || read_at_once(&reading)).await.is_err() {
+        return;
+    }
     loop {
         let mut next = Some(0);
         while let Some(zone) = next {
@@ -60,6 +64,24 @@ async fn follow(core: &Arc<Core>) {
             tokio::time::sleep(pause).await;
         }
         core.key_index.arrival.notified().await;
+    }
+}
+
+/// Does as much work as one page of a search, without a pause. That loads the saved summaries of a
+/// million keys. A search begins with the first zone and this with the last, so they share the work.
+fn read_at_once(core: &Core) {
+    let mut read = 0;
+    for zone in (0..ZONES).rev() {
+        if read >= limits::KEYS_SCAN_MAX || core.is_draining() {
+            return;
+        }
+        // For one zone at a time: sealing waits for them.
+        let Ok(secrets) = core.lifecycle.serving() else { return };
+        match core.key_index.ask(zone, &KeyReader::new(core, &secrets), |_| ()) {
+            Ok(((), work)) => read += work,
+            // The steps that follow try again, and report the error.
+            Err(_) => return,
+        }
     }
 }
 
