@@ -38,6 +38,14 @@ const TOGETHER: [(&str, u64); 5] = [
     ("partitions,lost-answers,clocks,snapshot,rolling-restart,rotate-barrier", 180),
 ];
 
+/// Single faults that test too little in a short run, and how many seconds callers work at least.
+const SLOW: [(Fault, u64); 2] = [
+    // The leader can be sealed during one transfer, so the run has time for more.
+    (Fault::TransferLeader, 80),
+    // The nodes are down most of the time.
+    (Fault::LoseWrites, 120),
+];
+
 /// Partitions that test more with five nodes than with three.
 const OF_FIVE: [Fault; 3] = [Fault::Split, Fault::Ring, Fault::Bridge];
 
@@ -111,7 +119,10 @@ pub(crate) async fn run(
 
 /// The runs, in order.
 fn orders(time: Duration, seed: u64, network: Network) -> Vec<Order> {
-    let alone = Fault::ALL.map(|fault| (fault.name(), vec![fault], time));
+    let alone = Fault::ALL.map(|fault| {
+        let seconds = SLOW.iter().find(|(slow, _)| *slow == fault).map_or(0, |(_, least)| *least);
+        (fault.name(), vec![fault], time.max(Duration::from_secs(seconds)))
+    });
     let together = TOGETHER.map(|(names, seconds)| {
         let choice = catalogue::faults(names).expect("names of the catalogue");
         (names, choice.chosen, time.max(Duration::from_secs(seconds)))
@@ -276,6 +287,15 @@ mod tests {
         for (order, seed) in orders.iter().zip(100..) {
             assert_eq!(order.seed, seed);
             assert!(!order.schedule().unwrap().faults.is_empty(), "{}", order.name);
+        }
+    }
+
+    #[test]
+    fn slow_faults_strike_more_than_once_in_a_short_matrix() {
+        let orders = orders(Duration::from_secs(40), 100, Network::Proxy);
+        for (fault, _) in SLOW {
+            let order = orders.iter().find(|order| order.faults == [fault]).unwrap();
+            assert!(order.schedule().unwrap().faults.len() > 1, "{}", order.name);
         }
     }
 
