@@ -136,8 +136,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::ServiceKeyTwice => (Course::Clocks, "key set"),
         Plant::TaskTwice => (Course::Clocks, "scheduled work"),
         Plant::AnyMaterialTaken => (Course::Imports, "import"),
-        Plant::DoneToldAsRefused => (Course::Answers, "revoke"),
-        Plant::ChangeRepeated => (Course::Answers, "key state"),
+        Plant::DoneToldAsRefused | Plant::ChangeRepeated => (Course::Answers, "key state"),
         Plant::RemovedNodeHeard | Plant::MemberTwice => (Course::Changes, "members"),
         Plant::BackupBehind => (Course::Changes, "backup"),
     }
