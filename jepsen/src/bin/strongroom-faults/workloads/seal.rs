@@ -26,9 +26,11 @@ async fn seal(stand: Arc<Stand>) {
         let node = stand.cluster.node(node);
         if node.is_running() && scribe.seal_node(node).await.is_ok() {
             try_shares(&stand, &mut scribe, node).await;
-            // If a fault affects this node, the nemesis also unseals it.
+            // If a fault affects this node, the nemesis also unseals it. If the node leaves, a call
+            // stays without an end in the history, so its scribe must not make another one.
+            let mut unsealer = stand.book.scribe();
             let unsealed = tokio::select! {
-                unsealed = scribe.unseal(node, &stand.ceremony) => unsealed,
+                unsealed = unsealer.unseal(node, &stand.ceremony) => unsealed,
                 () = stand.roster.left(node.id) => Ok(()),
             };
             if let Err(error) = unsealed {
