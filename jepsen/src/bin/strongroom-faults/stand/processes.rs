@@ -106,8 +106,10 @@ impl Stand {
     /// When it does not serve within the time limit.
     pub(crate) async fn revive(&self, node: &Arc<Node>) -> anyhow::Result<()> {
         tokio::select! {
-            served = self.bring_up(node) => served,
+            // This comes first: the process of a node that has left is ended, which is no error.
+            biased;
             () = self.roster.left(node.id) => Ok(()),
+            served = self.bring_up(node) => served,
         }
     }
 

@@ -30,8 +30,9 @@ async fn seal(stand: Arc<Stand>) {
             // stays without an end in the history, so its scribe must not make another one.
             let mut unsealer = stand.book.scribe();
             let unsealed = tokio::select! {
-                unsealed = unsealer.unseal(node, &stand.ceremony) => unsealed,
+                biased;
                 () = stand.roster.left(node.id) => Ok(()),
+                unsealed = unsealer.unseal(node, &stand.ceremony) => unsealed,
             };
             if let Err(error) = unsealed {
                 println!("  after sealing a node: {error:#}");
