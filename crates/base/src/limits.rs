@@ -338,7 +338,7 @@ pub const DENIALS_PER_SECOND: u32 = 50;
 pub const DENIALS_BURST: u32 = 200;
 /// Principals whose denials are counted at a time on one node.
 pub const DENIAL_PRINCIPALS_MAX: usize = 16_384;
-/// How many keys an unsealed node summarises in memory, for searches and metrics: 36 bytes each, 72
+/// How many keys an unsealed node summarises in memory, for searches and metrics: 44 bytes each, 88
 /// MB in total. If there are more, each search reads the remaining ones again, and there are no
 /// counts.
 pub const KEYS_INDEXED_MAX: usize = 2_000_000;
