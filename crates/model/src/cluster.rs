@@ -2,6 +2,8 @@
 //!
 //! Fixed by `init` and replicated in plaintext. Only upgrades and restores change it.
 
+use std::fmt::Write as _;
+
 use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Revision};
 use strongroom_format::{self as format, FormatError, store};
 
@@ -166,13 +168,18 @@ impl Cluster {
     /// ARN of a key: `arn:<partition>:kms:<region>:<account>:key/<key id>`.
     #[must_use]
     pub fn arn(&self, key: KeyId) -> String {
-        format!("{}key/{key}", self.arn_prefix())
+        self.arn_in(self.region.as_str(), key)
     }
 
     /// ARN of the same key in another region.
     #[must_use]
     pub fn arn_in(&self, region: &str, key: KeyId) -> String {
-        format!("arn:{}:kms:{region}:{}:key/{key}", self.partition.as_str(), self.account)
+        // Every use needs one. `format!` would enlarge its string three times.
+        let mut arn = String::with_capacity(128);
+        let (partition, account) = (self.partition.as_str(), self.account.as_str());
+        arn.extend(["arn:", partition, ":kms:", region, ":", account, ":key/"]);
+        write!(arn, "{key}").expect("a string takes any text");
+        arn
     }
 
     /// ARN of an alias: `arn:<partition>:kms:<region>:<account>:alias/<name>`. The name

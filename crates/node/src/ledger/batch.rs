@@ -18,18 +18,20 @@ pub(crate) fn encode<'a>(
     let mut guards: Vec<store::Guard> = Vec::new();
     let mut known: HashMap<store::Guard, u32> = HashMap::new();
     let mut transactions = Vec::new();
+    let mut places: Vec<u32> = Vec::new();
     for attempt in attempts {
-        let places: Vec<u32> = attempt
-            .guards
-            .drain(..)
-            .map(|guard| {
+        let before = std::mem::take(&mut places);
+        for (position, guard) in attempt.guards.drain(..).enumerate() {
+            // Neighbours share most guards, and comparing one is faster than hashing it.
+            let same = before.get(position).filter(|place| guards[**place as usize] == guard);
+            places.push(same.copied().unwrap_or_else(|| {
                 *known.entry(guard).or_insert_with_key(|guard| {
                     let place = u32::try_from(guards.len()).expect("guards of a batch are bounded");
                     guards.push(guard.clone());
                     place
                 })
-            })
-            .collect();
+            }));
+        }
         let mut transaction = std::mem::take(&mut attempt.transaction);
         transaction.reads = transaction
             .reads
@@ -95,6 +97,18 @@ mod tests {
         assert_eq!(batch.transactions[0].reads, vec![0, 1]);
         assert_eq!(batch.transactions[1].reads, vec![0, 2]);
         assert_eq!((batch.node_id, batch.boot_count, batch.sequence), (3, 2, 7));
+    }
+
+    #[test]
+    fn neighbours_share_only_the_guards_that_are_equal() {
+        let revisions = [vec![1, 2], vec![1, 3, 2], vec![1], vec![1, 3]];
+        let mut attempts = revisions.map(|own| attempt(own.into_iter().map(plain).collect()));
+        let bytes =
+            encode(NodeId::new(3).unwrap(), BootId { count: 2, nonce: 9 }, 7, attempts.iter_mut());
+        let batch = store::Batch::decode(bytes.as_slice()).unwrap();
+        assert_eq!(batch.guards, [plain(1), plain(2), plain(3)]);
+        let reads: Vec<_> = batch.transactions.into_iter().map(|it| it.reads).collect();
+        assert_eq!(reads, [vec![0, 1], vec![0, 1, 2], vec![0], vec![0, 2]]);
     }
 
     #[test]
