@@ -352,6 +352,12 @@ pub fn committed_leaf_hash(sequence: AuditSequence, stamp: UnixMillis, leaf: &[u
     leaf_hash(&[&sequence.0.to_be_bytes(), &stamp.0.to_be_bytes(), leaf])
 }
 
+/// Digest of a leaf's canonical bytes: binds the sealed body to the leaf.
+#[must_use]
+pub fn leaf_digest(leaf: &[u8]) -> Hash {
+    crate::digest::sha256(leaf, &[])
+}
+
 /// Requires what `further_keys` promises, beside `key`.
 fn check_further(further: &[[u8; 16]], key: Option<&[u8; 16]>) -> Result<(), LeafError> {
     // Ascending, so that zeros would come first.

@@ -7,6 +7,7 @@
 
 mod commitment;
 mod detail;
+mod digest;
 #[cfg(test)]
 mod fuzz;
 mod leaf;
@@ -17,7 +18,9 @@ mod uses;
 
 pub use commitment::Commitments;
 pub use detail::{Detail, DetailError, Fact, FactName};
-pub use leaf::{FURTHER_KEYS_MAX, Leaf, LeafError, LeafIndexes, LeafOutcome, committed_leaf_hash};
+pub use leaf::{
+    FURTHER_KEYS_MAX, Leaf, LeafError, LeafIndexes, LeafOutcome, committed_leaf_hash, leaf_digest,
+};
 pub use proof::{
     Nodes, ProofError, consistency_proof, inclusion_proof, root_by_path, verify_consistency,
     verify_inclusion,

@@ -7,7 +7,7 @@
 //! `(index + 1) * 2^level`; it never changes once its last leaf exists. Only complete nodes are
 //! stored; level 0 are the leaves themselves.
 
-use sha2::{Digest, Sha256};
+use crate::digest::sha256;
 
 /// A hash of a leaf, a node or a tree.
 pub type Hash = [u8; 32];
@@ -15,26 +15,19 @@ pub type Hash = [u8; 32];
 /// Hash of the tree without leaves.
 #[must_use]
 pub fn empty_root() -> Hash {
-    Sha256::new().finalize().into()
+    sha256(&[], &[])
 }
 
 /// Hash of a leaf whose data is the concatenation of `parts`.
 #[must_use]
 pub fn leaf_hash(parts: &[&[u8]]) -> Hash {
-    let mut hasher = Sha256::new_with_prefix([0]);
-    for part in parts {
-        hasher.update(part);
-    }
-    hasher.finalize().into()
+    sha256(&[0], parts)
 }
 
 /// Hash of an interior node.
 #[must_use]
 pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
-    let mut bytes = [1; 65];
-    bytes[1..33].copy_from_slice(left);
-    bytes[33..].copy_from_slice(right);
-    Sha256::digest(bytes).into()
+    sha256(&[1], &[left, right])
 }
 
 /// The bytes are not a frontier.

@@ -7,16 +7,33 @@ use aws_lc_rs::{
     digest::{self, SHA256},
     hmac::{self, HMAC_SHA256},
 };
+use zeroize::Zeroize as _;
 
 use crate::labels::Label;
 
+/// Inputs up to this length are joined on the stack: checksums and most commitments. The library
+/// hashes one slice without allocating memory.
+const SHORT_BYTES: usize = 192;
+
 /// Digest of `parts` under `label` (FIPS 180-4).
 pub(crate) fn sha256(label: Label, parts: &[&[u8]]) -> [u8; 32] {
-    let mut context = digest::Context::new(&SHA256);
-    context.update(label.as_bytes());
-    context.update(&[0]);
-    parts.iter().for_each(|part| context.update(part));
-    context.finish().as_ref().try_into().expect("SHA-256 gives 32 bytes")
+    let parts = || [label.as_bytes(), &[0]].into_iter().chain(parts.iter().copied());
+    let digest = if parts().map(<[u8]>::len).sum::<usize>() <= SHORT_BYTES {
+        let (mut joined, mut length) = ([0; SHORT_BYTES], 0);
+        for part in parts() {
+            joined[length..][..part.len()].copy_from_slice(part);
+            length += part.len();
+        }
+        let digest = digest::digest(&SHA256, &joined[..length]);
+        // A part can be a token or a share.
+        joined[..length].zeroize();
+        digest
+    } else {
+        let mut context = digest::Context::new(&SHA256);
+        parts().for_each(|part| context.update(part));
+        context.finish()
+    };
+    digest.as_ref().try_into().expect("SHA-256 gives 32 bytes")
 }
 
 /// MAC of `parts` under `key` and `label` (FIPS 198-1).
@@ -58,6 +75,16 @@ mod tests {
             }
         }
         assert!(same >= 20 && different >= 20, "{same} same, {different} different");
+    }
+
+    #[test]
+    fn short_and_long_inputs_have_the_digest_of_another_library() {
+        let bytes: Vec<u8> = (0..=250).cycle().take(2 * SHORT_BYTES).collect();
+        for length in 0..=bytes.len() {
+            let (front, back) = bytes[..length].split_at(length / 3);
+            let expected = Sha256::digest([b"strongroom/commitment/v1\0", front, back].concat());
+            assert_eq!(sha256(labels::COMMITMENT, &[front, back])[..], expected[..], "{length}");
+        }
     }
 
     #[test]

@@ -7,7 +7,6 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use prost::Message;
-use sha2::{Digest, Sha256};
 use strongroom_audit::{
     Commitments, Detail, FURTHER_KEYS_MAX, Fact, KeyUse, Kind, Leaf, LeafOutcome, Operation, Reason,
 };
@@ -246,12 +245,6 @@ pub(crate) struct Record {
     pub(crate) leaf: Vec<u8>,
     /// The body.
     pub(crate) body: store::AuditBody,
-}
-
-/// Digest of a leaf's canonical bytes: binds the sealed body to the leaf.
-#[must_use]
-pub fn leaf_digest(leaf: &[u8]) -> [u8; 32] {
-    Sha256::digest(leaf).into()
 }
 
 /// Makes the record with its body.

@@ -93,7 +93,7 @@ pub use deletion::{
 };
 pub use emergency::grant_emergency_access;
 pub use errors::{Class, Limit, LockOut, Problem, Refusal};
-pub use events::{Circumstances, EventDraft, ItemDraft, leaf_digest};
+pub use events::{Circumstances, EventDraft, ItemDraft};
 pub use grants::{
     CreateGrant, CreatedGrant, GrantView, create_grant, list_grants, parse_grant_token,
     retirable_grants, retire_grant, revoke_grant,

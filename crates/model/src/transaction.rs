@@ -1,8 +1,11 @@
 //! Encoding of a decision: sealed rows and bodies, a list of guards, and the leaf in its canonical
 //! bytes.
 
+use std::borrow::Cow;
+
 use prost::Message;
 use sha2::{Digest as _, Sha256};
+use strongroom_audit::leaf_digest;
 use strongroom_base::{AttemptId, Revision, limits};
 use strongroom_format::store;
 
@@ -57,11 +60,14 @@ pub fn encode_transaction(
 ) -> Result<Encoded, TooLarge> {
     let events = std::iter::once(&decision.event).chain(&decision.further);
     let records = events.zip(0..).map(|(event, position)| {
-        let attempt = AttemptId::from_bytes(nth(*circumstances.attempt.as_bytes(), position));
-        let circumstances = Circumstances { attempt, ..circumstances.clone() };
+        let mut circumstances = Cow::Borrowed(circumstances);
+        if position > 0 {
+            let attempt = nth(*circumstances.attempt.as_bytes(), position);
+            circumstances.to_mut().attempt = AttemptId::from_bytes(attempt);
+        }
         let record = events::record(event, &circumstances, nth(salt, position));
         let body = record.body.encode_to_vec();
-        let body = sealer.seal_body(&events::leaf_digest(&record.leaf), &body);
+        let body = sealer.seal_body(&leaf_digest(&record.leaf), &body);
         store::AuditRecord { leaf: record.leaf, body }
     });
     let records = records.collect();

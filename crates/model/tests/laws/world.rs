@@ -20,7 +20,7 @@ use strongroom_model::{
     Partition, PlainRevisions, Presented, PrincipalName, ReadError, Refusal, Region, Rejection,
     Role, RowId, RowTable, Rows, Scheduled, SealConfig, Sealer, Tags, TypedRow, Version,
     authenticate, carry_out, complete_unseal, create_key, create_token, encode_leaf_only,
-    encode_transaction, form, leaf_digest,
+    encode_transaction, form,
 };
 use strongroom_state::{
     MapTables, Order, Outcome, Proposers, Verdict, apply, audit_size, body, cluster_time, leaf,
@@ -438,7 +438,7 @@ impl World {
         let stored = leaf(&self.now.tables, newest).unwrap().unwrap();
         let sealed = body(&self.now.tables, newest).unwrap();
         let opened = sealed.map(|sealed| {
-            let digest = leaf_digest(&stored.leaf);
+            let digest = strongroom_audit::leaf_digest(&stored.leaf);
             let history = self.now.cluster.history;
             open_body(&self.now.keyring.audit, history, &digest, &sealed).unwrap()
         });

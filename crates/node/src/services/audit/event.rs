@@ -1,7 +1,8 @@
 //! An event, as readers of the audit log see it.
 
+use strongroom_audit::leaf_digest;
 use strongroom_base::AuditSequence;
-use strongroom_model::{EventView, leaf_digest};
+use strongroom_model::EventView;
 use strongroom_state::{StoredLeaf, TablesError, TablesReader};
 use strongroom_wire::v1;
 

@@ -1,0 +1,51 @@
+//! SHA-256 of leaves and nodes.
+//!
+//! Every node hashes every record. On processors without SHA instructions, AWS-LC is twice as fast as
+//! the crate `sha2`.
+
+use aws_lc_rs::digest::{self, Context, SHA256};
+
+use crate::Hash;
+
+/// Inputs up to this length are joined on the stack: nodes, and the leaves of nearly all uses. The
+/// library hashes one slice without allocating memory.
+const SHORT_BYTES: usize = 384;
+
+/// Digest of `first`, followed by `rest`.
+pub(crate) fn sha256(first: &[u8], rest: &[&[u8]]) -> Hash {
+    let parts = || [first].into_iter().chain(rest.iter().copied());
+    let digest = if parts().map(<[u8]>::len).sum::<usize>() <= SHORT_BYTES {
+        let (mut joined, mut length) = ([0; SHORT_BYTES], 0);
+        for part in parts() {
+            joined[length..][..part.len()].copy_from_slice(part);
+            length += part.len();
+        }
+        digest::digest(&SHA256, &joined[..length])
+    } else {
+        let mut context = Context::new(&SHA256);
+        parts().for_each(|part| context.update(part));
+        context.finish()
+    };
+    digest.as_ref().try_into().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use sha2::{Digest as _, Sha256};
+
+    use super::*;
+
+    #[test]
+    fn short_and_long_inputs_have_the_digest_of_another_library() {
+        let bytes: Vec<u8> = (0..=250).cycle().take(2 * SHORT_BYTES).collect();
+        for length in 0..=bytes.len() {
+            let (first, rest) = bytes[..length].split_at(length / 3);
+            let expected: Hash = Sha256::digest(&bytes[..length]).into();
+            assert_eq!(
+                sha256(first, &<[_; 2]>::from(rest.split_at(length / 3))),
+                expected,
+                "{length}"
+            );
+        }
+    }
+}
