@@ -10,13 +10,12 @@ mod xks;
 
 use std::{
     convert::Infallible,
-    future::Future,
-    pin::Pin,
     sync::{Arc, LazyLock},
     task::{Context, Poll},
 };
 
 use bytes::{BufMut as _, Bytes, BytesMut};
+use futures::future::{BoxFuture, Either};
 use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
 use strongroom_aws::{Fault, Messages, Scope, SignatureError, Signed, XKS_SERVICE};
@@ -119,7 +118,7 @@ where
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(cx)
@@ -127,12 +126,12 @@ where
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         if !request.uri().path().starts_with(PATHS) {
-            return Box::pin(self.inner.call(request));
+            return Either::Left(self.inner.call(request));
         }
         let (services, core) = (self.inner.clone(), Arc::clone(&self.core));
-        Box::pin(async move {
+        Either::Right(Box::pin(async move {
             Ok(Arrived::answer(core, services, request).await.unwrap_or_else(Status::into_http))
-        })
+        }))
     }
 }
 

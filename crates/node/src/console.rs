@@ -4,15 +4,14 @@
 
 use std::{
     convert::Infallible,
-    future::Future,
     path::PathBuf,
-    pin::Pin,
     sync::Arc,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
 use anyhow::Context as _;
+use futures::future::{BoxFuture, Either};
 use http::{Request, Response, StatusCode};
 use http_body::Body as _;
 use http_body_util::{BodyExt as _, Full, Limited};
@@ -199,7 +198,7 @@ where
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response<Body>, Infallible>> + Send>>;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(cx)
@@ -209,9 +208,9 @@ where
         match &self.layer.console {
             Some(console) if Console::is_meant(&request) => {
                 let (layer, console) = (self.layer.clone(), console.clone());
-                Box::pin(async move { Ok(layer.answer(console, request).await) })
+                Either::Right(Box::pin(async move { Ok(layer.answer(console, request).await) }))
             }
-            _ => Box::pin(self.inner.call(request)),
+            _ => Either::Left(self.inner.call(request)),
         }
     }
 }

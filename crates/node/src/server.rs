@@ -1,8 +1,9 @@
 //! The life of a node: opens what it stores, starts Raft, serves, drains.
 
-mod http1;
+mod connections;
 mod open;
 mod parts;
+mod routes;
 mod serve;
 mod shutdown;
 

@@ -30,18 +30,14 @@ use tonic::{
     transport::{Server, server::Router},
 };
 use tonic_health::{ServingStatus, server::HealthReporter};
-use tower::{
-    ServiceBuilder,
-    layer::util::{Identity, Stack},
-};
+use tower::ServiceBuilder;
 
-use super::{Running, http1};
+use super::{Running, connections, routes::PublicRoutes};
 use crate::{
     aws::AwsLayer,
     config::Config,
     console::{self, ConsoleLayer, ConsoleSite},
     lag::Lag,
-    layers::CallLayer,
     monitor,
     peer_service::PeerService,
     readiness,
@@ -61,10 +57,6 @@ pub(super) const PENDING_RESETS_MAX: usize = 64;
 /// a connection (CVE-2025-8671). It is high enough that a connection of several weeks never reaches
 /// it, because late data for a cancelled request counts, too.
 pub(super) const LOCAL_RESETS_MAX: usize = 1024;
-/// Bytes that a caller may send in one stream before they are read.
-pub(super) const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
-/// The same over all streams of a connection.
-pub(super) const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
 /// Services whose health says whether callers should use this node; the first is the node as a
 /// whole.
 const HEALTH_SERVICES: [&str; 2] = ["", "strongroom.v1.Keys"];
@@ -145,17 +137,14 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     let peer = incoming(listeners.peer, Listener::Peer, Arc::clone(&node.peer_stats));
 
     let until = node.serving.clone();
-    let ended = until.clone().cancelled_owned();
-    let services = services(node);
-    let for_browsers = ConsoleLayer::new(console(node, &services), node.calls.clone());
-    let for_aws = ServiceBuilder::new()
-        .layer(for_browsers.clone())
+    let routes = routes(node);
+    let service = ServiceBuilder::new()
+        .layer(ConsoleLayer::new(console(node, &routes), node.calls.clone()))
         .layer(AwsEdge)
         .layer(node.calls.clone())
         .layer(AwsLayer::new(Arc::clone(&node.core)))
-        .service(services.clone());
-    let client = http1::without_http1(client, for_aws, node.tasks.clone(), until.clone());
-    let serving = public(node, for_browsers, services).serve_with_incoming_shutdown(client, ended);
+        .service(routes);
+    let serving = connections::accept(client, service, node.tasks.clone(), until.clone());
     node.watch_part("the client listener", until, serving);
 
     let until = node.peers_serving.clone();
@@ -171,11 +160,8 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     node.watch_part("the monitor listener", until, serving);
 }
 
-type PublicRouter =
-    Router<Stack<AwsLayer, Stack<CallLayer, Stack<AwsEdge, Stack<ConsoleLayer, Identity>>>>>;
-
 /// The public services, with health and reflection.
-fn services(node: &Arc<Running>) -> Routes {
+fn routes(node: &Arc<Running>) -> PublicRoutes {
     let core = &node.core;
     let (health, health_service) = tonic_health::server::health_reporter();
     node.spawn(tell_health(Arc::downgrade(node), health));
@@ -185,12 +171,10 @@ fn services(node: &Arc<Running>) -> Routes {
         .build_v1()
         .expect("the descriptors were made by our own build");
     let small = SMALL_MESSAGE_BYTES_MAX;
-    Routes::new(health_service)
+    let uses = CryptoServer::new(CryptoService::new(Arc::clone(core)))
+        .max_decoding_message_size(limits::CLIENT_MESSAGE_BYTES_MAX);
+    let others = Routes::new(health_service)
         .add_service(reflection)
-        .add_service(
-            CryptoServer::new(CryptoService::new(Arc::clone(core)))
-                .max_decoding_message_size(limits::CLIENT_MESSAGE_BYTES_MAX),
-        )
         .add_service(
             KeysServer::new(KeysService::new(Arc::clone(core)))
                 .max_decoding_message_size(KEYS_MESSAGE_BYTES_MAX),
@@ -225,16 +209,17 @@ fn services(node: &Arc<Running>) -> Routes {
         .add_service(
             AuditServer::new(AuditService::new(Arc::clone(core))).max_decoding_message_size(small),
         )
-        .prepare()
+        .prepare();
+    PublicRoutes { uses, others }
 }
 
 /// The console, if this node has one. Its calls pass the same bounds as those of other clients.
-fn console(node: &Arc<Running>, services: &Routes) -> Option<Console> {
+fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
     let core = &node.core;
     if !core.config.console.enabled {
         return None;
     }
-    let calls = ServiceBuilder::new().layer(node.calls.clone()).service(services.clone());
+    let calls = ServiceBuilder::new().layer(node.calls.clone()).service(routes.clone());
     // It was read when the node started.
     let provider = console::provider(&core.config.console).unwrap_or_default();
     let console = Console::new(ConsoleSite(Arc::clone(core)), calls, provider);
@@ -247,25 +232,6 @@ fn console(node: &Arc<Running>, services: &Routes) -> Option<Console> {
         }
     });
     Some(console)
-}
-
-/// The same for gRPC, each behind the call layer.
-fn public(node: &Arc<Running>, for_browsers: ConsoleLayer, services: Routes) -> PublicRouter {
-    Server::builder()
-        .layer(for_browsers)
-        .layer(AwsEdge)
-        .layer(node.calls.clone())
-        .layer(AwsLayer::new(Arc::clone(&node.core)))
-        .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .http2_max_header_list_size(limits::HEADER_LIST_BYTES_MAX)
-        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
-        .http2_max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
-        .max_concurrent_streams(limits::CLIENT_STREAMS_MAX)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-        .tcp_nodelay(true)
-        .add_routes(services)
 }
 
 /// Keeps gRPC health up to date.

@@ -1,11 +1,10 @@
-//! Connections of clients of AWS, which speak HTTP/1.1.
+//! Serves the connections of callers: HTTP/2 for gRPC, HTTP/1.1 for clients of AWS.
 //!
-//! The gRPC library serves all connections that agreed on HTTP/2. It can also serve the others, but writes the names of
-//! headers in lower case. That is valid, but MongoDB's client of AWS KMS knows only `Content-Length`.
+//! The gRPC library's own server is not used here. It writes the names of HTTP/1.1 headers in lower case, and MongoDB's
+//! client of AWS KMS knows only `Content-Length`. It also gives each call a second timer, and more layers to pass.
 
 use std::{
     convert::Infallible,
-    io,
     pin::pin,
     sync::{
         Arc,
@@ -14,7 +13,7 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt as _, future::ready};
+use futures::StreamExt as _;
 use http::{Request, Response};
 use hyper::body::Incoming as RequestBody;
 use hyper_util::{
@@ -28,36 +27,35 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::body::Body;
 use tower::{Service, ServiceExt as _};
 
-use super::serve::{
-    CONNECTION_WINDOW_BYTES, KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX,
-    PENDING_RESETS_MAX, STREAM_WINDOW_BYTES,
-};
+use super::serve::{KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX, PENDING_RESETS_MAX};
 
-/// A connection without a request ends after this time.
+/// A connection that did not agree on HTTP/2 ends after this time without a request.
 const FIRST_REQUEST: Duration = Duration::from_secs(30);
+/// Bytes that a caller may send in one stream before they are read.
+const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
+/// The same over all streams of a connection.
+const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
 
-/// Passes on the connections that agreed on HTTP/2, and has the others served by `service` until `ended`.
-pub(super) fn without_http1<S>(
-    incoming: Incoming,
+/// Has the connections served by `service` until `ended`.
+pub(super) async fn accept<S>(
+    mut incoming: Incoming,
     service: S,
     tasks: TaskTracker,
     ended: CancellationToken,
-) -> impl Stream<Item = io::Result<TlsConn>>
+) -> Result<(), Infallible>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send>
         + Clone
         + Send
         + 'static,
 {
-    incoming.filter_map(move |accepted| {
-        ready(match accepted {
-            Ok(connection) if !connection.agreed_on_http2() => {
-                tasks.spawn(serve(connection, service.clone(), ended.clone()));
-                None
-            }
-            other => Some(other),
-        })
-    })
+    while let Some(Some(accepted)) = ended.run_until_cancelled(incoming.next()).await {
+        match accepted {
+            Ok(connection) => drop(tasks.spawn(serve(connection, service.clone(), ended.clone()))),
+            Err(error) => tracing::debug!(%error, "a connection was not accepted"),
+        }
+    }
+    Ok(())
 }
 
 async fn serve<S>(connection: TlsConn, service: S, ended: CancellationToken)
@@ -69,7 +67,9 @@ where
 {
     let info = connection.info().clone();
     let remote = info.remote;
-    let asked = Arc::new(AtomicBool::new(false));
+    let is_http2 = connection.agreed_on_http2();
+    // Clients of gRPC connect long before their first call. Pings find those that are gone.
+    let asked = Arc::new(AtomicBool::new(is_http2));
     let is_asked = Arc::clone(&asked);
     let answer = hyper::service::service_fn(move |request: Request<RequestBody>| {
         asked.store(true, Ordering::Relaxed);
@@ -79,7 +79,7 @@ where
         let answered = service.clone().oneshot(request);
         async move { answered.await.map(|answer| http1::bounded(version, answer)) }
     });
-    let builder = builder();
+    let builder = if is_http2 { builder().http2_only() } else { builder() };
     let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
     let done = tokio::select! {
         done = served.as_mut() => done,
@@ -113,7 +113,6 @@ fn builder() -> Builder<TokioExecutor> {
         .title_case_headers(true)
         .writev(true)
         .max_buf_size(http1::BUFFER_BYTES);
-    // A client that speaks HTTP/2 without having agreed on it.
     builder
         .http2()
         .timer(TokioTimer::new())
