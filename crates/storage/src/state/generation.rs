@@ -87,7 +87,7 @@ impl Resources {
         Ok(options)
     }
 
-    /// Options of one table. Sealed bytes don't compress; indexes and filters are partitioned, so
+    /// Options of one table. Sealed bytes and hashes don't compress; indexes and filters are partitioned, so
     /// that they fit in the bounded cache.
     fn table_options(&self, table: Table) -> Result<Options, StorageError> {
         let mut options = options::base()?;
@@ -95,7 +95,7 @@ impl Resources {
         options.set_arena_block_size(256 * 1024);
         options.set_max_write_buffer_number(4);
         options.set_compression_type(match table {
-            Table::Rows | Table::Bodies => DBCompressionType::None,
+            Table::Rows | Table::Bodies | Table::Tree => DBCompressionType::None,
             _ => DBCompressionType::Lz4,
         });
         let mut blocks = BlockBasedOptions::default();
