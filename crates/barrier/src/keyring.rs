@@ -30,8 +30,8 @@ use strongroom_crypto::{
     IndexKey, KeyringAddress, KeyringError, Nonces, OpenError, Question, RootKey, RowAddress,
     SecretBytes, TokenSecret, answer_mac, batch_public_key, body_epoch, name_row_id, open_body,
     open_marker, open_root_key, open_row, open_session, row_epoch, seal_body, seal_marker,
-    seal_root_key, seal_row, seal_session, sign_backup, sign_batch, sign_members, sign_snapshot,
-    token_row_id, unwrap_keyring, verify_answer, wrap_keyring,
+    seal_root_key, seal_row, seal_session, sign_backup, sign_batch, sign_batch_blake3,
+    sign_members, sign_snapshot, token_row_id, unwrap_keyring, verify_answer, wrap_keyring,
 };
 
 mod encoding;
@@ -277,6 +277,12 @@ impl Keyring {
     #[must_use]
     pub fn sign_batch(&self, batch: &[u8]) -> BatchSignature {
         sign_batch(&self.batch, batch)
+    }
+
+    /// The same with a faster hash, which only clusters of version 9 or later verify.
+    #[must_use]
+    pub fn sign_batch_blake3(&self, batch: &[u8]) -> BatchSignature {
+        sign_batch_blake3(&self.batch, batch)
     }
 
     /// Signs the manifest of a snapshot.

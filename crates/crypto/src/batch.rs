@@ -5,6 +5,7 @@
 //! ```text
 //! seed      = KBKDF(batch key, label BATCH_SIGNER)
 //! signature = Ed25519(seed, SHA-256(label BATCH ‖ 0x00 ‖ bytes of the batch))       RFC 8032
+//!             Ed25519(seed, BLAKE3(label BATCH_BLAKE3 ‖ 0x00 ‖ BLAKE3(bytes of the batch)))
 //!             Ed25519(seed, SHA-256(label SNAPSHOT ‖ 0x00 ‖ bytes of the manifest))
 //!             Ed25519(seed, SHA-256(label BACKUP ‖ 0x00 ‖ digest of its beginning))
 //!             Ed25519(seed, SHA-256(label MEMBERS ‖ 0x00 ‖ bytes of the list))
@@ -59,30 +60,55 @@ pub fn batch_public_key(key: &BatchKey) -> [u8; BATCH_PUBLIC_KEY_BYTES] {
     signer(key).public_key().as_ref().try_into().expect("a public key of Ed25519 has 32 bytes")
 }
 
+fn sign_digest(key: &BatchKey, digest: &[u8; 32]) -> BatchSignature {
+    signer(key).sign(digest).as_ref().try_into().expect("a signature of Ed25519 has 64 bytes")
+}
+
+fn verify_digest(public_key: &[u8], digest: &[u8; 32], signature: &[u8]) -> Result<(), Forged> {
+    UnparsedPublicKey::new(&ED25519, public_key).verify(digest, signature).map_err(|_| Forged)
+}
+
 fn sign(key: &BatchKey, label: Label, message: &[u8]) -> BatchSignature {
-    let signature = signer(key).sign(&digest::sha256(label, &[message]));
-    signature.as_ref().try_into().expect("a signature of Ed25519 has 64 bytes")
+    sign_digest(key, &digest::sha256(label, &[message]))
 }
 
 fn verify(public_key: &[u8], label: Label, message: &[u8], signature: &[u8]) -> Result<(), Forged> {
-    UnparsedPublicKey::new(&ED25519, public_key)
-        .verify(&digest::sha256(label, &[message]), signature)
-        .map_err(|_| Forged)
+    verify_digest(public_key, &digest::sha256(label, &[message]), signature)
 }
 
-/// Signs a batch's serialised bytes.
+/// Signs a batch's serialised bytes, so that every program can verify them.
 #[must_use]
 pub fn sign_batch(key: &BatchKey, batch: &[u8]) -> BatchSignature {
     sign(key, labels::BATCH, batch)
 }
 
-/// Checks a batch's signature. A pure function of its arguments: every node gets the same answer.
+/// Signs a batch's serialised bytes with a faster hash. Clusters accept this from version 9 on.
+#[must_use]
+pub fn sign_batch_blake3(key: &BatchKey, batch: &[u8]) -> BatchSignature {
+    sign_digest(key, &digest::blake3(labels::BATCH_BLAKE3, batch))
+}
+
+/// Checks a signature of [`sign_batch`]. A pure function of its arguments: every node gets the same
+/// answer.
 ///
 /// # Errors
 ///
 /// [`Forged`] if it is not a signature of the same bytes under the secret half of `public_key`.
 pub fn verify_batch(public_key: &[u8], batch: &[u8], signature: &[u8]) -> Result<(), Forged> {
     verify(public_key, labels::BATCH, batch, signature)
+}
+
+/// Checks a signature of [`sign_batch_blake3`].
+///
+/// # Errors
+///
+/// [`Forged`], as for [`verify_batch`].
+pub fn verify_batch_blake3(
+    public_key: &[u8],
+    batch: &[u8],
+    signature: &[u8],
+) -> Result<(), Forged> {
+    verify_digest(public_key, &digest::blake3(labels::BATCH_BLAKE3, batch), signature)
 }
 
 /// Signs the manifest of a snapshot, which contains the hash of each of its files.
@@ -178,6 +204,30 @@ mod tests {
         let signature = sign_snapshot(&key(1), b"manifest");
         assert_eq!(verify_batch(&public, b"manifest", &signature), Err(Forged));
         assert_eq!(verify_snapshot(&public, b"manifest", &signature), Ok(()));
+    }
+
+    #[test]
+    fn a_signature_with_blake3_fits_only_its_batch_and_key() {
+        let (public, other) = (batch_public_key(&key(1)), batch_public_key(&key(2)));
+        let batch = vec![7; 40_000];
+        let signature = sign_batch_blake3(&key(1), &batch);
+        assert_eq!(verify_batch_blake3(&public, &batch, &signature), Ok(()));
+        assert_eq!(verify_batch_blake3(&other, &batch, &signature), Err(Forged));
+        assert_eq!(verify_batch_blake3(&public, &batch[1..], &signature), Err(Forged));
+        assert_eq!(verify_batch(&public, &batch, &signature), Err(Forged));
+        assert_eq!(verify_snapshot(&public, &batch, &signature), Err(Forged));
+        assert_eq!(verify_members(&public, &batch, &signature), Err(Forged));
+    }
+
+    /// A test vector, made with Python's `blake3` and `cryptography`.
+    #[test]
+    fn a_signature_with_blake3_has_its_frozen_bytes() {
+        let signature = sign_batch_blake3(&key(1), &vec![7; 40_000]);
+        let expected = concat!(
+            "82a0a7d0199a820a8cc68a15ab5efb34447b25ad6ab6f735cf39bb8e61a4eeba",
+            "3461277fc9c2bbbcd2c4ada2f080380f291a111743a624aceba3449f1506c10d"
+        );
+        assert_eq!(data_encoding::HEXLOWER.encode(&signature), expected);
     }
 
     #[test]

@@ -1,6 +1,6 @@
-//! SHA-256 and HMAC-SHA256 with a label in front.
+//! SHA-256, BLAKE3 and HMAC-SHA256 with a label in front.
 //!
-//! Input of both: `label ‖ 0x00 ‖ parts`. Callers ensure that the parts of one label can be told
+//! Input of each: `label ‖ 0x00 ‖ parts`; for BLAKE3, the one part is the digest of the message. Callers ensure that the parts of one label can be told
 //! apart: by fixed lengths, or by a length before each part.
 
 use aws_lc_rs::{
@@ -34,6 +34,14 @@ pub(crate) fn sha256(label: Label, parts: &[&[u8]]) -> [u8; 32] {
         context.finish()
     };
     digest.as_ref().try_into().expect("SHA-256 gives 32 bytes")
+}
+
+/// Digest of a long `message` that is no secret.
+pub(crate) fn blake3(label: Label, message: &[u8]) -> [u8; 32] {
+    // The library is fast only if its input begins at a chunk. So the message is hashed alone first.
+    let inner = blake3::hash(message);
+    let mut outer = blake3::Hasher::new();
+    outer.update(label.as_bytes()).update(&[0]).update(inner.as_bytes()).finalize().into()
 }
 
 /// MAC of `parts` under `key` and `label` (FIPS 198-1).

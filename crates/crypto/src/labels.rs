@@ -45,6 +45,8 @@ pub const TRANSFER: Label = Label("strongroom/transfer/v1");
 pub const HANDOVER: Label = Label("strongroom/handover/v1");
 /// Digest of a ledger's batch, which is signed (SHA-256).
 pub const BATCH: Label = Label("strongroom/batch/v1");
+/// The same from cluster version 9 on (BLAKE3).
+pub const BATCH_BLAKE3: Label = Label("strongroom/batch/v2");
 /// Seed of the key that signs batches, from the batch key (KBKDF).
 pub const BATCH_SIGNER: Label = Label("strongroom/batch-signer/v1");
 /// Digest of a snapshot's manifest, which is signed (SHA-256).
@@ -73,7 +75,7 @@ pub const SHARE_DIGEST: Label = Label("strongroom/share-digest/v1");
 pub const TOKEN_CHECKSUM: Label = Label("strongroom/token-checksum/v1");
 
 /// All of the above.
-pub const ALL: [Label; 26] = [
+pub const ALL: [Label; 27] = [
     ROW,
     AUDIT_BODY,
     KEYRING,
@@ -87,6 +89,7 @@ pub const ALL: [Label; 26] = [
     TRANSFER,
     HANDOVER,
     BATCH,
+    BATCH_BLAKE3,
     BATCH_SIGNER,
     SNAPSHOT,
     MEMBERS,

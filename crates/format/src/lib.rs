@@ -29,8 +29,9 @@ pub mod store {
 pub const COMMAND_FORMAT: u32 = 1;
 /// Format of the state database: its tables, keys and values.
 pub const STATE_FORMAT: u32 = 1;
-/// Format of the Raft log database: its tables, keys and values.
-pub const LOG_FORMAT: u32 = 1;
+/// Newest format of the Raft log database: its tables, keys and values. A log has format 1 until it
+/// gets its first entry with a CRC.
+pub const LOG_FORMAT: u32 = 2;
 /// Format of [`store::SnapshotManifest`] and of the data that it describes.
 pub const SNAPSHOT_FORMAT: u32 = 1;
 /// Format of a data directory: its files and subdirectories.

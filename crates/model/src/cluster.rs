@@ -109,7 +109,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 8;
+    pub const VERSION_KNOWN: u32 = 9;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -126,6 +126,8 @@ impl Cluster {
     pub const VERSION_WITH_REKEY: u32 = 7;
     /// Version from which on there are S3 gateways.
     pub const VERSION_WITH_OBJECTS: u32 = 7;
+    /// Version from which on batches and entries of the Raft log need no SHA-256 (ADR 0053).
+    pub const VERSION_WITH_FAST_HASHES: u32 = 9;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

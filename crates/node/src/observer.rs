@@ -13,10 +13,10 @@ use std::{
 
 use strongroom_base::LogIndex;
 use strongroom_format::store::PlainName;
-use strongroom_model::{RowId, RowTable};
+use strongroom_model::{Cluster, RowId, RowTable};
 use strongroom_raft::{ApplyObserver, MemberLists};
 use strongroom_state::{Applied, BatchRefusal, Outcome, RefusalCause};
-use strongroom_storage::{DataDir, StateDb};
+use strongroom_storage::{DataDir, RaftLog, StateDb};
 use tokio::sync::watch;
 
 use crate::{
@@ -27,12 +27,17 @@ use crate::{
     metrics::Metrics,
     outcomes::Outcomes,
     rows::RowCache,
+    signatures::Signatures,
     unseal,
     verify::Verification,
 };
 
 /// Notifies the parts of a node of applied entries.
 pub(crate) struct Observer {
+    /// Told which checksum the cluster's version allows.
+    pub(crate) log: RaftLog,
+    /// Told which signature it allows.
+    pub(crate) signatures: Arc<Signatures>,
     /// The data directory.
     pub(crate) data: Arc<DataDir>,
     /// The replicated state.
@@ -60,6 +65,15 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
+    /// Uses the formats that every member understands at the cluster's version. The first ones always
+    /// work, so they are used if the version can't be read.
+    pub(crate) fn cluster_changed(&self) {
+        let version = unseal::records(&self.state).map_or(0, |records| records.cluster.version);
+        let is_fast = version >= Cluster::VERSION_WITH_FAST_HASHES;
+        self.log.use_crc(is_fast);
+        self.signatures.use_blake3(is_fast);
+    }
+
     /// Shares of a seal that was replaced must not stay in memory.
     fn seal_changed(&self) {
         let records = unseal::records(&self.state);
@@ -122,6 +136,9 @@ impl ApplyObserver for Observer {
             let keys = changed().filter(|(table, _)| key_index::TABLES.contains(table));
             self.key_index.changed(keys.map(|(_, id)| id));
         }
+        if applied.plain_changed.contains(&PlainName::Cluster) {
+            self.cluster_changed();
+        }
         if applied.plain_changed.contains(&PlainName::SealConfig) {
             self.lifecycle.formed();
             self.seal_changed();
@@ -164,6 +181,7 @@ impl ApplyObserver for Observer {
             Ok(None) => {}
             Err(error) => tracing::error!(%error, "can't read the installed state"),
         }
+        self.cluster_changed();
         self.members_changed();
         if let Ok(size) = strongroom_state::audit_size(&self.state.latest()) {
             self.audit_size.send_replace(size);

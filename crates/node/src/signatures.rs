@@ -1,18 +1,29 @@
-//! Verifies signatures of batches, for `apply` on every node and for admission on the leader, and
-//! those of snapshots and of lists of members.
+//! Signs batches. Verifies their signatures, for `apply` on every node and for admission on the leader,
+//! and those of snapshots and of lists of members.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use strongroom_crypto::{BatchSignature, verify_batch, verify_members, verify_snapshot};
+use strongroom_crypto::{
+    BatchSignature, verify_batch, verify_batch_blake3, verify_members, verify_snapshot,
+};
 use strongroom_format::store::{self, PlainName};
 use strongroom_model::{Cluster, Members};
 use strongroom_raft::{MemberListProofs, SnapshotProofs};
 use strongroom_state::VerifyBatch;
 use strongroom_storage::StateDb;
 
-use crate::{lifecycle::Lifecycle, unseal::RecordsError};
+use crate::{
+    lifecycle::{Lifecycle, Secrets},
+    unseal::RecordsError,
+};
 
 /// How many verified batches a node remembers. Each member's ledger has one in progress at a time,
 /// and `apply` meets them in the order of their admission.
@@ -23,33 +34,84 @@ const REMEMBERED: usize = 16;
 #[derive(Default)]
 pub(crate) struct Signatures {
     valid: Mutex<VecDeque<Verified>>,
+    with_blake3: AtomicBool,
+}
+
+/// The digest of a batch that is signed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Digest {
+    Sha256,
+    Blake3,
+}
+
+impl Digest {
+    fn verifies(self, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool {
+        match self {
+            Self::Sha256 => verify_batch(public_key, batch, signature).is_ok(),
+            Self::Blake3 => verify_batch_blake3(public_key, batch, signature).is_ok(),
+        }
+    }
 }
 
 /// A valid signature.
 struct Verified {
+    digest: Digest,
     public_key: [u8; 32],
     batch: Bytes,
     signature: Bytes,
 }
 
 impl Signatures {
-    /// Remembers a signature that this node has just made.
-    pub(crate) fn made(&self, public_key: [u8; 32], batch: &Bytes, signature: &BatchSignature) {
-        let signature = Bytes::copy_from_slice(signature);
-        self.remember(Verified { public_key, batch: batch.clone(), signature });
+    /// Sets whether every member verifies signatures with BLAKE3.
+    pub(crate) fn use_blake3(&self, may: bool) {
+        self.with_blake3.store(may, Ordering::Relaxed);
     }
 
-    /// Verifies the signature of a batch that is about to be proposed.
+    /// Both digests, first the one that this node signs.
+    fn digests(&self) -> [Digest; 2] {
+        if self.with_blake3.load(Ordering::Relaxed) {
+            [Digest::Blake3, Digest::Sha256]
+        } else {
+            [Digest::Sha256, Digest::Blake3]
+        }
+    }
+
+    /// Signs a batch of this node.
+    pub(crate) fn sign(&self, secrets: &Secrets, batch: &Bytes) -> BatchSignature {
+        let [digest, _] = self.digests();
+        let signature = match digest {
+            Digest::Sha256 => secrets.keyring().sign_batch(batch),
+            Digest::Blake3 => secrets.keyring().sign_batch_blake3(batch),
+        };
+        self.made(digest, secrets.cluster.batch_public_key, batch, &signature);
+        signature
+    }
+
+    /// Remembers a signature that this node has just made.
+    fn made(
+        &self,
+        digest: Digest,
+        public_key: [u8; 32],
+        batch: &Bytes,
+        signature: &BatchSignature,
+    ) {
+        let signature = Bytes::copy_from_slice(signature);
+        self.remember(Verified { digest, public_key, batch: batch.clone(), signature });
+    }
+
+    /// Verifies the signature of a batch that is about to be proposed. Either digest will do: its
+    /// sender may have applied the cluster's new version before this node.
     pub(crate) fn admits(&self, public_key: [u8; 32], batch: &Bytes, signature: &Bytes) -> bool {
         if self.valid.lock().iter().any(|known| known.is(&public_key, batch, signature)) {
             return true;
         }
-        let verifies = verify_batch(&public_key, batch, signature).is_ok();
-        if verifies {
+        let found =
+            self.digests().into_iter().find(|it| it.verifies(&public_key, batch, signature));
+        if let Some(digest) = found {
             let (batch, signature) = (batch.clone(), signature.clone());
-            self.remember(Verified { public_key, batch, signature });
+            self.remember(Verified { digest, public_key, batch, signature });
         }
-        verifies
+        found.is_some()
     }
 
     fn remember(&self, verified: Verified) {
@@ -60,11 +122,14 @@ impl Signatures {
         valid.push_back(verified);
     }
 
-    /// Whether exactly this signature is remembered; drops it then.
-    fn was_valid(&self, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool {
+    /// Verifies a signature, unless exactly this one is remembered; drops it then.
+    fn is_valid(&self, digest: Digest, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool {
         let mut valid = self.valid.lock();
-        let found = valid.iter().position(|known| known.is(public_key, batch, signature));
-        found.and_then(|position| valid.remove(position)).is_some()
+        let is_it =
+            |known: &Verified| known.digest == digest && known.is(public_key, batch, signature);
+        let remembered = valid.iter().position(is_it).and_then(|position| valid.remove(position));
+        drop(valid);
+        remembered.is_some() || digest.verifies(public_key, batch, signature)
     }
 }
 
@@ -76,8 +141,11 @@ impl Verified {
 
 impl VerifyBatch for Signatures {
     fn verifies(&self, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool {
-        self.was_valid(public_key, batch, signature)
-            || verify_batch(public_key, batch, signature).is_ok()
+        self.is_valid(Digest::Sha256, public_key, batch, signature)
+    }
+
+    fn verifies_blake3(&self, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool {
+        self.is_valid(Digest::Blake3, public_key, batch, signature)
     }
 }
 
@@ -151,7 +219,7 @@ impl MemberListProofs for MemberListSignatures {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_crypto::{BatchKey, batch_public_key, sign_batch};
+    use strongroom_crypto::{BatchKey, batch_public_key, sign_batch, sign_batch_blake3};
 
     use super::*;
 
@@ -179,11 +247,32 @@ mod tests {
     fn what_this_node_signed_is_not_verified_again() {
         let (batch, signature) = (Bytes::from_static(b"batch"), [7; 64]);
         let signatures = Signatures::default();
-        signatures.made([1; 32], &batch, &signature);
+        signatures.made(Digest::Sha256, [1; 32], &batch, &signature);
         assert!(signatures.admits([1; 32], &batch, &Bytes::copy_from_slice(&signature)));
         assert!(!signatures.admits([2; 32], &batch, &Bytes::copy_from_slice(&signature)));
         assert!(signatures.verifies(&[1; 32], &batch, &signature));
         assert!(!signatures.verifies(&[1; 32], &batch, &signature));
+    }
+
+    /// Otherwise a leader would apply what its followers refuse.
+    #[test]
+    fn an_admitted_signature_is_valid_only_with_its_own_digest() {
+        let key = BatchKey::init_with(|key| key.fill(1));
+        let (public_key, batch) = (batch_public_key(&key), Bytes::from_static(b"batch"));
+        let signed = [(sign_batch(&key, &batch), false), (sign_batch_blake3(&key, &batch), true)];
+        for ((signature, is_blake3), own) in
+            signed.into_iter().flat_map(|it| [(it, false), (it, true)])
+        {
+            let (signatures, signature) =
+                (Signatures::default(), Bytes::copy_from_slice(&signature));
+            signatures.use_blake3(own);
+            for _ in 0..2 {
+                assert!(signatures.admits(public_key, &batch, &signature));
+                assert_eq!(signatures.verifies(&public_key, &batch, &signature), !is_blake3);
+                assert!(signatures.admits(public_key, &batch, &signature));
+                assert_eq!(signatures.verifies_blake3(&public_key, &batch, &signature), is_blake3);
+            }
+        }
     }
 
     #[test]

@@ -22,12 +22,21 @@ use strongroom_format::store::{
 
 use crate::{TablesError, TablesReader, read};
 
+/// Cluster version from which on every member verifies signatures of BLAKE3 digests.
+const VERSION_WITH_BLAKE3: u32 = 9;
+
 /// Verifies signatures of batches. A pure function: every node, of every version, gets the same
 /// answer.
 pub trait VerifyBatch: Send + Sync {
     /// Whether `signature` is one of `batch` under the secret half of `public_key`. Either may be
     /// malformed.
     fn verifies(&self, public_key: &[u8], batch: &[u8], signature: &[u8]) -> bool;
+
+    /// The same for a signature of the batch's BLAKE3 digest. A node must implement it; tests that
+    /// make no such signatures need not.
+    fn verifies_blake3(&self, _public_key: &[u8], _batch: &[u8], _signature: &[u8]) -> bool {
+        false
+    }
 }
 
 /// The proposers whose batches are applied.
@@ -76,7 +85,9 @@ impl Proposers {
         let Some(record) = read::plain(tables, PlainName::Cluster)? else { return Ok(false) };
         // Fields that a later version added are skipped, as in `transaction`.
         let Ok(cluster) = ClusterRecord::decode(&record.value[..]) else { return Ok(false) };
-        Ok(verifier.verifies(&cluster.batch_public_key, batch, signature))
+        let (key, has_blake3) = (&cluster.batch_public_key, cluster.version >= VERSION_WITH_BLAKE3);
+        Ok((has_blake3 && verifier.verifies_blake3(key, batch, signature))
+            || verifier.verifies(key, batch, signature))
     }
 
     /// Whether `batch` may change the state without a signature.

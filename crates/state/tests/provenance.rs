@@ -26,6 +26,10 @@ impl VerifyBatch for Repeated {
     fn verifies(&self, public_key: &[u8], _: &[u8], signature: &[u8]) -> bool {
         public_key.len() == 32 && [public_key, public_key].concat() == signature
     }
+
+    fn verifies_blake3(&self, public_key: &[u8], _: &[u8], signature: &[u8]) -> bool {
+        [public_key, &[3; 32]].concat() == signature
+    }
 }
 
 const KEY: [u8; 32] = [5; 32];
@@ -178,4 +182,25 @@ fn whoever_speaks_in_a_nodes_name_stands_in_the_way_of_none_of_its_batches() {
     assert!(admitted(&log.apply(&records(9, vec![ceremony()]), Vec::new())));
     let applied = log.apply(&writes_a_row(9, 2), signature());
     assert!(admitted(&applied) && applied.proven);
+}
+
+#[test]
+fn signatures_with_blake3_count_only_once_every_member_verifies_them() {
+    let (first, second) = ([KEY, KEY].concat(), [KEY, [3; 32]].concat());
+    let mut log = Log::new();
+    assert!(admitted(&log.apply(&formation(1, 1, 0, 0), Vec::new())));
+    let used = |sequence| batch(sequence, Vec::new(), vec![transaction(1, 0, Vec::new())]);
+    for (sequence, version) in [(2, 8), (3, 9)] {
+        log.refuse(&used(sequence), second.clone());
+        let cluster =
+            ClusterRecord { batch_public_key: KEY.to_vec(), version, ..ClusterRecord::default() };
+        let revision = plain_record(&log.tables, PlainName::Cluster).unwrap().unwrap().revision;
+        let writes = vec![put_plain(PlainName::Cluster, &cluster.encode_to_vec())];
+        let guards = vec![plain(PlainName::Cluster, revision.0)];
+        let raise = batch(sequence, guards, vec![transaction(log.index, 1, writes)]);
+        assert!(admitted(&log.apply(&raise, first.clone())));
+    }
+    assert!(admitted(&log.apply(&used(4), second)));
+    assert!(admitted(&log.apply(&used(5), first)), "signed before the version rose");
+    log.refuse(&used(6), vec![3; 64]);
 }

@@ -155,6 +155,12 @@ impl RaftLog {
         });
     }
 
+    /// Sets whether further entries get a CRC, which is faster than their first checksum. Programs
+    /// that know no cluster version 9 can't open a log that ever had such an entry.
+    pub fn use_crc(&self, may: bool) {
+        self.handle.shared.database.use_crc(may);
+    }
+
     /// Saves a vote; durable when `done` receives `Ok`.
     pub fn save_vote(&self, vote: Vec<u8>, done: Done) {
         let vote = Bytes::from(vote);

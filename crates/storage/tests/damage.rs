@@ -336,8 +336,9 @@ fn newer_formats_of_log_and_state_are_refused_by_number() {
     let (hook, _) = recorder();
     let log = RaftLog::open(&directory, LogOptions::default(), hook.clone()).err().unwrap();
     let state = StateDb::open(&directory, StateOptions::default(), hook).err().unwrap();
-    for error in [log, state] {
-        assert!(matches!(error, StorageError::NewerFormat { found: 9, known: 1, .. }), "{error}");
+    for (error, newest) in [(log, 2), (state, 1)] {
+        let StorageError::NewerFormat { found: 9, known, .. } = error else { panic!("{error}") };
+        assert_eq!(known, newest);
         assert!(error.to_string().contains("newer version"), "{error}");
     }
 }

@@ -72,9 +72,7 @@ impl KeyringAuthority {
 impl BatchAuthority for KeyringAuthority {
     fn sign(&self, batch: &Bytes) -> Option<BatchSignature> {
         let secrets = self.lifecycle.secrets()?;
-        let signature = secrets.keyring().sign_batch(batch);
-        self.signatures.made(secrets.cluster.batch_public_key, batch, &signature);
-        Some(signature)
+        Some(self.signatures.sign(&secrets, batch))
     }
 }
 
@@ -211,7 +209,10 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
     let audit_size = watch::Sender::new(strongroom_state::audit_size(&state.latest())?);
     let (outcomes, members) =
         (Arc::new(Outcomes::new(config.node.id, boot)), member_lists(&state, &config)?);
+    let signatures = Arc::new(Signatures::default());
     let observer = Arc::new(Observer {
+        log: log.clone(),
+        signatures: Arc::clone(&signatures),
         data: Arc::clone(&data),
         state: state.clone(),
         lifecycle: Arc::clone(&lifecycle),
@@ -225,7 +226,8 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
         applied_time: Arc::new(strongroom_state::cluster_time(&state.latest())?.0.into()),
         metrics: Arc::clone(&metrics),
     });
-    let (observed, signatures) = (Arc::clone(&observer), Arc::new(Signatures::default()));
+    observer.cluster_changed();
+    let observed = Arc::clone(&observer);
     let raft = RaftNode::start(
         raft_config(&config, &data),
         log.clone(),

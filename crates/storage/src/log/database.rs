@@ -1,6 +1,10 @@
 //! The log database: opening, checking, reading and writing it.
 
-use std::{path::Path, time::Duration};
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use bytes::Bytes;
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, ReadOptions, WriteBatch};
@@ -8,7 +12,7 @@ use strongroom_format::LOG_FORMAT;
 
 use super::{
     LogEntry,
-    record::{self, FORMAT, Meta, PURGED, START, VOTE, entry_key},
+    record::{self, FORMAT, Format, Meta, PURGED, START, VOTE, entry_key},
     tail::Bounds,
     watermark::Mark,
 };
@@ -42,6 +46,10 @@ pub(super) struct Recovered {
 pub(super) struct LogDatabase {
     db: DB,
     manifest: Manifest,
+    /// Whether new entries get a CRC.
+    may_use_crc: AtomicBool,
+    /// Whether this run has written the format that says so.
+    has_crc_format: AtomicBool,
 }
 
 fn database_options() -> Result<Options, StorageError> {
@@ -68,7 +76,7 @@ impl LogDatabase {
         let wrap = |error| StorageError::database(directory, "creating the database", error);
         let db = DB::open(&options, directory).map_err(wrap)?;
         let mut batch = WriteBatch::new();
-        batch.put(FORMAT.key(), FORMAT.value(u64::from(LOG_FORMAT), &[]));
+        batch.put(FORMAT.key(), FORMAT.value(Format::Sha256 as u64, &[]));
         db.write_opt(batch, &options::synced()).map_err(wrap)?;
         Ok(Mark { sequence: db.latest_sequence_number(), ..Mark::default() })
     }
@@ -81,7 +89,7 @@ impl LogDatabase {
         options::check_files(&db)?;
         let manifest = Manifest::new(directory);
         manifest.note()?;
-        Ok(Self { db, manifest })
+        Ok(Self { db, manifest, may_use_crc: false.into(), has_crc_format: false.into() })
     }
 
     /// Reads the whole log. Checks that each value has its checksum, each entry follows the one
@@ -145,6 +153,28 @@ impl LogDatabase {
     /// How many writes the database has seen.
     pub(super) fn sequence(&self) -> u64 {
         self.db.latest_sequence_number()
+    }
+
+    /// Sets whether new entries get a CRC.
+    pub(super) fn use_crc(&self, may: bool) {
+        self.may_use_crc.store(may, Ordering::Relaxed);
+    }
+
+    /// Puts `entries` into `batch`; `starts`: they are the first of the log. The batch must be
+    /// written, or else no later one.
+    pub(super) fn append(&self, batch: &mut WriteBatch, entries: &[LogEntry], starts: bool) {
+        let with_crc = self.may_use_crc.load(Ordering::Relaxed);
+        let format = if with_crc { Format::Crc64 } else { Format::Sha256 };
+        // In the same write, so that an older program reports a newer format instead of damage.
+        if with_crc && !self.has_crc_format.swap(true, Ordering::Relaxed) {
+            batch.put(FORMAT.key(), FORMAT.value(format as u64, &[]));
+        }
+        if starts && let Some(first) = entries.first() {
+            batch.put(START.key(), START.value(first.index, &[]));
+        }
+        for entry in entries {
+            batch.put(entry_key(entry.index), entry.value(format));
+        }
     }
 
     /// Writes and syncs.
@@ -241,16 +271,6 @@ impl LogDatabase {
     }
 }
 
-/// Puts `entries` into `batch`; `starts`: they are the first of the log.
-pub(super) fn append(batch: &mut WriteBatch, entries: &[LogEntry], starts: bool) {
-    if starts && let Some(first) = entries.first() {
-        batch.put(START.key(), START.value(first.index, &[]));
-    }
-    for entry in entries {
-        batch.put(entry_key(entry.index), entry.value());
-    }
-}
-
 /// Puts the vote with this number into `batch`.
 pub(super) fn vote(batch: &mut WriteBatch, number: u64, vote: &[u8]) {
     batch.put(VOTE.key(), VOTE.value(number, vote));
@@ -280,6 +300,28 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_log_keeps_the_first_format_until_an_entry_has_a_crc() {
+        let root = tempfile::tempdir().unwrap();
+        LogDatabase::create(root.path()).unwrap();
+        let entry = |index| LogEntry { index, term: 1, payload: Bytes::from_static(b"entry") };
+        // A restarted node may append before it has applied the cluster's version again.
+        for (index, with_crc, of_entry, of_log) in
+            [(1, false, 1, 1), (2, true, 2, 2), (3, false, 1, 2), (4, true, 2, 2)]
+        {
+            let database = LogDatabase::open(root.path()).unwrap();
+            database.use_crc(with_crc);
+            let mut batch = WriteBatch::default();
+            database.append(&mut batch, &[entry(index)], index == 1);
+            database.write(batch).unwrap();
+            assert_eq!(database.db.get(entry_key(index)).unwrap().unwrap()[0], of_entry);
+            assert_eq!(database.meta(FORMAT).unwrap().unwrap().0, of_log);
+            assert_eq!(database.recover().unwrap().bounds.unwrap().next, index + 1);
+            let all: Vec<_> = (1..=index).map(entry).collect();
+            assert_eq!(database.read(1, u64::MAX, usize::MAX).unwrap(), all);
+        }
+    }
+
+    #[test]
     fn a_rewrite_is_not_done_before_the_old_files_are_gone() {
         let (soon, patience) = (Duration::from_millis(300), Duration::from_secs(30));
         let root = tempfile::tempdir().unwrap();
@@ -287,7 +329,7 @@ mod tests {
         let database = LogDatabase::open(root.path()).unwrap();
         let entry = |index| LogEntry { index, term: 1, payload: Bytes::from_static(b"secret") };
         let mut batch = WriteBatch::default();
-        append(&mut batch, &[entry(1), entry(2)], true);
+        database.append(&mut batch, &[entry(1), entry(2)], true);
         database.write(batch).unwrap();
         database.rewrite(patience).unwrap();
 

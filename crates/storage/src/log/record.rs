@@ -8,17 +8,21 @@
 //! | `00` ‖ `purged` | index purged through (8) ‖ bytes of the Raft layer |
 //! | `00` ‖ `vote` | number of this vote, from 1 (8) ‖ bytes of the Raft layer |
 //!
-//! A value is its format (1) ‖ body ‖ checksum (8): the first bytes of SHA-256 over key ‖ format ‖
-//! body. So a value that was corrupted in memory or in a cache, or found under another key, is
-//! detected. Integers are big endian.
+//! A value is its format (1) ‖ body ‖ checksum (8) of key ‖ format ‖ body. So a value that was
+//! corrupted in memory or in a cache, or found under another key, is detected. Integers are big
+//! endian.
+//!
+//! | format | checksum | used for |
+//! |---|---|---|
+//! | 1 | the first bytes of SHA-256 | every value |
+//! | 2 | CRC-64/NVME | entries, from cluster version 9 on (ADR 0053) |
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
+use crc_fast::CrcAlgorithm;
 
 use crate::error::{Damage, LogKey};
 
-/// Format of every value.
-const VALUE_FORMAT: u8 = 1;
 /// First byte of an entry's key.
 const ENTRY: u8 = 1;
 /// Bytes of a value's checksum.
@@ -35,6 +39,13 @@ pub(super) const START: Meta = Meta("start");
 pub(super) const PURGED: Meta = Meta("purged");
 /// Key of the vote.
 pub(super) const VOTE: Meta = Meta("vote");
+
+/// The format of a value. The database has the highest format of any value that it ever had.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Sha256 = 1,
+    Crc64 = 2,
+}
 
 /// One entry of the Raft log. The payload belongs to the Raft layer.
 #[derive(Clone, PartialEq, Eq)]
@@ -61,8 +72,8 @@ impl LogEntry {
     }
 
     /// Value under which it is stored.
-    pub(super) fn value(&self) -> Vec<u8> {
-        seal(&entry_key(self.index), &[&self.term.to_be_bytes(), &self.payload])
+    pub(super) fn value(&self, format: Format) -> Vec<u8> {
+        seal(format, &entry_key(self.index), &[&self.term.to_be_bytes(), &self.payload])
     }
 
     /// The entry in a key and value of the database.
@@ -90,7 +101,7 @@ impl Meta {
     }
 
     pub(super) fn value(self, number: u64, rest: &[u8]) -> Vec<u8> {
-        seal(&self.key(), &[&number.to_be_bytes(), rest])
+        seal(Format::Sha256, &self.key(), &[&number.to_be_bytes(), rest])
     }
 
     /// Number and further bytes of a stored value.
@@ -112,12 +123,12 @@ pub(super) fn entry_key(index: u64) -> [u8; 9] {
 /// Key beyond every entry's.
 pub(super) const ENTRIES_END: [u8; 1] = [ENTRY + 1];
 
-fn seal(key: &[u8], body: &[&[u8]]) -> Vec<u8> {
+fn seal(format: Format, key: &[u8], body: &[&[u8]]) -> Vec<u8> {
     let length: usize = body.iter().map(|part| part.len()).sum();
     let mut value = Vec::with_capacity(1 + length + CHECKSUM_BYTES);
-    value.push(VALUE_FORMAT);
+    value.push(format as u8);
     body.iter().for_each(|part| value.extend_from_slice(part));
-    let checksum = checksum(key, &value);
+    let checksum = checksum(format, key, &value);
     value.extend_from_slice(&checksum);
     value
 }
@@ -125,22 +136,29 @@ fn seal(key: &[u8], body: &[&[u8]]) -> Vec<u8> {
 fn open<'a>(name: LogKey, key: &[u8], value: &'a [u8]) -> Result<&'a [u8], Damage> {
     let damaged = Damage::Value { key: name };
     let (framed, found) = value.split_last_chunk().ok_or(damaged.clone())?;
-    if *found != checksum(key, framed) {
-        return Err(damaged);
-    }
-    match framed {
-        [VALUE_FORMAT, body @ ..] => Ok(body),
-        _ => Err(Damage::Shape),
-    }
+    let (format, body) = match framed {
+        [1, body @ ..] => (Format::Sha256, body),
+        [2, body @ ..] => (Format::Crc64, body),
+        _ => return Err(damaged),
+    };
+    if *found == checksum(format, key, framed) { Ok(body) } else { Err(damaged) }
 }
 
-/// Every byte of the log passes here. On processors without SHA instructions, AWS-LC is twice as fast
-/// as the crate `sha2`.
-fn checksum(key: &[u8], framed: &[u8]) -> [u8; CHECKSUM_BYTES] {
-    let mut context = digest::Context::new(&digest::SHA256);
-    context.update(key);
-    context.update(framed);
-    *context.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+fn checksum(format: Format, key: &[u8], framed: &[u8]) -> [u8; CHECKSUM_BYTES] {
+    match format {
+        Format::Sha256 => {
+            let mut context = digest::Context::new(&digest::SHA256);
+            context.update(key);
+            context.update(framed);
+            *context.finish().as_ref().first_chunk().expect("SHA-256 has 32 bytes")
+        }
+        Format::Crc64 => {
+            let mut crc = crc_fast::Digest::new(CrcAlgorithm::Crc64Nvme);
+            crc.update(key);
+            crc.update(framed);
+            crc.finalize().to_be_bytes()
+        }
+    }
 }
 
 #[cfg(test)]
@@ -151,28 +169,35 @@ mod tests {
         LogEntry { index: 7, term: 3, payload: Bytes::from_static(b"payload") }
     }
 
+    const FORMATS: [Format; 2] = [Format::Sha256, Format::Crc64];
+
     #[test]
-    fn every_flipped_bit_of_an_entry_is_refused() {
-        let value = entry().value();
-        for position in 0..value.len() {
-            for bit in 0..8 {
-                let mut flipped = value.clone();
-                flipped[position] ^= 1 << bit;
-                assert!(LogEntry::from_stored(&entry_key(7), &flipped).is_err());
+    fn every_changed_byte_of_an_entry_is_refused() {
+        for value in FORMATS.map(|format| entry().value(format)) {
+            for position in 0..value.len() {
+                for bits in 1..=u8::MAX {
+                    let mut changed = value.clone();
+                    changed[position] ^= bits;
+                    assert!(LogEntry::from_stored(&entry_key(7), &changed).is_err());
+                }
+                assert!(LogEntry::from_stored(&entry_key(7), &value[..position]).is_err());
             }
-            assert!(LogEntry::from_stored(&entry_key(7), &value[..position]).is_err());
         }
     }
 
     #[test]
     fn an_entry_under_another_index_is_refused() {
-        let moved = LogEntry::from_stored(&entry_key(8), &entry().value());
-        assert_eq!(moved, Err(Damage::Value { key: LogKey::Entry(8) }));
+        for format in FORMATS {
+            let moved = LogEntry::from_stored(&entry_key(8), &entry().value(format));
+            assert_eq!(moved, Err(Damage::Value { key: LogKey::Entry(8) }));
+        }
     }
 
     #[test]
     fn an_entry_and_a_vote_are_read_as_they_were_written() {
-        assert_eq!(LogEntry::from_stored(&entry_key(7), &entry().value()), Ok(entry()));
+        for format in FORMATS {
+            assert_eq!(LogEntry::from_stored(&entry_key(7), &entry().value(format)), Ok(entry()));
+        }
         let vote = VOTE.value(4, b"vote");
         assert_eq!(VOTE.read(&vote), Ok((4, Bytes::from_static(b"vote"))));
         assert!(PURGED.read(&vote).is_err());
@@ -180,7 +205,9 @@ mod tests {
 
     #[test]
     fn an_entry_has_its_frozen_bytes() {
-        let hex = data_encoding::HEXLOWER.encode(&entry().value());
-        assert_eq!(hex, include_str!("../../testdata/format/v1/log-entry.hex").trim());
+        let hex = |format| data_encoding::HEXLOWER.encode(&entry().value(format));
+        let first = include_str!("../../testdata/format/v1/log-entry.hex");
+        let second = include_str!("../../testdata/format/v2/log-entry.hex");
+        assert_eq!(FORMATS.map(hex), [first.trim(), second.trim()]);
     }
 }

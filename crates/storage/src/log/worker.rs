@@ -238,7 +238,7 @@ pub(super) struct Shared {
     pub(super) queue: Mutex<Queue>,
     /// One more than the newest index known to be committed.
     pub(super) committed: AtomicU64,
-    database: LogDatabase,
+    pub(super) database: LogDatabase,
     /// Something waits for the I/O thread, or it is to end.
     work: Condvar,
     /// The durable index rose, or the thread ended.
@@ -480,7 +480,9 @@ impl Shared {
         let mut batch = WriteBatch::default();
         for job in jobs {
             match &job.work {
-                Work::Append { entries, starts } => database::append(&mut batch, entries, *starts),
+                Work::Append { entries, starts } => {
+                    self.database.append(&mut batch, entries, *starts);
+                }
                 Work::Vote { number, vote } => {
                     mark.votes = *number;
                     database::vote(&mut batch, *number, vote);

@@ -17,7 +17,7 @@ fn on_disk() -> (TempDir, Shared, Told) {
     let entry = |index| LogEntry { index, term: 1, payload: payload.clone() };
     let entries: Vec<LogEntry> = (0..20).map(entry).collect();
     let mut batch = WriteBatch::default();
-    database::append(&mut batch, &entries, true);
+    database.append(&mut batch, &entries, true);
     database.write(batch).unwrap();
     let queue = Queue::new(database.recover().unwrap());
     let told = Told::default();
