@@ -1,7 +1,8 @@
 //! SHA-256, BLAKE3 and HMAC-SHA256 with a label in front.
 //!
-//! Input of each: `label ‖ 0x00 ‖ parts`; for BLAKE3, the one part is the digest of the message. Callers ensure that the parts of one label can be told
-//! apart: by fixed lengths, or by a length before each part.
+//! Input of each: `label ‖ 0x00 ‖ parts`; for BLAKE3, the one part is the digest of the message.
+//! Callers ensure that the parts of one label can be told apart: by fixed lengths, or by a length before
+//! each part.
 
 use aws_lc_rs::{
     digest::{self, SHA256},
