@@ -1,6 +1,7 @@
 //! The current program opens everything that earlier releases stored, and gives the same answers as
 //! they did.
 
+mod formats;
 mod resting;
 mod site;
 

@@ -23,11 +23,22 @@ use strongroom_wire::v1::{
 use crate::backups::restore;
 
 /// Nodes of every fixture.
-const NODES: u64 = 3;
+pub(super) const NODES: u64 = 3;
 /// Calls under way at a time.
 const TOGETHER: usize = 16;
 const PATIENCE: Duration = Duration::from_secs(60);
 const ROLES: [As; 3] = [As::Administrator, As::User, As::Auditor];
+
+/// The shares and the administrator's token of a release.
+pub(super) fn ceremony(fixture: &Fixture) -> Ceremony {
+    Ceremony {
+        shares: fixture.shares.clone(),
+        threshold: fixture.shares.len(),
+        administrator_token: fixture.tokens.administrator.clone(),
+        init_token: Vec::new(),
+        seal_epoch: 0,
+    }
+}
 
 /// A cluster on the data directories of a release.
 pub(super) struct Site {
@@ -77,13 +88,7 @@ impl Site {
     }
 
     async fn unsealed(folder: &Path, fixture: Fixture, cluster: Cluster) -> Self {
-        cluster.remember(Ceremony {
-            shares: fixture.shares.clone(),
-            threshold: fixture.shares.len(),
-            administrator_token: fixture.tokens.administrator.clone(),
-            init_token: Vec::new(),
-            seal_epoch: 0,
-        });
+        cluster.remember(ceremony(&fixture));
         cluster.unseal_all().await.unwrap();
         // One node replayed its whole Raft log, the others opened their state: the result is the
         // same.
