@@ -6,7 +6,13 @@ use clap::Parser;
 use strongroom_base::Plant;
 use strongroom_jepsen::schedule::Fault;
 
-use crate::{catalogue, network::Network, order::Order, origin, workloads::Workload};
+use crate::{
+    catalogue,
+    network::Network,
+    order::Order,
+    origin,
+    workloads::{Rotations, Workload},
+};
 
 /// Starts a real cluster, injects faults while callers use it, and checks what happened.
 #[derive(Debug, Parser)]
@@ -88,6 +94,7 @@ impl Arguments {
                 network: self.network,
                 seed: self.seed.unwrap_or(SHORT_SEED),
                 snapshot_every: None,
+                rotations: Rotations::Seldom,
             };
         }
         Order {
@@ -99,6 +106,7 @@ impl Arguments {
             network: self.network,
             seed: self.seed(),
             snapshot_every: None,
+            rotations: Rotations::Seldom,
         }
     }
 

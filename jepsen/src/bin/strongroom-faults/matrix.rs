@@ -23,7 +23,7 @@ use crate::{
     order::Order,
     origin,
     run::{self, Finished},
-    workloads::Workload,
+    workloads::{Rotations, Workload},
 };
 
 /// File for the results.
@@ -138,6 +138,7 @@ fn orders(time: Duration, seed: u64, network: Network) -> Vec<Order> {
             network,
             seed,
             snapshot_every: None,
+            rotations: Rotations::Seldom,
         })
         .collect()
 }

@@ -14,7 +14,11 @@ use strongroom_jepsen::{
 };
 
 use crate::{
-    finale::SWEEPS, nemesis::breaks_links, network::Network, stand::Stand, workloads::Workload,
+    finale::SWEEPS,
+    nemesis::breaks_links,
+    network::Network,
+    stand::Stand,
+    workloads::{Rotations, Workload},
 };
 
 /// A run, as requested by the arguments.
@@ -32,6 +36,7 @@ pub(crate) struct Order {
     pub(crate) seed: u64,
     /// Entries between snapshots. `None`: a small number, so that faults hit snapshots.
     pub(crate) snapshot_every: Option<u32>,
+    pub(crate) rotations: Rotations,
 }
 
 /// How long faults last, and the times between them, in milliseconds.
@@ -209,6 +214,7 @@ mod tests {
             network: Network::Proxy,
             seed: 1,
             snapshot_every: None,
+            rotations: Rotations::Seldom,
         }
     }
 

@@ -12,7 +12,12 @@ use strongroom_base::{PLANT_VARIABLE, Plant};
 use strongroom_jepsen::{run::Result as Ending, schedule::Fault};
 use strongroom_testkit::{Builder, FrontOptions, server_binary};
 
-use crate::{network::Network, order::Order, run, workloads::Workload};
+use crate::{
+    network::Network,
+    order::Order,
+    run,
+    workloads::{Rotations, Workload},
+};
 
 /// Variable with the path of the server that has planted bugs. `STRONGROOM_BIN` has the path of
 /// the ordinary one.
@@ -37,10 +42,12 @@ enum Course {
     Changes,
     /// Rights are taken away on nodes that are cut off, or get everything late.
     Rights,
+    /// Two callers rotate the barrier at nearly the same time, again and again.
+    Rotations,
 }
 
 impl Course {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Kills,
         Self::Links,
         Self::Latecomer,
@@ -49,6 +56,7 @@ impl Course {
         Self::Answers,
         Self::Changes,
         Self::Rights,
+        Self::Rotations,
     ];
 
     /// The run. It does not depend on the planted bug.
@@ -73,6 +81,7 @@ impl Course {
             Self::Answers => (vec![KeyState, Revoke], vec![Fault::LostAnswers], 90, ANSWERS_SEED),
             Self::Changes => (vec![KeySet, Members, Backup], vec![Fault::Kill], 40, CHANGES_SEED),
             Self::Rights => (vec![Workload::Rights], vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED),
+            Self::Rotations => (vec![KeyState, Rotation], vec![Fault::Kill], 30, ROTATIONS_SEED),
         };
         Order {
             name: name.to_owned(),
@@ -85,6 +94,7 @@ impl Course {
             seed,
             // A snapshot must neither restore nor conflict with what a log lost.
             snapshot_every: (self == Self::Kills).then_some(SELDOM),
+            rotations: if self == Self::Rotations { Rotations::Often } else { Rotations::Seldom },
         }
     }
 
@@ -98,6 +108,7 @@ impl Course {
             Self::Answers => "answers",
             Self::Changes => "changes",
             Self::Rights => "rights",
+            Self::Rotations => "rotations",
         }
     }
 }
@@ -116,6 +127,8 @@ const IMPORTS_SEED: u64 = 1;
 const ANSWERS_SEED: u64 = 1;
 /// Any seed works: the bugs show with the first change, and in every backup.
 const CHANGES_SEED: u64 = 1;
+/// Any seed works: the bug needs no fault.
+const ROTATIONS_SEED: u64 = 1;
 /// More entries than such a run has.
 const SELDOM: u32 = 1_000_000;
 
@@ -130,7 +143,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::ReleasedOnLocalState | Plant::KeysNotCompared => (Course::Links, "revoke"),
         Plant::RightsNotCompared => (Course::Rights, "revoke"),
         Plant::ReleasedBeforeCommit => (Course::Links, "audit"),
-        Plant::StaleKeyringAccepted => (Course::Links, "rotation"),
+        Plant::StaleKeyringAccepted => (Course::Rotations, "rotation"),
         Plant::SnapshotWithoutTable => (Course::Latecomer, "audit"),
         Plant::DeletedByOneClock => (Course::Clocks, "deletion"),
         Plant::ServiceKeyTwice => (Course::Clocks, "key set"),

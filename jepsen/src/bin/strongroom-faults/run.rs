@@ -205,7 +205,7 @@ async fn work(
 ) -> anyhow::Result<Vec<String>> {
     let began = Instant::now();
     let mut monitors = monitor::start(stand);
-    let mut callers = workloads::start(&order.workloads, stand);
+    let mut callers = workloads::start(&order.workloads, order.rotations, stand);
     nemesis::act(stand, schedule).await;
     tokio::time::sleep(order.time.saturating_sub(began.elapsed()).max(QUIET)).await;
     stand.stop_callers();

@@ -21,6 +21,7 @@ use std::sync::Arc;
 
 use tokio::task::JoinSet;
 
+pub(crate) use self::rotation::Rotations;
 use crate::stand::Stand;
 
 /// A kind of callers. To add one, extend this type and [`Workload::ALL`], and add a module.
@@ -131,7 +132,7 @@ impl Workload {
     }
 
     /// Starts its callers.
-    pub(crate) fn start(self, stand: &Arc<Stand>, callers: &mut JoinSet<()>) {
+    fn start(self, rotations: Rotations, stand: &Arc<Stand>, callers: &mut JoinSet<()>) {
         match self {
             Self::KeyState => key_state::start(stand, callers),
             Self::Revoke => revoke::start(stand, callers),
@@ -140,7 +141,7 @@ impl Workload {
             Self::KeySet => key_set::start(stand, callers),
             Self::Audit => audit::start(stand, callers),
             Self::Seal => seal::start(stand, callers),
-            Self::Rotation => rotation::start(stand, callers),
+            Self::Rotation => rotation::start(stand, rotations, callers),
             Self::KeyRotation => key_rotation::start(stand, callers),
             Self::Deletion => deletion::start(stand, callers),
             Self::ScheduledWork => scheduled_work::start(stand, callers),
@@ -152,11 +153,15 @@ impl Workload {
 }
 
 /// Starts the callers of these workloads, and those that every run has.
-pub(crate) fn start(workloads: &[Workload], stand: &Arc<Stand>) -> JoinSet<()> {
+pub(crate) fn start(
+    workloads: &[Workload],
+    rotations: Rotations,
+    stand: &Arc<Stand>,
+) -> JoinSet<()> {
     let mut callers = JoinSet::new();
     steady::start(stand, &mut callers);
     for workload in workloads {
-        workload.start(stand, &mut callers);
+        workload.start(rotations, stand, &mut callers);
     }
     callers
 }
