@@ -19,6 +19,7 @@ mod erasure;
 mod fuzz;
 mod generation;
 mod reader;
+mod resources;
 mod rewrite;
 mod runs;
 mod snapshot;
@@ -46,9 +47,7 @@ pub use self::{
     writer::SnapshotWriter,
 };
 use self::{
-    current::Current,
-    erasure::Erased,
-    generation::{Generation, Resources},
+    current::Current, erasure::Erased, generation::Generation, resources::Resources,
     snapshot::Snapshots,
 };
 use crate::{

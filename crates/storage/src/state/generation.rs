@@ -22,15 +22,14 @@ use std::{
 };
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB,
-    DBCompressionType, DataBlockIndexType, FlushOptions, LiveFile, Options, ReadOptions,
-    WriteBatch, WriteBufferManager, WriteOptions, checkpoint::Checkpoint,
+    ColumnFamily, DB, FlushOptions, LiveFile, ReadOptions, WriteBatch, WriteOptions,
+    checkpoint::Checkpoint,
 };
 use strongroom_base::ClusterId;
 use strongroom_format::STATE_FORMAT;
 use strongroom_state::{Order, Table};
 
-use super::StateOptions;
+use super::{StateOptions, resources::Resources};
 use crate::{
     error::{Damage, Fatal, StorageError},
     files,
@@ -44,88 +43,11 @@ const APPLIED: &[u8] = b"\0applied";
 const CLUSTER: &[u8] = b"\0cluster";
 /// Key of the database's format.
 const FORMAT: &[u8] = b"\0format";
-/// Most tables files held open at a time.
-const OPEN_FILES_MAX: i32 = 400;
-/// Bits per key of the filters: one read in a hundred for an absent key.
-const FILTER_BITS: f64 = 10.0;
-/// Share of a memtable for the filter of its keys, for tables in which `apply` looks up keys that
-/// are mostly absent.
-const MEMTABLE_FILTER: f64 = 0.02;
 
 /// Longest wait for readers of older states: most read a few rows.
 const READERS_PATIENCE: Duration = Duration::from_secs(1);
 /// Between two looks at whether they are gone.
 const READERS_LOOK: Duration = Duration::from_millis(5);
-
-/// Memory that all generations share.
-pub(super) struct Resources {
-    cache: Cache,
-    memtables: WriteBufferManager,
-    memtable_bytes: usize,
-}
-
-impl Resources {
-    pub(super) fn new(options: StateOptions) -> Self {
-        let StateOptions { cache_bytes, memtable_bytes } = options;
-        Self {
-            cache: Cache::new_lru_cache(cache_bytes),
-            memtables: WriteBufferManager::new_write_buffer_manager(memtable_bytes, false),
-            memtable_bytes,
-        }
-    }
-
-    pub(super) fn cache_bytes(&self) -> u64 {
-        self.cache.get_usage() as u64
-    }
-
-    fn database_options(&self) -> Result<Options, StorageError> {
-        let mut options = options::base()?;
-        options.set_atomic_flush(true);
-        options.create_missing_column_families(true);
-        options.set_write_buffer_manager(&self.memtables);
-        options.set_max_open_files(OPEN_FILES_MAX);
-        Ok(options)
-    }
-
-    /// Options of one table. Sealed bytes and hashes don't compress; indexes and filters are partitioned, so
-    /// that they fit in the bounded cache.
-    fn table_options(&self, table: Table) -> Result<Options, StorageError> {
-        let mut options = options::base()?;
-        options.set_write_buffer_size(self.memtable_bytes / 2);
-        options.set_arena_block_size(256 * 1024);
-        options.set_max_write_buffer_number(4);
-        options.set_compression_type(match table {
-            Table::Rows | Table::Bodies | Table::Tree => DBCompressionType::None,
-            _ => DBCompressionType::Lz4,
-        });
-        let mut blocks = BlockBasedOptions::default();
-        if matches!(table, Table::Rows | Table::Uses) {
-            options.set_memtable_whole_key_filtering(true);
-            options.set_memtable_prefix_bloom_ratio(MEMTABLE_FILTER);
-            blocks.set_data_block_index_type(DataBlockIndexType::BinaryAndHash);
-        }
-        blocks.set_block_cache(&self.cache);
-        blocks.set_bloom_filter(FILTER_BITS, false);
-        blocks.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
-        blocks.set_partition_filters(true);
-        blocks.set_cache_index_and_filter_blocks(true);
-        blocks.set_pin_l0_filter_and_index_blocks_in_cache(true);
-        options.set_block_based_table_factory(&blocks);
-        Ok(options)
-    }
-
-    fn open(&self, path: &Path, create: bool) -> Result<DB, StorageError> {
-        let mut options = self.database_options()?;
-        options.create_if_missing(create);
-        options.set_error_if_exists(create);
-        let families = Table::ALL
-            .iter()
-            .map(|table| Ok(ColumnFamilyDescriptor::new(table.name(), self.table_options(*table)?)))
-            .collect::<Result<Vec<_>, StorageError>>()?;
-        DB::open_cf_descriptors(&options, path, families)
-            .map_err(|error| StorageError::database(path, "opening the database", error))
-    }
-}
 
 /// An open generation.
 pub(super) struct Generation {
