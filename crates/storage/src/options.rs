@@ -24,13 +24,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// - RocksDB must not resume after a failed background write: see `error`. It still does so once a
 ///   full disk has room again: see [`check_background`].
 pub(crate) fn base() -> Result<Options, StorageError> {
-    let mut options = Options::default()
-        .get_options_from_string("max_bgerror_resume_count=0")
-        .map_err(|source| StorageError::Database {
-            path: Path::new("").to_owned(),
-            operation: "setting an option",
-            source,
-        })?;
+    let mut options = with(Options::default(), "max_bgerror_resume_count=0")?;
     options.set_paranoid_checks(true);
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_recycle_log_file_num(0);
@@ -42,6 +36,15 @@ pub(crate) fn base() -> Result<Options, StorageError> {
     options.set_max_manifest_file_size(4 * 1024 * 1024);
     options.set_bytes_per_sync(1024 * 1024);
     Ok(options)
+}
+
+/// Sets an option for which the library has no method.
+pub(crate) fn with(mut options: Options, setting: &str) -> Result<Options, StorageError> {
+    options.get_options_from_string(setting).map_err(|source| StorageError::Database {
+        path: Path::new("").to_owned(),
+        operation: "setting an option",
+        source,
+    })
 }
 
 /// A write that is synced before it returns.

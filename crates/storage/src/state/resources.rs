@@ -53,6 +53,12 @@ impl Resources {
     /// that they fit in the bounded cache.
     fn table_options(&self, table: Table) -> Result<Options, StorageError> {
         let mut options = options::base()?;
+        if only_grows(table) {
+            // After a reader has finished, RocksDB writes each file of the last level again to drop old
+            // values. These tables have none, and are most of the database.
+            let never = format!("bottommost_file_compaction_delay={}", u32::MAX);
+            options = options::with(options, &never)?;
+        }
         options.set_write_buffer_size(self.memtable_bytes / 2);
         options.set_arena_block_size(256 * 1024);
         options.set_max_write_buffer_number(4);
@@ -86,5 +92,43 @@ impl Resources {
             .collect::<Result<Vec<_>, StorageError>>()?;
         DB::open_cf_descriptors(&options, path, families)
             .map_err(|error| StorageError::database(path, "opening the database", error))
+    }
+}
+
+/// Whether entries of a table are never changed or deleted: those of the audit log.
+const fn only_grows(table: Table) -> bool {
+    matches!(
+        table,
+        Table::Leaves | Table::Bodies | Table::Tree | Table::LeavesByKey | Table::LeavesByPrincipal
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::WaitForCompactOptions;
+
+    use super::*;
+
+    /// Appends to `table` while readers come and go. Returns whether its first file is still in use.
+    fn keeps_its_first_file(table: Table) -> bool {
+        let root = tempfile::tempdir().unwrap();
+        let db = Resources::new(StateOptions::default()).open(root.path(), true).unwrap();
+        let family = db.cf_handle(table.name()).unwrap();
+        let mut first = None;
+        for number in 0_u64..12 {
+            db.put_cf(family, number.to_be_bytes(), b"value").unwrap();
+            db.flush_cf(family).unwrap();
+            first.get_or_insert_with(|| db.live_files().unwrap().remove(0).name);
+            drop(db.snapshot());
+            db.wait_for_compact(&WaitForCompactOptions::default()).unwrap();
+        }
+        db.live_files().unwrap().into_iter().any(|file| Some(file.name) == first)
+    }
+
+    #[test]
+    fn files_of_the_audit_log_are_written_once() {
+        assert!(keeps_its_first_file(Table::Leaves));
+        assert!(keeps_its_first_file(Table::Bodies));
+        assert!(!keeps_its_first_file(Table::Rows), "rows have old values to drop");
     }
 }
