@@ -79,6 +79,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".strongroom.peer.v1")
         // In one order for every reader: the canonical encryption context is sorted.
         .btree_map(".")
+        .codec_path("crate::codec::SmallBuffers")
         .skip_debug(REDACTED)
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

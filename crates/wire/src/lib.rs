@@ -4,6 +4,7 @@
 //! nothing is decided here. What carries plaintext, shares, tokens or an
 //! encryption context prints as its name alone (`Debug`).
 
+mod codec;
 mod redacted;
 
 /// The public interface, `strongroom.v1`.

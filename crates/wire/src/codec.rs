@@ -1,0 +1,39 @@
+//! How the generated clients and servers encode and decode messages.
+
+use std::marker::PhantomData;
+
+use prost::Message;
+use tonic::codec::{BufferSettings, Codec};
+use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
+
+/// First size of a buffer, which grows as needed. Most requests and answers fit.
+const BUFFER_BYTES: usize = 512;
+/// Messages of a stream are sent once they have this many bytes together: the library's default.
+const SEND_BYTES: usize = 32 * 1024;
+
+/// The library's codec with smaller buffers. Its own take 16 KiB for each call, so a few hundred calls
+/// in flight would displace everything else from the processor's cache.
+pub(crate) struct SmallBuffers<T, U>(PhantomData<(T, U)>);
+
+impl<T, U> Default for SmallBuffers<T, U> {
+    fn default() -> Self {
+        Self(PhantomData)
+    }
+}
+
+impl<T: Message + Send + 'static, U: Message + Default + Send + 'static> Codec
+    for SmallBuffers<T, U>
+{
+    type Encode = T;
+    type Decode = U;
+    type Encoder = ProstEncoder<T>;
+    type Decoder = ProstDecoder<U>;
+
+    fn encoder(&mut self) -> Self::Encoder {
+        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, SEND_BYTES))
+    }
+
+    fn decoder(&mut self) -> Self::Decoder {
+        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, SEND_BYTES))
+    }
+}
