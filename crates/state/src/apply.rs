@@ -5,7 +5,7 @@
 //! durable at once or not at all, together with the caller's record of having
 //! applied it.
 
-use prost::Message;
+use prost::{Message, bytes::Bytes};
 use strongroom_base::{AuditSequence, BootId, LogIndex, NodeId, Revision, UnixMillis, limits};
 use strongroom_format::{
     COMMAND_FORMAT,
@@ -82,6 +82,7 @@ pub fn apply(
             if bytes.len() > limits::BATCH_BYTES_MAX {
                 return refused(tables, stamp, RefusalCause::Malformed, None);
             }
+            let bytes = Bytes::from(bytes);
             if decoded.signature.is_empty() {
                 return apply_batch(tables, proposers, index, stamp, Lane::Unproven, &bytes);
             }
@@ -126,9 +127,10 @@ fn apply_batch(
     index: LogIndex,
     stamp: UnixMillis,
     lane: Lane,
-    bytes: &[u8],
+    bytes: &Bytes,
 ) -> Result<Applied, TablesError> {
-    let batch = match Batch::decode(bytes) {
+    // From a slice, the library would copy each leaf and body twice.
+    let batch = match Batch::decode(bytes.clone()) {
         Ok(batch) if is_understood(&batch, lane, bytes) => batch,
         _ => return refused(tables, stamp, RefusalCause::Undecodable, None),
     };
