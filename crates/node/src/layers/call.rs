@@ -319,9 +319,7 @@ where
             ending.code = code;
             drop(ending);
             tracing::debug!(?code, elapsed_us = start.elapsed().as_micros(), "answered");
-            if let Ok(mut value) = HeaderValue::from_str(&request_id.to_string()) {
-                // HTTP/2 would keep each id in its table of headers, in place of those that repeat.
-                value.set_sensitive(true);
+            if let Ok(value) = HeaderValue::from_str(&request_id.to_string()) {
                 response.headers_mut().insert(metadata::REQUEST_ID, value);
             }
             leader_share.tell(response.headers_mut());
