@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-#[path = "front/support/mod.rs"]
+#[path = "it/support/mod.rs"]
 mod support;
 
 use support::{Caller, Node, Pki, addresses, front};

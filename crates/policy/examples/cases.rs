@@ -2,7 +2,7 @@
 //! `compare.mjs` holds them against another program, and has the command.
 #![allow(clippy::print_stdout, clippy::unwrap_used, reason = "a tool for tests")]
 
-#[path = "../tests/common/mod.rs"]
+#[path = "../tests/it/common/mod.rs"]
 mod common;
 
 use std::collections::BTreeMap;

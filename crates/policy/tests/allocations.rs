@@ -1,6 +1,7 @@
 //! What a decision costs: the use of a key makes one each time.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "it/common/mod.rs"]
 mod common;
 
 use common::Facts;

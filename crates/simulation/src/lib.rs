@@ -26,7 +26,7 @@
     reason = "it is a test: what panics is a finding, and a replay is told"
 )]
 
-#[path = "../../state/tests/support/build.rs"]
+#[path = "../../state/tests/it/support/build.rs"]
 #[allow(dead_code, unreachable_pub, reason = "shared with the tests of `state`")]
 mod build;
 mod laws;

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+#[path = "it/support/mod.rs"]
 mod support;
 
 use std::{

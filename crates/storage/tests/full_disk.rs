@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests measure")]
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests; the child tells its parent")]
 
+#[path = "it/support/mod.rs"]
 mod support;
 
 use std::{

@@ -10,7 +10,6 @@
 //! | [`AwsClient`] | does the same by the protocol of AWS KMS, and of S3 |
 //! | [`Gateway`] | an S3 gateway of a cluster |
 //! | [`load`] | many concurrent callers, and the result of each call |
-//! | [`Disk`] | the state on the disk of a stopped node |
 //! | [`fixture`] | stored data of a release, which later programs must open |
 //! | [`faults`] | torn and flipped bytes, full and hung disks |
 //! | [`ObjectStore`] | a small S3-compatible store, which can misbehave |
@@ -34,7 +33,6 @@ mod binary;
 mod caller;
 mod clock;
 mod cluster;
-mod disk;
 mod endpoints;
 pub mod evidence;
 pub mod faults;
@@ -64,7 +62,6 @@ pub use binary::server_binary;
 pub use caller::{Caller, Explain, Failure, StatusExt, request_with_id};
 pub use clock::Clock;
 pub use cluster::{Builder, Ceremony, Cluster, Tenant, turn};
-pub use disk::Disk;
 pub use front::{Front, FrontOptions};
 pub use gateway::Gateway;
 pub use monitor::{Metrics, RaftView, SealView, Status};

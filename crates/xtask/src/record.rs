@@ -25,8 +25,7 @@ const RUSTDOC: &str = "crates/xtask/rustdoc-json";
 const CRATES: [&str; 1] = ["strongroom-client"];
 /// Names of tests that check records end with one of these words. The tests for the protocol are in
 /// a file `interface.rs`, all others beside the code.
-const TESTS: [&str; 8] =
-    ["test", "--workspace", "--lib", "--bins", "--test", "interface", "--", "_as_recorded"];
+const TESTS: [&str; 7] = ["test", "--workspace", "--lib", "--test", "it", "--", "_as_recorded"];
 
 /// Adds new items to the records.
 pub(crate) fn run() -> anyhow::Result<bool> {

@@ -7,7 +7,7 @@ use strongroom_crypto::{BatchKey, Entropy, batch_public_key, sign_backup};
 use strongroom_format::store::{PlainName, PlainVersion, PlainWrite, guard::Expect, write::Target};
 use strongroom_model::Cluster as ClusterRecord;
 use strongroom_testkit::{
-    Caller, Cluster, Disk, Explain as _, Link, Node, StatusExt as _, Tenant, Who, load::Load,
+    Caller, Cluster, Explain as _, Link, Node, StatusExt as _, Tenant, Who, load::Load,
     rounds::rounds, server_binary,
 };
 use strongroom_wire::v1::{
@@ -16,7 +16,7 @@ use strongroom_wire::v1::{
 };
 use tonic::{Code, Status};
 
-use crate::disk_tampering::forged_command;
+use crate::{disk::Disk, disk_tampering::forged_command};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 /// Bytes in one call.

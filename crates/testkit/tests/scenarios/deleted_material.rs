@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use strongroom_state::Table;
 use strongroom_testkit::{
-    Caller, Clock, Cluster, Disk, Explain as _, StatusExt as _,
+    Caller, Clock, Cluster, Explain as _, StatusExt as _,
     scan::{Canary, Scanner},
     wait,
 };
@@ -12,6 +12,8 @@ use strongroom_wire::v1::{
     DescribeKeyRequest, EraseDeletedRequest, EventFilter, ListEventsRequest,
     RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest,
 };
+
+use crate::disk::Disk;
 
 const PATIENCE: Duration = Duration::from_secs(180);
 const DAY_SECONDS: i64 = 86_400;

@@ -17,10 +17,10 @@ use strongroom_format::store::{
     Write, command::Body, guard::Expect, write::Target,
 };
 use strongroom_state::{Entry, Table, layout};
-use strongroom_testkit::{Cluster, Disk, Explain as _, Node, Tenant, faults::copy_folder, wait};
+use strongroom_testkit::{Cluster, Explain as _, Node, Tenant, faults::copy_folder, wait};
 use strongroom_wire::v1::{ListEventsRequest, Role, TakeSnapshotRequest};
 
-use crate::membership;
+use crate::{disk::Disk, membership};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 /// Exit code of a node whose state is not the cluster's.

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use strongroom_testkit::{Cluster, Disk, Explain as _, Node, load::Load, rounds::rounds};
+use strongroom_testkit::{Cluster, Explain as _, Node, load::Load, rounds::rounds};
 use strongroom_wire::v1::TakeSnapshotRequest;
+
+use crate::disk::Disk;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 

@@ -11,14 +11,14 @@ use strongroom_format::store::{
     AuditRecord, Batch, Command, Guard, PlainName, PlainVersion, PlainWrite, RowAbsent, RowWrite,
     Transaction, Write, command::Body, guard::Expect, write::Target,
 };
-use strongroom_testkit::{
-    Caller, Cluster, Disk, Explain as _, Node, PeerCaller, Who, evidence, wait,
+use strongroom_testkit::{Caller, Cluster, Explain as _, Node, PeerCaller, Who, evidence, wait};
+use strongroom_wire::{
+    peer::{ProposeRequest, RaftRequest, not_proposed::Cause, propose_response::Result as Answer},
+    v1::Event,
 };
-use strongroom_wire::peer::{
-    ProposeRequest, RaftRequest, not_proposed::Cause, propose_response::Result as Answer,
-};
-use strongroom_wire::v1::Event;
 use uuid::Uuid;
+
+use crate::disk::Disk;
 
 fn batch(node_id: u64, sequence: u64, transaction: Transaction, guards: Vec<Guard>) -> Vec<u8> {
     let batch = Batch {

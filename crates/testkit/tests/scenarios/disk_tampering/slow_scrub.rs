@@ -4,12 +4,13 @@
 use std::{fs, path::PathBuf, process::Command, time::Duration};
 
 use strongroom_state::Table;
-use strongroom_testkit::{Cluster, Disk, Explain as _, Node};
+use strongroom_testkit::{Cluster, Explain as _, Node};
 use strongroom_wire::v1::KeyState;
 use tempfile::TempDir;
 use tonic::Code;
 
 use super::{PATIENCE, convicted, put_back, rob};
+use crate::disk::Disk;
 
 /// The deadline of calls that must not succeed.
 const SHORT: Duration = Duration::from_secs(2);

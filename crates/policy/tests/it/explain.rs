@@ -1,0 +1,123 @@
+//! Explanations: which statement decided, or what is missing.
+
+use strongroom_policy::{
+    Action, Caller, Document, Grant, Key, Kind, Policies, Request, Source, Value, decide, trace,
+};
+
+use crate::common::Facts;
+
+const ROLE: &str = "arn:aws:iam::111122223333:role/team/app";
+const SESSION: &str = "arn:aws:sts::111122223333:assumed-role/app/one";
+const KEY: &str = "arn:aws:kms:eu-1:111122223333:key/1234";
+
+fn parse(kind: Kind, statements: &str) -> Document {
+    let text = format!(r#"{{"Version": "2012-10-17", "Statement": {statements}}}"#);
+    Document::parse(kind, text.as_bytes()).unwrap()
+}
+
+#[test]
+fn a_decision_names_what_it_rests_on() {
+    let identity = parse(
+        Kind::Managed,
+        r#"[{"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"},
+            {"Sid": "Use", "Effect": "Allow", "Action": "kms:Decrypt", "Resource": "*"},
+            {"Sid": "Never", "Effect": "Deny", "Action": "kms:Sign", "Resource": "*"}]"#,
+    );
+    let key = parse(
+        Kind::Key,
+        r#"[{"Sid": "Delegate to IAM", "Effect": "Allow", "Principal": {"AWS": "111122223333"},
+            "Action": "kms:*", "Resource": "*"}]"#,
+    );
+    let grant = Grant::new("g-1", ROLE, None, ["GenerateMac"], None).unwrap();
+    let policies = Policies {
+        identity: &[Source { name: "AppPolicy", document: &identity }],
+        resource: Some(Source { name: "the key policy", document: &key }),
+        grants: &[&grant],
+        ..Policies::default()
+    };
+    let explain = |action| {
+        let caller = Caller::RoleSession { role: ROLE, session: SESSION };
+        let request = Request { caller, action, resource: KEY, values: &Facts::default() };
+        let decision = decide(&request, &policies);
+        let message = decision.denial().map(|denial| denial.message(&request).to_string());
+        (decision.to_string(), message.unwrap_or_default())
+    };
+    let start = format!("User: {SESSION} is not authorized to perform");
+    assert_eq!(
+        explain(Action::Decrypt).0,
+        "allowed by statement 1 (`Use`) of AppPolicy, and statement 0 (`Delegate to IAM`) of the \
+         key policy"
+    );
+    assert_eq!(explain(Action::GenerateMac).0, "allowed by grant g-1");
+    let (decision, message) = explain(Action::Sign);
+    assert_eq!(decision, "denied by statement 2 (`Never`) of AppPolicy");
+    let end = "with an explicit deny in an identity-based policy";
+    assert_eq!(message, format!("{start}: kms:Sign on resource: {KEY} {end}"));
+    let (decision, message) = explain(Action::Verify);
+    assert_eq!(decision, "denied: no identity-based policy allows it");
+    let end = "because no identity-based policy allows the kms:Verify action";
+    assert_eq!(message, format!("{start}: kms:Verify on resource: {KEY} {end}"));
+}
+
+#[test]
+fn a_trace_says_why_each_statement_does_not_apply() {
+    let identity = parse(
+        Kind::Managed,
+        r#"[{"Effect": "Allow", "Action": "kms:Encrypt", "Resource": "*"},
+            {"Effect": "Allow", "Action": "kms:*", "Resource": "arn:aws:kms:*:*:key/5*"},
+            {"Sid": "Team", "Effect": "Allow", "Action": "kms:*", "Resource": "*", "Condition":
+                {"StringEquals": {"aws:ResourceTag/team": "shop"}}}]"#,
+    );
+    let key = parse(
+        Kind::Key,
+        r#"[{"Effect": "Allow", "Principal": {"Service": "x.example.com"}, "Action": "*",
+            "Resource": "*"},
+            {"Effect": "Deny", "Principal": "*", "Action": "kms:Decrypt", "Resource": "*"}]"#,
+    );
+    let policies = Policies {
+        identity: &[Source { name: "A", document: &identity }],
+        resource: Some(Source { name: "K", document: &key }),
+        ..Policies::default()
+    };
+    let request = Request {
+        caller: Caller::RoleSession { role: ROLE, session: SESSION },
+        action: Action::Decrypt,
+        resource: KEY,
+        values: &Facts::parse("aws:ResourceTag/team=web"),
+    };
+    let lines: Vec<_> = trace(&request, &policies).iter().map(ToString::to_string).collect();
+    assert_eq!(
+        lines,
+        [
+            "statement 0 of A (allow): is about other actions",
+            "statement 1 of A (allow): is about other resources",
+            "statement 2 (`Team`) of A (allow): its condition on `aws:ResourceTag/team` is false",
+            "statement 0 of K (allow): is about other principals",
+            "statement 1 of K (deny): applies",
+        ]
+    );
+}
+
+#[test]
+fn a_caller_has_the_condition_keys_that_follow_from_it() {
+    let session = Caller::RoleSession { role: ROLE, session: SESSION };
+    assert_eq!(session.value(Key::PrincipalArn), Some(ROLE.into()));
+    assert_eq!(session.value(Key::PrincipalAccount), Some("111122223333".into()));
+    assert_eq!(session.value(Key::PrincipalType), Some("AssumedRole".into()));
+    assert_eq!(session.value(Key::Username), None);
+    let user = Caller::User { arn: "arn:aws:iam::111122223333:user/path/alice" };
+    assert_eq!(user.value(Key::Username), Some("alice".into()));
+    let service = Caller::Service { name: "backup.example.com" };
+    assert_eq!(service.value(Key::PrincipalIsAwsService), Some(Value::Bool(true)));
+    assert_eq!(service.value(Key::PrincipalArn), None);
+    assert_eq!(service.value(Key::PrincipalServiceName), Some("backup.example.com".into()));
+}
+
+#[test]
+fn what_traces_may_show_has_no_names_and_no_values() {
+    let document = parse(Kind::Managed, r#"{"Effect": "Deny", "Action": "*", "Resource": "*"}"#);
+    assert_eq!(format!("{document:?}"), "a managed policy with statements: 1");
+    let grant = Grant::new("g-1", ROLE, None, ["Decrypt"], None).unwrap();
+    assert_eq!(format!("{grant:?}"), "grant g-1");
+    assert_eq!(format!("{:?}", Value::from("secret")), "a text");
+}

@@ -1,0 +1,11 @@
+//! Tests of the crate `policy` through its public interface.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod common;
+mod explain;
+mod hostile;
+mod managed;
+mod manual;
+mod rules;
+mod second;

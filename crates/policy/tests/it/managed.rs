@@ -1,0 +1,156 @@
+//! Managed policies, and the roles of bearer tokens as policies.
+
+use std::collections::BTreeSet;
+
+use strongroom_policy::{
+    Action, Caller, Decision, Document, Kind, MANAGED, Managed, Needs, Policies, Request, Resource,
+    Source, decide, default_key_policy, keeps_control, needs,
+};
+
+use crate::common::Facts;
+
+const KEY: &str = "arn:aws:kms:local:000000000000:key/1234abcd-12ab-34cd-56ef-1234567890ab";
+const ROLE: &str = "arn:aws:iam::000000000000:role/worker";
+const CALLER: Caller<'_> = Caller::User { arn: "arn:aws:iam::000000000000:user/alice" };
+
+fn default_policy() -> Document {
+    let text = default_key_policy("aws", "000000000000");
+    Document::parse(Kind::Key, text.as_bytes()).unwrap()
+}
+
+/// Whether a user with this policy can do something, with a key that has the default policy, or with a
+/// role that trusts the account.
+fn allows(managed: &Managed, action: Action) -> bool {
+    let (document, key) = (managed.document(), default_policy());
+    let trust = br#"{"Statement": {"Effect": "Allow", "Principal": {"AWS": "000000000000"},
+        "Action": "sts:AssumeRole"}}"#;
+    let trust = Document::parse(Kind::Trust, trust).unwrap();
+    let (resource, of_resource) = match action.resource() {
+        Resource::Any => ("*", &key),
+        Resource::Role => (ROLE, &trust),
+        _ => (KEY, &key),
+    };
+    let policies = Policies {
+        identity: &[Source { name: managed.name, document: &document }],
+        resource: Some(Source { name: "resource", document: of_resource }),
+        ..Policies::default()
+    };
+    let request = Request { caller: CALLER, action, resource, values: &Facts::default() };
+    decide(&request, &policies).is_allowed()
+}
+
+#[test]
+fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
+    let table = include_str!("../../testdata/roles.txt");
+    let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(" | ")).skip(1).collect();
+    assert_eq!(rows.len(), 129);
+    for (role, name) in
+        [("administrator", "AdministratorRole"), ("user", "UserRole"), ("auditor", "AuditorRole")]
+    {
+        let managed = Managed::find(name).unwrap();
+        let mut allowed = BTreeSet::<Action>::new();
+        for (operation, roles) in &rows {
+            let Some(Needs::Actions(actions)) = needs(operation) else { panic!("{operation}") };
+            let expected = roles.split(' ').any(|own| own == role);
+            let found = actions.iter().all(|action| allows(managed, *action));
+            assert_eq!(found, expected, "{role}: {operation}");
+            allowed.extend(actions.iter().filter(|_| expected));
+        }
+        // And nothing beyond these operations.
+        let more = Action::ALL
+            .iter()
+            .find(|action| allows(managed, **action) && !allowed.contains(action));
+        assert_eq!(more, None, "{role}");
+    }
+}
+
+#[test]
+fn duties_are_separate() {
+    let find = |name| Managed::find(name).unwrap();
+    let (keys, users) = (find("KeyAdministrator"), find("KeyUser"));
+    let (auditor, operator) = (find("Auditor"), find("Operator"));
+    for action in Action::ALL {
+        let together = [keys, users].iter().all(|managed| allows(managed, *action));
+        // Everybody may replace their own token.
+        let harmless = *action == Action::RenewToken
+            || matches!(
+                action.access(),
+                strongroom_policy::AccessLevel::Read | strongroom_policy::AccessLevel::List
+            );
+        assert!(!together || harmless, "{action}");
+        assert!(!allows(auditor, *action) || harmless, "{action}");
+        let of_cluster = !action.name().starts_with("kms:");
+        assert!(!allows(operator, *action) || of_cluster, "{action}");
+    }
+    assert!(allows(keys, Action::PutKeyPolicy) && allows(users, Action::Decrypt));
+    assert!(allows(auditor, Action::ListEvents) && allows(operator, Action::ReplaceMember));
+}
+
+#[test]
+fn a_key_administrator_can_not_let_itself_use_a_key() {
+    let document = Managed::find("KeyAdministrator").unwrap().document();
+    let text = br#"{"Statement": {"Effect": "Allow", "Principal": {"AWS":
+        "arn:aws:iam::000000000000:user/alice"}, "Action": "kms:*", "Resource": "*"}}"#;
+    let key = Document::parse(Kind::Key, text).unwrap();
+    let policies = Policies {
+        identity: &[Source { name: "KeyAdministrator", document: &document }],
+        resource: Some(Source { name: "key", document: &key }),
+        ..Policies::default()
+    };
+    let values = &Facts::default();
+    let request = Request { caller: CALLER, action: Action::Decrypt, resource: KEY, values };
+    let decision = decide(&request, &policies);
+    let expected = "denied by statement 1 (`NeverUseThem`) of KeyAdministrator";
+    assert_eq!(decision.to_string(), expected);
+    let request = Request { action: Action::PutKeyPolicy, ..request };
+    assert!(matches!(decide(&request, &policies), Decision::Allowed(_)));
+}
+
+#[test]
+fn names_and_descriptions_of_managed_policies_are_complete() {
+    let names: BTreeSet<_> = MANAGED.iter().map(|managed| managed.name).collect();
+    assert_eq!(names.len(), MANAGED.len());
+    for managed in MANAGED {
+        assert!(managed.description.ends_with('.'));
+        assert!(managed.document().size() > 0);
+    }
+    assert_eq!(Managed::find("Nobody"), None);
+}
+
+#[test]
+fn a_key_policy_that_locks_out_its_author_is_found() {
+    let administrator = Managed::find("KeyAdministrator").unwrap().document();
+    let user = Managed::find("KeyUser").unwrap().document();
+    let keeps = |identity: &Document, new_policy: &str, values: &str| {
+        let current = default_policy();
+        let policies = Policies {
+            identity: &[Source { name: "identity", document: identity }],
+            resource: Some(Source { name: "key", document: &current }),
+            ..Policies::default()
+        };
+        let values = &Facts::parse(values);
+        // The creation of a key with a policy is checked in the same way.
+        let request = Request { caller: CALLER, action: Action::CreateKey, resource: KEY, values };
+        let new_policy = Document::parse(Kind::Key, new_policy.as_bytes()).unwrap();
+        let denial = keeps_control(&request, &policies, &new_policy).err()?.denial;
+        Some(Decision::Denied(denial).to_string())
+    };
+    let default = default_key_policy("aws", "000000000000");
+    assert_eq!(keeps(&administrator, &default, "-"), None);
+    let denied = keeps(&user, &default, "-").unwrap();
+    assert_eq!(denied, "denied: no identity-based policy allows it");
+
+    let policy = |who: &str, action: &str, more: &str| {
+        format!(
+            r#"{{"Statement": {{"Effect": "Allow", "Principal": {{"AWS":
+                "arn:aws:iam::000000000000:{who}"}}, "Action": "{action}", "Resource": "*"{more}}}}}"#
+        )
+    };
+    assert_eq!(keeps(&user, &policy("user/alice", "kms:*", ""), "-"), None);
+    assert!(keeps(&administrator, &policy("user/bob", "kms:*", ""), "-").is_some());
+    assert!(keeps(&administrator, &policy("root", "kms:Decrypt", ""), "-").is_some());
+    let network = r#", "Condition": {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}}"#;
+    let policy = policy("user/alice", "kms:*", network);
+    assert_eq!(keeps(&administrator, &policy, "aws:SourceIp=192.0.2.7"), None);
+    assert!(keeps(&administrator, &policy, "aws:SourceIp=198.51.100.1").is_some());
+}

@@ -1,0 +1,9 @@
+//! Tests of the crate `jepsen` through its public interface.
+
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+mod law_notations;
+mod law_simulation;
+mod law_wgl;
+mod published;
+mod testdata;
