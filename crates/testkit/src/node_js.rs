@@ -6,7 +6,7 @@ use std::{
     process::Command,
 };
 
-use crate::python::run;
+use crate::python::{lock, run};
 
 /// A folder with the packages that `source/package-lock.json` names, and with the scripts in `source`. `directory`
 /// keeps the packages for later runs.
@@ -15,12 +15,16 @@ use crate::python::run;
 ///
 /// When a package can't be installed.
 pub fn environment(directory: &Path, source: &Path) -> io::Result<PathBuf> {
-    fs::create_dir_all(directory)?;
+    let _one_at_a_time = lock(directory)?;
     for entry in fs::read_dir(source)? {
         let path = entry?.path();
         let extension = path.extension().and_then(|extension| extension.to_str());
         if let (Some("json" | "mjs"), Some(name)) = (extension, path.file_name()) {
-            fs::copy(&path, directory.join(name))?;
+            // Another test may be reading the copy.
+            let (text, copy) = (fs::read(&path)?, directory.join(name));
+            if fs::read(&copy).ok().as_ref() != Some(&text) {
+                fs::write(copy, text)?;
+            }
         }
     }
     let (wanted, made) = (fs::read(source.join("package-lock.json"))?, directory.join("made"));

@@ -4,7 +4,6 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     process::{Command, Stdio},
-    sync::Mutex,
 };
 
 /// Runs a command to its end; its error output says what went wrong.
@@ -21,6 +20,14 @@ pub fn run(command: &mut Command) -> io::Result<()> {
     Err(io::Error::other(format!("{command:?} failed: {why}")))
 }
 
+/// Waits until no other test installs into `directory`, and keeps others out until the file is dropped.
+pub(crate) fn lock(directory: &Path) -> io::Result<fs::File> {
+    fs::create_dir_all(directory)?;
+    let file = fs::File::create(directory.with_extension("lock"))?;
+    file.lock()?;
+    Ok(file)
+}
+
 /// The folder with the programs of an environment that has the packages of `requirements`, a file for `pip`.
 /// `directory` keeps the environment for later runs.
 ///
@@ -28,8 +35,7 @@ pub fn run(command: &mut Command) -> io::Result<()> {
 ///
 /// When a package can't be installed.
 pub fn environment(directory: &Path, requirements: &Path) -> io::Result<PathBuf> {
-    static MAKING: Mutex<()> = Mutex::new(());
-    let _one_at_a_time = MAKING.lock();
+    let _one_at_a_time = lock(directory)?;
     let (programs, made) = (directory.join("bin"), directory.join("made"));
     let wanted = fs::read_to_string(requirements)?;
     if fs::read_to_string(&made).is_ok_and(|installed| installed == wanted) {

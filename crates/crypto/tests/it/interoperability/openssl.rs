@@ -1,9 +1,6 @@
 //! The program `openssl`, from version 3.0 on. These versions have neither Ed25519ph nor ML-DSA.
 
-use std::{
-    path::{Path, PathBuf},
-    process::Command,
-};
+use std::process::Command;
 
 use strongroom_crypto::{EncryptionAlgorithm, MacAlgorithm, MessageType, SigningAlgorithm};
 
@@ -11,7 +8,7 @@ use super::{How, Other};
 
 /// The program, and a directory for its files.
 pub(crate) struct OpenSsl {
-    directory: PathBuf,
+    directory: tempfile::TempDir,
 }
 
 impl OpenSsl {
@@ -22,14 +19,11 @@ impl OpenSsl {
         });
         let version = String::from_utf8_lossy(&version.stdout).into_owned();
         assert!(!version.contains(" 1."), "openssl 3.0 or newer is needed, not {version}");
-        let name = format!("openssl-{:?}", std::thread::current().id());
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
-        std::fs::create_dir_all(&directory).unwrap();
-        Self { directory }
+        Self { directory: tempfile::tempdir().unwrap() }
     }
 
     fn file(&self, name: &str, bytes: &[u8]) -> String {
-        let path = self.directory.join(name);
+        let path = self.directory.path().join(name);
         std::fs::write(&path, bytes).unwrap();
         path.to_str().unwrap().to_owned()
     }
