@@ -26,6 +26,7 @@ use strongroom_state::{Table, Tables, TablesReader};
 use strongroom_storage::{
     FatalHook, LogEntry, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
 };
+use strongroom_testkit::skip;
 use support::{copy, entries, entry, log, open, state, wait};
 
 const CHILD: &str = "STORAGE_FULL_DISK_CHILD";
@@ -70,7 +71,7 @@ fn run_on_own_disk(test: &str, directory: &Path, size_mib: u32) -> Option<String
             .output()
     };
     if !run(Path::new("true"), &[]).is_ok_and(|tried| tried.status.success()) {
-        println!("skipped: a process can't have a disk of its own here");
+        skip("a process can't have a disk of its own here");
         return None;
     }
     let child = run(&env::current_exe().unwrap(), &["--exact", test, "--nocapture"]).unwrap();

@@ -17,6 +17,7 @@
 //! | [`Volume`] | a disk that hangs, is full, fails its syncs, or loses data that was not synced |
 //! | [`hostile`] | sends requests that no client library would send |
 //! | [`python`], [`node_js`] | install other implementations |
+//! | [`skip`] | reports a test that this machine can't run |
 //! | [`scan`] | searches files of every kind for secrets |
 //!
 //! There are no fixed sleeps: everything that takes time is waited for as a state, with a limit
@@ -54,6 +55,7 @@ mod proxy;
 pub mod python;
 pub mod rounds;
 pub mod scan;
+mod skip;
 mod volume;
 pub mod wait;
 
@@ -72,4 +74,5 @@ pub use peer::PeerCaller;
 pub use pki::{Pki, Who};
 pub use ports::free_address;
 pub use proxy::{Link, Proxy};
+pub use skip::{skip, skip_if_alone, skip_without};
 pub use volume::{SyncError, Volume};

@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn members_are_reached_at_their_addresses_and_nothing_stays_behind() {
         if let Some(why) = Namespaces::missing() {
-            println!("skipped: {why}");
+            crate::skip(why);
             return;
         }
         let namespaces = Namespaces::create(&[1, 2]).unwrap();

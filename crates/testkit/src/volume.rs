@@ -182,7 +182,7 @@ mod tests {
         match Volume::mount(&folder.path().join("disk"), &folder.path().join("behind")) {
             Ok(volume) => Some((folder, volume)),
             Err(error) => {
-                println!("skipped: {error:#}");
+                crate::skip(error);
                 None
             }
         }

@@ -8,7 +8,7 @@
 //! | `porcupine/test_data/kv/*-{ok,bad}.txt` | a map of texts, in EDN |
 //! | `knossos/data/cas-register/{good,bad}/*.edn` | a register, in EDN |
 
-#![allow(clippy::print_stdout, reason = "says what was not checked")]
+#![allow(clippy::print_stdout, reason = "says what was checked")]
 
 mod knossos;
 mod porcupine;
@@ -19,22 +19,18 @@ use std::{
 };
 
 use strongroom_jepsen::wgl::{Event, Model, Search, search};
+use strongroom_testkit::skip;
 
 /// No history of the folder needs a tenth of it.
 const CONFIGURATIONS_MAX: usize = 3_000_000;
 
-/// The folder; none where the variable is not set or names no folder.
+/// The folder; `None` if the variable is not set.
 fn folder() -> Option<PathBuf> {
-    let Some(path) = env::var_os("STRONGROOM_HISTORIES") else {
-        println!("STRONGROOM_HISTORIES is not set: published histories are not checked");
-        return None;
-    };
-    let path = PathBuf::from(path);
-    if !path.is_dir() {
-        println!("STRONGROOM_HISTORIES names no folder: published histories are not checked");
-        return None;
+    let folder = env::var_os("STRONGROOM_HISTORIES").map(PathBuf::from);
+    if folder.is_none() {
+        skip("STRONGROOM_HISTORIES is not set");
     }
-    Some(path)
+    folder
 }
 
 /// Files of a folder with this ending, sorted; never none.

@@ -4,8 +4,7 @@
 //! The others are the program `openssl`, and `cryptography` and PyCryptodome for Python. The Python
 //! packages are in an environment that the test creates once, in the build directory
 //! (`requirements.txt`). If one of them can't be installed the tests fail and say so; with
-//! `STRONGROOM_ALONE=1` they pass without it, and also say so.
-#![allow(clippy::print_stderr, reason = "whoever runs without the others is told")]
+//! `STRONGROOM_ALONE=1` they are skipped.
 
 mod openssl;
 mod python;
@@ -17,6 +16,7 @@ use strongroom_crypto::{
     MessageType, SigningAlgorithm, decapsulate, decrypt_rsa, derive_shared_secret, encrypt_rsa,
     generate_mac, sign, verify,
 };
+use strongroom_testkit::skip_if_alone;
 
 use self::{openssl::OpenSsl, python::Python};
 
@@ -53,8 +53,7 @@ impl Entropy for Counter {
 
 /// Runs with each of the others, unless the test was told to run alone.
 fn with_others(test: impl Fn(&mut dyn Other)) {
-    if std::env::var_os("STRONGROOM_ALONE").is_some() {
-        eprintln!("STRONGROOM_ALONE is set: nothing is held against other implementations");
+    if skip_if_alone() {
         return;
     }
     test(&mut OpenSsl::find());
@@ -185,7 +184,7 @@ fn macs_are_the_same_on_both_sides() {
 /// `cryptography` has ML-KEM-768 and ML-KEM-1024, `openssl` before 3.5 has no ML-KEM.
 #[test]
 fn secrets_encapsulated_there_are_found_here() {
-    if std::env::var_os("STRONGROOM_ALONE").is_some() {
+    if skip_if_alone() {
         return;
     }
     let mut python = Python::start();
@@ -200,7 +199,7 @@ fn secrets_encapsulated_there_are_found_here() {
 /// public key.
 #[test]
 fn data_key_pairs_are_read_there() {
-    if std::env::var_os("STRONGROOM_ALONE").is_some() {
+    if skip_if_alone() {
         return;
     }
     let mut python = Python::start();

@@ -14,6 +14,7 @@ use strongroom_testkit::{
     Cluster, Explain as _, StatusExt as _,
     load::Load,
     scan::{Canary, Finding, Layer, Scanner},
+    skip,
 };
 use strongroom_wire::v1::{
     CreateAliasRequest, CreateKeyRequest, GenerateRandomRequest, ReEncryptRequest, Role,
@@ -173,7 +174,7 @@ async fn a_sealed_nodes_memory_holds_no_key() {
     let scanner = Scanner::new(&keys);
     let image = cluster.folder().join("memory");
     if let Err(error) = places::memory_image(node.pid().unwrap(), &image) {
-        println!("skipped: the memory of a process can't be read here: {error:#}");
+        skip(format_args!("the memory of a process can't be read here: {error:#}"));
         cluster.finish().await.unwrap();
         return;
     }

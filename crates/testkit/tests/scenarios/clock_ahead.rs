@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use strongroom_testkit::{Builder, Clock, Cluster, Node, StatusExt as _, wait};
+use strongroom_testkit::{Builder, Clock, Cluster, Node, StatusExt as _, skip, wait};
 use strongroom_wire::v1::{CreateTokenRequest, ListKeysRequest, NodeStatusRequest, Role};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ fn with_clocks(
     let mut clocks = Vec::new();
     for (node, seconds) in (1..).zip(ahead) {
         let Some(clock) = Clock::create(folder.join(format!("clock-{node}"))).unwrap() else {
-            println!("skipped: libfaketime is not installed");
+            skip("libfaketime is not installed");
             return None;
         };
         clock.set(*seconds).unwrap();

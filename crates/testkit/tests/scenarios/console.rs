@@ -5,7 +5,9 @@ use std::{
     process::{Command, Stdio},
 };
 
-use strongroom_testkit::{Cluster, Who, free_address, node_js, server_binary};
+use strongroom_testkit::{
+    Cluster, Who, free_address, node_js, server_binary, skip_if_alone, skip_without,
+};
 
 /// Where browsers are on the path, and what they are called there.
 const BROWSERS: [&str; 3] = ["chromium", "chromium-browser", "google-chrome"];
@@ -58,8 +60,7 @@ impl Provider {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
-    if std::env::var_os("STRONGROOM_ALONE").is_some() {
-        println!("STRONGROOM_ALONE is set: no browser was run");
+    if skip_if_alone() || skip_without("node") {
         return;
     }
     let advice = "STRONGROOM_ALONE=1 runs the tests without it";

@@ -6,7 +6,7 @@ use strongroom_state::Table;
 use strongroom_testkit::{
     Caller, Clock, Cluster, Explain as _, StatusExt as _,
     scan::{Canary, Scanner},
-    wait,
+    skip, wait,
 };
 use strongroom_wire::v1::{
     DescribeKeyRequest, EraseDeletedRequest, EventFilter, ListEventsRequest,
@@ -63,7 +63,7 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     for node in 1..=3 {
         let clock = Clock::create(folder.path().join(format!("clock-{node}"))).unwrap();
         let Some(clock) = clock else {
-            println!("skipped: libfaketime is not installed");
+            skip("libfaketime is not installed");
             return;
         };
         for (name, value) in clock.environment() {

@@ -16,7 +16,7 @@ use strongroom_testkit::{
     faults::{Mount, copy_folder, files_under, flip, kind_of, tear},
     load::Load,
     rounds::{rounds, seed},
-    wait,
+    skip, wait,
 };
 use strongroom_wire::v1::{TakeSnapshotRequest, TransferLeaderRequest};
 
@@ -252,7 +252,7 @@ fn mounted(result: anyhow::Result<Mount>) -> Option<Mount> {
     match result {
         Ok(mount) => Some(mount),
         Err(error) => {
-            println!("skipped: no file system can be mounted here: {error:#}");
+            skip(format_args!("no file system can be mounted here: {error:#}"));
             None
         }
     }

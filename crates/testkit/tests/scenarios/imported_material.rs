@@ -9,7 +9,7 @@ use strongroom_state::Table;
 use strongroom_testkit::{
     Caller, Cluster, Explain as _, Node,
     scan::{Canary, Scanner},
-    wait,
+    skip, wait,
 };
 use strongroom_wire::v1::{
     self, CreateKeyRequest, DeleteImportedKeyMaterialRequest, EraseDeletedRequest, ExpirationModel,
@@ -189,7 +189,7 @@ async fn imported_material_is_in_no_file_and_leaves_memory_when_it_is_deleted() 
             true
         }
         Err(error) => {
-            println!("skipped: the memory of a process can't be read here: {error:#}");
+            skip(format_args!("the memory of a process can't be read here: {error:#}"));
             false
         }
     };

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, path::Path, process::Command, time::Duratio
 
 use data_encoding::BASE64_MIME;
 use strongroom_crypto::{KeyMaterial, KeySpec, MacAlgorithm, WrappingAlgorithm, generate_mac};
-use strongroom_testkit::{Caller, Clock, Cluster, Explain as _, StatusExt as _, wait};
+use strongroom_testkit::{Caller, Clock, Cluster, Explain as _, StatusExt as _, skip, wait};
 use strongroom_wire::v1::{
     CreateKeyRequest, DeleteImportedKeyMaterialRequest, ExpirationModel, GenerateMacRequest,
     GetParametersForImportRequest, GetParametersForImportResponse, GetPublicKeyRequest,
@@ -192,7 +192,7 @@ async fn material_that_ended_or_was_deleted_is_restored_by_the_same_only() {
     for node in 1..=3 {
         let clock = Clock::create(folder.path().join(format!("clock-{node}"))).unwrap();
         let Some(clock) = clock else {
-            println!("skipped: libfaketime is not installed");
+            skip("libfaketime is not installed");
             return;
         };
         for (name, value) in clock.environment() {

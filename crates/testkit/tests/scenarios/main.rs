@@ -1,11 +1,11 @@
 //! The guarantees of Strongroom, each as a scenario on real nodes.
 //!
-//! One file per claim; one cluster at a time. The default number of rounds is low, so that all
-//! scenarios take minutes; `STRONGROOM_ROUNDS` raises it. A scenario that fails keeps its logs and
-//! data and prints their location.
+//! One file per claim, and one cluster at a time in each process. The default number of rounds is
+//! low; `STRONGROOM_ROUNDS` raises it. A scenario that fails keeps its logs and data and prints
+//! their location.
 
 #![allow(clippy::unwrap_used, reason = "tests")]
-#![allow(clippy::print_stdout, reason = "what a machine can't do is said, not hidden")]
+#![allow(clippy::print_stdout, reason = "scenarios print what they measured")]
 #![allow(clippy::disallowed_methods, reason = "tests measure and draw")]
 
 mod administrators;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use strongroom_testkit::{
     Builder, Cluster, Explain as _, Link, Namespaces, StatusExt as _, evidence, load::Load,
-    rounds::rounds, wait,
+    rounds::rounds, skip, wait,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -17,7 +17,7 @@ async fn a_leader_cut_off_releases_nothing_and_the_others_go_on() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_behind_a_firewall_releases_nothing_and_the_others_go_on() {
     if let Some(why) = Namespaces::missing() {
-        println!("skipped: {why}");
+        skip(why);
         return;
     }
     cut_leaders_off(Cluster::builder("firewall").namespaces()).await;

@@ -2,7 +2,7 @@
 //! what is wrong.
 //!
 //! Their packages come from the registries, once. Without those a test fails and says so; with
-//! `STRONGROOM_ALONE=1` it passes without them.
+//! `STRONGROOM_ALONE=1` it is skipped.
 
 use std::{
     env, fs, io,
@@ -12,15 +12,15 @@ use std::{
     time::Instant,
 };
 
-use strongroom_testkit::{AwsClient, Cluster, node_js, python, server_binary};
+use strongroom_testkit::{
+    AwsClient, Cluster, node_js, python, server_binary, skip_if_alone, skip_without,
+};
 
 pub(crate) struct Programs {
     /// Their source.
     source: PathBuf,
     /// `PATH` with the installed programs first.
     path: String,
-    /// Where Node.js finds its packages.
-    modules: PathBuf,
 }
 
 impl Programs {
@@ -31,17 +31,15 @@ impl Programs {
             let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
             let installed = python::environment(&directory, &source.join("requirements.txt"))?;
             let path = format!("{}:{}", installed.display(), env::var("PATH").unwrap());
-            let modules = node_js::environment(&directory.join("modules"), &source)?;
-            Ok(Programs { source, path, modules })
+            Ok(Programs { source, path })
         });
-        if env::var_os("STRONGROOM_ALONE").is_some() {
-            println!("STRONGROOM_ALONE is set: no program for AWS was run");
+        if skip_if_alone() {
             return None;
         }
         Some(INSTALLED.as_ref().unwrap_or_else(|error| {
             panic!(
                 "programs for AWS can't be had: {error}\nThey need python3 with its module venv, \
-                 PyPI and the npm registry, once. STRONGROOM_ALONE=1 runs the tests without them."
+                 and PyPI once. STRONGROOM_ALONE=1 runs the tests without them."
             )
         }))
     }
@@ -67,6 +65,13 @@ impl Programs {
     ) {
         let mut failed = Vec::new();
         for program in programs.iter().map(AsRef::as_ref) {
+            let needed = match program {
+                "sops.py" => Some("sops"),
+                _ => program.ends_with(".mjs").then_some("node"),
+            };
+            if needed.is_some_and(skip_without) {
+                continue;
+            }
             let (began, mut command) = (Instant::now(), self.command(program, cluster, client));
             let Output { status, stdout, stderr } =
                 tokio::task::block_in_place(|| command.env(name, value).output().unwrap());
@@ -83,8 +88,12 @@ impl Programs {
 
     fn command(&self, program: &str, cluster: &Cluster, client: &AwsClient) -> Command {
         let (interpreter, folder) = match program.ends_with(".mjs") {
-            true => ("node", &self.modules),
-            false => ("python", &self.source),
+            true => {
+                let modules = Path::new(env!("CARGO_TARGET_TMPDIR")).join("client-modules");
+                let installed = node_js::environment(&modules, &self.source);
+                ("node", installed.expect("the packages come from the npm registry, once"))
+            }
+            false => ("python", self.source.clone()),
         };
         let mut command = Command::new(interpreter);
         command.arg(program).current_dir(folder).stdin(Stdio::null());

@@ -9,6 +9,7 @@ use site::Site;
 use strongroom_testkit::{
     Clock,
     fixture::{Fixture, objects},
+    skip,
 };
 
 const DAY_SECONDS: i64 = 86_400;
@@ -50,7 +51,7 @@ async fn what_every_release_stored_opens_years_later() {
     for folder in Fixture::folders().unwrap() {
         let clocks = tempfile::tempdir().unwrap();
         let Some(clock) = Clock::create(clocks.path().join("clock")).unwrap() else {
-            println!("skipped: libfaketime is not installed");
+            skip("libfaketime is not installed");
             return;
         };
         clock.set(i64::from(LATER_DAYS) * DAY_SECONDS).unwrap();

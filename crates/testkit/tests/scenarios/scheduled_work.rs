@@ -10,7 +10,7 @@ use std::{
 };
 
 use strongroom_testkit::{
-    Caller, Clock, Cluster, Explain as _, evidence, load::Load, rounds::rounds, wait,
+    Caller, Clock, Cluster, Explain as _, evidence, load::Load, rounds::rounds, skip, wait,
 };
 use strongroom_wire::v1::{EnableKeyRotationRequest, EventFilter, NodeStatusRequest};
 use tokio::task::JoinSet;
@@ -58,7 +58,7 @@ async fn keys_that_come_due_together_are_rotated_once_each_through_kills_and_cal
     for node in 1..=3 {
         let clock = Clock::create(folder.path().join(format!("clock-{node}"))).unwrap();
         let Some(clock) = clock else {
-            println!("skipped: libfaketime is not installed");
+            skip("libfaketime is not installed");
             return;
         };
         for (name, value) in clock.environment() {

@@ -2,18 +2,18 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use strongroom_testkit::{Cluster, evidence, server_binary, wait};
+use strongroom_testkit::{Cluster, evidence, server_binary, skip, wait};
 
 use crate::no_failed_calls::Callers;
 
 const PATIENCE: Duration = Duration::from_secs(60);
-/// The program of an earlier release. `cargo xtask upgrade` builds it and sets this.
+/// The program of an earlier release. `cargo xtask test upgrade` builds it and sets this.
 const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
 
 fn earlier() -> Option<OsString> {
     let program = std::env::var_os(EARLIER);
     if program.is_none() {
-        println!("not tested here: `cargo xtask upgrade` builds the program of an earlier release");
+        skip("`cargo xtask test upgrade` builds the program of an earlier release");
     }
     program
 }

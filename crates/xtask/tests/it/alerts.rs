@@ -3,14 +3,15 @@
 //! If `promtool` is not installed, the test extracts it once from Debian's package into the
 //! build directory, because installing the package would start a server. If that fails, the
 //! test fails too, unless `STRONGROOM_ALONE=1` is set.
-#![allow(clippy::print_stderr, reason = "says that the test was skipped")]
 
 use std::{
     collections::BTreeSet,
-    env, fs,
+    fs,
     path::{Path, PathBuf},
     process::Command,
 };
+
+use strongroom_testkit::skip_if_alone;
 
 const RULES: &str = "strongroom-alerts.yml";
 const TESTS: &str = "strongroom-alerts.test.yml";
@@ -52,8 +53,7 @@ fn promtool() -> Result<PathBuf, String> {
 
 #[test]
 fn alerts_fire_when_they_should_and_their_words_are_right() {
-    if env::var_os("STRONGROOM_ALONE").is_some() {
-        eprintln!("STRONGROOM_ALONE is set: alerts are not tested");
+    if skip_if_alone() {
         return;
     }
     let promtool = promtool().unwrap_or_else(|error| {

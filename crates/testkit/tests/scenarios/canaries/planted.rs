@@ -12,7 +12,10 @@ use strongroom_state::{Table, Tables as _};
 use strongroom_storage::{
     DataDir, Done, FatalHook, LogEntry, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
 };
-use strongroom_testkit::scan::{self, Canary, Layer, Scanner};
+use strongroom_testkit::{
+    scan::{self, Canary, Layer, Scanner},
+    skip,
+};
 
 use super::places;
 
@@ -127,15 +130,15 @@ fn a_canary_is_found_in_a_core_file_and_in_memory() {
     child.wait().unwrap();
     match found {
         Ok(found) => assert!(!found.is_empty(), "not found in memory"),
-        Err(error) => println!("skipped: memory can't be read here: {error:#}"),
+        Err(error) => skip(format_args!("memory can't be read here: {error:#}")),
     }
     let Some(cores) = places::core_folder(folder.path()) else {
-        println!("skipped: this system hands core files to a program");
+        skip("this system hands core files to a program");
         return;
     };
     let cores = places::cores_in(&cores, child.id());
     if cores.is_empty() {
-        println!("skipped: this system writes no core files");
+        skip("this system writes no core files");
     }
     for core in cores {
         assert!(!scanner.file(&core).unwrap().is_empty(), "not found in {}", core.display());

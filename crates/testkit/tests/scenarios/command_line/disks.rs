@@ -8,7 +8,7 @@ use std::{
 };
 
 use rustix::fs::{CWD, Mode, mkfifoat};
-use strongroom_testkit::{Volume, turn};
+use strongroom_testkit::{Volume, skip, turn};
 
 use super::{call::field, make_certificates, saved::saved_again, site::Site, start};
 
@@ -26,7 +26,7 @@ fn stick(site: &Site) -> Option<Volume> {
             Some(volume)
         }
         Err(error) => {
-            println!("skipped: {error:#}");
+            skip(error);
             None
         }
     }

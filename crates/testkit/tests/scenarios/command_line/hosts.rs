@@ -14,7 +14,7 @@ use std::{
     process::Command,
 };
 
-use strongroom_testkit::{turn, wait};
+use strongroom_testkit::{skip_if_alone, turn, wait};
 
 use super::{
     ADMINISTRATOR, START,
@@ -35,8 +35,7 @@ const SYSTEMD_BYTES_MAX: usize = 1024 * 1024;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disk_waits_for_the_cluster_at_boot_and_stays_locked_once_its_key_is_disabled() {
-    if std::env::var_os("STRONGROOM_ALONE").is_some() {
-        println!("STRONGROOM_ALONE is set: cryptsetup was not run");
+    if skip_if_alone() {
         return;
     }
     let _turn = turn().await;
