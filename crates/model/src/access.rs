@@ -1,8 +1,24 @@
-//! Decides who the caller is: the only place for that. [`crate::rights`] decides what it may do.
+//! Decides who the caller is: the only place for that. [`crate::access::rights`] decides what it may do.
 //!
 //! Authentication reads the rows on which the caller's credentials depend: for a token those of the token,
 //! its principal, the principal's roles, and the state of the token's role. They are in the read set of
 //! all decisions for the caller, so that a change of any of them supersedes an attempt in progress.
+
+pub(crate) mod access_keys;
+pub(crate) mod approvals;
+pub(crate) mod grants;
+pub(crate) mod groups;
+pub(crate) mod identity_providers;
+pub(crate) mod key_policies;
+pub(crate) mod objects;
+pub(crate) mod policies;
+pub(crate) mod principals;
+pub(crate) mod rights;
+pub(crate) mod sessions;
+pub(crate) mod simulate;
+pub(crate) mod tokens;
+pub(crate) mod trust;
+pub(crate) mod users;
 
 use std::{net::IpAddr, sync::Arc};
 
@@ -11,15 +27,19 @@ use strongroom_crypto::{AccessKey, AccessKeyId, AccessKeySecret};
 
 use crate::{
     Role,
+    access::{
+        identity_providers::{WebIdentity, by_web_identity},
+        principals::{PrincipalName, by_name},
+        sessions::Session,
+    },
     cluster::Cluster,
     decision::Basis,
     errors::Refusal,
-    identity_providers::{WebIdentity, by_web_identity},
-    principals::{PrincipalName, by_name},
-    read::{Found, ReadError, ReadSet},
-    rows::{Attachments, Principal, PrincipalKind, RoleState, Row, Token, UserAccessKey},
-    sessions::{self, Session},
-    tables::{RowId, RowTable},
+    rows::{
+        Attachments, Principal, PrincipalKind, RoleState, Row, Token, UserAccessKey,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
 };
 
 /// What shows that a caller has the secret of an access key.

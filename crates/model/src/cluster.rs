@@ -2,12 +2,21 @@
 //!
 //! Fixed by `init` and replicated in plaintext. Only upgrades and restores change it.
 
+pub(crate) mod backups;
+pub(crate) mod care;
+pub(crate) mod ceremony;
+pub(crate) mod certificates;
+pub(crate) mod emergency;
+pub(crate) mod members;
+pub(crate) mod partition;
+pub(crate) mod rekey;
+
 use std::fmt::Write as _;
 
 use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Revision};
 use strongroom_format::{self as format, FormatError, store};
 
-use crate::{partition::Partition, rows::PrincipalKind};
+use crate::{cluster::partition::Partition, rows::PrincipalKind};
 
 /// Identity of the cluster (plain record `CLUSTER`).
 #[derive(Clone, Debug, PartialEq, Eq)]

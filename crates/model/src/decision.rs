@@ -14,16 +14,19 @@ use strongroom_crypto::{
 use strongroom_format::store::{EpochKind, PlainName};
 
 use crate::{
-    access::Authenticated,
+    access::{
+        Authenticated,
+        principals::{PrincipalName, PrincipalReference, by_name, look_up},
+    },
     cluster::Cluster,
     errors::Refusal,
-    events::EventDraft,
-    facts,
+    events::{EventDraft, facts},
     keys::{KeyReference, current_material},
-    principals::{PrincipalName, PrincipalReference, by_name, look_up},
-    read::{Found, Opened, ReadError, ReadSet, Rows},
-    rows::{Approver, Key, Principal, PrincipalKind, Row, TypedRow},
-    tables::{RowId, RowTable},
+    rows::{
+        Approver, Key, Principal, PrincipalKind, Row, TypedRow,
+        read::{Found, Opened, ReadError, ReadSet, Rows},
+        tables::{RowId, RowTable},
+    },
 };
 
 /// What nodes do with the index key: it turns names and tokens into row ids, and seals the records of
@@ -177,7 +180,7 @@ pub(crate) struct Reading<'a> {
     approval: Approval,
 }
 
-/// Whether a second person has a say in a change ([`crate::approvals`]).
+/// Whether a second person has a say in a change ([`crate::access::approvals`]).
 #[derive(Default)]
 pub(crate) enum Approval {
     /// Nobody has asked yet.

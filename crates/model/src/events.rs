@@ -4,6 +4,9 @@
 //! Private data (names, addresses, encryption contexts, request ids) goes into the body, which is
 //! sealed and may be pruned; the leaf has a salted commitment to each.
 
+pub mod facts;
+pub(crate) mod view;
+
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use prost::Message;
@@ -17,8 +20,7 @@ use strongroom_format::store;
 use crate::{
     access::{Authenticated, Login},
     errors::Refusal,
-    read::Found,
-    rows::Principal,
+    rows::{Principal, read::Found},
 };
 
 /// Name of the parameter that is an alias.

@@ -1,7 +1,21 @@
 //! Keys and their life cycle: create, describe, enable, disable; and how requests name them.
 
+pub(crate) mod algorithms;
+pub(crate) mod aliases;
+pub(crate) mod announcement;
+pub(crate) mod belongings;
+pub(crate) mod deletion;
 mod description;
+pub(crate) mod import;
+pub(crate) mod multi_region;
 mod reference;
+pub(crate) mod rotation;
+pub(crate) mod schedule;
+pub(crate) mod search;
+pub(crate) mod services;
+pub(crate) mod states;
+pub(crate) mod tags;
+pub(crate) mod usage;
 
 use std::sync::OnceLock;
 
@@ -16,22 +30,28 @@ pub use description::{Description, update_key_description};
 pub use reference::{KeyReference, resolve_key};
 
 use crate::{
-    access::Authenticated,
-    algorithms::algorithms,
+    access::{
+        Authenticated,
+        key_policies::NewKeyPolicy,
+        rights::{Ask, Detail, Target, permit, permitted_key, view_key},
+    },
     cluster::Cluster,
     decision::{Basis, Decided, Reading, Viewed},
     errors::{Problem, Refusal},
     events::EventDraft,
     fresh::fresh_id,
-    import::require_valid,
-    key_policies::NewKeyPolicy,
-    read::{Found, ReadError, ReadSet},
-    rights::{Ask, Detail, Target, permit, permitted_key, view_key},
-    rows::{ClientToken, Key, KeyImports, KeyManager, KeyState, KeyTags, MultiRegion, Origin},
-    schedule::KeyChange,
-    states::{require_state, state_after},
-    tables::{RowId, RowTable},
-    tags::Tags,
+    keys::{
+        algorithms::algorithms,
+        import::require_valid,
+        schedule::KeyChange,
+        states::{require_state, state_after},
+        tags::Tags,
+    },
+    rows::{
+        ClientToken, Key, KeyImports, KeyManager, KeyState, KeyTags, MultiRegion, Origin,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
 };
 
 /// Metadata of a key (AWS KMS, `KeyMetadata`). No `Debug`: the description is private to its owner.

@@ -9,168 +9,117 @@
 //! crate does not know the wire protocol, Raft, or sealing.
 
 mod access;
-mod access_keys;
-mod algorithms;
-mod aliases;
-mod announcement;
-mod approvals;
-mod backups;
-mod belongings;
-mod care;
-mod ceremony;
-mod certificates;
 mod cluster;
 mod decision;
-mod deletion;
-mod emergency;
 mod errors;
 mod events;
-pub mod facts;
 mod fresh;
-mod grants;
-mod groups;
-mod identity_providers;
-mod import;
-mod key_policies;
 mod keys;
-mod members;
-mod multi_region;
-mod objects;
-mod partition;
-mod policies;
-mod principals;
-mod read;
-mod rekey;
-mod rights;
-mod rotation;
 mod rows;
-mod schedule;
-mod search;
-mod services;
-mod sessions;
-mod simulate;
-mod states;
-mod tables;
-mod tags;
-mod tokens;
 mod transaction;
-mod trust;
-mod usage;
-mod users;
-mod view;
 
-pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
-pub use access_keys::{
+pub use access::access_keys::{
     AccessKeyView, access_key_field, create_access_key, delete_access_key, list_access_keys,
     record_access_key_uses, set_access_key_active,
 };
-pub use algorithms::{Algorithm, algorithms, is_done_with};
-pub use aliases::{
-    AliasName, AliasView, aliases_of_key, create_alias, delete_alias, update_alias, view_alias,
-};
-pub use approvals::{
+pub use access::approvals::{
     Approvals, approval_rule, approve_change, pending_changes, reject_change, set_approval_rule,
 };
-pub use backups::{
-    BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, remove_backup_schedule,
-    scheduled_backups, set_backup_schedule, view_backup_schedule,
-};
-pub use care::{
-    RotatedKeyring, drop_epoch, record_act, rewrite_rows, rotate_barrier, upgrade_cluster,
-};
-pub use ceremony::{
-    Formation, InitTokenDigest, Leftover, PlainRevisions, SealConfig, UnsealMark, admit_init,
-    complete_unseal, form, record_step,
-};
-pub use certificates::{
-    InviteNode, NodeToCertify, certify_invited_node, certify_member, invite_node,
-    remove_certificate_authority, set_certificate_authority, view_certificate_authority,
-};
-pub use cluster::{Cluster, Disagreement, EarlierHistory, RecordError, Region, RegionError};
-pub use decision::{Basis, Decided, Decision, NameIndex, PlainChange, RowChange, Viewed};
-pub use deletion::{
-    PendingDeletion, ScheduleKeyDeletion, cancel_key_deletion, schedule_key_deletion,
-};
-pub use emergency::grant_emergency_access;
-pub use errors::{Class, Limit, LockOut, Problem, Refusal};
-pub use events::{Circumstances, EventDraft, ItemDraft};
-pub use grants::{
+pub use access::grants::{
     CreateGrant, CreatedGrant, GrantView, create_grant, list_grants, parse_grant_token,
     retirable_grants, retire_grant, revoke_grant,
 };
-pub use groups::{
+pub use access::groups::{
     GroupName, GroupView, change_membership, create_group, delete_group, get_group, view_group,
 };
-pub use identity_providers::{
+pub use access::identity_providers::{
     WebIdentity, delete_identity_provider, find_identity_provider, provider_name,
     put_identity_provider, view_identity_provider,
 };
-pub use import::{
+pub use access::key_policies::{NewKeyPolicy, get_key_policy, list_key_policies, put_key_policy};
+pub use access::objects::{
+    ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object,
+};
+pub use access::policies::{
+    CheckedDocument, PolicyHolder, PolicyName, PolicyView, attach_policy, delete_policy,
+    get_policy, managed_policies, put_policy, set_permissions_boundary, view_policy,
+};
+pub use access::principals::{
+    PrincipalName, PrincipalReference, attach_role, detach_role, resolve_principal,
+};
+pub use access::rights::{allows, deny};
+pub use access::sessions::{
+    AssumeRole, GetSessionToken, NewSession, Session, SessionName, assume_role, get_session_token,
+    role_reference,
+};
+pub use access::simulate::{Simulate, Simulated, simulate};
+pub use access::tokens::{
+    CreateToken, CreatedToken, RevokeToken, TokenView, create_token, renew_token, revoke_token,
+    role_field, view_token,
+};
+pub use access::trust::{
+    RoleSettings, RoleView, create_role, delete_role, get_role, revoke_sessions, update_role,
+    view_role,
+};
+pub use access::users::{
+    UserView, create_user, delete_user, get_user, set_certificate_login, tag_user, untag_user,
+    view_user,
+};
+pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
+pub use cluster::backups::{
+    BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, remove_backup_schedule,
+    scheduled_backups, set_backup_schedule, view_backup_schedule,
+};
+pub use cluster::care::{
+    RotatedKeyring, drop_epoch, record_act, rewrite_rows, rotate_barrier, upgrade_cluster,
+};
+pub use cluster::ceremony::{
+    Formation, InitTokenDigest, Leftover, PlainRevisions, SealConfig, UnsealMark, admit_init,
+    complete_unseal, form, record_step,
+};
+pub use cluster::certificates::{
+    InviteNode, NodeToCertify, certify_invited_node, certify_member, invite_node,
+    remove_certificate_authority, set_certificate_authority, view_certificate_authority,
+};
+pub use cluster::emergency::grant_emergency_access;
+pub use cluster::members::{
+    MemberChange, Members, WantedMember, change_members, remove_dead_member,
+};
+pub use cluster::partition::{Partition, PartitionError};
+pub use cluster::rekey::{rekey_token_digest, replace_root_key};
+pub use cluster::{Cluster, Disagreement, EarlierHistory, RecordError, Region, RegionError};
+pub use decision::{Basis, Decided, Decision, NameIndex, PlainChange, RowChange, Viewed};
+pub use errors::{Class, Limit, LockOut, Problem, Refusal};
+pub use events::view::{EventView, ItemView, PrivateView};
+pub use events::{Circumstances, EventDraft, ItemDraft, facts};
+pub use keys::algorithms::{Algorithm, algorithms, is_done_with};
+pub use keys::aliases::{
+    AliasName, AliasView, aliases_of_key, create_alias, delete_alias, update_alias, view_alias,
+};
+pub use keys::deletion::{
+    PendingDeletion, ScheduleKeyDeletion, cancel_key_deletion, schedule_key_deletion,
+};
+pub use keys::import::{
     DeleteImportedKeyMaterial, DeletedMaterial, GetParametersForImport, ImportKeyMaterial,
     ImportType, ImportedKey, NewImport, delete_imported_key_material, get_parameters_for_import,
     import_key_material,
 };
-pub use key_policies::{NewKeyPolicy, get_key_policy, list_key_policies, put_key_policy};
-pub use keys::{
-    CreateKey, Description, KeyReference, KeyView, MultiRegionView, PublicKeyView, create_key,
-    describe_key, disable_key, enable_key, get_public_key, key_for_last_usage, resolve_key,
-    update_key_description,
-};
-pub use members::{MemberChange, Members, WantedMember, change_members, remove_dead_member};
-pub use multi_region::{
+pub use keys::multi_region::{
     Answer, Known, OfRegion, ReceivedKey, Replica, Telling, Told, Transfer, forget_region,
     known_versions, region_answered, regions_behind, regions_with_replicas, replicate_key,
     synchronize_multi_region_key, tell_region, told_generation, update_primary_region,
 };
-pub use objects::{ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object};
-pub use partition::{Partition, PartitionError};
-pub use policies::{
-    CheckedDocument, PolicyHolder, PolicyName, PolicyView, attach_policy, delete_policy,
-    get_policy, managed_policies, put_policy, set_permissions_boundary, view_policy,
-};
-pub use principals::{
-    PrincipalName, PrincipalReference, attach_role, detach_role, resolve_principal,
-};
-pub use read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Version};
-pub use rekey::{rekey_token_digest, replace_root_key};
-pub use rights::{allows, deny};
-pub use rotation::{
+pub use keys::rotation::{
     EnableKeyRotation, ImportView, ListKeyRotations, RotationStatus, VersionView, VersionsPage,
     disable_key_rotation, enable_key_rotation, key_rotation_status, list_key_rotations,
     rotate_key_on_demand,
 };
-pub use rows::{
-    AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, BackupRuns, BackupSchedule,
-    CertificateAuthority, ClientToken, Deletion, Grant, Grantee, Group, IdentityProvider,
-    ImportParameters, ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports,
-    KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
-    PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, RoleState,
-    RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
-    Task, Token, TokenById, TypedRow, UserAccessKey, Users,
-};
-pub use schedule::carry_out;
-pub use search::{KeyFilter, KeyListing, KeySummary, find_key};
-pub use services::{ServiceName, service_key};
-pub use sessions::{
-    AssumeRole, GetSessionToken, NewSession, Session, SessionName, assume_role, get_session_token,
-    role_reference,
-};
-pub use simulate::{Simulate, Simulated, simulate};
-pub use states::{StateRule, state_after, state_rules};
-pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
-pub use strongroom_operations::Role;
-pub use tables::{RowId, RowIdError, RowTable};
-pub use tags::{TagKeys, Tags, list_resource_tags, tag_resource, untag_resource};
-pub use tokens::{
-    CreateToken, CreatedToken, RevokeToken, TokenView, create_token, renew_token, revoke_token,
-    role_field, view_token,
-};
-pub use transaction::{Encoded, Sealer, TooLarge, encode_leaf_only, encode_transaction};
-pub use trust::{
-    RoleSettings, RoleView, create_role, delete_role, get_role, revoke_sessions, update_role,
-    view_role,
-};
-pub use usage::{
+pub use keys::schedule::carry_out;
+pub use keys::search::{KeyFilter, KeyListing, KeySummary, find_key};
+pub use keys::services::{ServiceName, service_key};
+pub use keys::states::{StateRule, state_after, state_rules};
+pub use keys::tags::{TagKeys, Tags, list_resource_tags, tag_resource, untag_resource};
+pub use keys::usage::{
     Batch, DataKeyPair, DataKeyPairRequest, DataKeys, DataKeysRequest, DecapsulateRequest,
     DecryptBatchRequest, DecryptRequest, Decrypted, EncapsulateRequest, Encapsulated,
     EncryptBatchRequest, EncryptRequest, Encrypted, KeyStoreEncryptRequest, KeyStoreEncrypted,
@@ -182,8 +131,22 @@ pub use usage::{
     generate_mac_batch, generate_random, key_store_context, re_encrypt, sign, sign_batch, verify,
     verify_batch, verify_mac,
 };
-pub use users::{
-    UserView, create_user, delete_user, get_user, set_certificate_login, tag_user, untag_user,
-    view_user,
+pub use keys::{
+    CreateKey, Description, KeyReference, KeyView, MultiRegionView, PublicKeyView, create_key,
+    describe_key, disable_key, enable_key, get_public_key, key_for_last_usage, resolve_key,
+    update_key_description,
 };
-pub use view::{EventView, ItemView, PrivateView};
+pub use rows::read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Version};
+pub use rows::tables::{RowId, RowIdError, RowTable};
+pub use rows::{
+    AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, BackupRuns, BackupSchedule,
+    CertificateAuthority, ClientToken, Deletion, Grant, Grantee, Group, IdentityProvider,
+    ImportParameters, ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports,
+    KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
+    PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, RoleState,
+    RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
+    Task, Token, TokenById, TypedRow, UserAccessKey, Users,
+};
+pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
+pub use strongroom_operations::Role;
+pub use transaction::{Encoded, Sealer, TooLarge, encode_leaf_only, encode_transaction};

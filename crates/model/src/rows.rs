@@ -14,8 +14,10 @@ mod key;
 mod multi_region;
 mod names;
 mod policies;
+pub(crate) mod read;
 mod schedule;
 mod service;
+pub(crate) mod tables;
 mod version;
 
 pub use access::{
@@ -40,7 +42,7 @@ use strongroom_crypto::{KeyMaterial, SecretBytes};
 
 use crate::{
     cluster::RecordError,
-    tables::{RowId, RowTable},
+    rows::tables::{RowId, RowTable},
 };
 
 /// A row of any table, opened and understood.

@@ -12,7 +12,7 @@ use strongroom_format::store;
 use crate::{
     decision::{Decision, PlainChange, RowChange},
     events::{self, Circumstances},
-    tables::{RowId, RowTable},
+    rows::tables::{RowId, RowTable},
 };
 
 /// Seals under the keyring whose revision the decision relied on.

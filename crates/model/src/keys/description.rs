@@ -9,9 +9,7 @@ use crate::{
     decision::{Basis, Decided, Reading},
     errors::{Problem, Refusal},
     events::EventDraft,
-    read::ReadError,
-    rows::Key,
-    tables::RowId,
+    rows::{Key, read::ReadError, tables::RowId},
 };
 
 /// The purpose of a key, for people: at most 8,192 characters. No `Debug`: it is private to its

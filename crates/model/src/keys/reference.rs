@@ -3,13 +3,14 @@
 use strongroom_base::{KeyId, limits};
 
 use crate::{
-    aliases::AliasName,
-    cluster::Cluster,
+    cluster::{Cluster, partition::Partition},
     decision::Basis,
     errors::{Problem, Refusal},
-    partition::Partition,
-    read::{ReadError, ReadSet},
-    rows::Alias,
+    keys::aliases::AliasName,
+    rows::{
+        Alias,
+        read::{ReadError, ReadSet},
+    },
 };
 
 /// The location of the key in an ARN.

@@ -12,7 +12,7 @@ use super::{
     policies::names,
     row_id,
 };
-use crate::{Role, cluster::RecordError, tables::RowId};
+use crate::{Role, cluster::RecordError, rows::tables::RowId};
 
 /// A principal. No `Debug`: names reach no trace.
 #[derive(Clone, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use strongroom_format::{self as format, store};
 use strongroom_policy::{self as policy, Constraint};
 
 use super::{field, row_id};
-use crate::{cluster::RecordError, tables::RowId};
+use crate::{cluster::RecordError, rows::tables::RowId};
 
 /// The grantees of a key, by the ids of their rows.
 #[derive(Clone, Default, PartialEq, Eq)]

@@ -16,7 +16,7 @@ use strongroom_crypto::{KeyMaterial, SecretBytes, WrappingAlgorithm};
 use strongroom_format::{self as format, store};
 
 use super::field;
-use crate::{cluster::RecordError, tables::RowId};
+use crate::{cluster::RecordError, rows::tables::RowId};
 
 const FORMAT: u8 = 0xa1;
 const HEAD_BYTES: usize = 26;

@@ -8,7 +8,7 @@ use super::field;
 use crate::{
     cluster::RecordError,
     decision::NameIndex,
-    tables::{RowId, RowTable},
+    rows::tables::{RowId, RowTable},
 };
 
 /// A task that the cluster does by itself. The numbers are a stored format.

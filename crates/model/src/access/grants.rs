@@ -1,0 +1,576 @@
+//! Grants: they let one principal use a key for some operations.
+//!
+//! All grants of one principal for one key are one row, which each use by a grant reads. So a grant works
+//! and ends on every node once that is acknowledged. A grant token has nothing to do but name its grant.
+
+use data_encoding::BASE64URL_NOPAD;
+use strongroom_audit::Operation;
+use strongroom_base::{GrantId, KeyId, limits};
+use strongroom_crypto::{Context, Entropy};
+use strongroom_policy::{self as policy, Caller, Constraint};
+
+use crate::{
+    Role,
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        principals::{PrincipalReference, find_principal},
+        rights::{
+            Ask, CallerNames, Detail, Target, require_no_denial, require_role, view, view_key,
+        },
+    },
+    decision::{Basis, Decided, Reading, Viewed},
+    errors::{Limit, Problem, Refusal},
+    events::EventDraft,
+    fresh::fresh_id,
+    keys::{KeyReference, administered},
+    rows::{
+        Grant, Grantee, Key, KeyGrants,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Name of the parameter that is a grant's id.
+const GRANT: &str = "grant";
+
+/// Asks for a grant.
+pub struct CreateGrant {
+    key: KeyReference,
+    name: String,
+    grantee: String,
+    retiring: Option<String>,
+    operations: Vec<String>,
+    constraint: Option<Constraint>,
+    dry_run: bool,
+}
+
+impl CreateGrant {
+    /// Checks the request. `grantee` and `retiring` are ARNs, names of services, or names of principals
+    /// of this cluster; an empty `retiring` means nobody.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(
+        key: KeyReference,
+        name: String,
+        grantee: String,
+        retiring: String,
+        operations: Vec<String>,
+    ) -> Result<Self, Refusal> {
+        const FORM: &str = "of A-Z a-z 0-9 : / _ - only";
+        let max = limits::GRANT_NAME_CHARS_MAX;
+        if name.len() > max {
+            let problem = Problem::TooLong { max, unit: "characters" };
+            return Err(Refusal::invalid("name", problem));
+        }
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b":/_-".contains(&byte);
+        if !name.bytes().all(fits) {
+            return Err(Refusal::invalid("name", Problem::Malformed(FORM)));
+        }
+        let retiring = Some(retiring).filter(|retiring| !retiring.is_empty());
+        for (field, text) in
+            [("grantee_principal", Some(&grantee)), ("retiring_principal", retiring.as_ref())]
+        {
+            let max = limits::PRINCIPAL_ARN_CHARS_MAX;
+            match text {
+                Some(text) if text.is_empty() => {
+                    return Err(Refusal::invalid(field, Problem::Missing));
+                }
+                Some(text) if text.len() > max => {
+                    let problem = Problem::TooLong { max, unit: "characters" };
+                    return Err(Refusal::invalid(field, problem));
+                }
+                _ => {}
+            }
+        }
+        if operations.is_empty() {
+            return Err(Refusal::invalid("operations", Problem::Missing));
+        }
+        // As in policies, and as AWS writes them in grants.
+        let plain = |operation: String| match operation.strip_prefix("kms:") {
+            Some(plain) => plain.to_owned(),
+            None => operation,
+        };
+        let operations = operations.into_iter().map(plain).collect();
+        let (constraint, dry_run) = (None, false);
+        Ok(Self { key, name, grantee, retiring, operations, constraint, dry_run })
+    }
+
+    /// The same, only for encryption contexts with exactly these pairs, or with at least these.
+    #[must_use]
+    pub fn constrained(self, exactly: bool, context: &Context) -> Self {
+        let pairs = context.pairs().iter();
+        let pairs = pairs.map(|(key, value)| (key.as_str().into(), value.as_str().into()));
+        let constraint = if exactly {
+            Constraint::Equals(pairs.collect())
+        } else {
+            Constraint::Subset(pairs.collect())
+        };
+        Self { constraint: Some(constraint), ..self }
+    }
+
+    /// Only checks, if `dry_run` says so.
+    #[must_use]
+    pub fn dry_run(self, dry_run: bool) -> Self {
+        Self { dry_run, ..self }
+    }
+
+    /// The grant with this id, for principals with these ARNs.
+    fn rule(
+        &self,
+        id: GrantId,
+        grantee: &str,
+        retiring: Option<&str>,
+    ) -> Result<policy::Grant, Refusal> {
+        let operations = self.operations.iter().map(String::as_str);
+        let constraint = self.constraint.clone();
+        policy::Grant::new(&id.to_string(), grantee, retiring, operations, constraint)
+            .map_err(|error| Refusal::MalformedGrant(error.to_string().into()))
+    }
+
+    /// Whether a grant is the one that this request asks for, by name and content.
+    fn made(&self, grant: &Grant, retiring: Option<&str>) -> bool {
+        !self.name.is_empty()
+            && grant.name == self.name
+            && grant.retiring.as_deref() == retiring
+            && grant.constraint == self.constraint
+            && grant.operations == self.operations.iter().cloned().collect()
+    }
+}
+
+/// A new grant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreatedGrant {
+    /// UUID.
+    pub id: GrantId,
+    /// Names the grant in `RetireGrant`.
+    pub token: String,
+}
+
+impl CreatedGrant {
+    fn new(key: KeyId, id: GrantId) -> Self {
+        let token = BASE64URL_NOPAD.encode(&[key.as_bytes().as_slice(), id.as_bytes()].concat());
+        Self { id, token }
+    }
+}
+
+/// The key and the grant that a grant token names.
+///
+/// # Errors
+///
+/// [`Refusal::InvalidArgument`].
+pub fn parse_grant_token(token: &str) -> Result<(KeyReference, GrantId), Refusal> {
+    let bytes = BASE64URL_NOPAD.decode(token.as_bytes()).ok();
+    let ids = bytes.as_deref().and_then(|bytes| bytes.split_at_checked(16));
+    let ids = ids.and_then(|(key, grant)| {
+        Some((KeyId::from_slice(key).ok()?, GrantId::from_slice(grant).ok()?))
+    });
+    let problem = Problem::Malformed("a grant token from CreateGrant");
+    let (key, grant) = ids.ok_or(Refusal::invalid("grant_token", problem))?;
+    Ok((KeyReference::Id(key), grant))
+}
+
+/// Row of the grants of one grantee for one key.
+fn grantee_row(basis: &Basis<'_>, key: KeyId, grantee: &str) -> RowId {
+    let name = [key.as_bytes().as_slice(), grantee.as_bytes()].concat();
+    basis.index.name(RowTable::Grantees, &name)
+}
+
+/// The grants for a key that can name the caller: its own, those of its role, and those of its account.
+pub(crate) fn grants_of(
+    reading: &mut Reading<'_>,
+    key: KeyId,
+    caller: Caller<'_>,
+) -> Result<Vec<Found<Grantee>>, ReadError> {
+    let account = reading.basis.cluster.identity_arn("root");
+    let role = match caller {
+        Caller::RoleSession { role, .. } => Some(role),
+        _ => None,
+    };
+    let mut found = Vec::new();
+    for grantee in [Some(caller.arn()), role, Some(&*account)].into_iter().flatten() {
+        found.extend(reading.find::<Grantee>(grantee_row(reading.basis, key, grantee))?);
+    }
+    Ok(found)
+}
+
+/// Whether this is the name of a service of AWS, as in documents from there.
+fn is_service(name: &str) -> bool {
+    !name.contains(':')
+        && [".amazonaws.com", ".amazonaws.com.cn"].iter().any(|end| name.ends_with(end))
+}
+
+/// The ARN of a principal in a request, or the name of a service; an error if it is a user of this
+/// cluster that does not exist.
+fn principal_arn(
+    reading: &mut Reading<'_>,
+    field: &'static str,
+    text: &str,
+) -> Result<Result<String, Refusal>, ReadError> {
+    let cluster = reading.basis.cluster;
+    let ours = cluster.identity_arn("");
+    if text == cluster.account.as_str() {
+        return Ok(Ok(cluster.identity_arn("root")));
+    }
+    let is_foreign = text.contains(':') && !text.starts_with(&ours);
+    if is_foreign || text.strip_prefix(&ours) == Some("root") {
+        return Ok(Ok(text.to_owned()));
+    }
+    let reference = match PrincipalReference::parse(field, text) {
+        Ok(reference) => reference,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    Ok(match find_principal(reading, &reference)? {
+        Some(found) => Ok(cluster.principal_arn(found.kind, &found.name)),
+        None if is_service(text) => Ok(text.to_owned()),
+        None => Err(Refusal::PrincipalNotFound),
+    })
+}
+
+/// Creates a grant. If the caller repeats a request with a name, the result is the grant made then.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn create_grant(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &CreateGrant,
+    entropy: &mut dyn Entropy,
+) -> Result<Decided<CreatedGrant>, ReadError> {
+    const OPERATION: Operation = Operation::CreateGrant;
+    let event = EventDraft::by(caller, OPERATION).key(request.key.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let grantee = principal_arn(&mut reading, "grantee_principal", &request.grantee)?;
+    let retiring = request.retiring.as_ref();
+    let retiring = retiring.map(|of| principal_arn(&mut reading, "retiring_principal", of));
+    let retiring = retiring.transpose()?.transpose();
+    let id = GrantId::from_random(fresh_id(entropy));
+    let made = grantee.and_then(|grantee| {
+        let retiring = retiring?;
+        let rule = request.rule(id, &grantee, retiring.as_deref())?;
+        Ok((grantee, retiring, rule))
+    });
+    // Who may not create grants learns nothing of users.
+    let rule = made.as_ref().ok().map(|(_, _, rule)| rule);
+    let details =
+        details(request, made.as_ref().ok().map(|(grantee, retiring, _)| (grantee, retiring)));
+    let ask = Ask { details: &details, grant: rule, ..OPERATION.into() };
+    let key = match administered(&mut reading, caller, ask, &request.key)? {
+        Ok(key) => key,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let (grantee, retiring, rule) = match made {
+        Ok(made) => made,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+
+    let row = grantee_row(basis, key.id, &grantee);
+    let before = reading.find::<Grantee>(row)?;
+    let known = before.iter().flat_map(|before| &before.grants);
+    let same = known.clone().find(|grant| request.made(grant, retiring.as_deref()));
+    if let Some(same) = same.filter(|_| !request.dry_run) {
+        let same = CreatedGrant::new(key.id, same.id);
+        return Ok(reading.allow(event.parameter(GRANT, &same.id.to_string()), same));
+    }
+    let grant = Grant {
+        id,
+        name: request.name.clone(),
+        retiring,
+        operations: request.operations.iter().cloned().collect(),
+        constraint: request.constraint.clone(),
+        created: basis.node_time,
+        created_by: caller.principal_id(),
+        rule,
+    };
+    let mut grants: Vec<Grant> = known.cloned().chain([grant]).collect();
+    grants.sort_unstable_by_key(|grant| grant.id);
+    let after = Grantee { key: key.id, grantee, grants };
+    let grantees = reading.find::<KeyGrants>(RowId::key(key.id))?;
+    let mut grantees = grantees.as_deref().cloned().unwrap_or_default();
+    let is_new = grantees.0.insert(row);
+    if after.grants.len() > limits::GRANTS_OF_GRANTEE_MAX
+        || after.size() > limits::GRANTS_OF_GRANTEE_BYTES_MAX
+        || grantees.0.len() > limits::GRANTEES_OF_KEY_MAX
+    {
+        return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Grants)));
+    }
+    if request.dry_run {
+        return Ok(reading.refuse(event, Refusal::DryRun));
+    }
+    let mut change = ChangeRequest::new(OPERATION)
+        .with("key", basis.cluster.arn(key.id))
+        .with("name", &request.name)
+        .with("grantee", &after.grantee)
+        .with("operations", request.operations.join(", "));
+    if let Some(retiring) = &request.retiring {
+        change = change.with("retiring_principal", retiring);
+    }
+    if let Some(constraint) = &request.constraint {
+        let (name, pairs) = match constraint {
+            Constraint::Equals(pairs) => ("context_equals", pairs),
+            Constraint::Subset(pairs) => ("context_subset", pairs),
+        };
+        for (key, value) in pairs {
+            change = change.with(name, format!("{key}={value}"));
+        }
+    }
+    if let Err(refusal) = second_person(&mut reading, caller, change)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    writing.put(row, after);
+    if is_new {
+        writing.put(RowId::key(key.id), grantees);
+    }
+    if !key.has_grants {
+        writing.put(RowId::key(key.id), Key { has_grants: true, ..Key::clone(&key) });
+    }
+    let event = event.parameter(GRANT, &id.to_string());
+    Ok(writing.allow(event, CreatedGrant::new(key.id, id)))
+}
+
+/// Values of the condition keys of `CreateGrant`.
+fn details<'a>(
+    request: &'a CreateGrant,
+    principals: Option<(&'a String, &'a Option<String>)>,
+) -> Vec<Detail<'a>> {
+    use policy::Key as Of;
+    let of = |key, text: &'a str| Detail::of(key, text);
+    let operations = request.operations.iter().map(|name| of(Of::GrantOperations, name));
+    let constraint = request.constraint.as_ref().map(|constraint| match constraint {
+        Constraint::Equals(_) => of(Of::GrantConstraintType, "EncryptionContextEquals"),
+        Constraint::Subset(_) => of(Of::GrantConstraintType, "EncryptionContextSubset"),
+    });
+    let mut details: Vec<_> = operations.chain(constraint).collect();
+    for (principal, arn, service) in [
+        (principals.map(|it| it.0), Of::GranteePrincipal, Of::GranteeServicePrincipal),
+        (
+            principals.and_then(|it| it.1.as_ref()),
+            Of::RetiringPrincipal,
+            Of::RetiringServicePrincipal,
+        ),
+    ] {
+        details
+            .extend(principal.map(|name| of(if is_service(name) { service } else { arn }, name)));
+    }
+    let for_service = principals.is_some_and(|(grantee, _)| is_service(grantee));
+    details.push(Detail {
+        key: Of::GrantIsForAwsResource,
+        name: "",
+        value: policy::Value::Bool(for_service),
+    });
+    details
+}
+
+/// A grant of a key, and the row that it is in.
+struct Place {
+    row: RowId,
+    grantee: Found<Grantee>,
+    at: usize,
+}
+
+/// Finds a grant by its id. Only its own row gets into the read set.
+fn find_grant(
+    reading: &mut Reading<'_>,
+    key: &Key,
+    id: GrantId,
+) -> Result<Option<Place>, ReadError> {
+    let basis = reading.basis;
+    let mut looked = ReadSet::default();
+    let grantees = looked.find::<KeyGrants>(basis.rows, RowId::key(key.id))?;
+    for row in grantees.iter().flat_map(|grantees| &grantees.0) {
+        let grantee = looked.find::<Grantee>(basis.rows, *row)?;
+        if grantee.is_none_or(|of| of.grants.binary_search_by_key(&id, |grant| grant.id).is_err()) {
+            continue;
+        }
+        // It may have changed in between.
+        let Some(grantee) = reading.find::<Grantee>(*row)? else { continue };
+        let found = grantee.grants.binary_search_by_key(&id, |grant| grant.id);
+        if let Ok(at) = found {
+            return Ok(Some(Place { row: *row, grantee, at }));
+        }
+    }
+    Ok(None)
+}
+
+/// Deletes a grant, unless it is a dry run.
+fn end(
+    mut reading: Reading<'_>,
+    event: EventDraft,
+    place: &Place,
+    dry_run: bool,
+) -> Result<Decided<()>, ReadError> {
+    if dry_run {
+        return Ok(reading.refuse(event, Refusal::DryRun));
+    }
+    let mut grantee = Grantee::clone(&place.grantee);
+    grantee.grants.remove(place.at);
+    if !grantee.grants.is_empty() {
+        let mut writing = reading.settle();
+        writing.put(place.row, grantee);
+        return Ok(writing.allow(event, ()));
+    }
+    let row = RowId::key(grantee.key);
+    let mut grantees = KeyGrants::clone(&*reading.must_find::<KeyGrants>(row)?);
+    grantees.0.remove(&place.row);
+    let mut writing = reading.settle();
+    writing.delete(RowTable::Grantees, place.row);
+    writing.put(row, grantees);
+    Ok(writing.allow(event, ()))
+}
+
+/// Ends a grant, by those who manage the key; or only checks, if `dry_run` says so.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn revoke_grant(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    id: GrantId,
+    dry_run: bool,
+) -> Result<Decided<()>, ReadError> {
+    const OPERATION: Operation = Operation::RevokeGrant;
+    let event = EventDraft::by(caller, OPERATION)
+        .key(reference.within(basis.cluster))
+        .parameter(GRANT, &id.to_string());
+    let mut reading = Reading::by(basis, caller);
+    let key = match administered(&mut reading, caller, OPERATION, reference)? {
+        Ok(key) => key,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    match find_grant(&mut reading, &key, id)? {
+        Some(place) => end(reading, event, &place, dry_run),
+        None => Ok(reading.refuse(event, Refusal::GrantNotFound)),
+    }
+}
+
+/// Ends a grant, by those who don't need it any more: its retiring principal, its grantee if the grant
+/// allows that, or an administrator; or only checks that, if `dry_run` says so. To others, the grant does not exist. They need no policy that allows
+/// it, but a policy can deny it.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn retire_grant(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    id: GrantId,
+    dry_run: bool,
+) -> Result<Decided<()>, ReadError> {
+    const OPERATION: Operation = Operation::RetireGrant;
+    let event = EventDraft::by(caller, OPERATION)
+        .key(reference.within(basis.cluster))
+        .parameter(GRANT, &id.to_string());
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = require_role(caller, OPERATION) {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let key = match reading.resolve(reference)? {
+        Ok(id) => reading.find::<Key>(RowId::key(id))?,
+        Err(_) => None,
+    };
+    let place = match &key {
+        Some(key) => find_grant(&mut reading, key, id)?,
+        None => None,
+    };
+    let names = CallerNames::of(basis.cluster, caller);
+    let may = |place: &Place| {
+        let rule = &place.grantee.grants[place.at].rule;
+        caller.role == Role::Administrator || rule.can_be_retired_by(names.caller())
+    };
+    let (Some(key), Some(place)) = (key, place.filter(may)) else {
+        return Ok(reading.refuse(event, Refusal::GrantNotFound));
+    };
+    match require_no_denial(&mut reading, caller, OPERATION, Target::Key(&key))? {
+        Ok(()) => end(reading, event, &place, dry_run),
+        Err(refusal) => Ok(reading.refuse(event, refusal)),
+    }
+}
+
+/// A grant, as callers see it. No `Debug`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct GrantView {
+    /// ARN of the key.
+    pub key_arn: String,
+    /// The grantee.
+    pub grantee: String,
+    /// The grant.
+    pub grant: Grant,
+}
+
+/// The grants of a key by ascending id: all of them, or those of one grantee.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn list_grants(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    grantee: Option<&str>,
+) -> Viewed<Vec<GrantView>> {
+    view_key(basis, caller, Operation::ListGrants, reference, |reading, key| {
+        let wanted =
+            match grantee.map(|of| principal_arn(reading, "grantee_principal", of)).transpose()? {
+                None => None,
+                Some(Ok(arn)) => Some(grantee_row(basis, key.id, &arn)),
+                Some(Err(Refusal::PrincipalNotFound)) => return Ok(Ok(Vec::new())),
+                Some(Err(refusal)) => return Ok(Err(refusal)),
+            };
+        let mut all = grants_in(basis, key.id, |row| wanted.is_none_or(|wanted| wanted == *row))?;
+        all.sort_unstable_by_key(|view| view.grant.id);
+        Ok(Ok(all))
+    })
+}
+
+/// The grants of a key in the rows that `is_wanted` names.
+fn grants_in(
+    basis: &Basis<'_>,
+    key: KeyId,
+    is_wanted: impl Fn(&RowId) -> bool,
+) -> Result<Vec<GrantView>, ReadError> {
+    let mut reads = ReadSet::default();
+    let mut all = Vec::new();
+    let grantees = reads.find::<KeyGrants>(basis.rows, RowId::key(key))?;
+    for row in grantees.iter().flat_map(|grantees| &grantees.0).filter(|row| is_wanted(row)) {
+        let Some(of) = reads.find::<Grantee>(basis.rows, *row)? else { continue };
+        all.extend(of.grants.iter().map(|grant| GrantView {
+            key_arn: basis.cluster.arn(key),
+            grantee: of.grantee.clone(),
+            grant: grant.clone(),
+        }));
+    }
+    Ok(all)
+}
+
+/// The grants of one key that a principal can retire, as their retiring principal. `key` is an id of the
+/// table [`RowTable::KeyGrants`].
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn retirable_grants(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    retiring: &str,
+    key: KeyId,
+) -> Viewed<Vec<GrantView>> {
+    view(basis, caller, Operation::ListRetirableGrants, || {
+        let mut reading = Reading::by_itself(basis);
+        let arn = match principal_arn(&mut reading, "retiring_principal", retiring)? {
+            Ok(arn) => arn,
+            Err(Refusal::PrincipalNotFound) => return Ok(Ok(Vec::new())),
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let mut grants = grants_in(basis, key, |_| true)?;
+        grants.retain(|view| view.grant.retiring.as_ref() == Some(&arn));
+        grants.sort_unstable_by_key(|view| view.grant.id);
+        Ok(Ok(grants))
+    })
+}

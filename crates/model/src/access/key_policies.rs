@@ -1,0 +1,184 @@
+//! `GetKeyPolicy` and `PutKeyPolicy`.
+
+use strongroom_audit::Operation;
+use strongroom_base::AccountId;
+use strongroom_policy::{Document, Kind, Value, default_key_policy, keeps_control};
+
+use crate::{
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        policies::CheckedDocument,
+        principals::PrincipalReference,
+        rights::{Ask, Detail, Documents, Target, view_key},
+    },
+    cluster::Cluster,
+    decision::{Basis, Decided, Reading, Viewed},
+    errors::Refusal,
+    events::EventDraft,
+    keys::{KeyReference, administered},
+    rows::{
+        Key, KeyPolicy,
+        read::ReadError,
+        tables::{RowId, RowTable},
+    },
+};
+
+/// A policy for a key.
+pub struct NewKeyPolicy {
+    checked: CheckedDocument,
+    bypass: bool,
+}
+
+impl NewKeyPolicy {
+    /// Reads a document. With `bypass`, it is accepted even if its author can't change it again.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::MalformedPolicy`].
+    pub fn new(document: String, bypass: bool) -> Result<Self, Refusal> {
+        Ok(Self { checked: CheckedDocument::new(Kind::Key, document)?, bypass })
+    }
+
+    /// What is probably not as its author wants it.
+    #[must_use]
+    pub fn advice(&self, account: &AccountId) -> Vec<String> {
+        self.checked.advice(account)
+    }
+
+    /// The document, as it is kept.
+    pub(crate) fn text(&self) -> &str {
+        &self.checked.text
+    }
+
+    /// The value of `kms:BypassPolicyLockoutSafetyCheck`.
+    pub(crate) fn detail(&self) -> Detail<'static> {
+        let value = Value::Bool(self.bypass);
+        Detail { key: strongroom_policy::Key::BypassPolicyLockoutSafetyCheck, name: "", value }
+    }
+
+    /// Whether a key can have it: whoever it names exists, and its author can change it again.
+    pub(crate) fn check(
+        &self,
+        reading: &mut Reading<'_>,
+        caller: &Authenticated,
+        ask: Ask<'_>,
+        key: &Key,
+    ) -> Result<Result<(), Refusal>, ReadError> {
+        if let Some(arn) = stranger(reading, &self.checked.document)? {
+            let message = format!("the policy names {arn}, which does not exist");
+            return Ok(Err(Refusal::MalformedPolicy(message.into())));
+        }
+        if self.bypass {
+            return Ok(Ok(()));
+        }
+        let (document, action) = (&self.checked.document, strongroom_policy::Action::PutKeyPolicy);
+        let documents = Documents::of(reading, caller)?;
+        let target = (action, Target::Key(key));
+        let kept = documents.weigh(reading, caller, ask, target, |weighed| {
+            let kept = keeps_control(&weighed.request, &weighed.policies, document);
+            kept.map_err(|locked_out| Refusal::MalformedPolicy(locked_out.to_string().into()))
+        })?;
+        Ok(kept)
+    }
+
+    /// The row that a key gets; `None` if it is the policy that keys have anyway.
+    pub(crate) fn row(&self, cluster: &Cluster) -> Option<KeyPolicy> {
+        let CheckedDocument { text, document } = &self.checked;
+        let is_default = *text == default_text(cluster);
+        (!is_default).then(|| KeyPolicy { text: text.clone(), document: document.clone() })
+    }
+}
+
+fn default_text(cluster: &Cluster) -> String {
+    default_key_policy(cluster.partition.as_str(), cluster.account.as_str())
+}
+
+/// A user or role of this account that a document names and that does not exist.
+pub(crate) fn stranger<'a>(
+    reading: &mut Reading<'_>,
+    document: &'a Document,
+) -> Result<Option<&'a str>, ReadError> {
+    let ours = reading.basis.cluster.identity_arn("");
+    for arn in document.principal_arns() {
+        if arn.starts_with(&ours)
+            && reading.principal(&PrincipalReference::Arn(arn.into()))?.is_none()
+        {
+            return Ok(Some(arn));
+        }
+    }
+    Ok(None)
+}
+
+/// The policy of a key, as JSON.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn get_key_policy(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+) -> Viewed<String> {
+    view_key(basis, caller, Operation::GetKeyPolicy, reference, |reading, key| {
+        if !key.has_policy {
+            return Ok(Ok(default_text(basis.cluster)));
+        }
+        Ok(Ok(reading.must_find::<KeyPolicy>(RowId::key(key.id))?.text.clone()))
+    })
+}
+
+/// Whether the caller may list the policies of a key. Every key has exactly one.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn list_key_policies(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+) -> Viewed<()> {
+    view_key(basis, caller, Operation::ListKeyPolicies, reference, |_, _| Ok(Ok(())))
+}
+
+/// Sets the policy of a key. It applies on every node once this is admitted.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn put_key_policy(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    policy: &NewKeyPolicy,
+) -> Result<Decided<()>, ReadError> {
+    const OPERATION: Operation = Operation::PutKeyPolicy;
+    let event = EventDraft::by(caller, OPERATION).key(reference.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask { details: &[policy.detail()], ..OPERATION.into() };
+    let key = match administered(&mut reading, caller, ask, reference)? {
+        Ok(key) => key,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    if let Err(refusal) = policy.check(&mut reading, caller, ask, &key)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let (id, row) = (RowId::key(key.id), policy.row(basis.cluster));
+    let before = reading.find::<KeyPolicy>(id)?.is_some();
+    let request = ChangeRequest::new(OPERATION)
+        .with("key", basis.cluster.arn(key.id))
+        .with("policy", policy.text())
+        .with("bypass_policy_lockout_safety_check", policy.bypass);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    // The key's row shows whether there is a policy, so its version is in the read set of each use.
+    writing.put(id, Key { has_policy: row.is_some(), ..Key::clone(&key) });
+    match row {
+        Some(row) => writing.put(id, row),
+        None if before => writing.delete(RowTable::KeyPolicies, id),
+        None => {}
+    }
+    Ok(writing.allow(event, ()))
+}

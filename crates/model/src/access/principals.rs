@@ -1,0 +1,426 @@
+//! Principals: users, and roles that callers assume. Their names, their creation and deletion, and how
+//! users get the fixed roles.
+
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use strongroom_audit::Operation;
+use strongroom_base::{PrincipalId, limits};
+use strongroom_crypto::Entropy;
+
+use crate::{
+    Role,
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        must_find,
+        rights::permit_call,
+    },
+    decision::{Basis, Decided, Reading, Writing},
+    errors::{LockOut, Problem, Refusal},
+    events::{EventDraft, facts},
+    fresh::fresh_id,
+    rows::{
+        Attachments, Principal, PrincipalByName, PrincipalKind, RoleTrust,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Name of a principal: 1 to 64 of `A-Z a-z 0-9 + = , . @ _ -` (AWS IAM, user names), but not a
+/// UUID, because principals can also be named by UUID. No `Debug`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct PrincipalName(String);
+
+impl PrincipalName {
+    /// Checks length and characters of the request's `field`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn new(field: &'static str, name: &str) -> Result<Self, Refusal> {
+        const FORM: &str = "of A-Z a-z 0-9 + = , . @ _ - only";
+        let max = limits::PRINCIPAL_NAME_BYTES_MAX;
+        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
+        let problem = if name.is_empty() {
+            Problem::Missing
+        } else if name.len() > max {
+            Problem::TooLong { max, unit: "bytes" }
+        } else if !name.bytes().all(fits) {
+            Problem::Malformed(FORM)
+        } else if name.parse::<PrincipalId>().is_ok() {
+            Problem::Malformed("a name, not a UUID")
+        } else {
+            return Ok(Self(name.to_owned()));
+        };
+        Err(Refusal::invalid(field, problem))
+    }
+
+    /// The name.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+/// How a request names a principal.
+#[derive(Clone, PartialEq, Eq)]
+pub enum PrincipalReference {
+    /// By its UUID.
+    Id(PrincipalId),
+    /// A user by its name.
+    Name(PrincipalName),
+    /// A role by its name: `role/<name>`.
+    Role(PrincipalName),
+    /// By its ARN.
+    Arn(Box<str>),
+}
+
+impl PrincipalReference {
+    /// Reads the request's `field`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn parse(field: &'static str, text: &str) -> Result<Self, Refusal> {
+        if let Ok(id) = text.parse() {
+            return Ok(Self::Id(id));
+        }
+        if text.starts_with("arn:") {
+            let max = limits::PRINCIPAL_ARN_CHARS_MAX;
+            let problem = Problem::TooLong { max, unit: "bytes" };
+            return if text.len() > max {
+                Err(Refusal::invalid(field, problem))
+            } else {
+                Ok(Self::Arn(text.into()))
+            };
+        }
+        let user = text.strip_prefix("user/").unwrap_or(text);
+        match text.strip_prefix("role/") {
+            Some(role) if role.parse::<PrincipalId>().is_ok() => Self::parse(field, role),
+            Some(role) => PrincipalName::new(field, role).map(Self::Role),
+            None => PrincipalName::new(field, user).map(Self::Name),
+        }
+    }
+}
+
+/// Row id of a name. Roles have names of their own.
+pub(crate) fn name_row(basis: &Basis<'_>, kind: PrincipalKind, name: &PrincipalName) -> RowId {
+    let text = match kind {
+        PrincipalKind::User => Cow::Borrowed(name.0.as_str()),
+        // No name of a user contains a slash.
+        PrincipalKind::Role => Cow::Owned(format!("role/{}", name.0)),
+    };
+    basis.index.name(RowTable::PrincipalNames, text.as_bytes())
+}
+
+/// The principal with a name, even if it was deleted; `None` if the name is free.
+pub(crate) fn by_name(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    kind: PrincipalKind,
+    name: &PrincipalName,
+) -> Result<Option<Found<Principal>>, ReadError> {
+    match reads.find::<PrincipalByName>(basis.rows, name_row(basis, kind, name))? {
+        Some(found) => must_find(reads, basis, RowId::principal(found.0)).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// The principal with an ARN of this cluster, unless it was deleted.
+pub(crate) fn by_arn(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    arn: &str,
+) -> Result<Option<Found<Principal>>, ReadError> {
+    let rest = arn.strip_prefix(&basis.cluster.identity_arn(""));
+    let (kind, name) = match rest.and_then(|rest| rest.split_once('/')) {
+        Some(("user", name)) => (PrincipalKind::User, name),
+        Some(("role", name)) => (PrincipalKind::Role, name),
+        _ => return Ok(None),
+    };
+    let Ok(name) = PrincipalName::new("", name) else { return Ok(None) };
+    Ok(by_name(reads, basis, kind, &name)?.filter(|found| !found.deleted))
+}
+
+/// The principal that a reference means, unless it was deleted.
+pub(crate) fn look_up(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    principal: &PrincipalReference,
+) -> Result<Option<Found<Principal>>, ReadError> {
+    let found = match principal {
+        PrincipalReference::Id(id) => reads.find(basis.rows, RowId::principal(*id))?,
+        PrincipalReference::Name(name) => by_name(reads, basis, PrincipalKind::User, name)?,
+        PrincipalReference::Role(name) => by_name(reads, basis, PrincipalKind::Role, name)?,
+        PrincipalReference::Arn(arn) => by_arn(reads, basis, arn)?,
+    };
+    Ok(found.filter(|found| !found.deleted))
+}
+
+/// The same for a request.
+pub(crate) fn find_principal(
+    reading: &mut Reading<'_>,
+    principal: &PrincipalReference,
+) -> Result<Option<Found<Principal>>, ReadError> {
+    reading.principal(principal)
+}
+
+/// The same, only for users: roles have neither tokens, access keys nor groups.
+pub(crate) fn find_user(
+    reading: &mut Reading<'_>,
+    principal: &PrincipalReference,
+) -> Result<Result<Found<Principal>, Refusal>, ReadError> {
+    let problem = Problem::Malformed("a user, not a role");
+    Ok(match find_principal(reading, principal)? {
+        Some(found) if found.kind == PrincipalKind::User => Ok(found),
+        Some(_) => Err(Refusal::invalid("principal", problem)),
+        None => Err(Refusal::PrincipalNotFound),
+    })
+}
+
+/// The principal in a filter for the audit log or a list; `None` if there is none.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn resolve_principal(
+    basis: &Basis<'_>,
+    reference: &PrincipalReference,
+) -> Result<Option<PrincipalId>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let found = match reference {
+        // An id needs no row: events outlive what they name.
+        PrincipalReference::Id(id) => return Ok(Some(*id)),
+        // Nor does the name of a deleted principal.
+        PrincipalReference::Name(name) => reading.named(PrincipalKind::User, name)?,
+        PrincipalReference::Role(name) => reading.named(PrincipalKind::Role, name)?,
+        PrincipalReference::Arn(_) => reading.principal(reference)?,
+    };
+    Ok(found.map(|principal| principal.id))
+}
+
+/// Writes a new principal, with its first role if it has one. The three rows must be read.
+pub(crate) fn put_principal(
+    writing: &mut Writing,
+    basis: &Basis<'_>,
+    id: PrincipalId,
+    (kind, name): (PrincipalKind, &PrincipalName),
+    role: Option<Role>,
+) {
+    let since = writing.revision();
+    let row = RowId::principal(id);
+    writing.put(name_row(basis, kind, name), PrincipalByName(id));
+    writing.put(row, role.map_or_else(Attachments::none, |role| Attachments::first(role, since)));
+    writing.put(
+        row,
+        Principal {
+            id,
+            account: basis.cluster.account.clone(),
+            name: name.0.clone(),
+            created: basis.node_time,
+            tags: BTreeMap::new(),
+            kind,
+            access_keys: BTreeSet::new(),
+            certificate_login: false,
+            deleted: false,
+        },
+    );
+}
+
+/// Creates a user without rights, or a role. Its name must be free. `more` writes what else belongs to it.
+pub(crate) fn create_principal(
+    mut reading: Reading<'_>,
+    event: EventDraft,
+    (kind, name): (PrincipalKind, &PrincipalName),
+    entropy: &mut dyn Entropy,
+    more: impl FnOnce(&mut Writing, PrincipalId),
+) -> Result<Decided<PrincipalId>, ReadError> {
+    if let Some(found) = reading.named(kind, name)? {
+        let refusal =
+            if found.deleted { Refusal::PrincipalDeleted } else { Refusal::PrincipalExists };
+        return Ok(reading.refuse(event, refusal));
+    }
+    let basis = reading.basis;
+    let id = PrincipalId::from_random(fresh_id(entropy));
+    reading.expect_absent(RowTable::Principals, RowId::principal(id));
+    reading.expect_absent(RowTable::PrincipalRoles, RowId::principal(id));
+    if kind == PrincipalKind::Role {
+        reading.expect_absent(RowTable::RoleTrusts, RowId::principal(id));
+    }
+    let mut writing = reading.settle();
+    put_principal(&mut writing, basis, id, (kind, name), None);
+    more(&mut writing, id);
+    Ok(writing.allow(event.fact(facts::principal(id)), id))
+}
+
+/// Deletes a user or role that has no policies, groups and access keys. Its tokens and sessions end. Its
+/// name stays taken: key policies and grants can still contain it.
+pub(crate) fn delete_principal(
+    mut reading: Reading<'_>,
+    caller: &Authenticated,
+    event: EventDraft,
+    principal: &Principal,
+) -> Result<Decided<()>, ReadError> {
+    let event = event.fact(facts::principal(principal.id));
+    let row = RowId::principal(principal.id);
+    let attachments = reading.must_find::<Attachments>(row)?;
+    let own = principal.id == caller.principal_id();
+    let administers = attachments.since(Role::Administrator).is_some();
+    let lock_out = match () {
+        () if own => Some(LockOut::OwnRights),
+        () if administers => locks_out(caller, principal.id, Role::Administrator),
+        () => None,
+    };
+    if let Some(lock_out) = lock_out {
+        return Ok(reading.refuse(event, Refusal::LastAdministrator(lock_out)));
+    }
+    if !attachments.rules.is_empty() || !principal.access_keys.is_empty() {
+        return Ok(reading.refuse(event, Refusal::PrincipalInUse));
+    }
+    let trusted = principal.kind == PrincipalKind::Role;
+    if trusted {
+        reading.must_find::<RoleTrust>(row)?;
+    }
+    let mut writing = reading.settle();
+    writing.put(row, attachments.ended());
+    writing.put(
+        row,
+        Principal {
+            deleted: true,
+            certificate_login: false,
+            tags: BTreeMap::new(),
+            ..principal.clone()
+        },
+    );
+    if trusted {
+        writing.delete(RowTable::RoleTrusts, row);
+    }
+    Ok(writing.allow(event, ()))
+}
+
+/// Gives a principal a role. Giving it again changes nothing.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn attach_role(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    principal: &PrincipalReference,
+    role: Role,
+) -> Result<Decided<()>, ReadError> {
+    change_role(basis, caller, Operation::AttachRole, principal, role)
+}
+
+/// Removes a role from a principal, and permanently disables the tokens issued for it. Removing it
+/// again changes nothing.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn detach_role(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    principal: &PrincipalReference,
+    role: Role,
+) -> Result<Decided<()>, ReadError> {
+    change_role(basis, caller, Operation::DetachRole, principal, role)
+}
+
+fn change_role(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    principal: &PrincipalReference,
+    role: Role,
+) -> Result<Decided<()>, ReadError> {
+    let event = EventDraft::by(caller, operation).fact(facts::role(role));
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let principal = match find_user(&mut reading, principal)? {
+        Ok(principal) => principal,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let event = event.fact(facts::principal(principal.id));
+    let row = RowId::principal(principal.id);
+    let attachments = reading.must_find::<Attachments>(row)?;
+    let attach = operation == Operation::AttachRole;
+    if attachments.since(role).is_some() == attach {
+        return Ok(reading.allow(event, ()));
+    }
+    if !attach && let Some(lock_out) = locks_out(caller, principal.id, role) {
+        return Ok(reading.refuse(event, Refusal::LastAdministrator(lock_out)));
+    }
+    if attach {
+        let request = ChangeRequest::new(operation)
+            .with("role", role.name())
+            .with("user", principal.name.as_str());
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
+    let mut writing = reading.settle();
+    let changed =
+        if attach { attachments.with(role, writing.revision()) } else { attachments.without(role) };
+    writing.put(row, changed);
+    Ok(writing.allow(event, ()))
+}
+
+/// Whether removing the role could leave no administrator for the cluster.
+fn locks_out(caller: &Authenticated, principal: PrincipalId, role: Role) -> Option<LockOut> {
+    if role != Role::Administrator {
+        None
+    } else if principal == caller.principal_id() {
+        Some(LockOut::OwnRights)
+    } else {
+        (!caller.is_lasting_administrator()).then_some(LockOut::ExpiringCaller)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_outside_their_form_are_refused_by_field() {
+        for name in [
+            "",
+            "two words",
+            "naïve",
+            "a/b",
+            "00000000-0000-4000-8000-000000000000",
+            &"x".repeat(limits::PRINCIPAL_NAME_BYTES_MAX + 1),
+        ] {
+            let refusal = PrincipalName::new("principal_name", name).map(|_| ()).unwrap_err();
+            let Refusal::InvalidArgument { field, .. } = refusal else { panic!("{refusal}") };
+            assert_eq!(field, "principal_name");
+        }
+        for name in ["a", "Ops+1=x,y.z@h_i-j", &"x".repeat(64)] {
+            assert!(PrincipalName::new("principal_name", name).is_ok(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_uuid_names_a_principal_by_its_id() {
+        let id = PrincipalId::from_bytes([7; 16]);
+        let by_id = PrincipalReference::parse("principal", &id.to_string());
+        assert!(by_id.is_ok_and(|reference| reference == PrincipalReference::Id(id)));
+        let by_name = PrincipalReference::parse("principal", "app");
+        assert!(by_name.is_ok_and(|reference| matches!(reference, PrincipalReference::Name(_))));
+    }
+
+    #[test]
+    fn roles_are_named_apart_from_users() {
+        let parse = |text| PrincipalReference::parse("principal", text);
+        assert!(parse("role/app").is_ok_and(|it| matches!(it, PrincipalReference::Role(_))));
+        assert!(parse("user/app") == parse("app"));
+        for refused in ["role/", "user/", "role/a/b", "group/app"] {
+            assert!(parse(refused).is_err(), "{refused}");
+        }
+    }
+}

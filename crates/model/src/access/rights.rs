@@ -1,0 +1,261 @@
+//! Decides what a caller may do: the only place for that. [`crate::access`] decides who it is.
+//!
+//! The role of a token sets the most that it allows. Policies of the principal and of the key can deny
+//! some of it. For the role `policy` they alone decide. What a decision depends on is in its read set,
+//! so a right that was taken away is gone on every node once that is acknowledged.
+//!
+//! A caller that depends on policies learns whether a key exists only if it could use such a key: otherwise
+//! the answer is the same for a key that does not exist. The fixed roles may know which keys exist.
+
+mod ask;
+mod documents;
+mod known;
+
+use strongroom_audit::Operation;
+use strongroom_policy::Document;
+
+pub(crate) use ask::{Ask, Detail};
+pub(crate) use documents::{CallerNames, Documents};
+
+use crate::{
+    Role,
+    access::Authenticated,
+    decision::{Basis, Decided, Reading, Viewed},
+    errors::Refusal,
+    events::EventDraft,
+    keys::{KeyReference, aliases::AliasName},
+    rows::{
+        Key,
+        read::{Found, ReadError},
+        tables::RowId,
+    },
+};
+
+/// What a call is about.
+#[derive(Clone, Copy)]
+pub(crate) enum Target<'a> {
+    /// The cluster or account.
+    Account,
+    /// A key.
+    Key(&'a Key),
+    /// A key or alias that does not exist.
+    Missing(&'a KeyReference),
+    /// An alias by itself.
+    Alias(&'a AliasName),
+    /// A bucket or an object of a gateway.
+    Object {
+        /// Its ARN.
+        arn: &'a str,
+        /// The policy of the bucket.
+        policy: Option<&'a Document>,
+    },
+    /// A role that the caller wants to assume.
+    Role {
+        /// Its ARN.
+        arn: &'a str,
+        /// Its trust policy; `None` if it does not exist.
+        trust: Option<&'a Document>,
+    },
+}
+
+/// Whether the token's role can allow an operation at all.
+///
+/// # Errors
+///
+/// [`Refusal::AccessDenied`].
+pub(crate) fn require_role(caller: &Authenticated, operation: Operation) -> Result<(), Refusal> {
+    let roles = operation.allowed_roles();
+    let by_policies = caller.role == Role::Policy && !roles.is_empty();
+    if by_policies || roles.contains(&caller.role) {
+        Ok(())
+    } else {
+        Err(Refusal::AccessDenied { role: caller.role, operation })
+    }
+}
+
+/// Whether a caller may do something.
+pub(crate) fn permit(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    target: Target<'_>,
+) -> Result<Result<(), Refusal>, ReadError> {
+    if let Err(refusal) = require_role(caller, ask.operation) {
+        return Ok(Err(refusal));
+    }
+    if role_decides(caller, ask.operation, target) {
+        return Ok(Ok(()));
+    }
+    documents::judge(reading, caller, ask, target, |it| it.denial())
+}
+
+/// Whether a caller may do something that no fixed role allows.
+pub(crate) fn permit_by_policies(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    target: Target<'_>,
+) -> Result<Result<(), Refusal>, ReadError> {
+    if caller.role != Role::Policy {
+        return Ok(Err(Refusal::AccessDenied { role: caller.role, operation: ask.operation }));
+    }
+    documents::judge(reading, caller, ask, target, |it| it.denial())
+}
+
+/// Whether no policy denies something for which a caller needs no policy that allows it.
+pub(crate) fn require_no_denial(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    target: Target<'_>,
+) -> Result<Result<(), Refusal>, ReadError> {
+    if role_decides(caller, operation, target) {
+        return Ok(Ok(()));
+    }
+    documents::judge(reading, caller, operation.into(), target, |it| it.explicit_denial())
+}
+
+/// Whether a caller may assume a role. The trust policy must allow it, whatever the token's role; if that
+/// names only the account, the caller's own policies must allow it, too.
+pub(crate) fn permit_assumption(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    (arn, trust): (&str, Option<&Document>),
+) -> Result<Result<(), Refusal>, ReadError> {
+    documents::judge(reading, caller, ask, Target::Role { arn, trust }, |it| it.denial())
+}
+
+/// Whether a caller may do something that is about no key.
+pub(crate) fn permit_call(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+) -> Result<Result<(), Refusal>, ReadError> {
+    permit(reading, caller, operation.into(), Target::Account)
+}
+
+/// Whether no policy has a part in the decision: usually there is none. Policies never limit what the
+/// role administrator does to the cluster and to access, so that no policy can lock administrators out.
+pub(crate) fn role_decides(
+    caller: &Authenticated,
+    operation: Operation,
+    target: Target<'_>,
+) -> bool {
+    let has_policies = !caller.attachments.rules.is_empty()
+        || matches!(target, Target::Key(key) if key.has_policy);
+    match caller.role {
+        Role::Policy => matches!(operation, Operation::WhoAmI | Operation::RenewToken),
+        Role::Administrator => !has_policies || !documents::is_about_keys(operation),
+        Role::User | Role::Auditor => !has_policies,
+    }
+}
+
+/// The key that a request names, if the caller may do this with it.
+pub(crate) fn permitted_key(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    reference: &KeyReference,
+) -> Result<Result<Found<Key>, Refusal>, ReadError> {
+    let ask = Ask { alias: reference.alias().map(AliasName::as_str), ..ask };
+    let missing = match reading.resolve(reference)? {
+        Ok(id) => match reading.find::<Key>(RowId::key(id))? {
+            Some(key) => {
+                let allowed = permit(reading, caller, ask, Target::Key(&key))?;
+                return Ok(allowed.map(|()| key));
+            }
+            None => Refusal::KeyNotFound,
+        },
+        Err(refusal) => refusal,
+    };
+    let target = Target::Missing(reference);
+    if role_decides(caller, ask.operation, target) {
+        return Ok(Err(missing));
+    }
+    let allowed = permit(reading, caller, ask, target)?;
+    Ok(Err(allowed.err().unwrap_or(missing)))
+}
+
+/// Whether a caller may do something, with a key if it is about one. Only a denial is an error: whether
+/// the key exists is for the operation to say.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn allows(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    key: Option<&KeyReference>,
+) -> Result<Result<(), Refusal>, ReadError> {
+    denied(&mut Reading::by(basis, caller), caller, operation, key)
+        .map(|denial| denial.map_or(Ok(()), Err))
+}
+
+fn denied(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    key: Option<&KeyReference>,
+) -> Result<Option<Refusal>, ReadError> {
+    let allowed = match key {
+        Some(key) => permitted_key(reading, caller, operation.into(), key)?.map(drop),
+        None => permit_call(reading, caller, operation)?,
+    };
+    let denial = allowed.err().filter(Refusal::is_denial);
+    Ok(denial.or_else(|| require_role(caller, operation).err()))
+}
+
+/// The decision that records a denied read of the state (uses and changes record their own denials).
+/// `None` if the operation is allowed.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn deny(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    key: Option<&KeyReference>,
+) -> Result<Option<Decided<()>>, ReadError> {
+    let mut reading = Reading::by(basis, caller);
+    let event = EventDraft::by(caller, operation);
+    // If it is an alias, the record names it and its key. The caller learns neither.
+    let event = event.key(key.and_then(|key| key.within(basis.cluster)));
+    let refusal = denied(&mut reading, caller, operation, key)?;
+    Ok(refusal.map(|refusal| reading.refuse(event, refusal)))
+}
+
+/// A look at the state that is about no key, by a caller who must have the right to it.
+pub(crate) fn view<R>(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    look: impl FnOnce() -> Viewed<R>,
+) -> Viewed<R> {
+    let allowed = match require_role(caller, operation) {
+        Ok(()) if role_decides(caller, operation, Target::Account) => Ok(()),
+        Ok(()) => permit_call(&mut Reading::by(basis, caller), caller, operation)?,
+        Err(refusal) => Err(refusal),
+    };
+    allowed.map_or_else(|refusal| Ok(Err(refusal)), |()| look())
+}
+
+/// A look at a key, by a caller who must have the right to it.
+pub(crate) fn view_key<R>(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    reference: &KeyReference,
+    look: impl FnOnce(&mut Reading<'_>, Found<Key>) -> Viewed<R>,
+) -> Viewed<R> {
+    if let Err(refusal) = require_role(caller, operation) {
+        return Ok(Err(refusal));
+    }
+    let mut reading = Reading::by(basis, caller);
+    match permitted_key(&mut reading, caller, operation.into(), reference)? {
+        Ok(key) => look(&mut reading, key),
+        Err(refusal) => Ok(Err(refusal)),
+    }
+}

@@ -1,0 +1,431 @@
+//! Bearer tokens: issue, look at, revoke.
+//!
+//! A token is 256 random bits, shown once and found by its HMAC. It becomes invalid when it
+//! expires, when it or all tokens of its role are revoked, or when its principal loses the role;
+//! none of that can be undone.
+//!
+//! **No lock-out.** Some administrator's token that never expires always stays valid: no call
+//! removes the rights on which it itself depends, and a call under an expiring token can't remove
+//! rights from a token that may be the last permanent one.
+
+use strongroom_audit::Operation;
+use strongroom_base::{PrincipalId, Revision, TokenId, UnixMillis, limits};
+use strongroom_crypto::{Entropy, TokenSecret};
+
+use crate::{
+    Role,
+    access::{
+        Authenticated,
+        approvals::{self, ChangeRequest, second_person},
+        principals::{PrincipalName, put_principal},
+        rights::{permit_call, view},
+        role_state,
+    },
+    decision::{Approval, Basis, Decided, Reading, Viewed, Writing},
+    errors::{LockOut, Problem, Refusal},
+    events::{EventDraft, facts},
+    fresh::fresh_id,
+    rows::{
+        Attachments, Principal, PrincipalKind, RoleState, RoleTokens, Token, TokenById,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Asks for a token.
+#[derive(Clone)]
+pub struct CreateToken {
+    name: PrincipalName,
+    role: Role,
+    ttl_seconds: u64,
+}
+
+impl CreateToken {
+    /// Checks the request; `ttl_seconds` 0: the token never expires.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(name: &str, role: u32, ttl_seconds: u64) -> Result<Self, Refusal> {
+        let max = limits::TOKEN_TTL_SECONDS_MAX;
+        if ttl_seconds > max {
+            let problem = Problem::OutOfRange { min: 0, max };
+            return Err(Refusal::invalid("ttl_seconds", problem));
+        }
+        let name = PrincipalName::new("principal_name", name)?;
+        Ok(Self { name, role: role_field(role)?, ttl_seconds })
+    }
+}
+
+/// The role in a request.
+///
+/// # Errors
+///
+/// [`Refusal::InvalidArgument`] if it is missing or the number is unknown.
+pub fn role_field(number: u32) -> Result<Role, Refusal> {
+    let problem = if number == 0 { Problem::Missing } else { Problem::UnknownValue };
+    Role::from_number(number).ok_or(Refusal::invalid("role", problem))
+}
+
+/// A token just issued.
+pub struct CreatedToken {
+    /// The token: shown once, kept nowhere.
+    pub token: TokenSecret,
+    /// What is known of it.
+    pub view: TokenView,
+}
+
+/// The public data of a token. No `Debug`: names must not reach a trace.
+#[derive(Clone, PartialEq, Eq)]
+pub struct TokenView {
+    /// UUID by which people name it.
+    pub id: TokenId,
+    /// Its principal.
+    pub principal: PrincipalId,
+    /// The principal's name.
+    pub principal_name: String,
+    /// Role that it is for.
+    pub role: Role,
+    /// Creation, by the deciding node's clock.
+    pub created: UnixMillis,
+    /// Last millisecond of cluster time at which it is valid; `None`: it never expires.
+    pub expires: Option<UnixMillis>,
+    /// Whether it allows anything.
+    pub valid: bool,
+}
+
+impl TokenView {
+    fn new(token: &Token, principal_name: &str, valid: bool) -> Self {
+        Self {
+            id: token.id,
+            principal: token.principal,
+            principal_name: principal_name.to_owned(),
+            role: token.role,
+            created: token.created,
+            expires: token.expires,
+            valid,
+        }
+    }
+}
+
+/// For whom a token is issued.
+enum Holder {
+    /// A principal that exists.
+    Known(Found<Principal>, Found<Attachments>),
+    /// One that is made with the token.
+    New(PrincipalId),
+}
+
+impl Holder {
+    fn id(&self) -> PrincipalId {
+        match self {
+            Self::Known(principal, _) => principal.id,
+            Self::New(id) => *id,
+        }
+    }
+
+    /// Looks a principal up by its name; creates one if the name is free.
+    fn find(
+        reading: &mut Reading<'_>,
+        name: &PrincipalName,
+        entropy: &mut dyn Entropy,
+    ) -> Result<Self, ReadError> {
+        if let Some(principal) = reading.named(PrincipalKind::User, name)? {
+            let attachments = reading.must_find(RowId::principal(principal.id))?;
+            return Ok(Self::Known(principal, attachments));
+        }
+        let id = PrincipalId::from_random(fresh_id(entropy));
+        reading.expect_absent(RowTable::Principals, RowId::principal(id));
+        reading.expect_absent(RowTable::PrincipalRoles, RowId::principal(id));
+        Ok(Self::New(id))
+    }
+}
+
+/// Issues a token, and creates its principal if the name is new.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn create_token(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &CreateToken,
+    mut entropy: &mut dyn Entropy,
+) -> Result<Decided<CreatedToken>, ReadError> {
+    let event = EventDraft::by(caller, Operation::CreateToken).fact(facts::role(request.role));
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, Operation::CreateToken)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let holder = Holder::find(&mut reading, &request.name, entropy)?;
+    if let Holder::Known(principal, attachments) = &holder {
+        let refusal = if principal.deleted {
+            Some(Refusal::PrincipalDeleted)
+        } else {
+            let is_attached = attachments.since(request.role).is_some();
+            (!is_attached).then_some(Refusal::RoleNotAttached { role: request.role })
+        };
+        if let Some(refusal) = refusal {
+            return Ok(reading.refuse(event.fact(facts::principal(principal.id)), refusal));
+        }
+    }
+    let own = holder.id() == caller.principal_id();
+    let expires = (request.ttl_seconds != 0).then(|| end_after(basis, request.ttl_seconds));
+    // A further token gives its own user nothing new, unless it lasts longer.
+    if own && !caller.outlived_by(expires) {
+        reading.approval(Approval::Unneeded);
+    } else {
+        let request = ChangeRequest::new(Operation::CreateToken)
+            .with("user", request.name.as_str())
+            .with("role", request.role.name())
+            .with("ttl_seconds", request.ttl_seconds);
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
+    let secret = TokenSecret::generate(&mut entropy);
+    let row_id = basis.index.token(&secret);
+    let id = TokenId::from_random(fresh_id(entropy));
+    reading.expect_absent(RowTable::Tokens, row_id);
+    reading.expect_absent(RowTable::TokenIds, RowId::token_id(id));
+    let set = reading.find::<RoleTokens>(RowId::role(request.role))?;
+
+    let mut writing = reading.settle();
+    let token = Token {
+        id,
+        principal: holder.id(),
+        role: request.role,
+        created: basis.node_time,
+        expires,
+        created_by: Some(caller.principal_id()),
+        issued: writing.revision(),
+        sole_holder: own && caller.passes_on_sole_holding(basis.cluster),
+        handed_over_by: caller.hands_over(basis.cluster).filter(|_| !own),
+    };
+    match &holder {
+        Holder::Known(principal, attachments) => {
+            writing.put(RowId::principal(principal.id), attachments.touched());
+        }
+        Holder::New(id) => {
+            let named = (PrincipalKind::User, &request.name);
+            put_principal(&mut writing, basis, *id, named, Some(request.role));
+        }
+    }
+    writing.put(RowId::role(request.role), set.map_or(RoleTokens::default(), |set| *set).touched());
+    let view = TokenView::new(&token, request.name.as_str(), true);
+    put_token(&mut writing, row_id, token);
+    let event = event.fact(facts::token(id)).fact(facts::principal(view.principal));
+    Ok(writing.allow(event, CreatedToken { token: secret, view }))
+}
+
+/// Replaces the caller's own token by one that the caller has made, with the same rights and the same end. So
+/// nobody who had the old one can call any more, and only its user ever had the new one.
+///
+/// Who created the old one may be calling with a copy. While changes need a second person, neither the user nor
+/// that creator can approve this.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn renew_token(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    new: &TokenSecret,
+    entropy: &mut dyn Entropy,
+) -> Result<Decided<TokenView>, ReadError> {
+    let event = EventDraft::by(caller, Operation::RenewToken);
+    let mut reading = Reading::by(basis, caller);
+    let Some((old_row, old_id)) = caller.token() else {
+        return Ok(reading.refuse(event, Refusal::TokenNotFound));
+    };
+    let row = basis.index.token(new);
+    if reading.find::<Token>(row)?.is_some() {
+        let problem = Problem::Malformed("a token that was never used");
+        return Ok(reading.refuse(event, Refusal::invalid("new_token", problem)));
+    }
+    let old = reading.must_find::<Token>(old_row)?;
+    reading.must_find::<TokenById>(RowId::token_id(old_id))?;
+    if caller.sole_holder || !approvals::are_needed(&mut reading)? {
+        reading.approval(Approval::Unneeded);
+    } else {
+        let Some(creator) = old.handed_over_by else {
+            return Ok(reading.refuse(event, Refusal::SharedCredentials));
+        };
+        let fingerprint = *row.as_bytes().first_chunk().expect("an HMAC has 32 bytes");
+        let request = ChangeRequest::new(Operation::RenewToken)
+            .with("user", caller.principal.name.as_str())
+            .with("new_token", TokenId::from_random(fingerprint))
+            .not_by(creator);
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
+    let id = TokenId::from_random(fresh_id(entropy));
+    reading.expect_absent(RowTable::TokenIds, RowId::token_id(id));
+    let set = reading.find::<RoleTokens>(RowId::role(old.role))?;
+    let principal = RowId::principal(old.principal);
+    let attachments = reading.must_find::<Attachments>(principal)?;
+    let mut writing = reading.settle();
+    let token = Token {
+        id,
+        created: basis.node_time,
+        created_by: Some(old.principal),
+        issued: writing.revision(),
+        sole_holder: true,
+        handed_over_by: None,
+        ..Token::clone(&old)
+    };
+    writing.delete(RowTable::Tokens, old_row);
+    writing.delete(RowTable::TokenIds, RowId::token_id(old_id));
+    writing.put(principal, attachments.touched());
+    writing.put(RowId::role(old.role), set.map_or(RoleTokens::default(), |set| *set).touched());
+    let view = TokenView::new(&token, &caller.principal.name, true);
+    put_token(&mut writing, row, token);
+    let event = event.fact(facts::token(id)).fact(facts::role(old.role));
+    Ok(writing.allow(event.fact(facts::principal(old.principal)), view))
+}
+
+/// Writes a token's row and the row that finds it by its id.
+pub(crate) fn put_token(writing: &mut Writing, row_id: RowId, token: Token) {
+    writing.put(RowId::token_id(token.id), TokenById(row_id));
+    writing.put(row_id, token);
+}
+
+/// The cluster time in `seconds` from now on. A node whose clock is ahead does not lengthen a token's
+/// life.
+pub(crate) fn end_after(basis: &Basis<'_>, seconds: u64) -> UnixMillis {
+    let ttl = seconds.saturating_mul(1000);
+    // How far cluster time advances in that time.
+    let passes = ttl.saturating_sub(basis.ahead_ms).max(ttl / 2);
+    basis.cluster_time.plus_ms(passes)
+}
+
+/// Describes a token by its public id; `None` if it doesn't exist (any more).
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn view_token(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    id: TokenId,
+) -> Viewed<Option<TokenView>> {
+    view(basis, caller, Operation::ListTokens, || {
+        let mut reads = ReadSet::default();
+        let Some(found) = reads.find::<TokenById>(basis.rows, RowId::token_id(id))? else {
+            return Ok(Ok(None));
+        };
+        let Some(token) = reads.find::<Token>(basis.rows, found.0)? else { return Ok(Ok(None)) };
+        let principal_row = RowId::principal(token.principal);
+        let attachments = reads.find::<Attachments>(basis.rows, principal_row)?;
+        let state = role_state(&mut reads, basis, token.role)?;
+        let valid = attachments.is_some_and(|attachments| token.grants(&attachments, &state))
+            && !token.expired(basis.cluster_time);
+        let principal = reads.find::<Principal>(basis.rows, principal_row)?;
+        let name = principal.as_deref().map_or("", |principal| principal.name.as_str());
+        Ok(Ok(Some(TokenView::new(&token, name, valid))))
+    })
+}
+
+/// Which tokens to revoke.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RevokeToken {
+    /// One, by its public id.
+    One(TokenId),
+    /// Every token issued so far for the role, except the caller's own.
+    Role(Role),
+}
+
+/// Revokes tokens: no call invoked after this is admitted succeeds with them.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn revoke_token(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: RevokeToken,
+) -> Result<Decided<()>, ReadError> {
+    let event = EventDraft::by(caller, Operation::RevokeToken).fact(match request {
+        RevokeToken::One(token) => facts::token(token),
+        RevokeToken::Role(role) => facts::role(role),
+    });
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, Operation::RevokeToken)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    match request {
+        RevokeToken::One(token) => revoke_one(reading, caller, token, event),
+        RevokeToken::Role(role) => revoke_role(reading, caller, role, event),
+    }
+}
+
+fn revoke_one(
+    mut reading: Reading<'_>,
+    caller: &Authenticated,
+    id: TokenId,
+    event: EventDraft,
+) -> Result<Decided<()>, ReadError> {
+    let id_row = RowId::token_id(id);
+    let Some(found) = reading.find::<TokenById>(id_row)? else {
+        return Ok(reading.refuse(event, Refusal::TokenNotFound));
+    };
+    let token = reading.must_find::<Token>(found.0)?;
+    if caller.token().is_some_and(|(_, own)| own == id) {
+        return Ok(reading.refuse(event, Refusal::LastAdministrator(LockOut::OwnRights)));
+    }
+    let lasting = token.role == Role::Administrator && token.expires.is_none();
+    if lasting && !caller.is_lasting_administrator() {
+        return Ok(reading.refuse(event, Refusal::LastAdministrator(LockOut::ExpiringCaller)));
+    }
+    let event = event.fact(facts::principal(token.principal));
+    let mut writing = reading.settle();
+    writing.delete(RowTable::Tokens, found.0);
+    writing.delete(RowTable::TokenIds, id_row);
+    Ok(writing.allow(event, ()))
+}
+
+/// Revokes by one mark in the role's state.
+///
+/// Every token of the role wrote the role's set of tokens when it was issued, at the revision that
+/// the token carries. This decision reads the set, so the mark, which is the applied index decided
+/// on, is at least as high as all of these revisions. It also writes the set, so each later token's
+/// revision is above the mark.
+fn revoke_role(
+    mut reading: Reading<'_>,
+    caller: &Authenticated,
+    role: Role,
+    event: EventDraft,
+) -> Result<Decided<()>, ReadError> {
+    // The sessions and access keys of users have the role `policy`, but are no tokens.
+    let own = caller.token().filter(|_| caller.role == role).map(|(row, _)| row);
+    if role == Role::Administrator && !caller.is_lasting_administrator() {
+        return Ok(reading.refuse(event, Refusal::LastAdministrator(LockOut::ExpiringCaller)));
+    }
+    let role_row = RowId::role(role);
+    reading.find::<RoleState>(role_row)?;
+    let set = reading.find::<RoleTokens>(role_row)?;
+    let own = match own {
+        Some(row) => {
+            let token = reading.must_find::<Token>(row)?;
+            let attachments = reading.must_find(RowId::principal(caller.principal_id()))?;
+            Some((row, token, attachments))
+        }
+        None => None,
+    };
+    let mut writing = reading.settle();
+    let tokens_revoked_through = Revision(writing.decided_at().0);
+    writing.put(role_row, RoleState { role, tokens_revoked_through });
+    writing.put(role_row, set.map_or(RoleTokens::default(), |set| *set).touched());
+    if let Some((row, token, attachments)) = own {
+        reissue(&mut writing, row, &token, &attachments);
+    }
+    Ok(writing.allow(event, ()))
+}
+
+/// Reissues the caller's own token, so that the mark does not revoke it.
+fn reissue(writing: &mut Writing, row: RowId, token: &Token, attachments: &Attachments) {
+    let issued = writing.revision();
+    writing.put(row, Token { issued, ..token.clone() });
+    writing.put(RowId::principal(token.principal), attachments.touched());
+}

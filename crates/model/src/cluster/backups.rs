@@ -1,0 +1,229 @@
+//! Decisions about the backups that the cluster creates by itself.
+//!
+//! The schedule is a row that only administrators write. Each attempt writes its result into
+//! another row, so that every node knows it, and a new leader continues where the old one stopped.
+
+use strongroom_audit::{Operation, Reason};
+use strongroom_base::{LogIndex, NodeId, UnixMillis};
+
+use crate::{
+    access::{
+        Authenticated,
+        rights::{permit_call, view},
+    },
+    decision::{Basis, Decided, Decision, Reading, Viewed},
+    events::{EventDraft, facts},
+    rows::{
+        BackupRuns, BackupSchedule, LastBackup, StoreAccess,
+        read::{Found, ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Name of the parameter that is the place of backups.
+const DESTINATION: &str = "destination";
+/// Name of the parameter that is the name of a backup.
+const BACKUP: &str = "backup";
+/// After the first failure, the next attempt follows after this time. The time doubles with each
+/// further failure.
+const PAUSE_MS: u64 = 10_000;
+/// The longest time between two attempts that fail.
+const PAUSE_MAX_MS: u64 = 3_600_000;
+/// Longest text that says why an attempt failed, in bytes.
+const PROBLEM_BYTES_MAX: usize = 500;
+
+/// A new schedule, as requested.
+pub struct SetBackupSchedule {
+    /// Hours between two backups.
+    pub every_hours: u32,
+    /// Number of backups to keep; `None`: all.
+    pub keep: Option<u32>,
+    /// Where they go.
+    pub destination: String,
+    /// How the object store is reached.
+    pub store: Option<StoreAccess>,
+}
+
+/// Sets the schedule in place of an earlier one. If backups go to another place from now on, there
+/// is no good one there yet.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn set_backup_schedule(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &SetBackupSchedule,
+) -> Result<Decided<()>, ReadError> {
+    let operation = Operation::SetBackupSchedule;
+    let event = EventDraft::by(caller, operation).parameter(DESTINATION, &request.destination);
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let schedule = BackupSchedule {
+        every_hours: request.every_hours,
+        keep: request.keep,
+        destination: request.destination.clone(),
+        store: request.store.as_ref().map(StoreAccess::duplicate),
+        set: basis.cluster_time,
+        history: basis.cluster.history,
+    };
+    let earlier = reading.find::<BackupSchedule>(RowId::only())?;
+    let runs = reading.find::<BackupRuns>(RowId::only())?;
+    // After a restore, the newest backups there may be another cluster's.
+    let continues = earlier.as_ref().is_some_and(|earlier| {
+        earlier.is_to_same_place(&schedule) && earlier.history == schedule.history
+    });
+    let last = runs.as_ref().and_then(|runs| runs.last.clone()).filter(|_| continues);
+    let mut writing = reading.settle();
+    writing.put(RowId::only(), schedule);
+    writing.put(RowId::only(), BackupRuns { last, ..BackupRuns::default() });
+    Ok(writing.allow(event, ()))
+}
+
+/// Removes the schedule, and what is known of its backups.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn remove_backup_schedule(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+) -> Result<Decided<()>, ReadError> {
+    let operation = Operation::RemoveBackupSchedule;
+    let event = EventDraft::by(caller, operation);
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let schedule = reading.find::<BackupSchedule>(RowId::only())?.is_some();
+    let runs = reading.find::<BackupRuns>(RowId::only())?.is_some();
+    let mut writing = reading.settle();
+    for (table, exists) in [(RowTable::BackupSchedule, schedule), (RowTable::BackupRuns, runs)] {
+        if exists {
+            writing.delete(table, RowId::only());
+        }
+    }
+    Ok(writing.allow(event, ()))
+}
+
+/// The schedule, with the results of its backups.
+#[derive(Clone)]
+pub struct ScheduledBackups {
+    /// The schedule.
+    pub schedule: Found<BackupSchedule>,
+    /// How its backups went.
+    pub runs: BackupRuns,
+    /// Whether it rests, because the cluster was restored since it was set.
+    pub rests: bool,
+}
+
+impl ScheduledBackups {
+    /// When the next backup is due, by cluster time. Neither a failed attempt nor a rest moves
+    /// this.
+    #[must_use]
+    pub fn due(&self) -> UnixMillis {
+        let every = u64::from(self.schedule.every_hours) * 3_600_000;
+        self.runs.last.as_ref().map_or(self.schedule.set, |last| last.began.plus_ms(every))
+    }
+
+    /// When the next attempt begins: when a backup is due, and after a failure not before a pause
+    /// that grows. `None` while the schedule rests.
+    #[must_use]
+    pub fn next_attempt(&self) -> Option<UnixMillis> {
+        let due = self.due();
+        if self.rests || self.runs.failures == 0 {
+            return Some(due).filter(|_| !self.rests);
+        }
+        let doublings = (self.runs.failures - 1).min(16);
+        let pause = (PAUSE_MS << doublings).min(PAUSE_MAX_MS);
+        Some(due.max(self.runs.failed.plus_ms(pause)))
+    }
+}
+
+/// Reads the schedule on behalf of the cluster itself; `None` if there is none.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn scheduled_backups(basis: &Basis<'_>) -> Result<Option<ScheduledBackups>, ReadError> {
+    let mut reads = ReadSet::default();
+    let Some(schedule) = reads.find::<BackupSchedule>(basis.rows, RowId::only())? else {
+        return Ok(None);
+    };
+    let runs = reads.find::<BackupRuns>(basis.rows, RowId::only())?;
+    let runs = runs.as_deref().cloned().unwrap_or_default();
+    let rests = schedule.history != basis.cluster.history;
+    Ok(Some(ScheduledBackups { schedule, runs, rests }))
+}
+
+/// Shows the schedule to a caller.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn view_backup_schedule(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+) -> Viewed<Option<ScheduledBackups>> {
+    view(basis, caller, Operation::GetBackupSchedule, || scheduled_backups(basis).map(Ok))
+}
+
+/// What became of one attempt.
+pub enum BackupRun {
+    /// The backup is in its place, and was read back.
+    Good {
+        /// The backup.
+        backup: LastBackup,
+        /// Log index up to which it has everything.
+        index: LogIndex,
+        /// Number of older backups that were deleted.
+        deleted: u64,
+    },
+    /// There is no new backup.
+    Failed {
+        /// When, by cluster time.
+        at: UnixMillis,
+        /// Why. No secret.
+        problem: String,
+    },
+}
+
+/// Records an attempt of `node` by the schedule that was set at `set`. If there is another schedule
+/// meanwhile, its results stay as they are.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn record_backup_run(
+    basis: &Basis<'_>,
+    node: NodeId,
+    set: UnixMillis,
+    run: &BackupRun,
+) -> Result<Decision, ReadError> {
+    let event = EventDraft::by_itself(Operation::RunBackupSchedule).fact(facts::node(node));
+    let mut reading = Reading::by_itself(basis);
+    let schedule = reading.find::<BackupSchedule>(RowId::only())?;
+    let runs = reading.find::<BackupRuns>(RowId::only())?;
+    let before = runs.as_deref().cloned().unwrap_or_default();
+    let (runs, event) = match run {
+        BackupRun::Good { backup, index, deleted } => {
+            let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
+            let runs = BackupRuns { last: Some(backup.clone()), ..BackupRuns::default() };
+            (runs, event.parameter(BACKUP, &backup.name))
+        }
+        BackupRun::Failed { at, problem } => {
+            let mut problem = problem.clone();
+            problem.truncate(problem.floor_char_boundary(PROBLEM_BYTES_MAX));
+            let failures = before.failures.saturating_add(1);
+            let runs = BackupRuns { last: before.last, failures, failed: *at, problem };
+            (runs, event.refused_for(Reason::BackupFailed))
+        }
+    };
+    let mut writing = reading.settle();
+    if schedule.is_some_and(|schedule| schedule.set == set) {
+        writing.put(RowId::only(), runs);
+    }
+    Ok(writing.finish(event))
+}

@@ -1,0 +1,171 @@
+//! Administration of the cluster: the barrier's epochs, and actions that are only recorded.
+
+use strongroom_audit::{Fact, Operation};
+use strongroom_base::{BarrierEpoch, Revision};
+use strongroom_format::store::{EpochKind, PlainName};
+
+use crate::{
+    access::{Authenticated, rights::permit_call},
+    cluster::Cluster,
+    decision::{Basis, Decided, Decision, Reading},
+    errors::Refusal,
+    events::{EventDraft, facts},
+    rows::{
+        read::ReadError,
+        tables::{RowId, RowTable},
+    },
+};
+
+/// A keyring with a new newest epoch, wrapped.
+pub struct RotatedKeyring {
+    /// Bytes of the plain record.
+    pub wrapped: Vec<u8>,
+    /// Newest barrier epoch.
+    pub barrier: BarrierEpoch,
+    /// Newest audit epoch.
+    pub audit: BarrierEpoch,
+}
+
+/// Creates a new barrier and audit epoch in the keyring.
+///
+/// Every write has the keyring's revision in its read set: writes that were prepared under the old
+/// keyring and are not committed yet are superseded.
+///
+/// `rotate` creates the new keyring and wraps it for the revision that its record gets; it may
+/// refuse ([`Refusal::LimitExceeded`]).
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn rotate_barrier(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    rotate: impl FnOnce(Revision) -> Result<RotatedKeyring, Refusal>,
+) -> Result<Decided<(BarrierEpoch, BarrierEpoch)>, ReadError> {
+    let event = EventDraft::by(caller, Operation::RotateBarrier);
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, Operation::RotateBarrier)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let rotated = match rotate(reading.revision()) {
+        Ok(rotated) => rotated,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::Keyring, rotated.wrapped);
+    let event =
+        event.fact(facts::barrier_epoch(rotated.barrier)).fact(facts::audit_epoch(rotated.audit));
+    Ok(writing.allow(event, (rotated.barrier, rotated.audit)))
+}
+
+/// Raises the cluster version, once every member understands the new one.
+///
+/// `present` is the cluster's record, and `revision` its revision.
+#[must_use]
+pub fn upgrade_cluster(
+    basis: &Basis<'_>,
+    (present, revision): (&Cluster, Revision),
+    version: u32,
+) -> Decision {
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::Cluster, revision);
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::Cluster, Cluster { version, ..present.clone() }.encode());
+    let event = EventDraft::by_itself(Operation::UpgradeCluster);
+    writing.finish(event.fact(facts::cluster_version(version)))
+}
+
+/// Drops an epoch under which nothing is left.
+///
+/// `left` is the number of rows or bodies under it in the applied state. `drop` creates the keyring
+/// without the epoch and wraps it for the revision that its record gets; it refuses the newest
+/// epoch ([`Refusal::EpochInUse`]) and unknown ones ([`Refusal::EpochNotFound`]).
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn drop_epoch(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    kind: EpochKind,
+    epoch: BarrierEpoch,
+    left: u64,
+    drop: impl FnOnce(Revision) -> Result<Vec<u8>, Refusal>,
+) -> Result<Decided<()>, ReadError> {
+    let event = EventDraft::by(caller, Operation::DropBarrierEpoch).fact(match kind {
+        EpochKind::Audit => facts::audit_epoch(epoch),
+        EpochKind::Barrier | EpochKind::Unspecified => facts::barrier_epoch(epoch),
+    });
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, Operation::DropBarrierEpoch)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    if left > 0 {
+        return Ok(reading.refuse(event, Refusal::EpochInUse { epoch: epoch.0 }));
+    }
+    let wrapped = match drop(reading.revision()) {
+        Ok(wrapped) => wrapped,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    reading.expect_unused(kind, epoch);
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::Keyring, wrapped);
+    Ok(writing.allow(event, ()))
+}
+
+/// Rewrites rows unchanged, so that they are sealed under the newest barrier epoch: this is how an
+/// older epoch becomes unused after a rotation. The caller chooses rows under an older epoch, few
+/// enough for one transaction (8 of the largest). Deleted rows are skipped; `None` if none is left.
+///
+/// The content of a row stays the same, including a token's revision of issue, so a revoked token
+/// does not become valid again. The record is the cluster's own: the caller who requested the
+/// rotation is in the record of the rotation.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn rewrite_rows(
+    basis: &Basis<'_>,
+    rows: &[(RowTable, RowId)],
+    newest: BarrierEpoch,
+) -> Result<Option<Decision>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let mut rewritten = Vec::with_capacity(rows.len());
+    for (table, id) in rows {
+        if let Some(row) = reading.copy(*table, *id)? {
+            rewritten.push((*id, row));
+        }
+    }
+    if rewritten.is_empty() {
+        return Ok(None);
+    }
+    let count = u64::try_from(rewritten.len()).expect("a length fits 64 bits");
+    let mut writing = reading.settle();
+    rewritten.into_iter().for_each(|(id, row)| writing.put_typed(id, row));
+    let event = EventDraft::by_itself(Operation::RotateBarrier)
+        .fact(facts::barrier_epoch(newest))
+        .fact(facts::count(count));
+    Ok(Some(writing.finish(event)))
+}
+
+/// Records an administrator's action on the cluster or a node that writes no row: handing
+/// leadership over, a snapshot, sealing, forgetting shares. The action follows once the record is
+/// admitted.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn record_act(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    facts: &[Fact],
+) -> Result<Decided<()>, ReadError> {
+    let by = EventDraft::by(caller, operation);
+    let event = facts.iter().fold(by, |event, fact| event.fact(*fact));
+    let mut reading = Reading::by(basis, caller);
+    Ok(match permit_call(&mut reading, caller, operation)? {
+        Ok(()) => reading.allow(event, ()),
+        Err(refusal) => reading.refuse(event, refusal),
+    })
+}

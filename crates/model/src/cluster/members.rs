@@ -1,0 +1,460 @@
+//! The members that the administrators want (plain record `MEMBERS`).
+//!
+//! The record is signed by itself, because nodes also show it to each other outside of the Raft log.
+//! The leader leads the membership of Raft to it, step by step. Node ids only grow: a node that lost
+//! its data directory has forgotten its votes, and must not come back under its old id.
+
+use strongroom_audit::Operation;
+use strongroom_base::{ClusterId, HistoryId, LogIndex, NodeId, Plant, Revision, limits, planted};
+use strongroom_format::{
+    self as format,
+    store::{self, PlainName},
+};
+
+use crate::{
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        rights::permit_call,
+    },
+    cluster::{Cluster, RecordError},
+    decision::{Basis, Decided, Decision, Reading},
+    errors::{Limit, Refusal},
+    events::{EventDraft, facts},
+    rows::read::ReadError,
+};
+
+/// Former members that the list names.
+const FORMER_MAX: usize = 64;
+/// The members that the administrators want.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Members {
+    cluster: ClusterId,
+    history: HistoryId,
+    /// Number of the list, from 1.
+    number: u64,
+    /// By ascending node id.
+    members: Vec<WantedMember>,
+    highest: NodeId,
+    /// Each with the applied index at which its removal was decided.
+    former: Vec<(NodeId, LogIndex)>,
+    /// Members may leave although those that stay have no majority that can be reached.
+    pub without_majority: bool,
+}
+
+/// A member that is wanted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct WantedMember {
+    /// Its id.
+    pub node: NodeId,
+    /// The members that leave once this one has taken their place: first the one that it replaces, then
+    /// those that this one was to replace itself.
+    pub replaces: Vec<NodeId>,
+}
+
+/// A change of the members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// A node may join.
+    Add(NodeId),
+    /// A node may join, and another leaves once the new one has taken its place.
+    Replace {
+        /// The new one.
+        new: NodeId,
+        /// The other.
+        old: NodeId,
+    },
+    /// A member leaves.
+    Remove {
+        /// The member.
+        node: NodeId,
+        /// Also if those that stay have no majority that can be reached.
+        without_majority: bool,
+    },
+}
+
+impl Members {
+    /// The first list: that of the members with which the cluster was formed.
+    ///
+    /// # Panics
+    ///
+    /// Panics without members.
+    #[must_use]
+    pub fn formed(cluster: &Cluster, nodes: impl IntoIterator<Item = NodeId>) -> Self {
+        let member = |node| WantedMember { node, replaces: Vec::new() };
+        let mut members: Vec<_> = nodes.into_iter().map(member).collect();
+        members.sort_unstable_by_key(|member| member.node);
+        let last = members.last().expect("a cluster has members").node;
+        // A certificate of a node that is not restored stays useless.
+        let earlier = cluster.earlier.iter().filter_map(|it| NodeId::new(it.highest_node).ok());
+        Self {
+            cluster: cluster.id,
+            history: cluster.history,
+            number: 0,
+            highest: earlier.fold(last, NodeId::max),
+            members,
+            former: Vec::new(),
+            without_majority: false,
+        }
+    }
+
+    /// Number of the list, from 1; 0 if the members were never changed.
+    #[must_use]
+    pub fn number(&self) -> u64 {
+        self.number
+    }
+
+    /// The same, with no node id that an earlier list used: that of the cluster from which this one was
+    /// restored. A certificate of a node that was removed there stays useless.
+    #[must_use]
+    pub fn after(self, earlier: &Self) -> Self {
+        Self { highest: self.highest.max(earlier.highest), ..self }
+    }
+
+    /// The members, by ascending node id.
+    #[must_use]
+    pub fn members(&self) -> &[WantedMember] {
+        &self.members
+    }
+
+    /// Whether `node` is wanted.
+    #[must_use]
+    pub fn contains(&self, node: NodeId) -> bool {
+        self.members.iter().any(|member| member.node == node)
+    }
+
+    /// The least node id that a new member can have.
+    #[must_use]
+    pub fn next_node_id(&self) -> u64 {
+        self.highest.value() + 1
+    }
+
+    /// Whether the list is of this cluster, since its last restore.
+    #[must_use]
+    pub fn is_of(&self, cluster: &Cluster) -> bool {
+        self.cluster == cluster.id && self.history == cluster.history
+    }
+
+    /// The list after a change that is decided at `applied`; `None` if it has no effect, as when a
+    /// call is repeated. `voters` have a vote now.
+    fn changed(
+        &self,
+        change: MemberChange,
+        voters: &[NodeId],
+        applied: LogIndex,
+    ) -> Result<Option<Self>, Refusal> {
+        let known = |node| self.members.iter().find(|member| member.node == node);
+        let mut next = Self { number: self.number + 1, without_majority: false, ..self.clone() };
+        match change {
+            MemberChange::Add(node) => {
+                if known(node).is_some_and(|member| member.replaces.is_empty()) {
+                    return Ok(None);
+                }
+                next.add(node, Vec::new())?;
+            }
+            MemberChange::Replace { new, old } => {
+                if known(new).is_some_and(|member| member.replaces.first() == Some(&old)) {
+                    return Ok(None);
+                }
+                // If the old one has not taken a place itself yet, the new one takes that place, too.
+                let waiting = next.remove(old, applied)?;
+                next.add(new, [vec![old], waiting].concat())?;
+            }
+            MemberChange::Remove { node, without_majority } => {
+                if self.former.iter().any(|(former, _)| *former == node)
+                    && without_majority == self.without_majority
+                {
+                    return Ok(None);
+                }
+                next.without_majority = without_majority;
+                if self.contains(node) {
+                    // Without a replacement, those that have not left yet stay.
+                    let waiting = next.remove(node, applied)?;
+                    let stays = |node: &NodeId| voters.contains(node) && !next.contains(*node);
+                    let stay: Vec<NodeId> = waiting.into_iter().filter(stays).collect();
+                    next.former.retain(|(former, _)| !stay.contains(former));
+                    let member = |node| WantedMember { node, replaces: Vec::new() };
+                    next.members.extend(stay.into_iter().map(member));
+                    next.members.sort_unstable_by_key(|member| member.node);
+                } else if !self.former.iter().any(|(former, _)| *former == node) {
+                    return Err(Refusal::MemberNotFound { node });
+                }
+            }
+        }
+        if next.members.is_empty() {
+            return Err(Refusal::LastMember);
+        }
+        Ok(Some(next))
+    }
+
+    fn add(&mut self, node: NodeId, replaces: Vec<NodeId>) -> Result<(), Refusal> {
+        if self.contains(node) {
+            return Err(Refusal::MemberExists { node });
+        }
+        if node <= self.highest && !planted(Plant::MemberTwice) {
+            return Err(Refusal::NodeIdUsed { next: self.next_node_id() });
+        }
+        if self.members.len() >= limits::MEMBERS_MAX {
+            return Err(Refusal::LimitExceeded(Limit::Members));
+        }
+        self.highest = node;
+        self.members.push(WantedMember { node, replaces });
+        Ok(())
+    }
+
+    /// Returns the members that it was to replace.
+    fn remove(&mut self, node: NodeId, applied: LogIndex) -> Result<Vec<NodeId>, Refusal> {
+        let position = self.members.iter().position(|member| member.node == node);
+        let removed = self.members.remove(position.ok_or(Refusal::MemberNotFound { node })?);
+        self.former.push((node, applied));
+        if self.former.len() > FORMER_MAX {
+            self.former.remove(0);
+        }
+        Ok(removed.replaces)
+    }
+
+    /// Reads a list that `MembersRecord` contains.
+    ///
+    /// # Errors
+    ///
+    /// [`RecordError`].
+    pub fn from_stored(list: &store::MemberList) -> Result<Self, RecordError> {
+        const RECORD: &str = "MemberList";
+        let field = |field| RecordError::Field { record: RECORD, field };
+        let node = |id, name| NodeId::new(id).map_err(|_| field(name));
+        let member = |member: &store::ListedMember| {
+            let replaces = member.replaces.iter().map(|id| node(*id, "replaces"));
+            let replaces = replaces.collect::<Result<_, RecordError>>()?;
+            Ok(WantedMember { node: node(member.node_id, "members")?, replaces })
+        };
+        let former = |former: &store::FormerMember| {
+            Ok((node(former.node_id, "former")?, LogIndex(former.decided_at)))
+        };
+        let members: Vec<_> =
+            list.members.iter().map(member).collect::<Result<_, RecordError>>()?;
+        if members.is_empty() {
+            return Err(field("members"));
+        }
+        Ok(Self {
+            cluster: format::cluster_id("cluster_id", &list.cluster_id)?,
+            history: format::history_id("history_id", &list.history_id)?,
+            number: list.number,
+            members,
+            highest: node(list.highest_node_id, "highest_node_id")?,
+            former: list.former.iter().map(former).collect::<Result<_, RecordError>>()?,
+            without_majority: list.without_majority,
+        })
+    }
+
+    /// Reads the plain record.
+    ///
+    /// # Errors
+    ///
+    /// [`RecordError`].
+    pub fn decode(record: &[u8]) -> Result<Self, RecordError> {
+        let record: store::MembersRecord = format::decode("MembersRecord", record)?;
+        Self::from_stored(&format::decode("MemberList", &record.list)?)
+    }
+
+    /// The bytes that are signed.
+    fn encode(&self) -> Vec<u8> {
+        let member = |member: &WantedMember| store::ListedMember {
+            node_id: member.node.value(),
+            replaces: member.replaces.iter().map(|node| node.value()).collect(),
+        };
+        let former = |(node, decided_at): &(NodeId, LogIndex)| store::FormerMember {
+            node_id: node.value(),
+            decided_at: decided_at.0,
+        };
+        format::encode(&store::MemberList {
+            cluster_id: self.cluster.as_bytes().to_vec(),
+            history_id: self.history.as_bytes().to_vec(),
+            number: self.number,
+            members: self.members.iter().map(member).collect(),
+            highest_node_id: self.highest.value(),
+            former: self.former.iter().map(former).collect(),
+            without_majority: self.without_majority,
+        })
+    }
+}
+
+/// Changes the members that are wanted. `present` is the list that is valid now, with the revision of
+/// its record, and `voters` have a vote now; `sign` signs the new one, or refuses.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn change_members(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    (present, revision): (&Members, Revision),
+    change: MemberChange,
+    voters: &[NodeId],
+    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, Refusal>,
+) -> Result<Decided<()>, ReadError> {
+    let (operation, facts) = match change {
+        MemberChange::Add(node) => (Operation::AddMember, vec![facts::node(node)]),
+        MemberChange::Replace { new, old } => {
+            (Operation::ReplaceMember, vec![facts::node(new), facts::replaced_node(old)])
+        }
+        MemberChange::Remove { node, .. } => (Operation::RemoveMember, vec![facts::node(node)]),
+    };
+    let event = facts.into_iter().fold(EventDraft::by(caller, operation), EventDraft::fact);
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    reading.expect_plain(PlainName::Members, revision);
+    let next = match present.changed(change, voters, basis.applied) {
+        Ok(Some(next)) => next,
+        Ok(None) => return Ok(reading.allow(event, ())),
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let request = match change {
+        MemberChange::Add(node) => ChangeRequest::new(operation).with("node", node),
+        MemberChange::Replace { new, old } => {
+            ChangeRequest::new(operation).with("node", new).with("replaces", old)
+        }
+        MemberChange::Remove { node, without_majority } => ChangeRequest::new(operation)
+            .with("node", node)
+            .with("accept_loss_of_quorum", without_majority),
+    };
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let list = next.encode();
+    let signature = match sign(&list) {
+        Ok(signature) => signature,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let mut writing = reading.settle();
+    writing
+        .put_plain(PlainName::Members, format::encode(&store::MembersRecord { list, signature }));
+    Ok(writing.allow(event, ()))
+}
+
+/// Removes a member of which nothing was heard for long, on behalf of the cluster itself; `None` if it is
+/// not wanted any more. The parameters are those of [`change_members`].
+///
+/// # Errors
+///
+/// Why it can't be removed.
+pub fn remove_dead_member(
+    basis: &Basis<'_>,
+    (present, revision): (&Members, Revision),
+    node: NodeId,
+    voters: &[NodeId],
+    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, Refusal>,
+) -> Result<Option<Decision>, Refusal> {
+    let change = MemberChange::Remove { node, without_majority: false };
+    let Some(next) = present.changed(change, voters, basis.applied)? else { return Ok(None) };
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::Members, revision);
+    let list = next.encode();
+    let signature = sign(&list)?;
+    let mut writing = reading.settle();
+    writing
+        .put_plain(PlainName::Members, format::encode(&store::MembersRecord { list, signature }));
+    let event = EventDraft::by_itself(Operation::RemoveMember).fact(facts::node(node));
+    Ok(Some(writing.finish(event)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Region, cluster::partition::Partition};
+
+    fn node(id: u64) -> NodeId {
+        NodeId::new(id).unwrap()
+    }
+
+    fn cluster() -> Cluster {
+        Cluster {
+            id: ClusterId::from_bytes([1; 16]),
+            history: HistoryId::from_bytes([2; 16]),
+            earlier: Vec::new(),
+            account: "000000000000".parse().unwrap(),
+            region: Region::new("local").unwrap(),
+            partition: Partition::default(),
+            version: 2,
+            batch_public_key: [3; 32],
+        }
+    }
+
+    fn formed(nodes: u64) -> Members {
+        Members::formed(&cluster(), (1..=nodes).rev().map(node))
+    }
+
+    fn ids(members: &Members) -> Vec<u64> {
+        members.members().iter().map(|member| member.node.value()).collect()
+    }
+
+    const AT: LogIndex = LogIndex(1000);
+
+    #[test]
+    fn a_replaced_member_never_comes_back_under_its_id() {
+        let replace = MemberChange::Replace { new: node(4), old: node(2) };
+        let next = formed(3).changed(replace, &[], AT).unwrap().unwrap();
+        assert_eq!((ids(&next), next.next_node_id(), next.number), (vec![1, 3, 4], 5, 1));
+        assert_eq!(next.changed(replace, &[], AT), Ok(None), "a repeated call");
+        for change in
+            [MemberChange::Add(node(2)), MemberChange::Replace { new: node(2), old: node(1) }]
+        {
+            assert_eq!(next.changed(change, &[], AT), Err(Refusal::NodeIdUsed { next: 5 }));
+        }
+        assert_eq!(next.changed(MemberChange::Add(node(3)), &[], AT), Ok(None));
+        let stored = format::decode::<store::MemberList>("MemberList", &next.encode()).unwrap();
+        assert_eq!(Members::from_stored(&stored), Ok(next));
+    }
+
+    /// Node 4 is to replace node 2, and never gets a vote.
+    #[test]
+    fn a_member_stays_until_any_replacement_has_taken_its_place() {
+        let replace = |old, new| MemberChange::Replace { new: node(new), old: node(old) };
+        let voters = [1, 2, 3].map(node);
+        let waiting = formed(3).changed(replace(2, 4), &voters, AT).unwrap().unwrap();
+        let again = waiting.changed(replace(4, 5), &voters, AT).unwrap().unwrap();
+        assert_eq!(again.members()[2].replaces, [4, 2].map(node));
+        assert_eq!(again.changed(replace(4, 5), &voters, AT), Ok(None), "a repeated call");
+        let remove = |id| MemberChange::Remove { node: node(id), without_majority: false };
+        for (list, failed) in [(&waiting, 4), (&again, 5)] {
+            let cancelled = list.changed(remove(failed), &voters, AT).unwrap().unwrap();
+            assert_eq!(ids(&cancelled), [1, 2, 3]);
+            assert!(!cancelled.former.iter().any(|(former, _)| *former == node(2)));
+        }
+        // It has taken its place.
+        let done = waiting.changed(remove(4), &[1, 3, 4].map(node), AT).unwrap().unwrap();
+        assert_eq!(ids(&done), [1, 3]);
+    }
+
+    #[test]
+    fn a_restored_cluster_gives_no_id_of_the_earlier_one() {
+        let earlier = formed(7);
+        let restored = cluster().restored(HistoryId::from_bytes([4; 16]), Revision(1), 1);
+        let restored = Members::formed(&restored.with_earlier_nodes(9), [node(1)]);
+        assert_eq!(restored.next_node_id(), 10);
+        assert_eq!(formed(3).after(&earlier).next_node_id(), 8);
+        assert_eq!(earlier.after(&formed(3)).next_node_id(), 8);
+    }
+
+    #[test]
+    fn the_last_member_stays_and_there_is_a_most() {
+        let remove = |id| MemberChange::Remove { node: node(id), without_majority: false };
+        let one = formed(2).changed(remove(2), &[], AT).unwrap().unwrap();
+        assert_eq!(one.changed(remove(2), &[], AT), Ok(None), "a repeated call");
+        assert_eq!(one.changed(remove(1), &[], AT), Err(Refusal::LastMember));
+        assert_eq!(one.changed(remove(7), &[], AT), Err(Refusal::MemberNotFound { node: node(7) }));
+        let full = formed(limits::MEMBERS_MAX.try_into().unwrap());
+        let refused = full.changed(MemberChange::Add(node(50)), &[], AT);
+        assert_eq!(refused, Err(Refusal::LimitExceeded(Limit::Members)));
+    }
+
+    #[test]
+    fn a_removal_that_waits_for_a_majority_can_be_forced_later() {
+        let remove = |without_majority| MemberChange::Remove { node: node(2), without_majority };
+        let waiting = formed(3).changed(remove(false), &[], AT).unwrap().unwrap();
+        let forced = waiting.changed(remove(true), &[], AT).unwrap().unwrap();
+        assert!(forced.without_majority && forced.number > waiting.number);
+        assert_eq!(ids(&forced), [1, 3]);
+    }
+}

@@ -1,0 +1,56 @@
+//! A rekey: the root key and its shares are replaced.
+
+use sha2::{Digest, Sha256};
+use strongroom_audit::Operation;
+use strongroom_base::Revision;
+use strongroom_format::store::PlainName;
+
+use crate::{
+    cluster::ceremony::SealConfig,
+    decision::{Basis, Decision, Reading},
+    errors::{Problem, Refusal},
+    events::{EventDraft, facts},
+};
+
+/// SHA-256 of the token with which the beginner of a rekey gets the new shares, under a label of its own.
+///
+/// # Errors
+///
+/// [`Refusal::InvalidArgument`] unless the token has 16 to 128 bytes.
+pub fn rekey_token_digest(token: &[u8]) -> Result<[u8; 32], Refusal> {
+    const FIELD: &str = "rekey_token";
+    match token.len() {
+        0 => Err(Refusal::invalid(FIELD, Problem::Missing)),
+        16..=128 => {
+            let hash = Sha256::new().chain_update(b"strongroom rekey token\0");
+            Ok(hash.chain_update(token).finalize().into())
+        }
+        _ => Err(Refusal::invalid(FIELD, Problem::Malformed("16 to 128 bytes long"))),
+    }
+}
+
+/// Replaces the seal's configuration, and the keyring's record by one under the new root key.
+///
+/// `revision` is that of the present configuration; `wrap` makes the record for the revision that it gets.
+///
+/// # Errors
+///
+/// What `wrap` reports.
+pub fn replace_root_key<E>(
+    basis: &Basis<'_>,
+    revision: Revision,
+    next: &SealConfig,
+    wrap: impl FnOnce(Revision) -> Result<Vec<u8>, E>,
+) -> Result<Decision, E> {
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::SealConfig, revision);
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::SealConfig, next.encode());
+    let record = wrap(writing.revision())?;
+    writing.put_plain(PlainName::Keyring, record);
+    let event = EventDraft::ceremony(Operation::Rekey)
+        .fact(facts::seal_epoch(next.seal_epoch))
+        .fact(facts::shares(next.shares))
+        .fact(facts::threshold(next.threshold));
+    Ok(writing.finish(event))
+}

@@ -1,0 +1,119 @@
+//! Keys with imported material (AWS KMS, "Importing key material").
+//!
+//! A key with origin EXTERNAL is created without material. For each import the cluster creates a
+//! *wrapping key*, and gives the caller its public half and a token. The caller returns the
+//! material wrapped under it, once. Imported material can expire or be deleted; the key then waits
+//! for the same material.
+//!
+//! The state of such a key follows from its imports: only [`after_import`] defines how.
+
+mod expiry;
+mod material;
+mod parameters;
+mod token;
+
+use strongroom_base::UnixMillis;
+
+pub(crate) use expiry::{Expired, delete_expired};
+pub use material::{
+    DeleteImportedKeyMaterial, DeletedMaterial, ImportKeyMaterial, ImportType, ImportedKey,
+    delete_imported_key_material, import_key_material,
+};
+pub use parameters::{GetParametersForImport, NewImport, get_parameters_for_import};
+
+use crate::{
+    access::{
+        Authenticated,
+        rights::{Ask, permitted_key},
+    },
+    decision::{Reading, Writing},
+    errors::Refusal,
+    keys::{KeyReference, schedule::KeyChange, states::require_state},
+    rows::{
+        Key, KeyImports, KeyState, Origin,
+        read::{Found, ReadError},
+        tables::RowId,
+    },
+};
+
+/// The key that a call about imports names, and its imports so far.
+fn external(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    reference: &KeyReference,
+) -> Result<Result<(Found<Key>, KeyImports), Refusal>, ReadError> {
+    let operation = ask.operation;
+    let key = match permitted_key(reading, caller, ask, reference)? {
+        Ok(key) => key,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    if key.origin != Origin::External {
+        return Ok(Err(Refusal::UnsupportedOperation { key: key.id, operation }));
+    }
+    if let Err(refusal) = require_state(&key, operation) {
+        return Ok(Err(refusal));
+    }
+    let imports = reading.find::<KeyImports>(RowId::key(key.id))?;
+    let imports = imports.map(|imports| KeyImports::clone(&imports)).unwrap_or_default();
+    Ok(Ok((key, imports)))
+}
+
+/// The key in the state that follows from these imports: it is enabled or disabled only if it has
+/// all the material that it needs.
+pub(crate) fn after_import(key: &Key, imports: &KeyImports) -> Key {
+    let needed = imports.needed(key.current_version);
+    let complete = !needed.is_empty() && needed.iter().all(|material| material.imported);
+    let state = match key.state {
+        KeyState::PendingDeletion | KeyState::Unavailable => key.state,
+        KeyState::Disabled if complete => KeyState::Disabled,
+        _ if complete => KeyState::Enabled,
+        _ => KeyState::PendingImport,
+    };
+    let ends = imports.materials.iter().filter_map(|material| material.valid_to);
+    let open = imports.open.iter().map(|open| open.valid_to);
+    Key {
+        state,
+        valid_to: needed.iter().filter_map(|material| material.valid_to).min(),
+        next_end: ends.chain(open).min(),
+        ..Key::clone(key)
+    }
+}
+
+/// Whether the key's imported material is valid at cluster time `now`. The refusal is the one that
+/// the key's state causes once the scheduled task has run.
+pub(crate) fn require_valid(key: &Key, now: UnixMillis) -> Result<(), Refusal> {
+    match key.valid_to {
+        Some(end) if now >= end => {
+            Err(Refusal::KeyStateInvalid { key: key.id, state: KeyState::PendingImport })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// New imports of a key, and the resulting changes of its row.
+struct ImportChange {
+    id: RowId,
+    imports: KeyImports,
+    key: Option<KeyChange>,
+}
+
+impl ImportChange {
+    fn prepare(
+        reading: &mut Reading<'_>,
+        before: &Key,
+        imports: KeyImports,
+    ) -> Result<Self, ReadError> {
+        let after = after_import(before, &imports);
+        // An unchanged row supersedes no use of the key.
+        let key = (after != *before).then(|| KeyChange::prepare(reading, before, after));
+        Ok(Self { id: RowId::key(before.id), imports, key: key.transpose()? })
+    }
+
+    fn write(self, writing: &mut Writing) {
+        writing.put(self.id, self.imports);
+        if let Some(key) = self.key {
+            key.write(writing);
+        }
+    }
+}

@@ -1,0 +1,410 @@
+//! `ImportKeyMaterial` and `DeleteImportedKeyMaterial`.
+
+use strongroom_audit::Operation;
+use strongroom_base::{KeyVersion, MaterialId, Plant, UnixMillis, limits, planted};
+use strongroom_crypto::{KeyMaterial, KeySpec, unwrap_material};
+
+use super::{ImportChange, external, token::ImportToken};
+use crate::{
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        rights::{Ask, Detail},
+    },
+    decision::{Approval, Basis, Decided, Reading},
+    errors::{Limit, Problem, Refusal},
+    events::{EventDraft, facts},
+    keys::{KeyReference, schedule::days_ms},
+    rows::{
+        ImportParameters, ImportedMaterial, Key, KeyImports,
+        read::{Found, ReadError},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Whether material is new to the key (AWS KMS, `ImportType`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportType {
+    /// The key never had it: it is the key's first material, or the next one for a rotation.
+    New,
+    /// The key had it, or has it.
+    Existing,
+}
+
+/// Imports key material.
+#[derive(Clone)]
+pub struct ImportKeyMaterial {
+    key: KeyReference,
+    token: Vec<u8>,
+    wrapped: Vec<u8>,
+    valid_to: Option<UnixMillis>,
+    import_type: Option<ImportType>,
+    material: Option<MaterialId>,
+    description: Option<String>,
+}
+
+impl ImportKeyMaterial {
+    /// Checks token and wrapped material: 1 to 6,144 bytes each. The material expires at
+    /// `valid_to`, Unix milliseconds, unless `expiration` says that it does not: a number of
+    /// `strongroom.v1.ExpirationModel`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(
+        key: KeyReference,
+        token: Vec<u8>,
+        wrapped: Vec<u8>,
+        expiration: u32,
+        valid_to: u64,
+    ) -> Result<Self, Refusal> {
+        for (field, bytes) in [("import_token", &token), ("encrypted_key_material", &wrapped)] {
+            let max = limits::WRAPPED_MATERIAL_BYTES_MAX;
+            if bytes.is_empty() {
+                return Err(Refusal::invalid(field, Problem::Missing));
+            }
+            if bytes.len() > max {
+                return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "bytes" }));
+            }
+        }
+        let valid_to = match (expiration, valid_to) {
+            (0 | 1, 0) => return Err(Refusal::invalid("valid_to_ms", Problem::Missing)),
+            (0 | 1, end) => Some(UnixMillis(end)),
+            (2, 0) => None,
+            (2, _) => {
+                let problem = Problem::Conflict("KEY_MATERIAL_DOES_NOT_EXPIRE");
+                return Err(Refusal::invalid("valid_to_ms", problem));
+            }
+            _ => return Err(Refusal::invalid("expiration_model", Problem::UnknownValue)),
+        };
+        let (import_type, material, description) = (None, None, None);
+        Ok(Self { key, token, wrapped, valid_to, import_type, material, description })
+    }
+
+    /// Identifies the material, for symmetric keys: a number of `strongroom.v1.ImportType`, and an
+    /// id of 64 hexadecimal digits. 0 and an empty text mean that it is not given.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn of(self, import_type: u32, material: &str) -> Result<Self, Refusal> {
+        let import_type = match import_type {
+            0 => None,
+            1 => Some(ImportType::New),
+            2 => Some(ImportType::Existing),
+            _ => return Err(Refusal::invalid("import_type", Problem::UnknownValue)),
+        };
+        let material = material_field(material)?;
+        if material.is_some() && import_type == Some(ImportType::New) {
+            return Err(Refusal::invalid("key_material_id", Problem::Conflict("NEW_KEY_MATERIAL")));
+        }
+        Ok(Self { import_type, material, ..self })
+    }
+
+    /// Sets a description of the material, for people; an empty text keeps the previous one.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn described(self, text: String) -> Result<Self, Refusal> {
+        const FIELD: &str = "key_material_description";
+        let max = limits::MATERIAL_DESCRIPTION_CHARS_MAX;
+        if text.len() > max {
+            return Err(Refusal::invalid(FIELD, Problem::TooLong { max, unit: "characters" }));
+        }
+        let allowed = |byte: u8| {
+            byte.is_ascii_alphanumeric() || byte.is_ascii_whitespace() || b":/_.-".contains(&byte)
+        };
+        if !text.bytes().all(allowed) {
+            let problem = Problem::Malformed("text of letters, digits, spaces and : / _ . - only");
+            return Err(Refusal::invalid(FIELD, problem));
+        }
+        Ok(Self { description: (!text.is_empty()).then_some(text), ..self })
+    }
+
+    /// Values of the condition keys of `ImportKeyMaterial`.
+    fn details(&self) -> Vec<Detail<'static>> {
+        use strongroom_policy::{Key as Of, Value};
+        let model = match self.valid_to {
+            Some(_) => "KEY_MATERIAL_EXPIRES",
+            None => "KEY_MATERIAL_DOES_NOT_EXPIRE",
+        };
+        let end =
+            self.valid_to.map(|end| Detail { key: Of::ValidTo, name: "", value: Value::Time(end) });
+        [Detail::of(Of::ExpirationModel, model)].into_iter().chain(end).collect()
+    }
+
+    /// Whether `valid_to` is in the future, and not too far.
+    fn check_end(&self, now: UnixMillis) -> Result<(), Refusal> {
+        let last = now.plus_ms(days_ms(limits::IMPORTED_DAYS_MAX));
+        match self.valid_to {
+            Some(end) if end <= now || end > last => {
+                let problem = Problem::Malformed("in the future, by at most 365 days");
+                Err(Refusal::invalid("valid_to_ms", problem))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Only symmetric keys accept these fields: other keys have one material permanently.
+    fn check_spec(&self, spec: KeySpec) -> Result<(), Refusal> {
+        let given = [
+            ("import_type", self.import_type.is_some()),
+            ("key_material_id", self.material.is_some()),
+            ("key_material_description", self.description.is_some()),
+        ];
+        match given.into_iter().find(|(_, given)| *given) {
+            Some((field, _)) if spec != KeySpec::SymmetricDefault => {
+                let problem = Problem::Malformed(
+                    "left out for keys with a spec other than SYMMETRIC_DEFAULT",
+                );
+                Err(Refusal::invalid(field, problem))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The id of a material from a request's field; empty: none.
+fn material_field(text: &str) -> Result<Option<MaterialId>, Refusal> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    let problem = Problem::Malformed("64 hexadecimal digits");
+    text.parse().map(Some).map_err(|_| Refusal::invalid("key_material_id", problem))
+}
+
+/// A key that was given material.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ImportedKey {
+    /// ARN of the key.
+    pub arn: String,
+    /// Identity of the material.
+    pub material: MaterialId,
+}
+
+/// Imports material that was wrapped under a wrapping key of this key, and deletes the wrapping
+/// key. `basis.cluster_time` must be the present.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn import_key_material(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &ImportKeyMaterial,
+) -> Result<Decided<ImportedKey>, ReadError> {
+    const OPERATION: Operation = Operation::ImportKeyMaterial;
+    let event = EventDraft::by(caller, OPERATION).key(request.key.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let details = request.details();
+    let ask = Ask { details: &details, ..OPERATION.into() };
+    let (key, mut imports) = match external(&mut reading, caller, ask, &request.key)? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let opened = open(&mut reading, &key, request)?;
+    let placed = opened.and_then(|(wrapping_key, material)| {
+        let version = place(&key, &imports, request, material.id())?;
+        Ok((wrapping_key, material, version))
+    });
+    let (wrapping_key, material, version) = match placed {
+        Ok(placed) => placed,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+
+    imports.open.retain(|open| open.row != wrapping_key);
+    let row = RowId::material(key.id, version);
+    let is_there = reading.find::<KeyMaterial>(row)?.is_some();
+    let until = imports.material(version).and_then(|before| before.valid_to);
+    // That deletes it, too.
+    let ends_earlier = request.valid_to.filter(|end| until.is_none_or(|until| *end < until));
+    if let Some(end) = ends_earlier.filter(|_| is_there) {
+        // Not the exact end: a repetition may count it from a later moment.
+        let days = end.0.saturating_sub(basis.cluster_time.0).div_ceil(days_ms(1));
+        let request = ChangeRequest::new(OPERATION)
+            .with("key", basis.cluster.arn(key.id))
+            .with("material", material.id())
+            .with("ends_within_days", days);
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    } else {
+        reading.approval(Approval::Unneeded);
+    }
+    let before = imports.material(version).map(|before| before.description.clone());
+    let imported = ImportedMaterial {
+        id: material.id(),
+        imported: true,
+        valid_to: request.valid_to,
+        description: request.description.clone().or(before).unwrap_or_default(),
+    };
+    let at = usize::try_from(version.0 - 1).expect("materials are bounded");
+    imports.materials.splice(at..imports.materials.len().min(at + 1), [imported]);
+    let change = ImportChange::prepare(&mut reading, &key, imports)?;
+    let (arn, id) = (basis.cluster.arn(key.id), material.id());
+    let mut writing = reading.settle();
+    writing.delete(RowTable::ImportParameters, wrapping_key);
+    if !is_there {
+        writing.put(row, material);
+    }
+    change.write(&mut writing);
+    let event = event.version(version);
+    let event = match request.valid_to {
+        Some(end) => event.fact(facts::due(end)),
+        None => event,
+    };
+    Ok(writing.allow(event, ImportedKey { arn, material: id }))
+}
+
+/// Finds the wrapping key by the token, and unwraps the material.
+fn open(
+    reading: &mut Reading<'_>,
+    key: &Key,
+    request: &ImportKeyMaterial,
+) -> Result<Result<(RowId, KeyMaterial), Refusal>, ReadError> {
+    let now = reading.basis.cluster_time;
+    let token = ImportToken::decode(reading.basis.index, &request.token);
+    let Some(token) = token.filter(|token| token.key == key.id) else {
+        return Ok(Err(Refusal::InvalidImportToken));
+    };
+    if now > token.valid_to {
+        return Ok(Err(Refusal::ExpiredImportToken));
+    }
+    let row = RowId::import(&token.row);
+    let Some(parameters) = reading.find::<ImportParameters>(row)? else {
+        return Ok(Err(Refusal::InvalidImportToken));
+    };
+    // The transaction comes in time, too, or is decided again.
+    reading.until(token.valid_to);
+    Ok(request.check_spec(key.spec).and_then(|()| request.check_end(now)).and_then(|()| {
+        let ImportParameters { wrapping_key, algorithm, .. } = &*parameters;
+        let material = unwrap_material(wrapping_key, *algorithm, &request.wrapped)
+            .map_err(|_| Refusal::InvalidCiphertext)?;
+        let material = KeyMaterial::import(key.spec, material.expose())
+            .map_err(|_| Refusal::IncorrectKeyMaterial)?;
+        Ok((row, material))
+    }))
+}
+
+/// The version that the material belongs to. A key accepts different material only if the request
+/// asks for that, the key can be rotated, and no other material waits for a rotation.
+fn place(
+    key: &Key,
+    imports: &KeyImports,
+    request: &ImportKeyMaterial,
+    material: MaterialId,
+) -> Result<KeyVersion, Refusal> {
+    if request.material.is_some_and(|expected| expected != material) {
+        return Err(Refusal::IncorrectKeyMaterial);
+    }
+    let first = if imports.materials.is_empty() { ImportType::New } else { ImportType::Existing };
+    let next = imports.next_version();
+    match (imports.version_of(material), request.import_type.unwrap_or(first)) {
+        (Some(version), ImportType::Existing) => Ok(version),
+        (None, ImportType::Existing) if planted(Plant::AnyMaterialTaken) => Ok(key.current_version),
+        (Some(_), ImportType::New) | (None, ImportType::Existing) => {
+            Err(Refusal::IncorrectKeyMaterial)
+        }
+        (None, ImportType::New) if next.0 > key.current_version.0 + 1 => {
+            Err(Refusal::MaterialWaits { key: key.id })
+        }
+        (None, ImportType::New) if imports.materials.len() >= limits::IMPORTED_MATERIALS_MAX => {
+            Err(Refusal::LimitExceeded(Limit::Materials))
+        }
+        (None, ImportType::New) => Ok(next),
+    }
+}
+
+/// Removes the material of a version from a key's imports; returns the row to delete.
+pub(super) fn remove(
+    reading: &mut Reading<'_>,
+    key: &Key,
+    imports: &mut KeyImports,
+    version: KeyVersion,
+) -> Result<(RowTable, RowId), ReadError> {
+    let at = usize::try_from(version.0 - 1).expect("materials are bounded");
+    if version > key.current_version {
+        // No data was ever encrypted under it, so other material may replace it.
+        imports.materials.remove(at);
+    } else {
+        let material = &mut imports.materials[at];
+        (material.imported, material.valid_to) = (false, None);
+    }
+    let row = RowId::material(key.id, version);
+    let _: Found<KeyMaterial> = reading.must_find(row)?;
+    Ok((RowTable::KeyMaterials, row))
+}
+
+/// Asks for imported material to be deleted.
+#[derive(Clone)]
+pub struct DeleteImportedKeyMaterial {
+    key: KeyReference,
+    material: Option<MaterialId>,
+}
+
+impl DeleteImportedKeyMaterial {
+    /// The material with this id, 64 hexadecimal digits; empty: the current one.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn new(key: KeyReference, material: &str) -> Result<Self, Refusal> {
+        Ok(Self { key, material: material_field(material)? })
+    }
+}
+
+/// What a key does not have any more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeletedMaterial {
+    /// ARN of the key.
+    pub arn: String,
+    /// Identity of the material; `None`: the key never had any.
+    pub material: Option<MaterialId>,
+}
+
+/// Deletes imported material. The key then waits for the same material, unless the deleted one was
+/// waiting for a rotation. Deleting it again changes nothing.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn delete_imported_key_material(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &DeleteImportedKeyMaterial,
+) -> Result<Decided<DeletedMaterial>, ReadError> {
+    const OPERATION: Operation = Operation::DeleteImportedKeyMaterial;
+    let event = EventDraft::by(caller, OPERATION).key(request.key.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let (key, mut imports) = match external(&mut reading, caller, OPERATION.into(), &request.key)? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let version = match request.material {
+        None => Some(key.current_version),
+        Some(material) => imports.version_of(material),
+    };
+    let Some(version) = version else {
+        return Ok(reading.refuse(event, Refusal::MaterialNotFound { key: key.id }));
+    };
+    let material = imports.material(version).cloned();
+    let deleted = DeletedMaterial {
+        arn: basis.cluster.arn(key.id),
+        material: material.as_ref().map(|material| material.id),
+    };
+    if !material.is_some_and(|material| material.imported) {
+        return Ok(reading.allow(event, deleted));
+    }
+    let (table, row) = remove(&mut reading, &key, &mut imports, version)?;
+    let change = ImportChange::prepare(&mut reading, &key, imports)?;
+    let request =
+        ChangeRequest::new(OPERATION).with("key", &deleted.arn).with("version", version.0);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    writing.delete(table, row);
+    change.write(&mut writing);
+    Ok(writing.allow(event.version(version), deleted))
+}

@@ -1,0 +1,173 @@
+//! `GetParametersForImport`: a wrapping key for one import.
+
+use std::sync::OnceLock;
+
+use strongroom_audit::Operation;
+use strongroom_base::{UnixMillis, limits};
+use strongroom_crypto::{Entropy, KeyMaterial, KeySpec, WrappingAlgorithm};
+
+use super::{ImportChange, external, token::ImportToken};
+use crate::{
+    access::{
+        Authenticated,
+        rights::{Ask, Detail},
+    },
+    decision::{Basis, Decided, Reading},
+    errors::{Problem, Refusal},
+    events::{EventDraft, facts},
+    fresh::fresh_id,
+    keys::KeyReference,
+    rows::{
+        ImportParameters, OpenImport,
+        read::ReadError,
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Asks for a wrapping key.
+pub struct GetParametersForImport {
+    key: KeyReference,
+    algorithm: WrappingAlgorithm,
+    spec: KeySpec,
+    /// Kept from one decision to the next, because creating it takes long.
+    made: OnceLock<KeyMaterial>,
+}
+
+impl GetParametersForImport {
+    /// Algorithm and spec are numbers of `strongroom.v1` (`WrappingAlgorithm`, `KeySpec`); the spec
+    /// must be RSA.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming the field.
+    pub fn new(key: KeyReference, algorithm: u32, spec: u32) -> Result<Self, Refusal> {
+        let problem = |number| if number == 0 { Problem::Missing } else { Problem::UnknownValue };
+        let known = WrappingAlgorithm::from_number(algorithm);
+        let algorithm = known.ok_or(Refusal::invalid("wrapping_algorithm", problem(algorithm)))?;
+        let known = KeySpec::from_number(spec).ok_or(problem(spec));
+        let spec = known.map_err(|problem| Refusal::invalid("wrapping_key_spec", problem))?;
+        if spec.rsa_modulus_bytes().is_none() {
+            let problem = Problem::Malformed("RSA_2048, RSA_3072 or RSA_4096");
+            return Err(Refusal::invalid("wrapping_key_spec", problem));
+        }
+        Ok(Self { key, algorithm, spec, made: OnceLock::new() })
+    }
+
+    /// The key that is to be given material.
+    #[must_use]
+    pub fn key(&self) -> &KeyReference {
+        &self.key
+    }
+
+    /// Kind of the wrapping key.
+    #[must_use]
+    pub fn spec(&self) -> KeySpec {
+        self.spec
+    }
+
+    /// Values of the condition keys of `GetParametersForImport`.
+    fn details(&self) -> [Detail<'static>; 2] {
+        [
+            Detail::of(strongroom_policy::Key::WrappingAlgorithm, self.algorithm.name()),
+            Detail::of(strongroom_policy::Key::WrappingKeySpec, self.spec.name()),
+        ]
+    }
+
+    /// Whether the caller would currently receive a wrapping key: for creating it in advance.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if a row can't be read.
+    pub fn makes_one(&self, basis: &Basis<'_>, caller: &Authenticated) -> Result<bool, ReadError> {
+        let mut reading = Reading::by(basis, caller);
+        let ask = Ask { details: &self.details(), ..Operation::GetParametersForImport.into() };
+        let found = external(&mut reading, caller, ask, &self.key)?;
+        Ok(found.is_ok_and(|(key, _)| self.algorithm.takes(key.spec, self.spec)))
+    }
+
+    /// Uses a wrapping key that was created in advance: it must have the requested spec, and must
+    /// not be given to another caller.
+    ///
+    /// # Panics
+    ///
+    /// Panics if it has another spec.
+    #[must_use]
+    pub fn with_wrapping_key(self, wrapping_key: KeyMaterial) -> Self {
+        assert_eq!(wrapping_key.spec(), self.spec, "a wrapping key is of the asked spec");
+        Self { made: wrapping_key.into(), ..self }
+    }
+
+    /// Creates the wrapping key, which takes up to seconds; a second call creates no other.
+    pub fn make(&self, entropy: &mut impl Entropy) -> &KeyMaterial {
+        self.made.get_or_init(|| KeyMaterial::generate(self.spec, entropy))
+    }
+}
+
+/// What an import needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewImport {
+    /// ARN of the key.
+    pub arn: String,
+    /// To be sent with the material.
+    pub token: Vec<u8>,
+    /// Public half of the wrapping key: `SubjectPublicKeyInfo` in DER.
+    pub public_key: Vec<u8>,
+    /// Until when both may be used, by cluster time.
+    pub valid_to: UnixMillis,
+}
+
+/// Creates a new wrapping key for a key, for one import within 24 hours. If there are more than
+/// [`limits::IMPORTS_OPEN_MAX`], the oldest is deleted. `basis.cluster_time` must be the present.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn get_parameters_for_import(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &GetParametersForImport,
+    mut entropy: &mut dyn Entropy,
+) -> Result<Decided<NewImport>, ReadError> {
+    const OPERATION: Operation = Operation::GetParametersForImport;
+    let event = EventDraft::by(caller, OPERATION).key(request.key.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask { details: &request.details(), ..OPERATION.into() };
+    let (key, mut imports) = match external(&mut reading, caller, ask, &request.key)? {
+        Ok((key, _)) if !request.algorithm.takes(key.spec, request.spec) => {
+            const FORM: &str = "an algorithm that can wrap material of the key's spec under this \
+                                wrapping key";
+            let refusal = Refusal::invalid("wrapping_algorithm", Problem::Malformed(FORM));
+            return Ok(reading.refuse(event, refusal));
+        }
+        Ok(found) => found,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let mut ended = Vec::new();
+    while imports.open.len() >= limits::IMPORTS_OPEN_MAX {
+        let oldest = imports.open.remove(0).row;
+        reading.must_find::<ImportParameters>(oldest)?;
+        ended.push(oldest);
+    }
+    let id = fresh_id(entropy);
+    let (row, valid_to) =
+        (RowId::import(&id), basis.cluster_time.plus_ms(limits::IMPORT_PARAMETERS_MS));
+    reading.expect_absent(RowTable::ImportParameters, row);
+    imports.open.push(OpenImport { row, valid_to });
+    let change = ImportChange::prepare(&mut reading, &key, imports)?;
+
+    // The request keeps the other copy, until it is answered.
+    let wrapping_key = request.make(&mut entropy).duplicate();
+    let token = ImportToken { row: id, key: key.id, valid_to };
+    let new = NewImport {
+        arn: basis.cluster.arn(key.id),
+        token: token.encode(basis.index),
+        public_key: wrapping_key.public_key().unwrap_or_default().to_vec(),
+        valid_to,
+    };
+    let algorithm = request.algorithm;
+    let mut writing = reading.settle();
+    ended.into_iter().for_each(|row| writing.delete(RowTable::ImportParameters, row));
+    writing.put(row, ImportParameters { key: key.id, algorithm, valid_to, wrapping_key });
+    change.write(&mut writing);
+    Ok(writing.allow(event.fact(facts::due(valid_to)), new))
+}

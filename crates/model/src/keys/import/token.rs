@@ -1,0 +1,80 @@
+//! Import tokens: they name the wrapping key of an import, and are signed by the cluster.
+//!
+//! | offset | bytes | field |
+//! |---|---|---|
+//! | 0 | 1 | format, `0xb1` |
+//! | 1 | 16 | id of the wrapping key's row |
+//! | 17 | 16 | UUID of the key |
+//! | 33 | 8 | end of validity, Unix milliseconds of cluster time |
+//! | 41 | 32 | HMAC of all that, under the index key |
+//!
+//! The index key never rotates, and every unsealed node has it. The expiry is in the token, so that
+//! an expired token can be distinguished from a used one.
+
+use strongroom_base::{KeyId, UnixMillis};
+use subtle::ConstantTimeEq as _;
+
+use crate::{decision::NameIndex, rows::tables::RowTable};
+
+const FORMAT: u8 = 0xb1;
+const BODY_BYTES: usize = 41;
+
+pub(super) struct ImportToken {
+    pub(super) row: [u8; 16],
+    pub(super) key: KeyId,
+    pub(super) valid_to: UnixMillis,
+}
+
+impl ImportToken {
+    pub(super) fn encode(&self, index: &dyn NameIndex) -> Vec<u8> {
+        let end = self.valid_to.0.to_be_bytes();
+        let mut token = [&[FORMAT][..], &self.row, self.key.as_bytes(), &end].concat();
+        let mac = mac(index, &token);
+        token.extend(mac);
+        token
+    }
+
+    /// Reads a token; `None` if this cluster did not create it.
+    pub(super) fn decode(index: &dyn NameIndex, token: &[u8]) -> Option<Self> {
+        let (body, given) = token.split_first_chunk::<BODY_BYTES>()?;
+        let authentic = bool::from(mac(index, body).as_slice().ct_eq(given));
+        let (&format, rest) = body.split_first()?;
+        let (row, rest) = rest.split_first_chunk()?;
+        let (key, end) = rest.split_first_chunk()?;
+        (authentic && format == FORMAT).then_some(Self {
+            row: *row,
+            key: KeyId::from_bytes(*key),
+            valid_to: UnixMillis(u64::from_be_bytes(end.try_into().ok()?)),
+        })
+    }
+}
+
+/// Rows of this table have random ids, so names are never looked up in it.
+fn mac(index: &dyn NameIndex, body: &[u8]) -> Vec<u8> {
+    index.name(RowTable::ImportParameters, body).as_bytes().to_vec()
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_crypto::IndexKey;
+
+    use super::*;
+
+    #[test]
+    fn a_token_that_was_changed_cut_or_made_elsewhere_is_none() {
+        let index = IndexKey::init_with(|key| key.fill(1));
+        let token =
+            ImportToken { row: [2; 16], key: KeyId::from_bytes([3; 16]), valid_to: UnixMillis(4) };
+        let text = token.encode(&index);
+        let read = ImportToken::decode(&index, &text).unwrap();
+        assert_eq!((read.row, read.key, read.valid_to), (token.row, token.key, token.valid_to));
+        for at in 0..text.len() {
+            let mut other = text.clone();
+            other[at] ^= 1;
+            assert!(ImportToken::decode(&index, &other).is_none(), "byte {at}");
+            assert!(ImportToken::decode(&index, &text[..at]).is_none(), "{at} bytes");
+        }
+        let elsewhere = IndexKey::init_with(|key| key.fill(9));
+        assert!(ImportToken::decode(&elsewhere, &text).is_none());
+    }
+}

@@ -1,0 +1,328 @@
+//! Tags: labels by which people sort keys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_policy as policy;
+
+use crate::{
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        rights::{Ask, Detail, view_key},
+    },
+    decision::{Basis, Decided, Reading, Viewed},
+    errors::{Limit, Problem, Refusal},
+    events::EventDraft,
+    keys::{KeyReference, administered},
+    rows::{KeyTags, read::ReadError, tables::RowId},
+};
+
+/// Prefix of tag keys that is reserved for AWS, in upper or lower case.
+const RESERVED: &str = "aws:";
+
+/// Tags in a request, each key once: at most 50 (AWS KMS API, `TagResource`). No
+/// `Debug`.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct Tags(BTreeMap<String, String>);
+
+impl Tags {
+    /// Checks number, lengths and characters of the request's `field`. A key has 1 to 128
+    /// characters, a value at most 256: letters, digits and spaces of any script, and
+    /// `_ . : / = + - @`. Keys must not begin with `aws:`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn new(
+        field: &'static str,
+        tags: impl IntoIterator<Item = (String, String)>,
+    ) -> Result<Self, Refusal> {
+        let mut map = BTreeMap::new();
+        for (key, value) in tags {
+            check_key(field, &key)?;
+            check(field, &value, limits::TAG_VALUE_CHARS_MAX)?;
+            if map.insert(key, value).is_some() {
+                let problem = Problem::Malformed("tags with distinct keys");
+                return Err(Refusal::invalid(field, problem));
+            }
+        }
+        check_count(field, map.len())?;
+        let (tags, max) = (KeyTags(map), limits::TAGS_OF_KEY_BYTES_MAX);
+        if !tags.fits() {
+            return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "bytes" }));
+        }
+        Ok(Self(tags.0))
+    }
+
+    /// Whether it is empty.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Keys and values, one after the other, by ascending key.
+    pub(crate) fn texts(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().flat_map(|(key, value)| [key.as_str(), value.as_str()])
+    }
+
+    /// Keys and values, by ascending key.
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Has the record of an event name the tags.
+    pub(crate) fn record(&self, event: EventDraft) -> EventDraft {
+        let add = |event: EventDraft, (key, value): (&String, &String)| {
+            event.parameter(format!("tag:{key}"), value)
+        };
+        self.0.iter().fold(event, add)
+    }
+
+    /// These and others; an existing tag key gets the new value.
+    pub(crate) fn added_to(&self, present: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+        let mut all = present.clone();
+        all.extend(self.0.iter().map(|(key, value)| (key.clone(), value.clone())));
+        all
+    }
+
+    /// As values of condition keys.
+    pub(crate) fn details(&self) -> Vec<Detail<'_>> {
+        let details = self.0.iter().flat_map(|(key, value)| {
+            let tag =
+                Detail { key: policy::Key::RequestTag, name: key, value: value.as_str().into() };
+            [tag, Detail::of(policy::Key::TagKeys, key.as_str())]
+        });
+        details.collect()
+    }
+}
+
+/// Keys of tags in a request, at most 50. No `Debug`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct TagKeys(BTreeSet<String>);
+
+impl TagKeys {
+    /// Checks number, lengths and characters of the request's `field`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn new(
+        field: &'static str,
+        keys: impl IntoIterator<Item = String>,
+    ) -> Result<Self, Refusal> {
+        let keys: BTreeSet<String> = keys.into_iter().collect();
+        if keys.is_empty() {
+            return Err(Refusal::invalid(field, Problem::Missing));
+        }
+        check_count(field, keys.len())?;
+        keys.iter().try_for_each(|key| check_key(field, key))?;
+        Ok(Self(keys))
+    }
+
+    /// Has the record of an event name the keys.
+    pub(crate) fn record(&self, event: EventDraft) -> EventDraft {
+        self.0.iter().fold(event, |event, key| event.parameter(format!("tag:{key}"), ""))
+    }
+
+    /// The tags that are left without them.
+    pub(crate) fn removed_from(
+        &self,
+        present: &BTreeMap<String, String>,
+    ) -> BTreeMap<String, String> {
+        let left = present.iter().filter(|(key, _)| !self.0.contains(*key));
+        left.map(|(key, value)| (key.clone(), value.clone())).collect()
+    }
+
+    fn details(&self) -> Vec<Detail<'_>> {
+        self.0.iter().map(|key| Detail::of(policy::Key::TagKeys, key.as_str())).collect()
+    }
+}
+
+fn check_count(field: &'static str, count: usize) -> Result<(), Refusal> {
+    let max = limits::TAGS_OF_KEY_MAX;
+    if count > max {
+        return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "tags" }));
+    }
+    Ok(())
+}
+
+fn check_key(field: &'static str, key: &str) -> Result<(), Refusal> {
+    let reserved =
+        key.get(..RESERVED.len()).is_some_and(|head| head.eq_ignore_ascii_case(RESERVED));
+    if key.is_empty() {
+        return Err(Refusal::invalid(field, Problem::Malformed("tags whose keys are not empty")));
+    }
+    if reserved {
+        let problem = Problem::Malformed("tags whose keys don't begin with aws:");
+        return Err(Refusal::invalid(field, problem));
+    }
+    check(field, key, limits::TAG_KEY_CHARS_MAX)
+}
+
+fn check(field: &'static str, text: &str, max: usize) -> Result<(), Refusal> {
+    const FORM: &str = "tags of letters, digits, spaces and _ . : / = + - @ only";
+    let fits = |char: char| {
+        char.is_alphanumeric()
+            || (char.is_whitespace() && !char.is_control())
+            || "_.:/=+-@".contains(char)
+    };
+    if text.chars().count() > max {
+        return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "characters" }));
+    }
+    if !text.chars().all(fits) {
+        return Err(Refusal::invalid(field, Problem::Malformed(FORM)));
+    }
+    Ok(())
+}
+
+impl KeyTags {
+    /// These and others; an existing tag key gets the new value.
+    #[must_use]
+    pub fn with(&self, tags: &Tags) -> Self {
+        Self(tags.added_to(&self.0))
+    }
+
+    /// Whether a key may have them.
+    fn fits(&self) -> bool {
+        fit(&self.0)
+    }
+}
+
+/// Whether one key or principal may have these tags.
+pub(crate) fn fit(tags: &BTreeMap<String, String>) -> bool {
+    let bytes: usize = tags.iter().map(|(key, value)| key.len() + value.len()).sum();
+    tags.len() <= limits::TAGS_OF_KEY_MAX && bytes <= limits::TAGS_OF_KEY_BYTES_MAX
+}
+
+/// Adds tags to a key; tags that it already has with the same values change nothing.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn tag_resource(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    tags: &Tags,
+) -> Result<Decided<()>, ReadError> {
+    let event = tags.record(EventDraft::by(caller, Operation::TagResource));
+    let ask = Ask { details: &tags.details(), ..Operation::TagResource.into() };
+    change(basis, caller, ask, reference, event, |present| present.with(tags))
+}
+
+/// Removes tags from a key; tags that it doesn't have change nothing.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn untag_resource(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+    keys: &TagKeys,
+) -> Result<Decided<()>, ReadError> {
+    let event = keys.record(EventDraft::by(caller, Operation::UntagResource));
+    let ask = Ask { details: &keys.details(), ..Operation::UntagResource.into() };
+    change(basis, caller, ask, reference, event, |present| KeyTags(keys.removed_from(&present.0)))
+}
+
+fn change(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    reference: &KeyReference,
+    event: EventDraft,
+    change: impl FnOnce(&KeyTags) -> KeyTags,
+) -> Result<Decided<()>, ReadError> {
+    let event = event.key(reference.within(basis.cluster));
+    let mut reading = Reading::by(basis, caller);
+    let key = match administered(&mut reading, caller, ask, reference)? {
+        Ok(key) => key,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let row = RowId::key(key.id);
+    let present = reading.find::<KeyTags>(row)?;
+    let present = present.as_deref().cloned().unwrap_or_default();
+    let changed = change(&present);
+    if changed == present {
+        return Ok(reading.allow(event, ()));
+    }
+    if !changed.fits() {
+        return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Tags)));
+    }
+    let request = changed.0.iter().fold(
+        ChangeRequest::new(ask.operation).with("key", basis.cluster.arn(key.id)),
+        |request, (key, value)| request.with(&format!("tag {key}"), value),
+    );
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    writing.put(row, changed);
+    Ok(writing.allow(event, ()))
+}
+
+/// The tags of a key, by ascending key.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn list_resource_tags(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+) -> Viewed<KeyTags> {
+    view_key(basis, caller, Operation::ListResourceTags, reference, |reading, key| {
+        let tags = reading.find::<KeyTags>(RowId::key(key.id))?;
+        Ok(Ok(tags.as_deref().cloned().unwrap_or_default()))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tags(pairs: &[(&str, &str)]) -> Result<Tags, Refusal> {
+        Tags::new("tags", pairs.iter().map(|(key, value)| ((*key).into(), (*value).into())))
+    }
+
+    #[test]
+    fn keys_of_aws_in_any_letters_and_keys_given_twice_are_refused() {
+        for key in ["aws:x", "AWS:x", "aWs:"] {
+            assert!(tags(&[(key, "v")]).is_err(), "{key}");
+        }
+        assert!(tags(&[("a", "1"), ("a", "2")]).is_err());
+        assert!(tags(&[("awsome", "aws:x")]).is_ok());
+    }
+
+    #[test]
+    fn lengths_count_in_characters_and_their_bounds_still_do() {
+        let long = |char: &str, count| char.repeat(count);
+        assert!(tags(&[(&long("é", 128), &long("字", 256))]).is_ok());
+        assert!(tags(&[(&long("a", 129), "")]).is_err());
+        assert!(tags(&[("a", &long("a", 257))]).is_err());
+        assert!(tags(&[("", "v")]).is_err());
+    }
+
+    #[test]
+    fn characters_are_letters_digits_spaces_and_a_few_signs() {
+        assert!(tags(&[("Cost centre/7_.:=+-@", "\u{a0}Ä 字 ٣")]).is_ok());
+        for text in ["a\n", "a\t", "a*", "a\"", "a\0", "a,b", "😀"] {
+            assert!(tags(&[("a", text)]).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn fifty_tags_of_the_longest_in_three_bytes_a_character_fit_a_row() {
+        let text = |number: usize, chars: usize| format!("{number:02}{}", "字".repeat(chars - 2));
+        let tag = |number| (text(number, 128), text(number, 256));
+        let all = KeyTags::default().with(&Tags::new("tags", (0..50).map(tag)).unwrap());
+        assert!(all.fits());
+        assert!(all.encode().len() + 64 < limits::ROW_BYTES_MAX);
+        let more = all.with(&tags(&[("another", "")]).unwrap());
+        assert!(!more.fits());
+        assert!(Tags::new("tags", (0..51).map(tag)).is_err());
+    }
+}

@@ -1,0 +1,90 @@
+//! Calls with several items, each with its own result, under one record.
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::{KeyId, KeyVersion, limits};
+use strongroom_crypto::Context;
+
+use crate::{
+    access::{Authenticated, rights::require_role},
+    decision::{Basis, Decided, Reading},
+    errors::{Problem, Refusal},
+    events::{EventDraft, ItemDraft},
+    rows::{read::ReadError, tables::RowTable},
+};
+
+/// Results in the order of the items.
+pub struct Batch<R> {
+    /// The number of requested items.
+    pub items: Vec<Result<R, Refusal>>,
+}
+
+/// Checks the number of items, 1 to 256. Each may use a different key.
+pub(super) fn bounded<T>(items: &[T]) -> Result<(), Refusal> {
+    let max = limits::BATCH_ITEMS_MAX;
+    let problem = match items.len() {
+        0 => Problem::Missing,
+        len if len > max => Problem::TooLong { max, unit: "items" },
+        _ => return Ok(()),
+    };
+    Err(Refusal::invalid("items", problem))
+}
+
+/// The record's data about an item, in addition to its refusal.
+pub(super) struct Told<'a> {
+    pub(super) key: Option<KeyId>,
+    pub(super) context: Option<&'a Arc<Context>>,
+}
+
+/// Processes one item after another, with one record that lists them. The whole call is refused
+/// only if the caller has no right to this operation at all. Ends early if the caller no longer
+/// waits.
+pub(super) fn each<T, R>(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    items: &[T],
+    tell: impl Fn(&T) -> Told<'_>,
+    mut item: impl FnMut(&mut Reading<'_>, &T) -> Result<Result<R, Refusal>, ReadError>,
+    version: impl Fn(&R) -> KeyVersion,
+) -> Result<Decided<Batch<R>>, ReadError> {
+    let count = u32::try_from(items.len()).expect("bounded by BATCH_ITEMS_MAX");
+    let event = EventDraft::by(caller, operation).count(count);
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = require_role(caller, operation) {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let none = Arc::default();
+    let mut results = Vec::with_capacity(items.len());
+    let mut drafts = Vec::with_capacity(items.len());
+    for asked in items {
+        if basis.rows.abandoned() {
+            return Err(ReadError::abandoned(RowTable::Keys));
+        }
+        let result = item(&mut reading, asked)?;
+        let named = reading.take_alias();
+        let told = tell(asked);
+        drafts.push(ItemDraft {
+            key: told.key.or(named),
+            version: result.as_ref().ok().map(&version),
+            reason: result.as_ref().err().map(Refusal::reason),
+            context: Arc::clone(told.context.unwrap_or(&none)),
+        });
+        results.push(result);
+    }
+    let event = event.key(common_key(&drafts)).items(drafts);
+    // All items refused: the record says so, and the caller gets the reason of each.
+    let all_refused = results.iter().all(Result::is_err);
+    let event = match results.first() {
+        Some(Err(refusal)) if all_refused => event.refused(refusal),
+        _ => event,
+    };
+    Ok(reading.allow(event, Batch { items: results }))
+}
+
+/// The key of all items, if they have the same one.
+fn common_key(items: &[ItemDraft]) -> Option<KeyId> {
+    let first = items.first()?.key?;
+    items.iter().all(|item| item.key == Some(first)).then_some(first)
+}

@@ -1,0 +1,160 @@
+//! `GenerateDataKeyPair` and its form without plaintext.
+
+use std::sync::{Arc, OnceLock};
+
+use strongroom_audit::Operation;
+use strongroom_crypto::{Context, EncryptionAlgorithm, Entropy, KeyPair, KeySpec, SecretBytes};
+
+use super::{KeyUsed, Usable, required, unless_dry, usable, use_with};
+use crate::{
+    access::{
+        Authenticated,
+        rights::{Ask, Detail},
+    },
+    decision::{Basis, Decided, Reading},
+    errors::Refusal,
+    events::EventDraft,
+    keys::{KeyReference, algorithms::Algorithm},
+    rows::read::ReadError,
+};
+
+/// Asks for a data key pair.
+pub struct DataKeyPairRequest {
+    key: KeyReference,
+    context: Arc<Context>,
+    spec: KeySpec,
+    with_plaintext: bool,
+    dry_run: bool,
+    /// Created by the first decision that gets this far, and kept for later ones if that is
+    /// superseded: an RSA key takes seconds.
+    made: OnceLock<KeyPair>,
+}
+
+impl DataKeyPairRequest {
+    /// `GenerateDataKeyPair`. `spec` is a number of `strongroom.v1.DataKeyPairSpec`: that
+    /// of the key spec of the same name.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(key: KeyReference, context: Arc<Context>, spec: u32) -> Result<Self, Refusal> {
+        // AWS KMS makes no data key pairs of ML-DSA.
+        let offered = |spec: &KeySpec| {
+            let ml_dsa = matches!(spec, KeySpec::MlDsa44 | KeySpec::MlDsa65 | KeySpec::MlDsa87);
+            spec.is_asymmetric() && !ml_dsa
+        };
+        let spec = required("key_pair_spec", spec, KeySpec::from_number(spec).filter(offered))?;
+        let made = OnceLock::new();
+        Ok(Self { key, context, spec, with_plaintext: true, dry_run: false, made })
+    }
+
+    /// `GenerateDataKeyPairWithoutPlaintext`.
+    #[must_use]
+    pub fn without_plaintext(self) -> Self {
+        Self { with_plaintext: false, ..self }
+    }
+
+    /// Only checks, if `dry_run` says so.
+    #[must_use]
+    pub fn dry_run(self, dry_run: bool) -> Self {
+        Self { dry_run, ..self }
+    }
+
+    /// Which of the two operations.
+    #[must_use]
+    pub fn operation(&self) -> Operation {
+        if self.with_plaintext {
+            Operation::GenerateDataKeyPair
+        } else {
+            Operation::GenerateDataKeyPairWithoutPlaintext
+        }
+    }
+
+    /// The key that wraps.
+    #[must_use]
+    pub fn key(&self) -> &KeyReference {
+        &self.key
+    }
+
+    /// Kind of the pair.
+    #[must_use]
+    pub fn spec(&self) -> KeySpec {
+        self.spec
+    }
+
+    /// Whether a pair would be created: the key exists and has the right usage, and the caller has
+    /// the right.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if a row can't be read.
+    pub fn makes_one(&self, basis: &Basis<'_>, caller: &Authenticated) -> Result<bool, ReadError> {
+        let usable = self.usable(&mut Reading::by(basis, caller), caller)?;
+        Ok(usable.is_ok())
+    }
+
+    fn usable(
+        &self,
+        reading: &mut Reading<'_>,
+        caller: &Authenticated,
+    ) -> Result<Result<Usable, Refusal>, ReadError> {
+        let algorithm = Algorithm::Encryption(EncryptionAlgorithm::SymmetricDefault);
+        let details = &[Detail::of(strongroom_policy::Key::DataKeyPairSpec, self.spec.name())];
+        let context = Some(&*self.context);
+        let ask = Ask { context, details, ..use_with(self.operation(), algorithm) };
+        Ok(unless_dry(self.dry_run, usable(reading, caller, ask, &self.key)?))
+    }
+
+    /// Creates the pair, before the decision if that takes long; a second call creates no other.
+    pub fn make(&self, entropy: &mut impl Entropy) -> &KeyPair {
+        self.made.get_or_init(|| {
+            KeyPair::generate(self.spec, entropy).expect("the spec is one of key pairs")
+        })
+    }
+}
+
+/// A data key pair in the requested forms.
+pub struct DataKeyPair {
+    /// The key that wraps.
+    pub key: KeyUsed,
+    /// Kind of the pair.
+    pub spec: KeySpec,
+    /// The private key, wrapped.
+    pub blob: Vec<u8>,
+    /// The private key, `PrivateKeyInfo` in DER; `None` for the form without plaintext.
+    pub private_key: Option<SecretBytes>,
+    /// The public key, `SubjectPublicKeyInfo` in DER.
+    pub public_key: Vec<u8>,
+}
+
+/// Makes a data key pair.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn generate_data_key_pair(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &DataKeyPairRequest,
+    mut entropy: &mut dyn Entropy,
+) -> Result<Decided<DataKeyPair>, ReadError> {
+    let operation = request.operation();
+    let event = EventDraft::by(caller, operation)
+        .key(request.key.within(basis.cluster))
+        .context(&request.context);
+    let mut reading = Reading::by(basis, caller);
+    let usable = match request.usable(&mut reading, caller)? {
+        Ok(usable) => usable,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let pair = request.make(&mut entropy);
+    let made = DataKeyPair {
+        key: usable.used(),
+        spec: request.spec,
+        blob: usable.encrypt(&request.context, pair.private.expose(), entropy),
+        // The request keeps the other copy, until it is answered.
+        private_key: request.with_plaintext.then(|| pair.private.duplicate()),
+        public_key: pair.public.clone(),
+    };
+    Ok(reading.allow(event.version(usable.version), made))
+}

@@ -1,0 +1,133 @@
+//! Encryption for AWS KMS, which uses a key of this cluster as one of its external key store.
+//!
+//! It sends data to authenticate instead of an encryption context. Its SHA-256 is the context here: so audit records
+//! stay small.
+
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_crypto::{
+    BlobParts, Context, EncryptionAlgorithm, Entropy, SecretBytes, decrypt_blob,
+};
+
+use super::{bytes_field, usable, use_with};
+use crate::{
+    access::{Authenticated, rights::Ask},
+    decision::{Basis, Decided, Reading},
+    errors::{Problem, Refusal},
+    events::EventDraft,
+    keys::{KeyReference, algorithms::Algorithm},
+    rows::read::ReadError,
+};
+
+/// The only key of such a context.
+const CONTEXT_KEY: &str = "kms-xks-proxy:aad-sha256";
+
+/// The context that stands for additional authenticated data.
+///
+/// # Errors
+///
+/// [`Refusal::InvalidArgument`] if it is too long.
+pub fn key_store_context(associated: &[u8]) -> Result<Arc<Context>, Refusal> {
+    let max = limits::KEY_STORE_ASSOCIATED_BYTES_MAX;
+    if associated.len() > max {
+        let problem = Problem::TooLong { max, unit: "bytes" };
+        return Err(Refusal::invalid("additionalAuthenticatedData", problem));
+    }
+    let hash = Sha256::digest(associated).iter().map(|byte| format!("{byte:02x}")).collect();
+    let context = Context::new([(CONTEXT_KEY.to_owned(), hash)]);
+    Ok(Arc::new(context.expect("one short pair is a context")))
+}
+
+/// Asks for encryption for AWS KMS.
+pub struct KeyStoreEncryptRequest {
+    key: KeyReference,
+    plaintext: SecretBytes,
+    associated: Vec<u8>,
+    context: Arc<Context>,
+}
+
+impl KeyStoreEncryptRequest {
+    /// Checks the plaintext, 1 to 4,300 bytes, and the data to authenticate, at most 8,192 bytes.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(
+        key: KeyReference,
+        plaintext: SecretBytes,
+        associated: Vec<u8>,
+    ) -> Result<Self, Refusal> {
+        bytes_field("plaintext", plaintext.expose(), limits::KEY_STORE_PLAINTEXT_BYTES_MAX)?;
+        let context = key_store_context(&associated)?;
+        Ok(Self { key, plaintext, associated, context })
+    }
+}
+
+/// A ciphertext for AWS KMS.
+#[derive(Debug)]
+pub struct KeyStoreEncrypted {
+    /// The ciphertext.
+    pub parts: BlobParts,
+    /// SHA-256 of everything that a decryption needs, computed before the ciphertext was tried. So AWS KMS notices
+    /// whatever damages it later.
+    pub integrity: [u8; 32],
+}
+
+/// Encrypts under the key's current version, and tries whether the ciphertext can be decrypted.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+///
+/// # Panics
+///
+/// Panics if this machine can't decrypt what it has encrypted: it computes wrongly.
+pub fn encrypt_for_key_store(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: &KeyStoreEncryptRequest,
+    entropy: &mut dyn Entropy,
+) -> Result<Decided<KeyStoreEncrypted>, ReadError> {
+    const OPERATION: Operation = Operation::Encrypt;
+    let KeyStoreEncryptRequest { key, plaintext, associated, context } = request;
+    let event = EventDraft::by(caller, OPERATION).key(key.within(basis.cluster)).context(context);
+    let mut reading = Reading::by(basis, caller);
+    let algorithm = Algorithm::Encryption(EncryptionAlgorithm::SymmetricDefault);
+    let ask = Ask { context: Some(&**context), ..use_with(OPERATION, algorithm) };
+    let usable = match usable(&mut reading, caller, ask, key)? {
+        Ok(usable) => usable,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let blob = usable.encrypt(context, plaintext.expose(), entropy);
+    let parts = BlobParts::of(&blob).expect("this is a blob");
+    let integrity = integrity(associated, &parts);
+    let material = usable.material.symmetric().expect("the key has the symmetric algorithm");
+    let opened = decrypt_blob(material, context, &parts.join(usable.key.id));
+    let same = opened.is_ok_and(|opened| opened.expose() == plaintext.expose());
+    assert!(same, "a new ciphertext can't be decrypted: this machine computes wrongly");
+    let event = event.version(usable.version);
+    Ok(reading.allow(event, KeyStoreEncrypted { parts, integrity }))
+}
+
+/// The value by which AWS KMS verifies a ciphertext (External Key Store Proxy API, appendix C).
+fn integrity(associated: &[u8], parts: &BlobParts) -> [u8; 32] {
+    let BlobParts { derivation, iv, ciphertext, tag } = parts;
+    let parts = [associated, derivation, iv, ciphertext, tag];
+    parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(part)).finalize().into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn data_to_authenticate_is_bounded_and_told_apart() {
+        let context = |bytes: &[u8]| key_store_context(bytes).ok().map(|it| it.pairs().to_vec());
+        assert_ne!(context(b""), context(b"a"));
+        assert!(context(&[0; limits::KEY_STORE_ASSOCIATED_BYTES_MAX]).is_some());
+        assert!(context(&[0; limits::KEY_STORE_ASSOCIATED_BYTES_MAX + 1]).is_none());
+    }
+}

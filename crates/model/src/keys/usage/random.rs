@@ -1,0 +1,59 @@
+//! `GenerateRandom`.
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_crypto::{Entropy, SecretBytes};
+
+use crate::{
+    access::{Authenticated, rights::permit_call},
+    decision::{Basis, Decided, Reading},
+    errors::{Problem, Refusal},
+    events::EventDraft,
+    rows::read::ReadError,
+};
+
+/// Asks for random bytes.
+#[derive(Clone, Copy)]
+pub struct RandomRequest {
+    bytes: usize,
+}
+
+impl RandomRequest {
+    /// Checks the number: 1 to 1,024.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] naming field and bound.
+    pub fn new(number_of_bytes: u32) -> Result<Self, Refusal> {
+        let max = limits::RANDOM_BYTES_MAX;
+        match usize::try_from(number_of_bytes) {
+            Ok(bytes) if (1..=max).contains(&bytes) => Ok(Self { bytes }),
+            _ => {
+                let problem = Problem::OutOfRange { min: 1, max: max as u64 };
+                Err(Refusal::invalid("number_of_bytes", problem))
+            }
+        }
+    }
+}
+
+/// Draws random bytes; reads no row but the caller's rights.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn generate_random(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    request: RandomRequest,
+    entropy: &mut dyn Entropy,
+) -> Result<Decided<SecretBytes>, ReadError> {
+    let event = EventDraft::by(caller, Operation::GenerateRandom);
+    let mut reading = Reading::by(basis, caller);
+    Ok(match permit_call(&mut reading, caller, Operation::GenerateRandom)? {
+        Ok(()) => {
+            let bytes = SecretBytes::init_with(request.bytes, |bytes| entropy.fill(bytes));
+            reading.allow(event, bytes)
+        }
+        Err(refusal) => reading.refuse(event, refusal),
+    })
+}
