@@ -28,11 +28,10 @@ use tower::{Layer, Service, ServiceExt as _};
 
 use crate::{
     attempt::known,
-    caller::{Caller, Credentials},
+    caller::{CallInfo, Caller, Credentials},
     clock,
     core::Core,
     errors,
-    layers::CallInfo,
 };
 
 /// Bytes before each gRPC message: whether it is compressed, and its length.

@@ -5,9 +5,9 @@
 //! front's certificate. A front can't vouch for an operator: an operation that needs one must be
 //! called on the node itself.
 
-use std::{net::IpAddr, sync::Arc};
+use std::{net::IpAddr, sync::Arc, time::Instant};
 
-use strongroom_base::ClusterId;
+use strongroom_base::{ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
 use strongroom_edge::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
 use strongroom_model::{AccessKeyProof, WebIdentity};
@@ -17,13 +17,27 @@ use tonic::{
     metadata::{Ascii, MetadataMap, MetadataValue},
 };
 
-use crate::{
-    errors,
-    layers::{CallInfo, Deadline},
-};
+use crate::{callers::CredentialTag, errors};
 
 /// Scheme of the `authorization` metadata entry (RFC 6750).
 const BEARER: &str = "Bearer ";
+
+/// When a call must have been answered: the caller's deadline minus a margin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline(pub(crate) Instant);
+
+/// What is known about a call before its service sees it; in the extensions of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallInfo {
+    /// Given by the caller, or generated here.
+    pub(crate) request_id: RequestId,
+    /// When it must have been answered.
+    pub(crate) deadline: Deadline,
+    /// Stands for its credentials, if it has some.
+    pub(crate) credentials: Option<CredentialTag>,
+    /// Whether it uses a key.
+    pub(crate) is_use: bool,
+}
 
 /// Credentials in a call's metadata.
 pub(crate) enum Credentials {
@@ -95,7 +109,7 @@ impl Caller {
 
     /// The same caller, with another deadline: for one page of a stream.
     #[must_use]
-    pub(crate) fn until(&self, deadline: std::time::Instant) -> Self {
+    pub(crate) fn until(&self, deadline: Instant) -> Self {
         Self {
             info: CallInfo { deadline: Deadline(deadline), ..self.info },
             credentials: self.credentials.clone(),

@@ -14,4 +14,4 @@ mod scan;
 mod shapes;
 mod status;
 
-pub(crate) use call::{CallInfo, CallLayer, Deadline};
+pub(crate) use call::CallLayer;

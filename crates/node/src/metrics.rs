@@ -8,7 +8,6 @@
 
 mod bound;
 mod elections;
-mod fill;
 mod gauges;
 #[cfg(test)]
 mod interface;
@@ -28,14 +27,13 @@ use tonic::Code;
 pub(crate) use self::{
     bound::Bound,
     elections::watch as watch_elections,
-    fill::fill,
+    gauges::Gauges,
     names::{is_use, operation_of, operations},
 };
 
 use crate::latencies::Latencies;
 
 use self::{
-    gauges::Gauges,
     names::{SHARE_REASONS, code_name},
     register::Register,
     tasks::Tasks,
@@ -88,7 +86,7 @@ pub(crate) struct Metrics {
 }
 
 /// Sets a counter to a number that is counted elsewhere.
-fn count(counter: &IntCounter, number: u64) {
+pub(crate) fn count(counter: &IntCounter, number: u64) {
     counter.reset();
     counter.inc_by(number);
 }
@@ -227,7 +225,7 @@ impl Metrics {
     }
 
     /// Sets the hits of a bound that are counted elsewhere.
-    fn set_hits(&self, bound: Bound, hits: u64) {
+    pub(crate) fn set_hits(&self, bound: Bound, hits: u64) {
         count(&self.bound_hits.with_label_values(&[bound.name()]), hits);
     }
 

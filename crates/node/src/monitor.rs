@@ -3,6 +3,8 @@
 //! Plain HTTP for probes and scrapers; answers in every state of the node and
 //! names no key, principal or token.
 
+mod fill;
+
 use std::sync::Arc;
 
 use axum::{
@@ -14,9 +16,7 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use crate::{
-    clock, core::Core, lifecycle::Phase, metrics, readiness, server::Running, status, unseal,
-};
+use crate::{clock, core::Core, lifecycle::Phase, readiness, server::Running, status, unseal};
 
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {
@@ -29,7 +29,7 @@ pub(crate) fn router(node: Arc<Running>) -> Router {
 }
 
 async fn exposition(State(node): State<Arc<Running>>) -> Response {
-    match node.core.metrics.text(|metrics, gauges| metrics::fill(&node, metrics, gauges)) {
+    match node.core.metrics.text(|metrics, gauges| fill::fill(&node, metrics, gauges)) {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {

@@ -28,29 +28,13 @@ use super::{
     status,
 };
 use crate::{
+    caller::{CallInfo, Deadline},
     callers::{Callers, CredentialTag, Share, TooMuch},
     entropy, errors,
     leader_share::LeaderShare,
     lifecycle::Lifecycle,
     metrics::{Bound, Metrics, is_use, operation_of},
 };
-
-/// When a call must have been answered: the caller's deadline minus a margin.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Deadline(pub(crate) Instant);
-
-/// What is known about a call before its service sees it; in the extensions of its request.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct CallInfo {
-    /// Given by the caller, or generated here.
-    pub(crate) request_id: RequestId,
-    /// When it must have been answered.
-    pub(crate) deadline: Deadline,
-    /// Stands for its credentials, if it has some.
-    pub(crate) credentials: Option<CredentialTag>,
-    /// Whether it uses a key.
-    pub(crate) is_use: bool,
-}
 
 /// Puts [`CallService`] around a service.
 #[derive(Clone)]

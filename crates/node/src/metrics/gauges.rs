@@ -1,4 +1,4 @@
-//! Metrics that are read on request: registered here, filled in by [`super::fill`].
+//! Metrics that are read on request: registered here, filled in by the monitor listener.
 
 use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 

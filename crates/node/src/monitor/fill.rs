@@ -6,8 +6,15 @@ use std::time::Duration;
 use strongroom_net::AcceptorStats;
 use strongroom_raft::{RaftRole, RaftStatus};
 
-use super::{Bound, Metrics, count, gauges::Gauges};
-use crate::{clock, core::Core, key_index, lifecycle::Phase, readiness, samples, server::Running};
+use crate::{
+    clock,
+    core::Core,
+    key_index,
+    lifecycle::Phase,
+    metrics::{Bound, Gauges, Metrics, count},
+    readiness, samples,
+    server::Running,
+};
 
 /// Stands for a time that does not exist.
 const NONE: f64 = -1.0;
@@ -26,7 +33,7 @@ fn age(since: Option<Duration>) -> f64 {
 }
 
 /// Fills in everything, for one reading.
-pub(crate) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
+pub(super) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
     let raft = node.core.raft.status();
     fill_calls(node, metrics, gauges);
     fill_seal(node, gauges);
