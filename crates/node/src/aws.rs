@@ -27,11 +27,13 @@ use tonic::{Status, body::Body};
 use tower::{Layer, Service, ServiceExt as _};
 
 use crate::{
-    attempt::known,
-    caller::{CallInfo, Caller, Credentials},
-    clock,
+    cluster::clock,
+    commit::{
+        attempt::known,
+        caller::{CallInfo, Caller, Credentials},
+        errors,
+    },
     core::Core,
-    errors,
 };
 
 /// Bytes before each gRPC message: whether it is compressed, and its length.

@@ -16,7 +16,7 @@ use strongroom_edge::{
 use strongroom_files::configuration::{self, listen_address};
 use strongroom_model::Partition;
 
-use crate::callers::Rates;
+use crate::commit::callers::Rates;
 
 /// Prefix of environment variables: `STRONGROOM_SERVER__LISTEN__CLIENT` is
 /// `listen.client`.

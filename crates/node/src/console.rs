@@ -26,7 +26,8 @@ use tower::{Layer, Service};
 use zeroize::Zeroizing;
 
 use crate::{
-    config::ConsoleConfig, core::Core, entropy::OsEntropy, layers::CallLayer, lifecycle::Phase,
+    config::ConsoleConfig, core::Core, entropy::OsEntropy, layers::CallLayer,
+    seal::lifecycle::Phase,
 };
 
 /// Requests of browsers that are being answered.

@@ -18,32 +18,27 @@ use strongroom_storage::{DataDir, RaftLog, StateDb};
 use tokio::sync::watch;
 
 use crate::{
-    access_key_uses::AccessKeyUses,
-    admission::Admission,
-    ahead::Ahead,
-    backup::Restores,
-    callers::Callers,
-    ceremony::Ceremony,
-    certificates::Renewed,
+    cluster::{ahead::Ahead, certificates::Renewed, reports::Reports},
+    commit::{
+        admission::Admission,
+        callers::Callers,
+        denials::{DenialLimits, ShareEntries},
+        ledger::{Ledger, Sequences},
+        proposer::Proposer,
+        turns::Turns,
+    },
     config::Config,
-    denials::{DenialLimits, ShareEntries},
-    disk::Disk,
-    emergency::EmergencyAccess,
     fatal::Fatal,
-    hash_points::HashPoints,
-    key_index::KeyIndex,
-    ledger::{Ledger, Sequences},
-    lifecycle::Lifecycle,
-    metrics::Metrics,
-    proposer::Proposer,
-    read_index::ReadIndex,
-    regions::Transfers,
-    rekey::Rekeying,
-    reports::Reports,
-    rows::RowCache,
-    samples::Samples,
-    turns::Turns,
-    verify::Verification,
+    jobs::{access_key_uses::AccessKeyUses, backup::Restores, regions::Transfers},
+    monitoring::{metrics::Metrics, samples::Samples},
+    replica::{
+        disk::Disk, hash_points::HashPoints, key_index::KeyIndex, read_index::ReadIndex,
+        rows::RowCache,
+    },
+    seal::{
+        ceremony::Ceremony, emergency::EmergencyAccess, lifecycle::Lifecycle, rekey::Rekeying,
+        verify::Verification,
+    },
 };
 
 /// A node's parts.
@@ -128,7 +123,7 @@ pub(crate) struct Core {
     /// Cluster time in milliseconds, as applied here.
     pub(crate) applied_time: Arc<AtomicU64>,
     /// Held while deleted key material is erased from this node's files.
-    pub(crate) erasing: tokio::sync::Mutex<crate::erasure::Seen>,
+    pub(crate) erasing: tokio::sync::Mutex<crate::jobs::erasure::Seen>,
     /// Limits how many searches of the audit log and of keys run at a time.
     pub(crate) searches: Turns,
     /// Limits how many slow computations run at a time: one fewer than there are threads, so that

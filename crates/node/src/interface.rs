@@ -6,7 +6,7 @@ use strongroom_audit::Reason;
 use strongroom_interface::{Item, hold, keys, source};
 use strongroom_model::Class;
 
-use crate::{config::Config, errors, fatal};
+use crate::{commit::errors, config::Config, fatal};
 
 /// Where its errors are made.
 const FOLDERS: [&str; 2] =

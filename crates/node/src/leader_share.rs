@@ -17,7 +17,7 @@ use prometheus::Histogram;
 use strongroom_raft::RaftRole;
 use tokio::runtime::Handle;
 
-use crate::{core::Core, layers::CallLayer, lifecycle::Phase, turns::Turns};
+use crate::{commit::turns::Turns, core::Core, layers::CallLayer, seal::lifecycle::Phase};
 
 /// The header with the share in percent. It is missing if the share is 0.
 const HEADER: HeaderName = HeaderName::from_static("strongroom-leader-share");

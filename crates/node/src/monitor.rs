@@ -16,7 +16,13 @@ use axum::{
 };
 use serde_json::{Value, json};
 
-use crate::{clock, core::Core, lifecycle::Phase, readiness, server::Running, status, unseal};
+use crate::{
+    cluster::clock,
+    core::Core,
+    monitoring::{readiness, status},
+    seal::{lifecycle::Phase, unseal},
+    server::Running,
+};
 
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {

@@ -12,8 +12,11 @@ use strongroom_wire::peer::{self, node_server::Node};
 use tonic::{Request, Response, Status};
 
 use crate::{
-    admission::Admitted, certificates, clock, core::Core, form, members, read_index::ReadPoint,
-    rekey,
+    cluster::{certificates, clock, form, members},
+    commit::admission::Admitted,
+    core::Core,
+    replica::read_index::ReadPoint,
+    seal::rekey,
 };
 
 /// The longest time that a peer waits for this node's own `apply`.

@@ -16,15 +16,17 @@ use strongroom_secmem::exit_now;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    access_key_uses, ahead, backup, ceremony, certificates,
+    cluster::{ahead, certificates, form, join, leadership, members, versions},
+    commit::ledger,
     config::Config,
     core::Core,
-    erasure,
     fatal::{EXIT_CLEAN, EXIT_START},
-    form, join, key_index,
+    jobs::{access_key_uses, backup, erasure, regions, rewrite, schedule},
     layers::CallLayer,
-    leader_share, leadership, ledger, members, metrics, readiness, recall, regions, rewrite,
-    samples, schedule, unseal, verify, versions,
+    leader_share,
+    monitoring::{metrics, readiness, samples},
+    replica::{key_index, recall},
+    seal::{ceremony, unseal, verify},
 };
 
 /// A running node.
@@ -92,7 +94,7 @@ pub fn check(config: &Config) -> anyhow::Result<()> {
     if let Some(problem) = config.log.problem() {
         bail!("log.level {problem}");
     }
-    crate::regions::check(&config.regions)?;
+    crate::jobs::regions::check(&config.regions)?;
     crate::console::provider(&config.console)?;
     open::certificates(config).map(drop)
 }

@@ -10,7 +10,7 @@ use strongroom_edge::{
 use tonic::{Code, Status, body::Body};
 
 use super::{Arrived, MESSAGES, Services, answered};
-use crate::{core::Core, errors};
+use crate::{commit::errors, core::Core};
 
 const SERVICE: &str = "kms";
 const JSON: &str = "application/x-amz-json-1.1";

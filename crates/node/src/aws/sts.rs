@@ -8,7 +8,7 @@ use strongroom_wire::v1;
 use tonic::{Status, body::Body};
 
 use super::{Arrived, Services, answered};
-use crate::errors;
+use crate::commit::errors;
 
 const SERVICE: &str = "sts";
 const XML: &str = "text/xml";

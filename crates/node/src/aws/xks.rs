@@ -16,12 +16,14 @@ use tonic::{Status, body::Body};
 
 use super::{Arrived, Services, answered};
 use crate::{
-    attempt::{Effect, commit},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors,
-    lifecycle::Phase,
-    status,
+    monitoring::status,
+    seal::lifecycle::Phase,
 };
 
 const JSON: &str = "application/json";

@@ -9,7 +9,7 @@ use strongroom_base::limits;
 use strongroom_edge::budget::{Budget, Portion};
 use strongroom_net::{ConnectInfo, OnItsWay, Place, Places, Unread};
 
-use crate::metrics::Bound;
+use crate::monitoring::metrics::Bound;
 
 /// Kinds of calls that have separate bounds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

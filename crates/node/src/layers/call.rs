@@ -28,12 +28,15 @@ use super::{
     status,
 };
 use crate::{
-    caller::{CallInfo, Deadline},
-    callers::{Callers, CredentialTag, Share, TooMuch},
-    entropy, errors,
+    commit::{
+        caller::{CallInfo, Deadline},
+        callers::{Callers, CredentialTag, Share, TooMuch},
+        errors,
+    },
+    entropy,
     leader_share::LeaderShare,
-    lifecycle::Lifecycle,
-    metrics::{Bound, Metrics, is_use, operation_of},
+    monitoring::metrics::{Bound, Metrics, is_use, operation_of},
+    seal::lifecycle::Lifecycle,
 };
 
 /// Puts [`CallService`] around a service.
@@ -381,7 +384,7 @@ mod tests {
     use tower::ServiceExt as _;
 
     use super::*;
-    use crate::callers::Rates;
+    use crate::commit::callers::Rates;
 
     const SUBMIT_SHARE: &str = "/strongroom.v1.Seal/SubmitShare";
 

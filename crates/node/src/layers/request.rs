@@ -21,7 +21,7 @@ use super::{
     bounds::{CallBounds, Class, Counted},
     scan::{Expected, Scan},
 };
-use crate::errors;
+use crate::commit::errors;
 
 /// What is held of a request. Its call also keeps this, because what was decoded from the bytes
 /// lives until the call has ended.

@@ -9,7 +9,7 @@ use strongroom_base::limits;
 use tonic::Status;
 
 use super::shapes::{self, FIELDS_MAX, Field, Shape};
-use crate::errors;
+use crate::commit::errors;
 
 /// Length of a message's prefix.
 const PREFIX_BYTES: u8 = 5;

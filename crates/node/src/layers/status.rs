@@ -12,7 +12,7 @@
 use http::{HeaderMap, Response};
 use tonic::{Code, Status, body::Body};
 
-use crate::errors;
+use crate::commit::errors;
 
 /// Translates the status of `response`, if its headers have one; returns its code (`Ok` if the
 /// status comes only after the body).

@@ -7,12 +7,14 @@ use strongroom_net::AcceptorStats;
 use strongroom_raft::{RaftRole, RaftStatus};
 
 use crate::{
-    clock,
+    cluster::clock,
     core::Core,
-    key_index,
-    lifecycle::Phase,
-    metrics::{Bound, Gauges, Metrics, count},
-    readiness, samples,
+    monitoring::{
+        metrics::{Bound, Gauges, Metrics, count},
+        readiness, samples,
+    },
+    replica::key_index,
+    seal::lifecycle::Phase,
     server::Running,
 };
 

@@ -37,10 +37,9 @@ use crate::{
     aws::AwsLayer,
     config::Config,
     console::{self, ConsoleLayer, ConsoleSite},
-    lag::Lag,
     monitor,
+    monitoring::{lag::Lag, readiness},
     peer_service::PeerService,
-    readiness,
     services::{
         AccessService, AuditService, BackupService, CertificatesService, ClusterService,
         CryptoService, KeysService, ObjectsService, PoliciesService, SealService,

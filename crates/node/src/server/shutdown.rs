@@ -7,7 +7,7 @@ use strongroom_raft::RaftRole;
 use tokio::time::Instant;
 
 use super::Running;
-use crate::{fatal::EXIT_CLEAN, leadership, unseal};
+use crate::{cluster::leadership, fatal::EXIT_CLEAN, seal::unseal};
 
 /// Between two checks of the calls in progress.
 const LOOK: Duration = Duration::from_millis(10);

@@ -19,10 +19,14 @@ use super::{
     markers::Listing,
 };
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    emergency, errors, versions,
+    seal::emergency,
 };
 
 /// Service `strongroom.v1.Access`.

@@ -21,13 +21,15 @@ use tonic::{Request, Response, Status};
 use self::search::{Filter, Search};
 use super::{convert::page, usage::audited};
 use crate::{
-    attempt::{look, search_turn},
-    caller::Caller,
+    commit::{
+        attempt::{look, search_turn},
+        caller::Caller,
+        errors,
+        turns::Patience,
+    },
     core::Core,
-    errors,
-    lifecycle::Phase,
-    metrics::Bound,
-    turns::Patience,
+    monitoring::metrics::Bound,
+    seal::lifecycle::Phase,
 };
 
 /// A tail without new events is authorised again this often.

@@ -13,11 +13,14 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::{
-    attempt::{Effect, commit, look, require_right},
-    backup,
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors, unseal,
+    jobs::backup,
+    seal::unseal,
 };
 
 /// Service `strongroom.v1.Backup`.

@@ -14,12 +14,14 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use crate::{
-    attempt::{Effect, commit, look, require_right},
-    caller::Caller,
-    certificates,
+    cluster::{certificates, members},
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
     core::Core,
     entropy::OsEntropy,
-    errors, members,
 };
 
 /// What the text of an invitation's secret begins with.

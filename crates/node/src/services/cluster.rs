@@ -14,14 +14,20 @@ use tonic::{Request, Response, Status};
 
 use super::{overview, seal_status};
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
-    clock,
+    cluster::{clock, leadership, members},
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
     entropy::OsEntropy,
-    erasure, errors, leadership,
-    lifecycle::{Phase, Secrets},
-    members, readiness, status, unseal,
+    jobs::erasure,
+    monitoring::{readiness, status},
+    seal::{
+        lifecycle::{Phase, Secrets},
+        unseal,
+    },
 };
 
 /// Service `strongroom.v1.Cluster`.

@@ -10,7 +10,7 @@ use strongroom_model::{
 use strongroom_wire::v1;
 use tonic::Status;
 
-use crate::{core::Core, errors};
+use crate::{commit::errors, core::Core};
 
 /// A key named in a required field; an alias is allowed.
 pub(super) fn key(field: &'static str, text: &str) -> Result<KeyReference, Status> {

@@ -14,11 +14,13 @@ use tonic::{Request, Response, Status};
 
 use super::convert::value;
 use crate::{
-    attempt::{Effect, commit, commit_aside},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, commit_aside},
+        caller::Caller,
+        errors,
+    },
     core::Core,
     entropy::CallEntropy,
-    errors,
 };
 
 /// Service `strongroom.v1.Crypto`.

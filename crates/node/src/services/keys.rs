@@ -17,10 +17,13 @@ use tonic::{Request, Response, Status};
 
 use super::convert::{Algorithms, key, key_metadata, managed_key, number, tags, value};
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors, versions,
 };
 
 /// Service `strongroom.v1.Keys`.

@@ -11,7 +11,7 @@ use strongroom_base::limits;
 use strongroom_crypto::Nonces;
 use tonic::Status;
 
-use crate::{core::Core, entropy::OsEntropy, errors};
+use crate::{commit::errors, core::Core, entropy::OsEntropy};
 
 /// The parameters of a listing, without page size and marker.
 pub(super) struct Listing(Vec<u8>);

@@ -20,13 +20,14 @@ use tonic::{Request, Response, Status};
 
 use super::crypto::item_error;
 use crate::{
-    attempt::{Effect, commit, known},
-    caller::Caller,
-    clock,
+    cluster::{clock, versions},
+    commit::{
+        attempt::{Effect, commit, known},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors,
-    metrics::Bound,
-    versions,
+    monitoring::metrics::Bound,
 };
 
 /// Service `strongroom.v1.Objects`.

@@ -10,14 +10,12 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::search,
-    caller::Caller,
-    clock,
+    cluster::clock,
+    commit::{attempt::search, caller::Caller},
     core::Core,
-    key_index,
-    latencies::{MINUTE_MS, MINUTES},
-    lifecycle::Secrets,
-    rows,
+    monitoring::latencies::{MINUTE_MS, MINUTES},
+    replica::{key_index, rows},
+    seal::lifecycle::Secrets,
     services::convert::value,
 };
 

@@ -21,10 +21,13 @@ use super::{
     markers::Listing,
 };
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors, versions,
 };
 
 /// Service `strongroom.v1.Policies`.

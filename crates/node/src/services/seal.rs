@@ -15,14 +15,20 @@ use tonic::{Request, Response, Status};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use crate::{
-    attempt::{Effect, commit},
-    caller::Caller,
-    ceremony::NotAccepted,
+    cluster::form,
+    commit::{
+        attempt::{Effect, commit},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    emergency, errors, form, init,
-    lifecycle::{Phase, Secrets, ShareRound},
-    metrics::Bound,
-    rekey, unseal,
+    monitoring::metrics::Bound,
+    seal::{
+        ceremony::NotAccepted,
+        emergency, init,
+        lifecycle::{Phase, Secrets, ShareRound},
+        rekey, unseal,
+    },
 };
 
 /// Between two checks of a state that is being rebuilt.

@@ -9,7 +9,10 @@ use strongroom_state::{TablesError, VersionUses};
 use strongroom_wire::v1;
 use tonic::Status;
 
-use crate::{caller::Caller, core::Core, errors};
+use crate::{
+    commit::{caller::Caller, errors},
+    core::Core,
+};
 
 fn read_error(error: TablesError) -> ReadError {
     ReadError { table: RowTable::Keys, source: Box::new(error) }

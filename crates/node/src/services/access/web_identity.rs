@@ -15,11 +15,13 @@ use tonic::{Code, Status};
 
 use super::{refused, session_name};
 use crate::{
-    attempt::{Effect, commit},
-    caller::{Caller, Credentials},
-    clock,
+    cluster::clock,
+    commit::{
+        attempt::{Effect, commit},
+        caller::{Caller, Credentials},
+        errors, own_acts,
+    },
     core::Core,
-    errors, own_acts,
 };
 
 /// An unknown provider may have been created on another node just now.

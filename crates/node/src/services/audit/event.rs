@@ -6,7 +6,7 @@ use strongroom_model::EventView;
 use strongroom_state::{StoredLeaf, TablesError, TablesReader};
 use strongroom_wire::v1;
 
-use crate::{core::Core, status::hex};
+use crate::{core::Core, monitoring::status::hex};
 
 /// Renders a leaf and, if it can be read, its body.
 pub(super) fn render(

@@ -7,7 +7,11 @@ use strongroom_state::TablesError;
 use strongroom_wire::v1;
 use tonic::Status;
 
-use crate::{attempt::look, caller::Caller, core::Core, errors, services::usage::audited};
+use crate::{
+    commit::{attempt::look, caller::Caller, errors},
+    core::Core,
+    services::usage::audited,
+};
 
 /// Answers `GetEventProof`.
 pub(super) async fn prove(

@@ -11,7 +11,10 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use super::{Page, event};
-use crate::{core::Core, errors, turns::Patience};
+use crate::{
+    commit::{errors, turns::Patience},
+    core::Core,
+};
 
 /// Leaves that are read at a time.
 const CHUNK: usize = 256;

@@ -6,9 +6,9 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    backup::{PlaceError, open_place},
+    commit::errors,
     core::Core,
-    errors,
+    jobs::backup::{PlaceError, open_place},
 };
 
 /// Hours of a year.

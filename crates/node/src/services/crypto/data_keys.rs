@@ -11,11 +11,13 @@ use tonic::Status;
 
 use super::{refused, released, use_key, value};
 use crate::{
-    attempt::{Effect, commit, make_ahead, require_right},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, make_ahead, require_right},
+        caller::Caller,
+        errors,
+    },
     core::Core,
     entropy::OsEntropy,
-    errors,
     services::convert::{context, key, number},
 };
 

@@ -14,7 +14,7 @@ use zeroize::Zeroize;
 
 use super::{item_error, refused, released, use_key, value};
 use crate::{
-    caller::Caller,
+    commit::caller::Caller,
     core::Core,
     services::convert::{bounded_items, context, key, number, optional_key},
 };

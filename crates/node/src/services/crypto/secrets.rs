@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{refused, released, use_key};
 use crate::{
-    caller::Caller,
+    commit::caller::Caller,
     core::Core,
     services::convert::{key, number},
 };

@@ -10,7 +10,7 @@ use tonic::Status;
 
 use super::{item_error, refused, use_key, value};
 use crate::{
-    caller::Caller,
+    commit::caller::Caller,
     core::Core,
     services::convert::{bounded_items, key, number},
 };

@@ -10,15 +10,17 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors,
     services::{
         convert::{context, managed_key, page, page_of_ids},
         markers::Listing,
     },
-    versions,
 };
 
 /// Keys with grants that are looked at for one page of retirable grants.

@@ -8,8 +8,10 @@ use strongroom_model::{self as model, Authenticated, Basis, CreateKey, KeyView};
 use tonic::Status;
 
 use crate::{
-    attempt::{Effect, commit, commit_aside, make_ahead, require_right},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, commit_aside, make_ahead, require_right},
+        caller::Caller,
+    },
     core::Core,
     entropy::OsEntropy,
 };

@@ -11,11 +11,13 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::{Effect, commit, commit_aside, make_ahead, require_right},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, commit_aside, make_ahead, require_right},
+        caller::Caller,
+        errors, own_acts,
+    },
     core::Core,
     entropy::OsEntropy,
-    errors, own_acts,
     services::convert::{expiration_model, managed_key, material_id, number},
 };
 

@@ -8,10 +8,13 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors, regions,
+    jobs::regions,
     services::{
         convert::{key, managed_key, page},
         keys::imports,

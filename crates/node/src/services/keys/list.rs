@@ -12,11 +12,13 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::{look, search},
-    caller::Caller,
+    commit::{
+        attempt::{look, search},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors,
-    key_index::{KeyReader, ZONES, last_of, zone_after},
+    replica::key_index::{KeyReader, ZONES, last_of, zone_after},
     services::{
         convert::{number, page, page_of_ids, value},
         markers::Listing,

@@ -9,10 +9,8 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::look,
-    caller::Caller,
+    commit::{attempt::look, caller::Caller, errors},
     core::Core,
-    errors,
     services::{
         convert::{managed_key, page, page_of_ids},
         markers::Listing,

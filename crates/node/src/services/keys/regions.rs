@@ -11,13 +11,16 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
     entropy::{OsEntropy, random_id},
-    errors, regions,
+    jobs::regions,
     services::convert::{key_metadata, managed_key, tags},
-    versions,
 };
 
 fn refused(refusal: model::Refusal) -> Status {

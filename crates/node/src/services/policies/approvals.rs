@@ -8,10 +8,13 @@ use tonic::Status;
 
 use super::refused;
 use crate::{
-    attempt::{Effect, commit, look},
-    caller::Caller,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors, versions,
 };
 
 /// Answers `SetApprovalRule`.

@@ -10,8 +10,7 @@ use tonic::Status;
 
 use super::{Listing, group, group_name, policy, policy_name, role, user};
 use crate::{
-    attempt::look,
-    caller::Caller,
+    commit::{attempt::look, caller::Caller},
     core::Core,
     services::convert::{page, page_of_ids},
 };

@@ -16,10 +16,12 @@ use super::{
     refused,
 };
 use crate::{
-    attempt::{Effect, commit, look, require_right},
-    caller::Caller,
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    errors,
 };
 
 /// Answers `PutIdentityProvider`.

@@ -7,10 +7,8 @@ use tonic::Status;
 
 use super::{principal, refused};
 use crate::{
-    attempt::look,
-    caller::Caller,
+    commit::{attempt::look, caller::Caller, errors},
     core::Core,
-    errors,
     services::convert::{context, number, optional_key},
 };
 

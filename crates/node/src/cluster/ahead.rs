@@ -1,0 +1,148 @@
+//! How far cluster time is ahead of the members' clocks.
+//!
+//! Cluster time never goes back, because expiries and due dates depend on it. If the clocks of a
+//! majority (in a single-node cluster: its only clock) were ahead and were then corrected, cluster
+//! time stays ahead. From then on it runs at half speed ([`crate::cluster::clock`]) until the clocks have
+//! caught up.
+//!
+//! This module measures the difference and reports it. While there is one, the leader also commits
+//! an entry every few seconds. Otherwise cluster time would stand still for reads of metadata, a
+//! restart would take it back to the last entry, and a token would live longer than intended. No
+//! guard ever depends on what this module measures.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
+
+use strongroom_base::UnixMillis;
+use strongroom_raft::RaftRole;
+
+use crate::{
+    cluster::clock::{self, LEAD_BORNE_MS},
+    core::Core,
+    entropy::random_u64,
+};
+
+/// Between two measurements.
+const EVERY: Duration = Duration::from_secs(1);
+/// Between two entries that advance cluster time.
+const TICK: Duration = Duration::from_secs(10);
+/// A larger difference is reported. Clocks that are maintained differ by less.
+pub(crate) const TOLD_MS: u64 = 60_000;
+/// A lasting difference is reported this often.
+const TOLD_EVERY: Duration = Duration::from_secs(24 * 3600);
+/// If nothing was committed for longer than this, the node asks whether its clock is right.
+const OFF_MS: u64 = 24 * 3_600_000;
+
+/// The difference at the last measurement.
+#[derive(Debug, Default)]
+pub(crate) struct Ahead(AtomicU64);
+
+impl Ahead {
+    /// Milliseconds; 0 if there is no difference, or if too few members' clocks are known.
+    #[must_use]
+    pub(crate) fn ms(&self) -> u64 {
+        self.0.load(Relaxed)
+    }
+
+    /// The part of it that cluster time loses by running at half speed, milliseconds.
+    #[must_use]
+    pub(crate) fn to_lose_ms(&self) -> u64 {
+        self.ms().saturating_sub(LEAD_BORNE_MS)
+    }
+}
+
+/// What to report.
+#[derive(Debug, PartialEq, Eq)]
+enum Tell {
+    Nothing,
+    Ahead,
+    Over,
+}
+
+/// Decides when a difference is reported.
+#[derive(Debug, Default)]
+struct Teller(Option<Instant>);
+
+impl Teller {
+    fn look(&mut self, ahead_ms: u64, now: Instant) -> Tell {
+        let lately = self.0.is_some_and(|told| now.saturating_duration_since(told) < TOLD_EVERY);
+        if ahead_ms > TOLD_MS && !lately {
+            self.0 = Some(now);
+            Tell::Ahead
+        } else if ahead_ms <= LEAD_BORNE_MS && self.0.take().is_some() {
+            Tell::Over
+        } else {
+            Tell::Nothing
+        }
+    }
+}
+
+/// Measures the difference, reports it, and advances cluster time meanwhile; for ever.
+pub(crate) async fn watch(core: Arc<Core>) {
+    ask_for_the_clock(core.cluster_time(), clock::wall_now());
+    let mut tick = tokio::time::interval(EVERY);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let (mut teller, mut ticked) = (Teller::default(), Instant::now());
+    loop {
+        tick.tick().await;
+        let leads = core.raft.status().role == RaftRole::Leader;
+        let time = if leads { core.admission.cluster_time() } else { core.cluster_time() };
+        let ahead_ms = core.median_clock().map_or(0, |clocks| time.0.saturating_sub(clocks.0));
+        core.ahead.0.store(ahead_ms, Relaxed);
+        match teller.look(ahead_ms, Instant::now()) {
+            Tell::Nothing => {}
+            Tell::Ahead => tracing::warn!(
+                ahead_seconds = ahead_ms / 1000,
+                "cluster time is ahead of the members' clocks: they were ahead once, or are \
+                 behind at present; see docs/operations.md, \"A clock that was ahead\""
+            ),
+            Tell::Over => tracing::info!("cluster time follows the members' clocks again"),
+        }
+        let serves = core.lifecycle.serving().is_ok() && !core.is_draining();
+        if leads && serves && ahead_ms > LEAD_BORNE_MS && ticked.elapsed() >= TICK {
+            ticked = Instant::now();
+            let ticking = core.admission.hash_point(core.node, random_u64());
+            if let Ok(admitted) = tokio::time::timeout(TICK, ticking).await {
+                tracing::trace!(?admitted, "an entry for the time alone");
+            }
+        }
+    }
+}
+
+/// Reports that nothing was committed for a long time. A wrong clock can still be corrected at this
+/// point: cluster time advances with the next entry, and no entry is appended before an operator
+/// enters shares.
+fn ask_for_the_clock(last: UnixMillis, clock: UnixMillis) {
+    let off_ms = clock.0.saturating_sub(last.0);
+    if last.0 != 0 && off_ms > OFF_MS {
+        tracing::warn!(
+            off_hours = off_ms / 3_600_000,
+            "the newest entry is old by this machine's clock; if the clock is wrong, correct it \
+             before you unseal the node"
+        );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lead_is_told_at_once_then_once_a_day_and_so_is_its_end() {
+        let (begun, mut teller) = (Instant::now(), Teller::default());
+        let after = |seconds| begun + Duration::from_secs(seconds);
+        assert_eq!(teller.look(TOLD_MS, begun), Tell::Nothing);
+        assert_eq!(teller.look(TOLD_MS + 1, begun), Tell::Ahead);
+        assert_eq!(teller.look(TOLD_MS + 1, after(3600)), Tell::Nothing);
+        assert_eq!(teller.look(TOLD_MS + 1, after(24 * 3600)), Tell::Ahead);
+        // The difference shrinks, but is still there.
+        assert_eq!(teller.look(LEAD_BORNE_MS + 1, after(90_000)), Tell::Nothing);
+        assert_eq!(teller.look(LEAD_BORNE_MS, after(90_001)), Tell::Over);
+        assert_eq!(teller.look(0, after(90_002)), Tell::Nothing);
+    }
+}

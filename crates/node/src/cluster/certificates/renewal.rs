@@ -1,0 +1,152 @@
+//! Renews this node's certificate before it expires, if the cluster has a CA of its own.
+//!
+//! The private key stays the same, so that a single file is replaced.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail};
+use strongroom_base::NodeId;
+use strongroom_files::{Existing, Privacy, Target, pem, read};
+use strongroom_net::{CertificateKey, Credentials, Names, SigningRequest, TlsPaths};
+use strongroom_wire::peer;
+use tonic::Code;
+
+use crate::{
+    cluster::{clock, peers},
+    core::Core,
+};
+
+/// Between two looks at the certificate.
+const EVERY: Duration = Duration::from_secs(5);
+/// After an attempt.
+const PAUSE: Duration = Duration::from_secs(600);
+/// A node that is asked for a certificate may take this long.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// Largest file of a private key that is read.
+const KEY_BYTES_MAX: usize = 64 * 1024;
+
+/// Renews the certificate whenever less than a third of its time is left, for ever.
+pub(crate) async fn renew(core: Arc<Core>) {
+    loop {
+        tokio::time::sleep(EVERY).await;
+        if !is_due(&core) {
+            continue;
+        }
+        match attempt(&core).await {
+            Ok(true) => tracing::info!("this node's certificate is renewed"),
+            // Someone else issues the certificates.
+            Ok(false) => {}
+            Err(error) => {
+                tracing::warn!(error = format!("{error:#}"), "can't renew this node's certificate");
+            }
+        }
+        // Also after a success: near the end of the CA, the next certificate is no longer valid.
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+fn is_due(core: &Core) -> bool {
+    let present = core.certificates.current();
+    let (from, to) = (present.not_before().0, present.not_after().0);
+    core.raft.is_initialised()
+        && to.saturating_sub(clock::wall_now().0) < to.saturating_sub(from) / 3
+}
+
+/// Gets a certificate and puts it in place; false if the cluster has no CA.
+async fn attempt(core: &Arc<Core>) -> anyhow::Result<bool> {
+    let tls = &core.config.tls;
+    if is_one_file(&tls.certificate, &tls.key) {
+        bail!(
+            "certificate and private key are in one file, {}: put them into two files",
+            tls.key.display()
+        );
+    }
+    let request = request(core).await?;
+    let Some(certificate) = ask(core, &request).await? else { return Ok(false) };
+    let paths = tls.paths();
+    tokio::task::spawn_blocking(move || replace(paths, &certificate)).await??;
+    core.certificates.reload().context("the new certificate is not used")?;
+    Ok(true)
+}
+
+fn is_one_file(one: &Path, other: &Path) -> bool {
+    let file = |path: &Path| path.canonicalize().ok();
+    one == other || (file(one).is_some() && file(one) == file(other))
+}
+
+/// The request for a certificate with the present key and names.
+async fn request(core: &Core) -> anyhow::Result<Vec<u8>> {
+    let path = core.config.tls.key.clone();
+    let names = Names::of_certificate(core.certificates.current().certificate());
+    tokio::task::spawn_blocking(move || {
+        let file = read::file(&path, KEY_BYTES_MAX).with_context(|| unreadable(&path))?;
+        let key = pem::private_key(&file).with_context(|| unreadable(&path))?;
+        Ok(CertificateKey::from_der(&key)?.request(&names)?)
+    })
+    .await?
+}
+
+fn unreadable(path: &Path) -> String {
+    format!("can't read {}", path.display())
+}
+
+/// Asks this node, if it is unsealed, and otherwise the others; `None` if the cluster has no CA.
+async fn ask(core: &Arc<Core>, request: &[u8]) -> anyhow::Result<Option<String>> {
+    let mut refused = None;
+    if core.lifecycle.phase().has_secrets() {
+        let parsed = SigningRequest::parse(request)?;
+        match super::issue(core, core.node, &parsed, None).await {
+            Ok(certificate) => return Ok(Some(certificate)),
+            Err(status) => refused = Some(status),
+        }
+    }
+    let unsealed = core.reports.fresh().into_iter().filter(|(_, it)| it.phase.has_secrets());
+    for node in unsealed.map(|(node, _)| node) {
+        match ask_member(core, node, request).await {
+            Ok(certificate) => return Ok(Some(certificate)),
+            Err(status) => refused = Some(status),
+        }
+    }
+    match refused {
+        // There is none, an older program answers, or its version is not in use yet.
+        Some(status) if matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) => {
+            tracing::debug!(reason = status.message(), "the cluster renews no certificate");
+            Ok(None)
+        }
+        Some(status) => bail!("{}", status.message()),
+        None => bail!("no member is unsealed"),
+    }
+}
+
+async fn ask_member(core: &Core, node: NodeId, request: &[u8]) -> Result<String, tonic::Status> {
+    let request = peer::RenewCertificateRequest { signing_request: request.to_vec().into() };
+    let mut client = peers::node_client(&core.peers, node)?;
+    let answer = tokio::time::timeout(TIMEOUT, client.renew_certificate(request)).await;
+    let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no certificate in time"))?;
+    Ok(answer?.into_inner().certificate)
+}
+
+/// Replaces the certificate's file if key and CA accept the new certificate.
+fn replace(paths: TlsPaths, certificate: &str) -> anyhow::Result<()> {
+    let beside = |path: &PathBuf| {
+        let mut name = path.clone().into_os_string();
+        name.push(".new");
+        PathBuf::from(name)
+    };
+    let tried = TlsPaths { cert: beside(&paths.cert), ..paths.clone() };
+    let write = |path: &PathBuf| {
+        let target = Target::open(path, Privacy::Usual, Existing::Replace)?;
+        target.write(certificate.as_bytes())
+    };
+    write(&tried.cert)?;
+    let fits = Credentials::load(&tried);
+    let removed = std::fs::remove_file(&tried.cert);
+    fits.context("the new certificate does not fit")?;
+    removed.with_context(|| format!("can't delete {}", tried.cert.display()))?;
+    write(&paths.cert)?;
+    Ok(())
+}

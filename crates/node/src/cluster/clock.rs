@@ -1,0 +1,256 @@
+//! Cluster time: how a leader stamps entries.
+//!
+//! Cluster time is the largest stamp so far. A leader raises it no faster than its own monotonic
+//! clock runs. After a gap (it was idle, an election, an outage) it may catch up to the median of
+//! the members' wall clocks. So a single wrong clock can't move cluster time; it takes a majority
+//! of wrong clocks.
+//!
+//! If that happened and the clocks were then corrected, cluster time is ahead of them. It never
+//! goes back: it runs at half speed until they have caught up. Periods are shortened accordingly
+//! ([`strongroom_model::Basis`]).
+
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use parking_lot::Mutex;
+use strongroom_base::UnixMillis;
+
+/// A gap between stamps after which a leader may catch up to the median.
+const GAP: Duration = Duration::from_secs(2);
+
+/// How far ahead of the members' clocks cluster time may be and still run at full speed,
+/// milliseconds.
+pub(crate) const LEAD_BORNE_MS: u64 = 10_000;
+
+/// How far ahead of the members' clocks a leader's report of cluster time may be and still be
+/// accepted, milliseconds. Clocks that are maintained differ by less.
+const AHEAD_MS: u64 = 60_000;
+
+/// The node's wall clock. Data only: no decision depends on it alone.
+#[must_use]
+pub(crate) fn wall_now() -> UnixMillis {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    UnixMillis(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)).min(UnixMillis::MAX)
+}
+
+/// Gives stamps to entries that this node proposes as leader.
+#[derive(Debug, Default)]
+pub(crate) struct StampClock {
+    last: Mutex<Option<Last>>,
+}
+
+/// The newest stamp.
+#[derive(Clone, Copy, Debug)]
+struct Last {
+    stamp: UnixMillis,
+    /// The moment that the stamp stands for. The fraction of a millisecond that was left when it
+    /// was given counts for the next one.
+    at: Instant,
+    /// There was a gap, and since then no median to catch up to.
+    owed: bool,
+}
+
+impl StampClock {
+    /// The stamp of an entry proposed at `now`, if cluster time is `applied` and the median of the
+    /// members' wall clocks is `median` (`None`: too few members reported lately).
+    pub(crate) fn stamp(
+        &self,
+        now: Instant,
+        applied: UnixMillis,
+        median: Option<UnixMillis>,
+    ) -> UnixMillis {
+        let mut last = self.last.lock();
+        let next = next(*last, now, applied, median);
+        *last = Some(next);
+        next.stamp
+    }
+
+    /// What [`StampClock::stamp`] would return; gives no stamp.
+    pub(crate) fn peek(
+        &self,
+        now: Instant,
+        applied: UnixMillis,
+        median: Option<UnixMillis>,
+    ) -> UnixMillis {
+        next(*self.last.lock(), now, applied, median).stamp
+    }
+}
+
+fn next(last: Option<Last>, now: Instant, applied: UnixMillis, median: Option<UnixMillis>) -> Last {
+    let (running, at, gap) = match last {
+        Some(Last { stamp, at, owed }) if stamp >= applied => {
+            let elapsed = now.saturating_duration_since(at);
+            let ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+            let (running, ms) = run(stamp, ms, median);
+            let at = at.checked_add(Duration::from_millis(ms)).unwrap_or(now);
+            (running, at, owed || elapsed >= GAP)
+        }
+        // Another leader gave stamps since: this node's clock says nothing about the time between.
+        _ => (applied, now, true),
+    };
+    match median {
+        Some(median) if gap && median > running => Last { stamp: median, at: now, owed: false },
+        _ => Last { stamp: running, at, owed: gap && median.is_none() },
+    }
+}
+
+/// Cluster time `ms` after `stamp`, and how much of that it stands for.
+fn run(stamp: UnixMillis, ms: u64, median: Option<UnixMillis>) -> (UnixMillis, u64) {
+    let (full, half) = (stamp.plus_ms(ms), stamp.plus_ms(ms / 2));
+    match median.map(|median| median.plus_ms(LEAD_BORNE_MS)) {
+        Some(borne) if half > borne => (half, ms / 2 * 2),
+        // The clocks caught up on the way.
+        Some(borne) if full > borne => (borne, ms),
+        _ => (full, ms),
+    }
+}
+
+/// The cluster time for a read of the state, if the leader reports `told`. `applied` is cluster
+/// time by this node's own state, and `present` is the time by the members' clocks.
+///
+/// A stamp that was not committed has no other proof. So it never takes time back behind this
+/// node's state, and one far ahead of the clocks is not accepted. Otherwise one wrong answer would
+/// expire every token here, and give new tokens an arbitrary expiry.
+///
+/// A lying leader can still do two things. It can hold the time of reads back at the last committed
+/// stamp, so that a token that has expired since can still read metadata. Or it can put the time
+/// ahead by [`AHEAD_MS`], so that tokens expire for reads, and new ones expire, that much off. Uses
+/// and changes don't depend on this: they carry the token's expiry as a guard, which is checked
+/// against the stamps of committed entries.
+///
+/// If cluster time itself is far ahead, because the clocks once were, it stands still for reads
+/// until the next entry is committed: [`crate::cluster::ahead`] commits one.
+#[must_use]
+pub(crate) fn believed(told: UnixMillis, applied: UnixMillis, present: UnixMillis) -> UnixMillis {
+    let plausible = told <= present.plus_ms(AHEAD_MS);
+    if plausible { told.max(applied) } else { present.max(applied) }
+}
+
+/// The latest time that the wall clocks of a majority of `members` members have passed, by the
+/// clocks of the members that reported lately, including this node. If all reported, this is their
+/// median. `None` if fewer than a majority reported. So a minority of wrong clocks can't move it
+/// ahead, whichever other members are silent.
+#[must_use]
+pub(crate) fn median_clock(clocks: &mut [UnixMillis], members: usize) -> Option<UnixMillis> {
+    clocks.sort_unstable_by(|one, other| other.cmp(one));
+    clocks.get(members / 2).map(|clock| (*clock).min(UnixMillis::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wild_median_moves_nothing_between_stamps() {
+        let clock = StampClock::default();
+        let start = Instant::now();
+        let first = clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
+        assert_eq!(first, UnixMillis(1000));
+        let later = start + Duration::from_millis(5);
+        let second = clock.stamp(later, first, Some(UnixMillis(9_000_000)));
+        assert_eq!(second, UnixMillis(1005));
+    }
+
+    #[test]
+    fn after_a_gap_the_median_is_caught_up_with_and_never_gone_back_to() {
+        let clock = StampClock::default();
+        let start = Instant::now();
+        clock.stamp(start, UnixMillis(5000), Some(UnixMillis(4000)));
+        let later = start + GAP;
+        assert_eq!(clock.stamp(later, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
+        let other_leader = UnixMillis(20_000);
+        assert_eq!(clock.stamp(later, other_leader, None), other_leader);
+    }
+
+    /// A busy leader stamps several times a millisecond.
+    #[test]
+    fn stamps_in_quick_succession_keep_up_with_the_monotonic_clock() {
+        let clock = StampClock::default();
+        let start = Instant::now();
+        let mut stamp = clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
+        for step in 1..=10_000_u32 {
+            let now = start + Duration::from_micros(300) * step;
+            let next = clock.stamp(now, stamp, Some(UnixMillis(0)));
+            assert!(next >= stamp);
+            stamp = next;
+        }
+        assert_eq!(stamp, UnixMillis(1000 + 3000));
+    }
+
+    /// The clocks were corrected: cluster time loses half of the time that passes, and is never
+    /// behind them.
+    #[test]
+    fn cluster_time_that_is_ahead_runs_at_half_speed_until_the_clocks_have_caught_up() {
+        const AHEAD: u64 = 3_600_000;
+        for pause_ms in [1, 7, 900, 60_000] {
+            let (clock, start) = (StampClock::default(), Instant::now());
+            let mut applied = UnixMillis(AHEAD);
+            let mut stamp_at = |ms: u64| {
+                let now = start + Duration::from_millis(ms);
+                let next = clock.stamp(now, applied, Some(UnixMillis(ms)));
+                assert!(next >= applied, "it goes back");
+                applied = next;
+                next.0
+            };
+            stamp_at(0);
+            let steps = 600_000 / pause_ms;
+            let late = (1..=steps).map(|step| stamp_at(step * pause_ms)).last().unwrap();
+            let passed = steps * pause_ms;
+            assert!(late.abs_diff(AHEAD + passed / 2) <= pause_ms, "{late} after {passed}");
+            // Twice the difference, except for the part that is tolerated.
+            let caught_up = stamp_at(2 * AHEAD);
+            assert_eq!(caught_up, 2 * AHEAD + LEAD_BORNE_MS);
+            assert_eq!(stamp_at(2 * AHEAD + 500), 2 * AHEAD + LEAD_BORNE_MS + 500);
+        }
+    }
+
+    #[test]
+    fn what_a_gap_owes_is_caught_up_once_there_is_a_median() {
+        let clock = StampClock::default();
+        let start = Instant::now();
+        assert_eq!(clock.stamp(start, UnixMillis(5000), None), UnixMillis(5000));
+        let soon = start + Duration::from_millis(10);
+        assert_eq!(clock.peek(soon, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
+        assert_eq!(clock.stamp(soon, UnixMillis(5000), Some(UnixMillis(9000))), UnixMillis(9000));
+        let wild = Some(UnixMillis(90_000));
+        assert_eq!(clock.stamp(soon, UnixMillis(9000), wild), UnixMillis(9000));
+    }
+
+    #[test]
+    fn a_look_moves_no_stamp() {
+        let clock = StampClock::default();
+        let start = Instant::now();
+        clock.stamp(start, UnixMillis(0), Some(UnixMillis(1000)));
+        let later = start + GAP;
+        assert_eq!(clock.peek(later, UnixMillis(1000), Some(UnixMillis(7000))), UnixMillis(7000));
+        assert_eq!(clock.stamp(later, UnixMillis(1000), None), UnixMillis(3000));
+    }
+
+    #[test]
+    fn a_wild_stamp_of_a_leader_moves_no_look() {
+        let (applied, present) = (UnixMillis(1_000_000), UnixMillis(1_005_000));
+        for wild in [UnixMillis(u64::MAX), UnixMillis::MAX, present.plus_ms(AHEAD_MS + 1)] {
+            assert_eq!(believed(wild, applied, present), present, "{wild}");
+        }
+        assert_eq!(believed(UnixMillis(0), applied, present), applied);
+        let leads = present.plus_ms(700);
+        assert_eq!(believed(leads, applied, present), leads);
+        // The clocks were ahead once: cluster time does not go back with them.
+        let behind = UnixMillis(5000);
+        assert_eq!(believed(applied.plus_ms(9), applied, behind), applied);
+    }
+
+    #[test]
+    fn a_minority_of_clocks_has_no_median() {
+        let median = |clocks: &[u64], members| {
+            median_clock(&mut clocks.iter().copied().map(UnixMillis).collect::<Vec<_>>(), members)
+        };
+        assert_eq!(median(&[10], 3), None);
+        assert_eq!(median(&[], 1), None);
+        assert_eq!(median(&[10, 500_000, 11], 3), Some(UnixMillis(11)));
+        assert_eq!(median(&[10, 500_000], 3), Some(UnixMillis(10)));
+        assert_eq!(median(&[10], 1), Some(UnixMillis(10)));
+        // Two wrong clocks are a majority of those that reported, but not of all.
+        assert_eq!(median(&[500_000, 10, 500_000], 5), Some(UnixMillis(10)));
+        assert_eq!(median(&[500_000, 11, 10, 500_000], 4), Some(UnixMillis(11)));
+    }
+}

@@ -1,0 +1,260 @@
+//! The last report of each member about itself.
+//!
+//! Each member is asked twice a second. A report is a hint. It decides to which member a sealed
+//! leader hands over, what `status` shows and how far clocks differ, but never whether a key may be
+//! used. Scheduled tasks that destroy something also wait for the clocks of a majority, in addition
+//! to cluster time.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use parking_lot::RwLock;
+use strongroom_base::{Incarnation, LogIndex, NodeId, UnixMillis};
+use strongroom_raft::{PeerChannel, PeerPool};
+use strongroom_wire::peer::{self, node_client::NodeClient};
+
+use crate::{
+    cluster::{clock, peers},
+    config::Config,
+    seal::lifecycle::Phase,
+};
+
+/// Between two requests to a member.
+const EVERY: Duration = Duration::from_millis(500);
+/// If a member takes longer, this report is skipped.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// A report older than this says nothing about the present.
+pub(crate) const FRESH: Duration = Duration::from_secs(3);
+
+/// The report of a member.
+#[derive(Clone, Debug)]
+pub(crate) struct Report {
+    /// Its state.
+    pub(crate) phase: Phase,
+    /// Its data directory.
+    pub(crate) incarnation: Incarnation,
+    /// Its wall clock at the time of the report, accurate to half a round trip.
+    pub(crate) clock: UnixMillis,
+    /// The same minus this node's clock, milliseconds.
+    pub(crate) clock_offset_ms: i64,
+    /// Name from its configuration.
+    pub(crate) name: String,
+    /// Newest cluster version that its program supports, from 1.
+    pub(crate) cluster_version_max: u32,
+    /// The newest index that it applied.
+    pub(crate) applied: LogIndex,
+    /// Whether it belongs to a formed cluster.
+    pub(crate) initialised: bool,
+    /// The voters by the newest membership that it knows; empty if its program does not say so.
+    pub(crate) voters: Vec<u64>,
+    /// Whether its state was compared with a quorum's since it started.
+    pub(crate) verified: bool,
+    /// Version of its program.
+    pub(crate) version: String,
+    /// Address at which it serves callers; empty if its program does not say so.
+    pub(crate) client_address: String,
+    /// When its certificate expires; 0 if its program does not say so.
+    pub(crate) certificate_not_after: UnixMillis,
+    /// Whether its disk has less free space than its reserve.
+    pub(crate) disk_low: bool,
+    /// When the report arrived.
+    pub(crate) heard: Instant,
+}
+
+impl Report {
+    /// Whether the report is recent enough.
+    #[must_use]
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.heard.elapsed() < FRESH
+    }
+
+    /// Whether it can verify batches as a leader.
+    #[must_use]
+    pub(crate) fn is_able(&self) -> bool {
+        self.phase.has_secrets() && self.verified
+    }
+}
+
+/// The newest report of each other member.
+#[derive(Default)]
+pub(crate) struct Reports {
+    newest: RwLock<BTreeMap<NodeId, Report>>,
+    /// How this node introduces itself.
+    own: peer::ReportRequest,
+    /// Members that say that this node was removed, and when they last did.
+    removed: RwLock<BTreeMap<NodeId, Instant>>,
+}
+
+impl Reports {
+    /// None yet. The node introduces itself as its configuration says.
+    #[must_use]
+    pub(crate) fn introducing(config: &Config) -> Self {
+        let (address, name) = (config.told_address().to_owned(), config.node_name());
+        Self { own: peer::ReportRequest { address, name }, ..Self::default() }
+    }
+
+    /// The newest report of `node`.
+    #[must_use]
+    pub(crate) fn of(&self, node: NodeId) -> Option<Report> {
+        self.newest.read().get(&node).cloned()
+    }
+
+    /// Fresh reports, by node id.
+    #[must_use]
+    pub(crate) fn fresh(&self) -> Vec<(NodeId, Report)> {
+        let newest = self.newest.read();
+        newest
+            .iter()
+            .filter(|(_, report)| report.is_fresh())
+            .map(|(node, report)| (*node, report.clone()))
+            .collect()
+    }
+
+    /// The wall clocks of the members that reported lately, including this node's. Each is
+    /// independent: if this node's clock jumps, the others don't.
+    fn clocks(&self) -> Vec<UnixMillis> {
+        let others = self.fresh().into_iter().map(|(_, report)| {
+            let since = u64::try_from(report.heard.elapsed().as_millis()).unwrap_or(u64::MAX);
+            report.clock.plus_ms(since)
+        });
+        others.chain([clock::wall_now()]).collect()
+    }
+
+    /// The median of the wall clocks of `members` members, if a majority reported lately.
+    #[must_use]
+    pub(crate) fn median_clock(&self, members: usize) -> Option<UnixMillis> {
+        clock::median_clock(&mut self.clocks(), members)
+    }
+
+    /// Whether so many members' disks are below their reserve that no majority is left once those
+    /// are full. Counts this node's disk if `own` is set, and those of the other members by their
+    /// recent reports. Every use asks this, so the members are counted only if a disk is low.
+    #[must_use]
+    pub(crate) fn disks_threaten_quorum(&self, members: impl FnOnce() -> usize, own: bool) -> bool {
+        let low = self.newest.read().values().filter(|it| it.disk_low && it.is_fresh()).count();
+        let low = low + usize::from(own);
+        low > 0 && {
+            let members = members();
+            members - low.min(members) < members / 2 + 1
+        }
+    }
+
+    /// Asks `node` for a report at once.
+    ///
+    /// # Errors
+    ///
+    /// The error of the channel, or of the node itself.
+    pub(crate) async fn ask(
+        &self,
+        peers: &PeerPool,
+        node: NodeId,
+    ) -> Result<Report, tonic::Status> {
+        let sent = clock::wall_now();
+        let answer = self.call(peers::node_client(peers, node)?).await;
+        if let Err(status) = &answer
+            && status.code() == tonic::Code::PermissionDenied
+        {
+            self.removed.write().insert(node, Instant::now());
+        }
+        let answer = answer?;
+        for told in &answer.members {
+            learn(peers, told);
+        }
+        let back = clock::wall_now();
+        let middle = sent.0.midpoint(back.0);
+        let report = Report {
+            phase: Phase::from_number(answer.state),
+            incarnation: Incarnation::from_slice(&answer.incarnation)
+                .map_err(|error| tonic::Status::internal(error.to_string()))?,
+            clock: UnixMillis(answer.clock_ms).min(UnixMillis::MAX),
+            clock_offset_ms: i64::try_from(i128::from(answer.clock_ms) - i128::from(middle))
+                .unwrap_or(i64::MAX),
+            name: answer.name,
+            cluster_version_max: answer.cluster_version_max.max(1),
+            applied: LogIndex(answer.applied_index),
+            initialised: answer.initialised,
+            voters: answer.voters,
+            verified: answer.verified,
+            disk_low: answer.disk_low,
+            version: answer.version,
+            client_address: answer.client_address,
+            certificate_not_after: UnixMillis(answer.certificate_not_after_ms),
+            heard: Instant::now(),
+        };
+        self.newest.write().insert(node, report.clone());
+        Ok(report)
+    }
+
+    async fn call(
+        &self,
+        mut client: NodeClient<PeerChannel>,
+    ) -> Result<peer::ReportResponse, tonic::Status> {
+        let mut request = tonic::Request::new(self.own.clone());
+        request.set_timeout(TIMEOUT);
+        let answer = tokio::time::timeout(TIMEOUT, client.report(request)).await;
+        let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no report in time"))?;
+        Ok(answer?.into_inner())
+    }
+
+    /// Whether `node` answers at exactly this address.
+    pub(crate) async fn answers_at(&self, peers: &PeerPool, node: NodeId, address: &str) -> bool {
+        let Some(channel) = peers.channel_only_at(node, address) else { return false };
+        self.call(NodeClient::new(channel)).await.is_ok()
+    }
+
+    /// Asks whichever node is at `address` for the members.
+    ///
+    /// # Errors
+    ///
+    /// The error of the channel, or of the node itself.
+    pub(crate) async fn join(&self, peers: &PeerPool, address: &str) -> Result<(), tonic::Status> {
+        let channel = peers.channel_at(address);
+        let channel = channel.ok_or_else(|| tonic::Status::invalid_argument("not host:port"))?;
+        let answer = self.call(NodeClient::new(channel)).await?;
+        answer.members.iter().for_each(|told| learn(peers, told));
+        Ok(())
+    }
+
+    /// Whether most of the members say that this node is none.
+    #[must_use]
+    pub(crate) fn say_removed(&self, members: impl FnOnce() -> usize) -> bool {
+        let count = self.removed.read().values().filter(|at| at.elapsed() < FRESH).count();
+        count > 0 && count > members().saturating_sub(1) / 2
+    }
+
+    /// Asks every other member repeatedly, for ever, also those that join later.
+    pub(crate) async fn watch(&self, peers: &PeerPool) {
+        let mut tick = tokio::time::interval(EVERY);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut asked = BTreeMap::new();
+        let mut answers = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(node) = answers.next() => drop(asked.remove(&node)),
+                _ = tick.tick() => for node in peers.nodes() {
+                    if asked.insert(node, ()).is_none() {
+                        answers.push(async move {
+                            if let Err(status) = self.ask(peers, node).await {
+                                let code = status.code();
+                                tracing::trace!(%node, ?code, "a member does not report its state");
+                            }
+                            node
+                        });
+                    }
+                },
+            }
+        }
+    }
+}
+
+/// Notes the address of a member that another one gave, if none is known.
+fn learn(peers: &PeerPool, told: &peer::PeerAddress) {
+    if let Ok(node) = NodeId::new(told.node_id)
+        && !peers.addresses().contains_key(&node)
+    {
+        peers.tell(node, &told.address);
+    }
+}

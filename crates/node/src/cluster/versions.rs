@@ -1,0 +1,163 @@
+//! The cluster version: what every member understands.
+//!
+//! Members report the newest version that their program supports. Once all of them, without
+//! exception, support a newer one than the cluster has, the leader raises the cluster's. From then
+//! on the new effects are used, and older programs can't take part any more.
+
+use std::{sync::Arc, time::Duration};
+
+use strongroom_model::{self as model, Cluster, PolicyName};
+use strongroom_raft::RaftRole;
+use strongroom_state::Verdict;
+use tonic::Status;
+
+use crate::{
+    commit::{
+        errors,
+        own_acts::{self, OwnActError},
+    },
+    core::Core,
+    seal::unseal::{self, RecordsError},
+};
+
+/// Between two checks whether the version can be raised.
+const EVERY: Duration = Duration::from_secs(2);
+
+/// Why the version was not raised.
+#[derive(Debug, thiserror::Error)]
+enum UpgradeError {
+    #[error(transparent)]
+    Records(#[from] RecordsError),
+    #[error(transparent)]
+    Commit(#[from] OwnActError),
+}
+
+/// The newest version that all configured members support; the first one if a member does not
+/// answer. Asks them.
+pub(crate) async fn supported_by_all(core: &Core) -> u32 {
+    let mut version = Cluster::VERSION_KNOWN;
+    for member in core.config.cluster.members.iter().filter(|member| member.id != core.node) {
+        let report = core.reports.ask(&core.peers, member.id).await;
+        version = version.min(report.map_or(1, |report| report.cluster_version_max));
+    }
+    version
+}
+
+/// Whether there can be policies: once every member has said that it knows them.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_policies(core: &Core) -> Result<(), Status> {
+    require(core, Cluster::VERSION_WITH_POLICIES, "policies")
+}
+
+/// Whether there can be access keys, logins by certificate, and roles that callers assume.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_sessions(core: &Core) -> Result<(), Status> {
+    let lacks = "access keys and roles that callers assume";
+    require(core, Cluster::VERSION_WITH_SESSIONS, lacks)
+}
+
+/// Whether changes can need a second person.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_approvals(core: &Core) -> Result<(), Status> {
+    require(core, Cluster::VERSION_WITH_APPROVALS, "approvals by a second person")
+}
+
+/// Whether there can be multi-Region keys.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_multi_region(core: &Core) -> Result<(), Status> {
+    require(core, Cluster::VERSION_WITH_MULTI_REGION, "multi-Region keys")
+}
+
+/// Whether the root key and its shares can be replaced: older members don't understand the records of this ceremony.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_rekey(core: &Core) -> Result<(), Status> {
+    require(core, Cluster::VERSION_WITH_REKEY, "replacing the root key")
+}
+
+/// Whether there can be S3 gateways: older members don't understand their records.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_objects(core: &Core) -> Result<(), Status> {
+    require(core, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
+}
+
+/// Whether every member knows this policy. An older one would fail all calls of its holder.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub(crate) fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
+    match name.as_str() {
+        "strongroom/ObjectGateway" => require_objects(core),
+        _ => Ok(()),
+    }
+}
+
+fn require(core: &Core, version: u32, lacks: &str) -> Result<(), Status> {
+    let records = unseal::records(&core.state);
+    // Without records, the node is not formed, and refuses the call for that.
+    if records.is_ok_and(|it| it.cluster.version < version) {
+        let message = format!(
+            "a member runs an older program without {lacks}: run the same version on all members, and \
+             unseal a majority once"
+        );
+        return Err(errors::precondition("MEMBER_TOO_OLD", &message));
+    }
+    Ok(())
+}
+
+/// The same from the latest reports; `None` if a member did not report lately.
+fn reported_by_all(core: &Core) -> Option<u32> {
+    let members = core.raft.status().members.into_iter().map(|member| member.member.node);
+    let reported = members.filter(|node| *node != core.node).map(|node| {
+        let report = core.reports.of(node).filter(|report| report.is_fresh())?;
+        Some(report.cluster_version_max)
+    });
+    reported.chain([Some(Cluster::VERSION_KNOWN)]).min()?
+}
+
+/// Raises the version whenever that is possible, for ever.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut tick = tokio::time::interval(EVERY);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        tick.tick().await;
+        if let Err(error) = raise(&core).await {
+            tracing::warn!(%error, "the cluster version was not raised; it will be tried again");
+        }
+    }
+}
+
+async fn raise(core: &Core) -> Result<(), UpgradeError> {
+    let leads = core.raft.status().role == RaftRole::Leader && !core.is_draining();
+    let Some(secrets) = core.lifecycle.serving().ok().filter(|_| leads) else { return Ok(()) };
+    let records = unseal::records(&core.state)?;
+    let (present, revision) = (&records.cluster, records.revisions.cluster);
+    let Some(version) = reported_by_all(core).filter(|version| *version > present.version) else {
+        return Ok(());
+    };
+    let decide = |basis: &model::Basis<'_>| {
+        Ok(Some(model::upgrade_cluster(basis, (present, revision), version)))
+    };
+    if own_acts::commit(core, secrets, decide).await? == Some(Verdict::Admitted) {
+        tracing::info!(from = present.version, to = version, "the cluster has a new version");
+    }
+    Ok(())
+}

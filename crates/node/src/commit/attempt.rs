@@ -1,0 +1,514 @@
+//! Authorise at commit: the life of a call.
+//!
+//! A call is authenticated and decided on this node's applied state. The node keeps the result
+//! while a quorum commits the decision and its read set. It releases the result only if the
+//! replicated state admitted the decision, the deadline has not passed, and the secrets that made
+//! the result are still in force. If the state has changed since the decision, the attempt comes
+//! back superseded. It is then decided again, on state at or after the entry that superseded it.
+//!
+//! A read of metadata takes a ReadIndex first and is decided on that state.
+//!
+//! Decisions are made on the runtime's own threads, which Raft needs, too. Decisions that compute
+//! for long (those that make key pairs) run on separate threads, a few at a time.
+
+mod aside;
+mod credentials;
+mod unreadable_row;
+
+use std::{
+    future::{self, Future},
+    sync::Arc,
+    time::Instant,
+};
+
+use strongroom_audit::Operation;
+use strongroom_base::{LogIndex, UnixMillis};
+use strongroom_model::{
+    self as model, Authenticated, Basis, Decided, Decision, KeyReference, Login, ReadError,
+    Refusal, Rows as _, Viewed,
+};
+use strongroom_state::Verdict;
+use tonic::Status;
+
+pub(crate) use self::aside::{commit_aside, make_ahead, search, search_turn};
+pub(crate) use self::credentials::known;
+use self::{
+    credentials::{authenticate, unauthenticated},
+    unreadable_row::UnreadableRow,
+};
+use crate::{
+    cluster::clock,
+    commit::{
+        caller::Caller,
+        errors,
+        ledger::{Attempt, Settled},
+        record::{self, KeyringSealer},
+        turns::Patience,
+    },
+    core::Core,
+    entropy::{CallEntropy, pooled_id},
+    monitoring::{metrics::Bound, readiness::Room},
+    replica::rows::RowView,
+    seal::lifecycle::Secrets,
+};
+
+/// What a call changes. The error for an unknown outcome depends on it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Nothing but the audit log: a use of a key.
+    Use,
+    /// Rows or plain records. Allowed while the disk is nearly full: it revokes, seals, or
+    /// maintains the cluster.
+    Change,
+    /// As `Change`, but depends on the present time: a waiting period begins.
+    Schedule,
+    /// Creates rows.
+    Create,
+}
+
+/// What one round of deciding is based on.
+struct Ground<'a> {
+    core: &'a Core,
+    secrets: Arc<Secrets>,
+    cluster_time: UnixMillis,
+    /// The caller's.
+    deadline: Instant,
+}
+
+impl<'a> Ground<'a> {
+    fn new(core: &'a Core, caller: &Caller, cluster_time: UnixMillis) -> Result<Self, Status> {
+        let secrets = match caller.info.is_use {
+            true => core.lifecycle.serving_uses(),
+            false => core.lifecycle.serving(),
+        };
+        let secrets = secrets.map_err(|phase| errors::sealed(phase.name()))?;
+        let cluster_time = cluster_time.max(core.cluster_time());
+        Ok(Self { core, secrets, cluster_time, deadline: caller.deadline().0 })
+    }
+
+    fn rows(&self) -> RowView<'_> {
+        let generation = self.secrets.generation;
+        let patience = Patience::new(&self.core.lifecycle, generation, self.deadline);
+        RowView::new(&self.core.state, &self.core.rows, &self.secrets).awaited(patience)
+    }
+
+    /// The error for a call that was given up at its deadline.
+    fn abandoned(&self) -> Status {
+        if self.core.lifecycle.may_release(self.secrets.generation) {
+            errors::deadline_exceeded()
+        } else {
+            errors::sealed(self.core.lifecycle.phase().name())
+        }
+    }
+
+    /// The applied index is taken first: rows read later may be newer than it,
+    /// never older.
+    fn basis<'b>(&'b self, rows: &'b RowView<'b>) -> Basis<'b> {
+        Basis {
+            applied: self.core.raft.applied(),
+            rows,
+            index: rows,
+            cluster: &self.secrets.cluster,
+            keyring: self.secrets.keyring_revision(),
+            cluster_time: self.cluster_time,
+            ahead_ms: self.core.ahead.to_lose_ms(),
+            node_time: clock::wall_now(),
+        }
+    }
+}
+
+/// The result of one round of deciding.
+#[expect(clippy::large_enum_variant, reason = "nearly always the large one, never stored")]
+enum Round<R> {
+    Decided {
+        authenticated: Authenticated,
+        decided: Decided<R>,
+    },
+    /// The token is unknown in this node's state.
+    Unknown,
+    /// A row could not be read.
+    Unreadable(UnreadableRow),
+}
+
+/// The result of one read.
+enum Glance<R> {
+    Seen(R),
+    /// The caller has no right to it. The denial must be recorded.
+    Denied,
+    /// A row could not be read.
+    Unreadable(UnreadableRow),
+}
+
+/// Has a call decided and committed, and releases its result.
+///
+/// # Errors
+///
+/// The refusal that was decided and recorded, or why no decision was possible.
+pub(crate) async fn commit<R: Send>(
+    core: &Core,
+    caller: &Caller,
+    effect: Effect,
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
+    + Send
+    + Sync,
+) -> Result<R, Status> {
+    let entropy = if effect == Effect::Use { CallEntropy::Pooled } else { CallEntropy::Direct };
+    let think = |confirmed| {
+        let thought = Ground::new(core, caller, confirmed).and_then(|ground| {
+            let round = round(&ground, caller, &decide, entropy)?;
+            Ok((ground, round))
+        });
+        future::ready(thought)
+    };
+    drive(core, caller, effect, think).await
+}
+
+/// Has a call decided by `think`, which is given a known cluster time, and committed.
+async fn drive<'a, R, T>(
+    core: &'a Core,
+    caller: &Caller,
+    effect: Effect,
+    think: impl Fn(UnixMillis) -> T + Send + Sync,
+) -> Result<R, Status>
+where
+    R: Send,
+    T: Future<Output = Result<(Ground<'a>, Round<R>), Status>> + Send,
+{
+    require_member(core)?;
+    if matches!(effect, Effect::Use | Effect::Create) {
+        require_room(core)?;
+    }
+    // Expiries of new rows and ends of waiting periods count from the present. The applied cluster
+    // time stands still while nothing is committed.
+    let mut confirmed = match effect {
+        Effect::Create | Effect::Schedule => {
+            core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+            present(core, caller).await?
+        }
+        Effect::Use | Effect::Change => UnixMillis::default(),
+    };
+    let mut unreadable = None;
+    for _ in 0..strongroom_base::limits::DECISIONS_MAX {
+        let (ground, round) = think(confirmed).await?;
+        let (authenticated, decided) = match round {
+            Round::Decided { authenticated, decided } => (authenticated, decided),
+            // A waiting call must not borrow secrets: sealing takes them away.
+            Round::Unreadable(row) => {
+                drop(ground);
+                row.catch_up(core, caller).await?;
+                unreadable = Some(row);
+                continue;
+            }
+            // This node may lag: a token that it does not know may have been
+            // issued, and acknowledged, elsewhere.
+            Round::Unknown if confirmed == UnixMillis::default() => {
+                drop(ground);
+                confirmed = confirm(core, caller).await?.max(UnixMillis(1));
+                continue;
+            }
+            Round::Unknown => return Err(unauthenticated(core, caller)),
+        };
+        unreadable = None;
+        let Decided { decision, result } = decided;
+        // From now on, the change waits for a second person: for as long as the rule says.
+        if matches!(result, Err(Refusal::ApprovalRequired { .. }))
+            && confirmed == UnixMillis::default()
+        {
+            drop(ground);
+            confirmed = present(core, caller).await?;
+            continue;
+        }
+        if let Err(refusal) = &result {
+            core.denials.refused(authenticated.counted_as(), refusal, Instant::now());
+        }
+        let settled = settle(&ground, caller, &decision).await;
+        // What follows may wait for long, and needs no secrets: sealing takes them away.
+        let generation = ground.secrets.generation;
+        drop(ground);
+        match settled {
+            Settled::Verdict { verdict: Verdict::Admitted, index } => {
+                return release(core, generation, caller, effect, index, result).await;
+            }
+            Settled::Verdict { verdict: Verdict::Malformed, .. } => {
+                tracing::error!("the replicated state refused the form of a transaction");
+                return Err(errors::fault("a transaction was refused as malformed"));
+            }
+            Settled::Verdict { verdict, index } => {
+                core.metrics.superseded.inc();
+                tracing::debug!(?verdict, %index, "decided again");
+                wait_applied(core, caller, index).await?;
+                core.rows.forget(&decision.reads.guards());
+            }
+            Settled::NotProposed => return Err(errors::no_quorum()),
+            Settled::Unknown if effect == Effect::Use => return Err(nothing_released(core)),
+            Settled::Unknown => return Err(errors::outcome_unknown()),
+            Settled::Sealed => return Err(errors::sealed(core.lifecycle.phase().name())),
+            Settled::Overloaded => return Err(errors::overloaded("attempts in the ledger")),
+            Settled::TooLarge => {
+                return Err(errors::invalid_argument(
+                    "request",
+                    "is too large for one audit record",
+                ));
+            }
+        }
+    }
+    Err(in_vain(core, unreadable.as_ref()))
+}
+
+/// The present, for periods that begin now.
+async fn present(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
+    let now = confirm(core, caller).await?;
+    // A cluster time that lags behind the clocks must not shorten a period.
+    Ok(now.max(core.median_clock().unwrap_or_default()).max(UnixMillis(1)))
+}
+
+/// The error after the last permitted decision of a call failed. `unreadable` is set if the last
+/// failure was a row that could not be read.
+fn in_vain(core: &Core, unreadable: Option<&UnreadableRow>) -> Status {
+    core.metrics.hit(Bound::Decisions);
+    unreadable.map_or_else(errors::contention, UnreadableRow::fault)
+}
+
+/// Refuses at once if other nodes must answer, instead of waiting for a quorum in vain.
+fn require_member(core: &Core) -> Result<(), Status> {
+    let message = if core.is_draining() {
+        "this node is shutting down"
+    } else if core.reports.say_removed(|| core.raft.status().members.len()) {
+        "this node was removed from the cluster: use another one"
+    } else {
+        return Ok(());
+    };
+    Err(errors::unavailable("SHUTTING_DOWN", message))
+}
+
+/// Refuses what is not needed to revoke or to maintain the cluster, while this node's disk is
+/// nearly full, or while the disks of so many members are that no quorum would be left.
+fn require_room(core: &Core) -> Result<(), Status> {
+    let refusal = match Room::of(core) {
+        Room::Enough => return Ok(()),
+        Room::OwnLow => errors::disk_reserve(core.disk.free_bytes()),
+        Room::OthersLow => errors::disk_reserve_of_others(),
+    };
+    core.metrics.hit(Bound::DiskReserve);
+    Err(refusal)
+}
+
+/// Has a call read the state, after a ReadIndex.
+///
+/// # Errors
+///
+/// The refusal that was decided (a denial is committed before it is returned), or why no decision
+/// was possible.
+pub(crate) async fn look<R: Send>(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    key: Option<&KeyReference>,
+    view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
+) -> Result<R, Status> {
+    core.metrics.metadata_read(operation);
+    see(core, caller, operation, key, view).await
+}
+
+async fn see<R: Send>(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    key: Option<&KeyReference>,
+    view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
+) -> Result<R, Status> {
+    let glance = |stamp| future::ready(glance(core, caller, stamp, &view));
+    looked(core, caller, operation, key, glance).await
+}
+
+/// Reads until every row that is needed can be read.
+async fn looked<R: Send, G: Future<Output = Result<Glance<R>, Status>> + Send>(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    key: Option<&KeyReference>,
+    glance: impl Fn(UnixMillis) -> G + Send + Sync,
+) -> Result<R, Status> {
+    // A read has no guards, even if it is part of a use.
+    core.lifecycle.wait_for_scrub(caller.deadline().0).await;
+    // A node without a cluster would wait in vain.
+    core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+    require_member(core)?;
+    let stamp = confirm(core, caller).await?;
+    let mut unreadable = None;
+    for _ in 0..strongroom_base::limits::DECISIONS_MAX {
+        match glance(stamp).await? {
+            Glance::Seen(result) => return Ok(result),
+            Glance::Denied => return deny(core, caller, operation, key).await,
+            Glance::Unreadable(row) => {
+                row.catch_up(core, caller).await?;
+                unreadable = Some(row);
+            }
+        }
+    }
+    Err(in_vain(core, unreadable.as_ref()))
+}
+
+fn glance<R>(
+    core: &Core,
+    caller: &Caller,
+    stamp: UnixMillis,
+    view: &impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R>,
+) -> Result<Glance<R>, Status> {
+    let ground = Ground::new(core, caller, stamp)?;
+    let rows = ground.rows();
+    let basis = ground.basis(&rows);
+    let viewed = match authenticate(&basis, &rows, caller) {
+        Ok(Ok(authenticated)) => {
+            counted(core, caller, &authenticated);
+            view(&basis, &authenticated)
+        }
+        Ok(Err(_)) => return Err(unauthenticated(core, caller)),
+        Err(error) => Err(error),
+    };
+    match viewed {
+        Err(error) => Ok(Glance::Unreadable(UnreadableRow::new(&basis, error))),
+        // A refusal also reveals what was read.
+        Ok(_) if !core.lifecycle.may_release(ground.secrets.generation) => {
+            Err(errors::sealed(core.lifecycle.phase().name()))
+        }
+        Ok(Ok(result)) => Ok(Glance::Seen(result)),
+        Ok(Err(refusal)) if refusal.is_denial() => Ok(Glance::Denied),
+        Ok(Err(refusal)) => Err(errors::refused(&refusal)),
+    }
+}
+
+/// Whether the caller may do this at all, before anything costly is done for it.
+///
+/// # Errors
+///
+/// As [`look`].
+pub(crate) async fn require_right(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    key: Option<&KeyReference>,
+) -> Result<(), Status> {
+    see(core, caller, operation, key, |basis, by| model::allows(basis, by, operation, key)).await
+}
+
+/// Has the denial of a read committed, then returns it.
+async fn deny<R>(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    key: Option<&KeyReference>,
+) -> Result<R, Status> {
+    commit(core, caller, Effect::Use, |basis, by, _| {
+        match model::deny(basis, by, operation, key)? {
+            Some(denial) => Ok(denial),
+            None => model::record_act(basis, by, operation, &[]),
+        }
+    })
+    .await?;
+    // Allowed by now: rights were granted in between.
+    Err(errors::contention())
+}
+
+fn round<R>(
+    ground: &Ground<'_>,
+    caller: &Caller,
+    decide: &impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>,
+    mut entropy: CallEntropy,
+) -> Result<Round<R>, Status> {
+    let rows = ground.rows();
+    let basis = ground.basis(&rows);
+    let unreadable = |error: ReadError| Ok(Round::Unreadable(UnreadableRow::new(&basis, error)));
+    let authenticated = match authenticate(&basis, &rows, caller) {
+        Ok(Ok(authenticated)) => authenticated,
+        Ok(Err(_)) => return Ok(Round::Unknown),
+        Err(error) => return unreadable(error),
+    };
+    counted(ground.core, caller, &authenticated);
+    within_denials(ground.core, &authenticated)?;
+    match decide(&basis, &authenticated, &mut entropy) {
+        Ok(decided) => Ok(Round::Decided { authenticated, decided }),
+        Err(_) if rows.abandoned() => Err(ground.abandoned()),
+        Err(error) => unreadable(error),
+    }
+}
+
+/// Has further calls with the same credentials count for the principal.
+fn counted(core: &Core, caller: &Caller, by: &Authenticated) {
+    if let Some(tag) = caller.info.credentials {
+        core.callers.accepted(tag, by.counted_as());
+    }
+    if let Login::AccessKey(id) = by.login {
+        core.access_key_uses.used(id, Instant::now());
+    }
+}
+
+/// Refuses a caller that was denied too often lately.
+fn within_denials(core: &Core, by: &Authenticated) -> Result<(), Status> {
+    if core.denials.may_be_denied(by.counted_as(), Instant::now()) {
+        return Ok(());
+    }
+    core.metrics.hit(Bound::Denials);
+    Err(errors::denials_limit())
+}
+
+/// A use whose verdict is unknown releases nothing, and changed only the audit log.
+fn nothing_released(core: &Core) -> Status {
+    match core.lifecycle.phase() {
+        phase if phase.has_secrets() => errors::no_quorum(),
+        phase => errors::sealed(phase.name()),
+    }
+}
+
+/// Waits for a ReadIndex. Returns the cluster time that the leader reported with it, as far as it
+/// is credible.
+async fn confirm(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
+    let point = core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let present = core.median_clock().unwrap_or_else(clock::wall_now);
+    Ok(clock::believed(point.stamp, core.cluster_time(), present))
+}
+
+async fn wait_applied(core: &Core, caller: &Caller, index: LogIndex) -> Result<(), Status> {
+    let waited = tokio::time::timeout_at(caller.deadline().0.into(), core.raft.wait_applied(index));
+    match waited.await {
+        Ok(Ok(())) => Ok(()),
+        _ => Err(errors::no_quorum()),
+    }
+}
+
+async fn settle(ground: &Ground<'_>, caller: &Caller, decision: &Decision) -> Settled {
+    let core = ground.core;
+    let circumstances = record::circumstances(core, Some(caller));
+    let mut sealer = KeyringSealer::new(ground.secrets.keyring(), ground.secrets.cluster.history);
+    let encoded = model::encode_transaction(decision, &circumstances, pooled_id(), &mut sealer);
+    let Ok(model::Encoded { transaction, guards }) = encoded else { return Settled::TooLarge };
+    core.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await
+}
+
+async fn release<R>(
+    core: &Core,
+    generation: u64,
+    caller: &Caller,
+    effect: Effect,
+    index: LogIndex,
+    result: Result<R, Refusal>,
+) -> Result<R, Status> {
+    if effect != Effect::Use {
+        // The next read on this node must see what was acknowledged here.
+        let waited =
+            tokio::time::timeout_at(caller.deadline().0.into(), core.raft.wait_applied(index));
+        if !matches!(waited.await, Ok(Ok(()))) {
+            return Err(errors::outcome_unknown());
+        }
+    }
+    // After a long stall, the verdict and the deadline can arrive together.
+    let late = Instant::now() >= caller.deadline().0;
+    if late || !core.lifecycle.may_release(generation) {
+        return Err(match effect {
+            Effect::Use if late => errors::deadline_exceeded(),
+            Effect::Use => errors::sealed(core.lifecycle.phase().name()),
+            _ => errors::outcome_unknown(),
+        });
+    }
+    result.map_err(|refusal| errors::refused(&refusal))
+}

@@ -1,0 +1,168 @@
+//! Calls that compute or read for long. They run on threads that Raft does not need.
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::{PrincipalId, UnixMillis};
+use strongroom_model::{Authenticated, Basis, Decided, KeySpec, ReadError, Viewed};
+use tonic::Status;
+
+use super::{Effect, Ground, authenticate, drive, glance, looked, round, within_denials};
+use crate::{
+    commit::{
+        caller::Caller,
+        errors,
+        turns::{Turn, Turns},
+    },
+    core::Core,
+    entropy::CallEntropy,
+    monitoring::metrics::Bound,
+};
+
+/// As [`commit`](super::commit), for a decision that computes for long.
+///
+/// # Errors
+///
+/// Those of `commit`, and [`aside`].
+pub(crate) async fn commit_aside<R: Send + 'static>(
+    core: &Arc<Core>,
+    caller: Caller,
+    effect: Effect,
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
+    + Send
+    + Sync
+    + 'static,
+) -> Result<R, Status> {
+    let (caller, decide) = (Arc::new(caller), Arc::new(decide));
+    let think = |confirmed| {
+        let (there, by, decide) = (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
+        let thought = aside(core, &caller, move || {
+            let ground = Ground::new(&there, &by, confirmed)?;
+            let round = round(&ground, &by, &*decide, CallEntropy::Direct)?;
+            let Ground { secrets, cluster_time, deadline, .. } = ground;
+            Ok::<_, Status>((secrets, cluster_time, deadline, round))
+        });
+        async move {
+            let (secrets, cluster_time, deadline, round) = thought.await??;
+            Ok((Ground { core, secrets, cluster_time, deadline }, round))
+        }
+    };
+    drive(core, &caller, effect, think).await
+}
+
+/// Runs a long computation on a separate thread, as soon as one is free. A waiting call borrows no
+/// secrets.
+///
+/// # Errors
+///
+/// `RESOURCE_EXHAUSTED` if no thread was free before the deadline; `DEADLINE_EXCEEDED` if it took
+/// longer; `SEALED`.
+async fn aside<T: Send + 'static>(
+    core: &Core,
+    caller: &Caller,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    compute(core, &core.computations, caller, work).await
+}
+
+/// Has `make` create a key of `spec` before the decision, if `wanted` says that the decision will
+/// need it. RSA keys take seconds. They are made without borrowing any secret of the cluster, and
+/// have turns of their own, so that no signature waits for them.
+///
+/// The caller's rights were checked just before, so this node's state is fresh.
+///
+/// # Errors
+///
+/// As [`aside`]; `DENIAL_LIMIT`.
+pub(crate) async fn make_ahead(
+    core: &Core,
+    caller: &Caller,
+    spec: KeySpec,
+    wanted: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
+    make: impl FnOnce() + Send + 'static,
+) -> Result<(), Status> {
+    if !foreseen(core, caller, wanted)? {
+        return Ok(());
+    }
+    let is_rsa = spec.rsa_modulus_bytes().is_some();
+    let turns = if is_rsa { &core.rsa_keys } else { &core.computations };
+    compute(core, turns, caller, make).await
+}
+
+/// Whether a condition holds on this node's state. If that can't be read, the decision will report
+/// it.
+fn foreseen(
+    core: &Core,
+    caller: &Caller,
+    view: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
+) -> Result<bool, Status> {
+    let ground = Ground::new(core, caller, UnixMillis::default())?;
+    let rows = ground.rows();
+    let basis = ground.basis(&rows);
+    let Ok(Ok(by)) = authenticate(&basis, &rows, caller) else { return Ok(false) };
+    within_denials(core, &by)?;
+    Ok(view(&basis, &by).unwrap_or(false))
+}
+
+async fn compute<T: Send + 'static>(
+    core: &Core,
+    turns: &Turns,
+    caller: &Caller,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let deadline = caller.deadline().0;
+    let turn = turns.take(owner(core, caller)?, deadline).await.ok_or_else(|| {
+        core.metrics.hit(Bound::Computations);
+        errors::overloaded("slow computations")
+    })?;
+    tokio::time::timeout_at(deadline.into(), turn.begin(work))
+        .await
+        .map_err(|_| errors::deadline_exceeded())?
+        .map_err(|_| errors::fault("a computation failed unexpectedly"))
+}
+
+/// The owner whose share of the turns a call takes.
+fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
+    let ground = Ground::new(core, caller, UnixMillis::default())?;
+    let rows = ground.rows();
+    let by = authenticate(&ground.basis(&rows), &rows, caller);
+    Ok(by.ok().and_then(Result::ok).map(|by| by.principal_id()))
+}
+
+/// Waits for a thread on which to search.
+///
+/// # Errors
+///
+/// `OVERLOADED` if no thread was free before the deadline; `SEALED`.
+pub(crate) async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, Status> {
+    let turn = core.searches.take(owner(core, caller)?, caller.deadline().0).await;
+    turn.ok_or_else(|| {
+        core.metrics.hit(Bound::Searches);
+        errors::overloaded("searches")
+    })
+}
+
+/// As [`look`](super::look), for a read so large that it needs its own thread. It should end by
+/// itself if the rows are abandoned.
+///
+/// # Errors
+///
+/// Those of `look`, and [`search_turn`].
+pub(crate) async fn search<R: Send + 'static>(
+    core: &Arc<Core>,
+    caller: &Caller,
+    operation: Operation,
+    view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync + 'static,
+) -> Result<R, Status> {
+    core.metrics.metadata_read(operation);
+    let turn = search_turn(core, caller).await?;
+    let (view, deadline) = (Arc::new(view), caller.deadline().0);
+    looked(core, caller, operation, None, |stamp| {
+        let (core, caller, view) = (Arc::clone(core), caller.until(deadline), Arc::clone(&view));
+        let glance = turn.begin(move || glance(&core, &caller, stamp, &*view));
+        async {
+            glance.await.unwrap_or_else(|_| Err(errors::fault("a search failed unexpectedly")))
+        }
+    })
+    .await
+}

@@ -1,0 +1,78 @@
+//! Whether a caller's credentials are valid.
+
+use strongroom_base::{PrincipalId, UnixMillis};
+use strongroom_model::{
+    self as model, Authenticated, Basis, Presented, ReadError, Refusal, Rejection,
+};
+use tonic::Status;
+
+use super::{Ground, confirm};
+use crate::{
+    commit::{
+        caller::{Caller, Credentials},
+        errors,
+    },
+    core::Core,
+    replica::rows::RowView,
+};
+
+/// Finds out who calls, in this node's state.
+pub(super) fn authenticate(
+    basis: &Basis<'_>,
+    rows: &RowView<'_>,
+    caller: &Caller,
+) -> Result<Result<Authenticated, Rejection>, ReadError> {
+    use strongroom_model::NameIndex as _;
+    let presented = match (caller.credentials.as_deref(), caller.client()) {
+        (Some(Credentials::Token(token)), _) => Presented::Token(rows.token(token)),
+        (Some(Credentials::AccessKey(key)), _) => Presented::AccessKey(key),
+        (Some(Credentials::Signed(request)), _) => Presented::AccessKey(&**request),
+        (Some(Credentials::WebIdentity(identity)), _) => Presented::WebIdentity(identity),
+        (None, Some(name)) => Presented::Certificate(name),
+        (None, None) => return Ok(Err(Rejection::Unknown)),
+    };
+    let found = model::authenticate(basis, presented, caller.source_address)?;
+    if let Err(rejection) = &found {
+        tracing::debug!(%rejection, "credentials authenticate nobody");
+    }
+    Ok(found)
+}
+
+/// The answer to a caller whose credentials are not valid.
+pub(super) fn unauthenticated(core: &Core, caller: &Caller) -> Status {
+    core.metrics.unauthenticated.inc();
+    if let Some(tag) = caller.info.credentials {
+        core.callers.rejected(tag);
+    }
+    errors::refused(&Refusal::Unauthenticated)
+}
+
+/// For whom valid credentials count; `None` if their rows can't be read yet.
+type Known = Result<Option<PrincipalId>, Rejection>;
+
+/// Whether the caller's credentials are valid, before its request is looked at. What it asks for is decided on
+/// credentials that are verified again.
+///
+/// # Errors
+///
+/// Why that can't be said.
+pub(crate) async fn known(core: &Core, caller: &Caller) -> Result<Known, Status> {
+    if let Ok(principal) = look(core, caller, UnixMillis(0))? {
+        return Ok(Ok(principal));
+    }
+    // This node's state may lag.
+    let stamp = confirm(core, caller).await?;
+    let found = look(core, caller, stamp)?;
+    if found.is_err() {
+        let _refused_in_other_words = unauthenticated(core, caller);
+    }
+    Ok(found)
+}
+
+fn look(core: &Core, caller: &Caller, stamp: UnixMillis) -> Result<Known, Status> {
+    let ground = Ground::new(core, caller, stamp)?;
+    let rows = ground.rows();
+    // Rows that can't be read yet are left to the decision.
+    let found = authenticate(&ground.basis(&rows), &rows, caller);
+    Ok(found.map_or(Ok(None), |found| found.map(|by| Some(by.counted_as()))))
+}

@@ -1,0 +1,82 @@
+//! A row that could not be read, and whether that is a fault of this node.
+//!
+//! The rows of an entry become readable a moment before this node is notified of the entry. In that
+//! moment a row may be encrypted under a keyring that is not open here yet, and of two rows that
+//! belong together one may be newer. So a failed read is a fault only if this node had been
+//! notified of everything readable. Otherwise the call waits until it has been, and reads again.
+
+use strongroom_base::{LogIndex, Revision};
+use strongroom_model::{Basis, ReadError};
+use tonic::Status;
+
+use super::wait_applied;
+use crate::{
+    commit::{caller::Caller, errors},
+    core::Core,
+};
+
+/// A row that could not be read, and the basis on which it was read.
+pub(super) struct UnreadableRow {
+    error: ReadError,
+    applied: LogIndex,
+    keyring: Revision,
+}
+
+impl UnreadableRow {
+    /// `error` is the result of a read on `basis`.
+    pub(super) fn new(basis: &Basis<'_>, error: ReadError) -> Self {
+        Self { error, applied: basis.applied, keyring: basis.keyring }
+    }
+
+    /// Waits until this node was notified of everything that is readable by now. This opens the
+    /// keyring as of then.
+    ///
+    /// # Errors
+    ///
+    /// A fault, if it had been notified of all that before; `NO_QUORUM` if it is not notified
+    /// before the deadline.
+    pub(super) async fn catch_up(&self, core: &Core, caller: &Caller) -> Result<(), Status> {
+        let readable = core.state.latest().applied_index();
+        let readable = readable.map_err(|error| errors::internal(&error))?.unwrap_or_default();
+        let keyring = core.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
+        if self.is_fault(readable, keyring) {
+            return Err(self.fault());
+        }
+        tracing::debug!(
+            error = %self.error,
+            "a row was read before this node had applied its entry; reading it again"
+        );
+        wait_applied(core, caller, readable).await
+    }
+
+    /// Whether the row itself is at fault, if everything up to `readable` is readable by now, and
+    /// the keyring of revision `keyring` is open (`None`: sealed).
+    fn is_fault(&self, readable: LogIndex, keyring: Option<Revision>) -> bool {
+        readable == self.applied && keyring == Some(self.keyring)
+    }
+
+    /// The error for a row that can't be read, however often it is tried.
+    pub(super) fn fault(&self) -> Status {
+        errors::internal(&self.error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_model::RowTable;
+
+    use super::*;
+
+    #[test]
+    fn a_row_is_at_fault_only_where_this_node_had_heard_of_all_that_can_be_read() {
+        let source = Box::new(std::io::Error::other("under an epoch that is not in the keyring"));
+        let error = ReadError { table: RowTable::Keys, source };
+        let unreadable = UnreadableRow { error, applied: LogIndex(7), keyring: Revision(3) };
+        // The entry that rotates the keyring is written, but this node was not notified of it.
+        assert!(!unreadable.is_fault(LogIndex(8), Some(Revision(3))));
+        // It was notified since.
+        assert!(!unreadable.is_fault(LogIndex(7), Some(Revision(8))));
+        assert!(!unreadable.is_fault(LogIndex(7), None));
+        assert!(unreadable.is_fault(LogIndex(7), Some(Revision(3))));
+    }
+}

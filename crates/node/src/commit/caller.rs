@@ -1,0 +1,312 @@
+//! What a call says about its caller, before any of it is trusted.
+//!
+//! There may be a front between caller and node. It reports the address from which the call came,
+//! and the identity in the client certificate. The node accepts this only from a connection with a
+//! front's certificate. A front can't vouch for an operator: an operation that needs one must be
+//! called on the node itself.
+
+use std::{net::IpAddr, sync::Arc, time::Instant};
+
+use strongroom_base::{ClusterId, RequestId};
+use strongroom_crypto::{AccessKey, TokenSecret};
+use strongroom_edge::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
+use strongroom_model::{AccessKeyProof, WebIdentity};
+use strongroom_net::{ConnectInfo, PeerIdentity, Role};
+use tonic::{
+    Request, Status,
+    metadata::{Ascii, MetadataMap, MetadataValue},
+};
+
+use crate::commit::{callers::CredentialTag, errors};
+
+/// Scheme of the `authorization` metadata entry (RFC 6750).
+const BEARER: &str = "Bearer ";
+
+/// When a call must have been answered: the caller's deadline minus a margin.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Deadline(pub(crate) Instant);
+
+/// What is known about a call before its service sees it; in the extensions of its request.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallInfo {
+    /// Given by the caller, or generated here.
+    pub(crate) request_id: RequestId,
+    /// When it must have been answered.
+    pub(crate) deadline: Deadline,
+    /// Stands for its credentials, if it has some.
+    pub(crate) credentials: Option<CredentialTag>,
+    /// Whether it uses a key.
+    pub(crate) is_use: bool,
+}
+
+/// Credentials in a call's metadata.
+pub(crate) enum Credentials {
+    /// A bearer token.
+    Token(TokenSecret),
+    /// An access key, of a user or of a session.
+    AccessKey(AccessKey),
+    /// The signature of a request, with the secret of an access key.
+    Signed(Arc<dyn AccessKeyProof>),
+    /// A token of an identity provider, which was verified.
+    WebIdentity(Arc<WebIdentity>),
+}
+
+/// What a call says about its caller.
+pub(crate) struct Caller {
+    /// Request id and deadline.
+    pub(crate) info: CallInfo,
+    /// The credentials, if there are some of the right form.
+    pub(crate) credentials: Option<Arc<Credentials>>,
+    /// Address of the other end of the connection, or of the connection to the
+    /// front.
+    pub(crate) source_address: Option<IpAddr>,
+    /// The identity in its certificate, if it has one of our CA.
+    pub(crate) identity: Option<Arc<PeerIdentity>>,
+    /// Whether only a front says so.
+    is_forwarded: bool,
+}
+
+impl Caller {
+    /// Reads metadata and connection of a request.
+    ///
+    /// # Errors
+    ///
+    /// `UNAUTHENTICATED` for an `authorization` entry that is no bearer token; `PERMISSION_DENIED`
+    /// for forwarded entries from a peer that is no front.
+    pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+        let info = *request
+            .extensions()
+            .get::<CallInfo>()
+            .ok_or_else(|| errors::fault("a call without the layer that every call passes"))?;
+        let connection = request.extensions().get::<ConnectInfo>();
+        let signed = request.extensions().get::<Arc<Credentials>>().cloned();
+        let credentials = match (signed, request.metadata().get("authorization")) {
+            (Some(signed), _) => Some(signed),
+            (None, None) => None,
+            (None, Some(value)) => Some(Arc::new(parse_bearer(value.as_bytes())?)),
+        };
+        let source_address = connection.map(|connection| connection.remote.ip());
+        let identity = connection.and_then(|connection| connection.identity.clone());
+        let is_forwarded =
+            identity.as_deref().is_some_and(|identity| matches!(identity.role, Role::Front(_)));
+        let (source_address, identity) = match identity.as_deref() {
+            Some(PeerIdentity { role: Role::Front(_), cluster }) => {
+                forwarded(request.metadata(), source_address, *cluster)?
+            }
+            _ => {
+                refuse_forwarded(request.metadata())?;
+                (source_address, identity)
+            }
+        };
+        Ok(Self { info, credentials, source_address, identity, is_forwarded })
+    }
+
+    /// The deadline.
+    #[must_use]
+    pub(crate) fn deadline(&self) -> Deadline {
+        self.info.deadline
+    }
+
+    /// The same caller, with another deadline: for one page of a stream.
+    #[must_use]
+    pub(crate) fn until(&self, deadline: Instant) -> Self {
+        Self {
+            info: CallInfo { deadline: Deadline(deadline), ..self.info },
+            credentials: self.credentials.clone(),
+            source_address: self.source_address,
+            identity: self.identity.clone(),
+            is_forwarded: self.is_forwarded,
+        }
+    }
+
+    /// The same call with these credentials.
+    #[must_use]
+    pub(crate) fn with(self, credentials: Credentials) -> Self {
+        Self { credentials: Some(Arc::new(credentials)), ..self }
+    }
+
+    /// The signer of a request that this caller relays. Its mistakes don't count for this caller.
+    #[must_use]
+    pub(crate) fn relaying(&self, proof: Arc<dyn AccessKeyProof>) -> Self {
+        let mut signer = self.until(self.deadline().0).with(Credentials::Signed(proof));
+        signer.info.credentials = None;
+        signer
+    }
+
+    /// The name in an operator's certificate.
+    #[must_use]
+    pub(crate) fn operator(&self) -> Option<&str> {
+        match &self.identity.as_deref()?.role {
+            Role::Operator(name) => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The name in a client's certificate, which can be enough to log in. A front can't vouch for it: it
+    /// could call as any user.
+    #[must_use]
+    pub(crate) fn client(&self) -> Option<&str> {
+        match &self.identity.as_deref()?.role {
+            Role::Client(name) if !self.is_forwarded => Some(name),
+            _ => None,
+        }
+    }
+
+    /// The name in the certificate, for every kind of identity.
+    #[must_use]
+    pub(crate) fn certificate_name(&self) -> String {
+        match self.identity.as_deref().map(|identity| &identity.role) {
+            Some(Role::Operator(name) | Role::Client(name)) => name.clone(),
+            Some(Role::Front(name)) => format!("front/{name}"),
+            Some(Role::Node(node)) => format!("node/{node}"),
+            None => String::new(),
+        }
+    }
+}
+
+/// What a front reports about its caller. A front's own calls carry neither entry.
+fn forwarded(
+    metadata: &MetadataMap,
+    front: Option<IpAddr>,
+    cluster: ClusterId,
+) -> Result<(Option<IpAddr>, Option<Arc<PeerIdentity>>), Status> {
+    let address = match metadata.get(FORWARDED_FOR) {
+        None => front,
+        Some(value) => Some(
+            text(value)
+                .and_then(|text| text.parse().ok())
+                .ok_or_else(|| errors::invalid_argument(FORWARDED_FOR, "must be an IP address"))?,
+        ),
+    };
+    let identity = match metadata.get(FORWARDED_IDENTITY) {
+        None => None,
+        Some(value) => {
+            let identity: Option<PeerIdentity> = text(value).and_then(|text| text.parse().ok());
+            let client = identity.filter(|identity| {
+                identity.cluster == cluster && matches!(identity.role, Role::Client(_))
+            });
+            let refused = || {
+                errors::invalid_argument(
+                    FORWARDED_IDENTITY,
+                    "must be the identity of a client of this cluster",
+                )
+            };
+            Some(Arc::new(client.ok_or_else(refused)?))
+        }
+    };
+    Ok((address, identity))
+}
+
+fn refuse_forwarded(metadata: &MetadataMap) -> Result<(), Status> {
+    if metadata.contains_key(FORWARDED_FOR) || metadata.contains_key(FORWARDED_IDENTITY) {
+        return Err(errors::denied("only a front may send the metadata that names another caller"));
+    }
+    Ok(())
+}
+
+fn text(value: &MetadataValue<Ascii>) -> Option<&str> {
+    value.to_str().ok()
+}
+
+fn parse_bearer(value: &[u8]) -> Result<Credentials, Status> {
+    let refused = || errors::refused(&strongroom_model::Refusal::Unauthenticated);
+    let text = value
+        .get(..BEARER.len())
+        .filter(|scheme| scheme.eq_ignore_ascii_case(BEARER.as_bytes()))
+        .and_then(|_| std::str::from_utf8(&value[BEARER.len()..]).ok())
+        .ok_or_else(refused)?;
+    let text = text.trim();
+    let parsed = if AccessKey::is_meant(text) {
+        AccessKey::parse(text).map(Credentials::AccessKey)
+    } else {
+        TokenSecret::parse(text).map(Credentials::Token)
+    };
+    parsed.map_err(|_| refused())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use strongroom_base::RequestId;
+
+    use super::*;
+
+    const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
+
+    fn call(role: Option<Role>, entries: &[(&'static str, &str)]) -> Result<Caller, Status> {
+        let mut request = Request::new(());
+        let info = CallInfo {
+            request_id: RequestId::from_random([2; 16]),
+            deadline: Deadline(Instant::now()),
+            credentials: None,
+            is_use: false,
+        };
+        request.extensions_mut().insert(info);
+        let identity = role.map(|role| Arc::new(PeerIdentity { cluster: CLUSTER, role }));
+        let connection = ConnectInfo::new("192.0.2.1:9".parse().unwrap(), identity);
+        request.extensions_mut().insert(connection);
+        for (name, value) in entries {
+            request.metadata_mut().insert(*name, value.parse().unwrap());
+        }
+        Caller::of(&request)
+    }
+
+    fn uri(role: Role) -> String {
+        PeerIdentity { cluster: CLUSTER, role }.to_string()
+    }
+
+    #[test]
+    fn forwarded_words_from_anyone_but_a_front_are_refused() {
+        let client = uri(Role::Client("app".to_owned()));
+        let roles = [
+            None,
+            Some(Role::Client("edge".to_owned())),
+            Some(Role::Operator("edge".to_owned())),
+            Some(Role::Node(strongroom_base::NodeId::new(1).unwrap())),
+        ];
+        for role in roles {
+            for entry in [(FORWARDED_FOR, "198.51.100.7"), (FORWARDED_IDENTITY, client.as_str())] {
+                let refused = call(role.clone(), &[entry]).map(drop).unwrap_err();
+                assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{role:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_front_speaks_for_clients_of_its_cluster_and_for_nobody_else() {
+        let front = Some(Role::Front("edge".to_owned()));
+        let client = uri(Role::Client("app".to_owned()));
+        let entries = [(FORWARDED_FOR, "198.51.100.7"), (FORWARDED_IDENTITY, client.as_str())];
+        let caller = call(front.clone(), &entries).unwrap();
+        assert_eq!(caller.source_address, "198.51.100.7".parse().ok());
+        assert_eq!(caller.certificate_name(), "app");
+        // That is not enough to log in as this client.
+        assert_eq!(caller.client(), None);
+        let direct = call(Some(Role::Client("app".to_owned())), &[]).unwrap();
+        assert_eq!(direct.client(), Some("app"));
+
+        let foreign = PeerIdentity {
+            cluster: ClusterId::from_bytes([9; 16]),
+            role: Role::Client("app".to_owned()),
+        };
+        for other in [
+            uri(Role::Operator("alice".to_owned())),
+            uri(Role::Front("edge".to_owned())),
+            uri(Role::Node(strongroom_base::NodeId::new(1).unwrap())),
+            foreign.to_string(),
+            "app".to_owned(),
+        ] {
+            let refused = call(front.clone(), &[(FORWARDED_IDENTITY, &other)]).map(drop);
+            assert_eq!(refused.unwrap_err().code(), tonic::Code::InvalidArgument, "{other}");
+        }
+        let refused = call(front.clone(), &[(FORWARDED_FOR, "here")]).map(drop).unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::InvalidArgument);
+
+        // The front's own calls, and those of callers without a certificate, have no client
+        // identity.
+        let own = call(front, &[]).unwrap();
+        assert_eq!(own.source_address, "192.0.2.1".parse().ok());
+        assert!(own.identity.is_none() && own.operator().is_none());
+    }
+}

@@ -1,0 +1,274 @@
+//! Fair limits: how much of a node one caller may take, decided before the request is read.
+//!
+//! A caller is a principal, whatever credentials it uses. Credentials that this node has not accepted yet count
+//! for the address from which they come (IPv6: for its /64 network).
+//!
+//! - **Share**: a caller may have at most eight times as many calls in progress as there is room left. One busy
+//!   caller can use nearly the whole node, and another one still finds room.
+//! - **Rates**: calls a second of each operation, if the configuration has some. Each node counts by itself.
+
+use std::{
+    collections::HashMap,
+    hash::{BuildHasher as _, RandomState},
+    net::IpAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::{Mutex, RwLock};
+use strongroom_base::{PrincipalId, limits};
+use strongroom_net::source_network;
+
+use crate::{commit::denials::RateLimit, monitoring::metrics::operations};
+
+/// What stands for each operation without a rate of its own.
+const ANY: &str = "*";
+
+/// Stands for the credentials of a call, without being able to reveal them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct CredentialTag(u64);
+
+/// By whom calls are counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Account {
+    Principal(PrincipalId),
+    Address(Option<IpAddr>),
+}
+
+/// What one caller has taken.
+#[derive(Default)]
+struct Taken {
+    calls: usize,
+    rates: HashMap<&'static str, RateLimit>,
+}
+
+impl Taken {
+    fn is_nothing(&self, now: Instant) -> bool {
+        self.calls == 0 && self.rates.values().all(|rate| rate.is_full(now))
+    }
+}
+
+/// Why a call is too much.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TooMuch {
+    /// The caller has its share of the node's calls.
+    Share,
+    /// The caller has used up its rate. There is room for one more call after this time.
+    Rate(Duration),
+}
+
+/// The callers of a node.
+pub(crate) struct Callers {
+    hasher: RandomState,
+    known: RwLock<HashMap<CredentialTag, PrincipalId>>,
+    taken: Mutex<HashMap<Account, Taken>>,
+    rates: Rates,
+}
+
+impl Callers {
+    /// Nobody has called yet.
+    #[must_use]
+    pub(crate) fn new(rates: Rates) -> Self {
+        let (known, taken) = (RwLock::default(), Mutex::default());
+        Self { hasher: RandomState::new(), known, taken, rates }
+    }
+
+    /// The tag of an `authorization` entry, or of the name in a certificate.
+    #[must_use]
+    pub(crate) fn tag(&self, credentials: &[u8]) -> CredentialTag {
+        CredentialTag(self.hasher.hash_one(credentials))
+    }
+
+    /// Credentials that were accepted: from now on their calls count for the principal.
+    pub(crate) fn accepted(&self, tag: CredentialTag, principal: PrincipalId) {
+        if self.known.read().get(&tag) == Some(&principal) {
+            return;
+        }
+        let mut known = self.known.write();
+        if known.len() >= limits::CALLERS_KNOWN_MAX {
+            // Those who still call are known again after one call each.
+            known.clear();
+        }
+        known.insert(tag, principal);
+    }
+
+    /// Credentials that are not valid any more: their calls no longer count for the principal.
+    pub(crate) fn rejected(&self, tag: CredentialTag) {
+        if self.known.read().contains_key(&tag) {
+            self.known.write().remove(&tag);
+        }
+    }
+
+    /// Takes one call of `operation`, if the caller may. `free` is the number of calls for which the node has
+    /// room.
+    pub(crate) fn take(
+        self: &Arc<Self>,
+        tag: Option<CredentialTag>,
+        address: Option<IpAddr>,
+        operation: &'static str,
+        (free, now): (usize, Instant),
+    ) -> Result<Share, TooMuch> {
+        let principal = tag.and_then(|tag| self.known.read().get(&tag).copied());
+        let account =
+            principal.map_or(Account::Address(address.map(source_network)), Account::Principal);
+        let mut all = self.taken.lock();
+        if all.len() >= limits::CALLERS_KNOWN_MAX && !all.contains_key(&account) {
+            all.retain(|_, taken| !taken.is_nothing(now));
+        }
+        let taken = all.entry(account).or_default();
+        let result = if taken.calls >= free.saturating_mul(limits::CALLER_SHARE).max(1) {
+            Err(TooMuch::Share)
+        } else {
+            self.rates.take(&mut taken.rates, operation, now).map_err(TooMuch::Rate)
+        };
+        match result {
+            Ok(()) => taken.calls += 1,
+            Err(_) if taken.is_nothing(now) => drop(all.remove(&account)),
+            Err(_) => {}
+        }
+        result.map(|()| Share { callers: Arc::clone(self), account })
+    }
+
+    fn give_back(&self, account: Account) {
+        let mut all = self.taken.lock();
+        let Some(taken) = all.get_mut(&account) else { return };
+        taken.calls = taken.calls.saturating_sub(1);
+        if taken.calls == 0 && taken.rates.is_empty() {
+            all.remove(&account);
+        }
+    }
+}
+
+/// A call in progress, counted for its caller until dropped.
+pub(crate) struct Share {
+    callers: Arc<Callers>,
+    account: Account,
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.callers.give_back(self.account);
+    }
+}
+
+/// Calls a second that one caller may make, by operation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rates(HashMap<&'static str, u32>);
+
+impl Rates {
+    /// Reads entries such as `Decrypt=500`, or `*=2000` for each operation without an entry.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong with the first wrong entry.
+    pub(crate) fn parse(entries: &[String]) -> Result<Self, String> {
+        let mut rates = HashMap::new();
+        for entry in entries {
+            let problem = |what: &str| Err(format!("'{entry}' {what}"));
+            let Some((operation, rate)) = entry.split_once('=') else {
+                return problem("is not of the form OPERATION=CALLS, such as Decrypt=500");
+            };
+            let operation = operation.trim();
+            let known = operations().chain([ANY]).find(|known| *known == operation);
+            let Some(known) = known else {
+                return problem("names no operation, such as Decrypt. For all of them, write *");
+            };
+            let Some(rate) = rate.trim().parse().ok().filter(|rate| *rate > 0) else {
+                return problem("must end with the number of calls a second, at least 1");
+            };
+            if rates.insert(known, rate).is_some() {
+                return problem("names an operation for the second time");
+            }
+        }
+        Ok(Self(rates))
+    }
+
+    /// Takes one call; otherwise returns the time after which there is one again.
+    fn take(
+        &self,
+        used: &mut HashMap<&'static str, RateLimit>,
+        operation: &'static str,
+        now: Instant,
+    ) -> Result<(), Duration> {
+        let Some(rate) = self.0.get(operation).or_else(|| self.0.get(ANY)) else { return Ok(()) };
+        let limit = used.entry(operation).or_insert_with(|| RateLimit::new(*rate, now));
+        if limit.take(now) { Ok(()) } else { Err(Duration::from_secs(1) / *rate) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const LOUD: Option<CredentialTag> = Some(CredentialTag(1));
+    const QUIET: Option<CredentialTag> = Some(CredentialTag(2));
+
+    fn callers(rates: &[&str]) -> Arc<Callers> {
+        let rates: Vec<_> = rates.iter().map(|rate| (*rate).to_owned()).collect();
+        let callers = Arc::new(Callers::new(Rates::parse(&rates).unwrap()));
+        for (tag, id) in [(LOUD, 1), (QUIET, 2)] {
+            callers.accepted(tag.unwrap(), PrincipalId::from_bytes([id; 16]));
+        }
+        callers
+    }
+
+    #[test]
+    fn a_busy_caller_can_use_most_of_a_node_and_leaves_room_for_others() {
+        let (callers, now, max) = (callers(&[]), Instant::now(), 900);
+        let mut held = Vec::new();
+        while let Ok(share) = callers.take(LOUD, None, "Decrypt", (max - held.len(), now)) {
+            held.push(share);
+        }
+        assert_eq!(held.len(), 800);
+        let first = callers.take(QUIET, None, "Decrypt", (max - held.len(), now));
+        assert!(first.is_ok());
+        // The same principal with other credentials is the same caller.
+        let other = CredentialTag(3);
+        callers.accepted(other, PrincipalId::from_bytes([1; 16]));
+        let refused = callers.take(Some(other), None, "Decrypt", (max - held.len(), now)).err();
+        assert_eq!(refused, Some(TooMuch::Share));
+        drop((held, first));
+        assert!(callers.taken.lock().is_empty());
+    }
+
+    #[test]
+    fn whoever_is_not_known_counts_for_its_address() {
+        let (callers, now) = (callers(&[]), Instant::now());
+        let address = "192.0.2.1".parse().ok();
+        let take =
+            |tag, address| callers.take(Some(CredentialTag(tag)), address, "Decrypt", (1, now));
+        let held: Vec<_> = (10..100).map_while(|tag| take(tag, address).ok()).collect();
+        assert_eq!(held.len(), limits::CALLER_SHARE);
+        assert!(take(101, "192.0.2.2".parse().ok()).is_ok());
+    }
+
+    #[test]
+    fn a_rate_is_that_of_one_caller_and_one_operation() {
+        let (callers, now) = (callers(&["Decrypt=3", "*=5"]), Instant::now());
+        let taken = |tag, operation, now| {
+            let take = || callers.take(tag, None, operation, (1000, now));
+            std::iter::from_fn(|| take().ok()).take(100).count()
+        };
+        assert_eq!(taken(LOUD, "Decrypt", now), 3);
+        let refused = callers.take(LOUD, None, "Decrypt", (1000, now)).err();
+        assert_eq!(refused, Some(TooMuch::Rate(Duration::from_secs(1) / 3)));
+        assert_eq!((taken(LOUD, "Encrypt", now), taken(LOUD, "Sign", now)), (5, 5));
+        assert_eq!(taken(QUIET, "Decrypt", now), 3);
+        assert_eq!(taken(LOUD, "Decrypt", now + Duration::from_secs(1)), 3);
+    }
+
+    #[test]
+    fn rates_that_mean_nothing_are_refused_in_words() {
+        for (entry, words) in [
+            ("Decrypt", "OPERATION=CALLS"),
+            ("decrypt=5", "names no operation"),
+            ("Decrypt=0", "at least 1"),
+            ("Decrypt=many", "at least 1"),
+        ] {
+            let refused = Rates::parse(&[entry.to_owned()]).unwrap_err();
+            assert!(refused.contains(words) && refused.contains(entry), "{refused}");
+        }
+        let twice = ["Sign=1", "Sign = 2"].map(str::to_owned);
+        assert!(Rates::parse(&twice).unwrap_err().contains("second time"));
+    }
+}

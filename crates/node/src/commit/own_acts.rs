@@ -1,0 +1,83 @@
+//! Transactions of the cluster itself: decided on this node's state and committed like a call, but
+//! without a caller.
+
+use std::time::{Duration, Instant};
+
+use strongroom_model::{self as model, Basis, Decision, ReadError};
+use strongroom_state::Verdict;
+
+use crate::{
+    cluster::clock,
+    commit::{
+        ledger::{Attempt, Settled},
+        record::{self, KeyringSealer},
+    },
+    core::Core,
+    entropy::random_id,
+    replica::rows::RowView,
+    seal::lifecycle::Secrets,
+};
+
+/// One transaction takes at most this long.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Why something was not done.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum OwnActError {
+    /// A row can't be read.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// It is larger than a transaction may be.
+    #[error(transparent)]
+    TooLarge(#[from] model::TooLarge),
+    /// The verdict is unknown.
+    #[error("no majority confirmed it: {0:?}")]
+    NotSettled(Settled),
+}
+
+/// Decides on this node's applied state.
+pub(crate) fn decide_on<R>(
+    core: &Core,
+    secrets: &Secrets,
+    decide: impl FnOnce(&Basis<'_>) -> R,
+) -> R {
+    let view = RowView::new(&core.state, &core.rows, secrets);
+    decide(&Basis {
+        applied: core.raft.applied(),
+        rows: &view,
+        index: &view,
+        cluster: &secrets.cluster,
+        keyring: secrets.keyring_revision(),
+        // The leader gives the stamps: no entry that it proposes from now on has an earlier one.
+        cluster_time: core.admission.cluster_time(),
+        ahead_ms: core.ahead.to_lose_ms(),
+        node_time: clock::wall_now(),
+    })
+}
+
+/// Has a transaction decided and committed; `None` if there was nothing to do. Borrows the secrets
+/// only while it decides, because sealing takes them away.
+///
+/// # Errors
+///
+/// [`OwnActError`]; the transaction may have been committed all the same.
+pub(crate) async fn commit(
+    core: &Core,
+    secrets: std::sync::Arc<Secrets>,
+    decide: impl FnOnce(&Basis<'_>) -> Result<Option<Decision>, ReadError>,
+) -> Result<Option<Verdict>, OwnActError> {
+    let attempt = {
+        let Some(decision) = decide_on(core, &secrets, decide)? else { return Ok(None) };
+        let circumstances = record::circumstances(core, None);
+        let mut sealer = KeyringSealer::new(secrets.keyring(), secrets.cluster.history);
+        let encoded =
+            model::encode_transaction(&decision, &circumstances, random_id(), &mut sealer)?;
+        let model::Encoded { transaction, guards } = encoded;
+        Attempt { transaction, guards, deadline: Instant::now() + PATIENCE }
+    };
+    drop(secrets);
+    match core.ledger.commit(attempt).await {
+        Settled::Verdict { verdict, .. } => Ok(Some(verdict)),
+        other => Err(OwnActError::NotSettled(other)),
+    }
+}

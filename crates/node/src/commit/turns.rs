@@ -1,0 +1,198 @@
+//! Runs long work on separate threads, a bounded number at a time.
+//!
+//! A turn belongs to the work and not to the caller that waits for it. If the caller leaves, its
+//! work continues, and counts until it ends. So the work itself checks now and then whether its
+//! result can still be used ([`Patience`]).
+//!
+//! One principal has at most half of the turns, and no more of its calls than that wait in the
+//! common queue. So however many calls it sends, others wait for only a few of them.
+
+use std::{
+    collections::HashMap,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
+    time::Instant,
+};
+
+use parking_lot::Mutex;
+use strongroom_base::PrincipalId;
+use tokio::{
+    sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
+    task::{JoinHandle, spawn_blocking},
+};
+
+use crate::seal::lifecycle::Lifecycle;
+
+/// The principal that the work is for; `None`: one that this node does not know (yet).
+type Owner = Option<PrincipalId>;
+
+/// Limits how much work runs at a time.
+pub(crate) struct Turns {
+    all: Arc<Semaphore>,
+    /// Turns of one owner.
+    share: usize,
+    /// The shares of owners that have a turn or wait for one.
+    shares: Mutex<HashMap<Owner, Weak<Semaphore>>>,
+    /// Calls that wait for a turn.
+    waiting: AtomicUsize,
+}
+
+/// Counts one waiting call until it is dropped.
+struct Waiting<'a>(&'a AtomicUsize);
+
+impl<'a> Waiting<'a> {
+    fn begin(count: &'a AtomicUsize) -> Self {
+        count.fetch_add(1, Relaxed);
+        Self(count)
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Relaxed);
+    }
+}
+
+/// Permission to begin a piece of work.
+#[derive(Clone)]
+pub(crate) struct Turn {
+    /// One permit from the owner's share, and one from the common total.
+    _permits: Arc<[OwnedSemaphorePermit; 2]>,
+}
+
+impl Turns {
+    /// At most `max` at a time.
+    #[must_use]
+    pub(crate) fn new(max: usize) -> Self {
+        let (shares, waiting) = (Mutex::default(), AtomicUsize::new(0));
+        Self { all: Arc::new(Semaphore::new(max)), share: max.div_ceil(2), shares, waiting }
+    }
+
+    /// Waits for a turn; `None` if there was none before the deadline.
+    pub(crate) async fn take(&self, owner: Owner, deadline: Instant) -> Option<Turn> {
+        let (share, _waiting) = (self.share_of(owner), Waiting::begin(&self.waiting));
+        let permits = async {
+            let own = share.acquire_owned().await?;
+            Ok::<_, AcquireError>([own, Arc::clone(&self.all).acquire_owned().await?])
+        };
+        let permits = tokio::time::timeout_at(deadline.into(), permits).await.ok()?;
+        Some(Turn { _permits: Arc::new(permits.expect("no semaphore is ever closed")) })
+    }
+
+    /// Whether some work waits for a turn.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.waiting.load(Relaxed) > 0
+    }
+
+    fn share_of(&self, owner: Owner) -> Arc<Semaphore> {
+        let mut shares = self.shares.lock();
+        if let Some(share) = shares.get(&owner).and_then(Weak::upgrade) {
+            return share;
+        }
+        shares.retain(|_, share| share.strong_count() > 0);
+        let share = Arc::new(Semaphore::new(self.share));
+        shares.insert(owner, Arc::downgrade(&share));
+        share
+    }
+}
+
+impl Turn {
+    /// Begins the work, which holds the turn until it ends, whether a caller waits or not.
+    pub(crate) fn begin<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        let turn = self.clone();
+        spawn_blocking(move || {
+            let _turn = turn;
+            work()
+        })
+    }
+}
+
+/// How long work is useful: until its caller's deadline, and while the secrets that it began with
+/// are in force.
+pub(crate) struct Patience<'a> {
+    lifecycle: &'a Lifecycle,
+    generation: u64,
+    deadline: Instant,
+}
+
+impl<'a> Patience<'a> {
+    /// For work with the secrets of `generation`.
+    #[must_use]
+    pub(crate) fn new(lifecycle: &'a Lifecycle, generation: u64, deadline: Instant) -> Self {
+        Self { lifecycle, generation, deadline }
+    }
+
+    /// Whether the result of the work can no longer be used.
+    #[must_use]
+    pub(crate) fn is_over(&self) -> bool {
+        Instant::now() >= self.deadline || !self.lifecycle.may_release(self.generation)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::mpsc, time::Duration};
+
+    use super::*;
+
+    fn soon() -> Instant {
+        Instant::now() + Duration::from_millis(20)
+    }
+
+    fn late() -> Instant {
+        Instant::now() + Duration::from_secs(60)
+    }
+
+    fn owner(byte: u8) -> Owner {
+        Some(PrincipalId::from_bytes([byte; 16]))
+    }
+
+    #[tokio::test]
+    async fn work_whose_caller_went_away_counts_until_it_ends() {
+        let turns = Turns::new(1);
+        let (end, ended) = mpsc::channel::<()>();
+        let turn = turns.take(None, late()).await.unwrap();
+        let caller = turn.begin(move || ended.recv());
+        drop((caller, turn));
+        assert!(turns.take(None, soon()).await.is_none());
+        end.send(()).unwrap();
+        assert!(turns.take(None, late()).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn one_principal_leaves_half_of_the_turns_to_others() {
+        let turns = Turns::new(4);
+        let loud = [turns.take(owner(1), late()).await, turns.take(owner(1), late()).await];
+        assert!(loud.iter().all(Option::is_some));
+        assert!(turns.take(owner(1), soon()).await.is_none());
+        assert!(turns.take(owner(2), soon()).await.is_some());
+        drop(loud);
+        assert!(turns.take(owner(1), soon()).await.is_some());
+    }
+
+    #[tokio::test]
+    async fn owners_without_work_are_forgotten() {
+        let turns = Turns::new(2);
+        for byte in 0..100 {
+            turns.take(owner(byte), late()).await.unwrap();
+        }
+        assert_eq!(turns.shares.lock().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn only_work_that_waits_counts_as_load() {
+        let (turns, late) = (Turns::new(1), Instant::now() + Duration::from_secs(60));
+        let _running = turns.take(None, late).await.unwrap();
+        assert!(!turns.is_busy());
+        let mut second = Box::pin(turns.take(None, late));
+        assert!(tokio::time::timeout(Duration::ZERO, &mut second).await.is_err());
+        assert!(turns.is_busy());
+        drop(second);
+        assert!(!turns.is_busy());
+    }
+}

@@ -1,0 +1,130 @@
+//! Creating a backup: a snapshot of all that this node has applied, piece by piece.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use strongroom_backup::Encoder;
+use strongroom_base::{Plant, planted};
+use strongroom_storage::SnapshotDir;
+use strongroom_wire::v1::CreateBackupResponse;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
+
+use super::contents::Contents;
+use crate::{commit::errors, core::Core, seal::unseal::RecordsError};
+
+/// Pieces that wait for the reader.
+const PIECES: usize = 4;
+/// A node that lags has this long to catch up before its state is backed up.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+type Pieces = mpsc::Sender<Result<CreateBackupResponse, Status>>;
+
+/// What a backup must be.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Wanted {
+    /// It must have everything that was acknowledged before the call, not only what this node can get.
+    pub(crate) complete: bool,
+    /// It must have a signature, so the node must be unsealed until it has signed.
+    pub(crate) signed: bool,
+}
+
+/// Streams a backup until its end, or until nobody reads it any more; holds `permit` meanwhile.
+pub(crate) fn create(
+    core: Arc<Core>,
+    permit: Option<OwnedSemaphorePermit>,
+    wanted: Wanted,
+) -> ReceiverStream<Result<CreateBackupResponse, Status>> {
+    let (pieces, stream) = mpsc::channel(PIECES);
+    tokio::spawn(async move {
+        let _permit = permit;
+        let written = match snapshot(&core, wanted.complete).await {
+            Ok(snapshot) => {
+                let pieces = pieces.clone();
+                // Reads the disk, and waits for the reader.
+                let written = tokio::task::spawn_blocking(move || {
+                    write(&core, &snapshot, &pieces, wanted.signed)
+                })
+                .await;
+                written.unwrap_or_else(|error| Err(errors::internal(&error)))
+            }
+            Err(status) => Err(status),
+        };
+        if let Err(status) = written {
+            // Nobody hears of it if the reader is gone.
+            let _ = pieces.send(Err(status)).await;
+        }
+    });
+    ReceiverStream::new(stream)
+}
+
+/// A snapshot of everything that is applied by now.
+async fn snapshot(core: &Core, complete: bool) -> Result<SnapshotDir, Status> {
+    if planted(Plant::BackupBehind)
+        && let Some(older) = core.state.newest_snapshot()
+    {
+        return Ok(older);
+    }
+    let caught_up = core.reads.wait(Instant::now() + CATCH_UP).await.is_ok();
+    if complete && !caught_up {
+        return Err(errors::no_quorum());
+    }
+    let failed = |error: String| errors::unavailable("NO_SNAPSHOT", error);
+    core.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
+    let newest = core.state.newest_snapshot();
+    newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
+}
+
+fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> Result<(), Status> {
+    let manifest = snapshot.manifest();
+    // What can't be opened and read is no backup.
+    let mut contents = Err(RecordsError::NotFormed);
+    let opened = core.state.verify(snapshot, |state| {
+        contents = Contents::read_all(state, manifest.applied_index);
+        true
+    });
+    opened.map_err(|error| errors::internal(&error))?;
+    let contents = contents.map_err(|error| match error {
+        RecordsError::NotFormed => errors::precondition(
+            "NOT_UNSEALED_YET",
+            "the cluster was never unsealed, so it has no keys to back up",
+        ),
+        error => errors::internal(&error),
+    })?;
+    let secrets = core.lifecycle.secrets();
+    if signed && secrets.is_none() {
+        return Err(errors::sealed(core.lifecycle.phase().name()));
+    }
+    let sign = |digest: &[u8; 32]| {
+        secrets.map_or_else(Vec::new, |it| it.keyring().sign_backup(digest).to_vec())
+    };
+    let (mut encoder, first) =
+        Encoder::begin(&contents.header(core.node.value(), manifest), manifest, sign);
+    if !send(pieces, first) {
+        return Ok(());
+    }
+    for file in &manifest.files {
+        let mut offset = 0;
+        while offset < file.length {
+            if core.is_draining() {
+                return Err(errors::unavailable("SHUTTING_DOWN", "this node is shutting down"));
+            }
+            let chunk = snapshot.read_chunk(&file.name, offset);
+            let chunk = chunk.map_err(|error| errors::internal(&error))?;
+            offset += chunk.len() as u64;
+            if !send(pieces, encoder.data(&chunk)) {
+                return Ok(());
+            }
+        }
+    }
+    send(pieces, encoder.end());
+    Ok(())
+}
+
+/// False if nobody reads any more.
+fn send(pieces: &Pieces, data: Vec<u8>) -> bool {
+    pieces.blocking_send(Ok(CreateBackupResponse { data })).is_ok()
+}

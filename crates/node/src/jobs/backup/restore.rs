@@ -1,0 +1,398 @@
+//! Restoring a backup: its bytes come piece by piece, and the last ones form a new cluster.
+//!
+//! Only empty nodes restore. The bytes go into a snapshot that is received, so nothing of them
+//! counts until all of them are there and fit their digests. A restore that is given up leaves
+//! nothing behind.
+
+use std::{sync::Arc, time::Duration};
+
+use strongroom_audit::Operation;
+use strongroom_backup::{Damage, Decoder, Opening, Part};
+use strongroom_base::{LogIndex, limits};
+use strongroom_crypto::verify_backup;
+use strongroom_model::{self as model, Circumstances, Cluster, facts};
+use strongroom_raft::RaftError;
+use strongroom_state::{Refounding, refound};
+use strongroom_storage::{SnapshotDir, SnapshotError, SnapshotWriter, StateBatch};
+use strongroom_wire::v1::{RestoreBackupRequest, RestoreBackupResponse, RestoredCluster};
+use tokio::sync::watch;
+use tonic::Status;
+
+use super::contents::Contents;
+use crate::{
+    cluster::{form, versions},
+    commit::{caller::Caller, errors, record},
+    core::Core,
+    entropy::random_id,
+    seal::unseal::RecordsError,
+};
+
+/// The new cluster has this long to elect its first leader before the restore is confirmed.
+const ELECTION: Duration = Duration::from_secs(20);
+/// A node needs no longer than this to ask members that run.
+const RECALL: Duration = Duration::from_secs(10);
+
+/// The restore in progress on this node. There is one at a time.
+#[derive(Default)]
+pub(crate) struct Restores {
+    progress: tokio::sync::Mutex<Progress>,
+    /// Held while a cluster is formed, with or without a backup.
+    forming: tokio::sync::Mutex<()>,
+}
+
+impl Restores {
+    /// Gives up a restore whose bytes did not all come: the cluster is formed without it, and the
+    /// node must be able to receive snapshots. No restore forms a cluster while the result lives.
+    pub(crate) async fn give_way(&self) -> tokio::sync::MutexGuard<'_, ()> {
+        let mut progress = self.progress.lock().await;
+        if let Progress::Receiving(_) = &*progress {
+            *progress = Progress::Nothing;
+        }
+        drop(progress);
+        self.forming.lock().await
+    }
+}
+
+#[derive(Default)]
+enum Progress {
+    #[default]
+    Nothing,
+    Receiving(Box<Receiving>),
+    /// Its answer can get lost, too.
+    Refused(Id, Status),
+    Forming(Forming),
+}
+
+/// Named by the caller.
+type Id = [u8; 16];
+type Outcome = Option<Result<RestoredCluster, Status>>;
+
+/// All bytes are there.
+#[derive(Clone)]
+struct Forming {
+    id: Id,
+    offset: u64,
+    outcome: watch::Receiver<Outcome>,
+}
+
+struct Receiving {
+    id: Id,
+    allow_unsigned: bool,
+    decoder: Decoder,
+    opening: Option<Box<Opening>>,
+    writer: Option<SnapshotWriter>,
+}
+
+/// What was received.
+type Received = (Box<Opening>, SnapshotDir);
+
+/// What became of some bytes.
+enum Taken {
+    /// More are needed, from this position on.
+    Part(u64),
+    /// They were the last ones.
+    All(Forming),
+}
+
+/// Takes the next bytes of a backup, and forms the cluster with the last ones.
+///
+/// # Errors
+///
+/// Why the backup, or its next bytes, are refused.
+pub(crate) async fn restore(
+    core: &Arc<Core>,
+    caller: &Caller,
+    request: RestoreBackupRequest,
+) -> Result<RestoreBackupResponse, Status> {
+    let circumstances = record::circumstances(core, Some(caller));
+    // It continues if the caller gives up: a repeat finds what was taken.
+    let taken = tokio::spawn(take(Arc::clone(core), circumstances, request)).await;
+    match taken.map_err(|error| errors::internal(&error))?? {
+        Taken::Part(next_offset) => Ok(RestoreBackupResponse { next_offset, restored: None }),
+        Taken::All(forming) => forming.outcome(caller).await,
+    }
+}
+
+async fn take(
+    core: Arc<Core>,
+    circumstances: Circumstances,
+    request: RestoreBackupRequest,
+) -> Result<Taken, Status> {
+    let id = Id::try_from(request.restore_id)
+        .map_err(|_| errors::invalid_argument("restore_id", "must have 16 bytes"))?;
+    if request.data.len() > limits::RESTORE_BYTES_MAX {
+        return Err(errors::invalid_argument("data", "must have at most 1048576 bytes"));
+    }
+    let mut progress = core.restores.progress.lock().await;
+    if let Progress::Forming(forming) = &*progress {
+        if forming.id == id {
+            return Ok(Taken::All(forming.clone()));
+        }
+        if forming.outcome.borrow().is_none() {
+            let message = "this node is just forming a cluster from another backup";
+            return Err(errors::unavailable("RESTORE_IN_PROGRESS", message));
+        }
+    }
+    if let Progress::Refused(of, status) = &*progress
+        && *of == id
+    {
+        return Err(status.clone());
+    }
+    require_empty(&core)?;
+    let receiving = match std::mem::take(&mut *progress) {
+        Progress::Receiving(receiving) if receiving.id == id => receiving,
+        _ if request.offset == 0 => Box::new(Receiving::new(id, request.allow_unsigned)),
+        _ => {
+            let message = "this node has no beginning of this backup, perhaps because it was \
+                           restarted: start the restore again";
+            return Err(errors::precondition("RESTORE_LOST", message));
+        }
+    };
+    let next_offset = receiving.decoder.position();
+    if request.offset != next_offset {
+        // The answer to these bytes was lost.
+        *progress = Progress::Receiving(receiving);
+        return Ok(Taken::Part(next_offset));
+    }
+    let (writing, data) = (Arc::clone(&core), request.data);
+    let taken = tokio::task::spawn_blocking(move || receiving.take(&writing, &data)).await;
+    let taken = taken.map_err(|error| errors::internal(&error))?;
+    let (receiving, received) =
+        taken.inspect_err(|status| *progress = Progress::Refused(id, status.clone()))?;
+    let next_offset = receiving.decoder.position();
+    let Some(received) = received else {
+        *progress = Progress::Receiving(receiving);
+        return Ok(Taken::Part(next_offset));
+    };
+    let (tell, outcome) = watch::channel(None);
+    let forming = Forming { id, offset: next_offset, outcome };
+    *progress = Progress::Forming(forming.clone());
+    drop(progress);
+    tokio::spawn(async move {
+        let formed = form_cluster(&core, circumstances, received).await;
+        if let Err(status) = &formed {
+            tracing::error!(reason = status.message(), "no cluster was formed from the backup");
+        }
+        tell.send_replace(Some(formed));
+    });
+    Ok(Taken::All(forming))
+}
+
+impl Forming {
+    /// Waits for the outcome as long as the caller does.
+    async fn outcome(mut self, caller: &Caller) -> Result<RestoreBackupResponse, Status> {
+        let known = self.outcome.wait_for(Option::is_some);
+        let known = tokio::time::timeout_at(caller.deadline().0.into(), known).await;
+        let restored = match known {
+            Ok(Ok(outcome)) => outcome.clone().transpose()?,
+            Ok(Err(_)) => return Err(errors::fault("a restore ended without an outcome")),
+            Err(_) => None,
+        };
+        Ok(RestoreBackupResponse { next_offset: self.offset, restored })
+    }
+}
+
+/// Only an empty node restores, and of several the one that would form the cluster.
+fn require_empty(core: &Core) -> Result<(), Status> {
+    if core.raft.is_initialised() {
+        return Err(errors::precondition(
+            "ALREADY_FORMED",
+            "this node already belongs to a cluster. Only nodes with empty data directories can \
+             restore a backup",
+        ));
+    }
+    let first = form::former(core);
+    if first == core.node {
+        return Ok(());
+    }
+    Err(errors::precondition(
+        "NOT_FIRST_MEMBER",
+        format!("restore the backup on node {first}, which has the lowest node id"),
+    ))
+}
+
+impl Receiving {
+    fn new(id: Id, allow_unsigned: bool) -> Self {
+        Self { id, allow_unsigned, decoder: Decoder::default(), opening: None, writer: None }
+    }
+
+    /// Takes bytes in; returns the whole snapshot with the last ones.
+    fn take(
+        mut self: Box<Self>,
+        core: &Core,
+        data: &[u8],
+    ) -> Result<(Box<Self>, Option<Received>), Status> {
+        self.decoder.push(data);
+        let mut complete = None;
+        while let Some(part) = self.decoder.part().map_err(|damage| damaged(&damage))? {
+            match (part, &self.opening, &mut self.writer) {
+                (Part::Opening(opening), ..) => {
+                    self.admit(core, &opening)?;
+                    let writer = core.state.receive(opening.manifest.clone());
+                    self.writer = Some(writer.map_err(refused)?);
+                    self.opening = Some(opening);
+                }
+                (Part::Data { file, offset, bytes }, Some(opening), Some(writer)) => {
+                    let name = &opening.manifest.files[file].name;
+                    writer.chunk(name, offset, &bytes).map_err(refused)?;
+                }
+                (Part::End, ..) => {
+                    let received = self.opening.take().zip(self.writer.take());
+                    let (opening, writer) =
+                        received.ok_or_else(|| errors::fault("a backup without a beginning"))?;
+                    complete = Some((opening, writer.finish().map_err(refused)?));
+                }
+                (Part::Data { .. }, ..) => return Err(errors::fault("data before a beginning")),
+            }
+        }
+        Ok((self, complete))
+    }
+
+    /// Checks what the header says, before anything is written.
+    fn admit(&self, core: &Core, opening: &Opening) -> Result<(), Status> {
+        let (header, configured) = (&opening.header, &core.config.cluster);
+        let pairs = [
+            ("id", configured.id.to_string(), &header.cluster),
+            ("account", configured.account.to_string(), &header.account),
+            ("region", configured.region.clone(), &header.region),
+            ("partition", configured.partition.clone(), &header.partition),
+        ];
+        if let Some((key, own, theirs)) = pairs.iter().find(|(_, own, theirs)| own != *theirs) {
+            return Err(errors::precondition(
+                "BACKUP_OF_ANOTHER_CLUSTER",
+                format!(
+                    "the backup has the cluster {key} {theirs}, but the configuration of this node \
+                     has {own}: set cluster.{key} on all nodes, and give them certificates of that \
+                     cluster"
+                ),
+            ));
+        }
+        if header.cluster_version > Cluster::VERSION_KNOWN {
+            return Err(errors::precondition(
+                "BACKUP_TOO_NEW",
+                format!(
+                    "the backup has the cluster version {}, but this program supports only \
+                     versions up to {}: use a newer program",
+                    header.cluster_version,
+                    Cluster::VERSION_KNOWN
+                ),
+            ));
+        }
+        if opening.signature.is_empty() && !self.allow_unsigned {
+            return Err(errors::precondition(
+                "BACKUP_NOT_SIGNED",
+                "a sealed node created this backup, so it has no signature, and nothing proves \
+                 that it was not replaced. If you trust the place where it was kept, allow \
+                 unsigned backups",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn damaged(damage: &Damage) -> Status {
+    errors::invalid_message("BACKUP_DAMAGED", &damage.to_string())
+}
+
+fn refused(error: SnapshotError) -> Status {
+    match error {
+        SnapshotError::Storage(error) => errors::internal(&error),
+        error => errors::precondition("BACKUP_UNUSABLE", error.to_string()),
+    }
+}
+
+/// Forms the cluster from a complete backup.
+async fn form_cluster(
+    core: &Arc<Core>,
+    circumstances: Circumstances,
+    (opening, snapshot): Received,
+) -> Result<RestoredCluster, Status> {
+    let (state, of) = (core.state.clone(), snapshot.clone());
+    let check = move || {
+        let mut contents = Err(RecordsError::NotFormed);
+        let index = of.manifest().applied_index;
+        let opened = state.verify(&of, |state| {
+            contents = Contents::read(state, index);
+            true
+        });
+        opened.map_err(refused)?;
+        contents.map_err(|error| errors::internal(&error))
+    };
+    let checked = tokio::task::spawn_blocking(check).await;
+    let contents = checked.map_err(|error| errors::internal(&error))??;
+    require_authentic(&contents, &opening)?;
+    let members = form::gather(core, false).await?;
+    wait_for_recall(core).await;
+    if versions::supported_by_all(core).await < Cluster::VERSION_KNOWN {
+        return Err(errors::precondition(
+            "MEMBER_TOO_OLD",
+            "a member runs an older program, which can't take part in a restored cluster: run the \
+             same version on all members",
+        ));
+    }
+    let facts = [facts::seal_epoch(contents.seal.seal_epoch), facts::log_index(contents.index)];
+    let decision = model::record_step(LogIndex(0), Operation::RestoreBackup, None, &facts);
+    let encoded = model::encode_leaf_only(&decision, &circumstances, None);
+    let encoded = encoded.map_err(|error| errors::internal(&error))?;
+    let leaf = encoded.transaction.records.into_iter().next();
+    let leaf = leaf.ok_or_else(|| errors::fault("a step without a record"))?.leaf;
+    let cluster = contents.restored(random_id());
+    let restored = cluster.clone();
+    let change = move |batch: &mut StateBatch, index: LogIndex, membership: &[u8], nodes: u64| {
+        let record = restored.with_earlier_nodes(nodes).encode();
+        refound(batch, &Refounding { index, cluster: &record, membership, leaf: &leaf })
+    };
+    let alone = core.restores.forming.lock().await;
+    let formed = core.raft.found(core.state.clone(), snapshot, members, change).await;
+    drop(alone);
+    formed.map_err(|error| match error {
+        RaftError::Silent => errors::unavailable(
+            "MEMBER_UNREACHABLE",
+            "this node still waits for a majority of the configured members: start them",
+        ),
+        RaftError::Members { cause } => errors::precondition("BACKUP_UNUSABLE", cause),
+        error => errors::internal(&error),
+    })?;
+    tracing::warn!(
+        history = %cluster.history,
+        index = contents.index.0,
+        created = opening.header.created,
+        "a cluster was formed from a backup; every node is sealed"
+    );
+    // The members elect a leader by themselves; a caller who is answered before would be told to
+    // wait by the next call.
+    let _ = core.reads.wait(std::time::Instant::now() + ELECTION).await;
+    Ok(RestoredCluster {
+        cluster_id: cluster.id.to_string(),
+        history_id: cluster.history.to_string(),
+        seal_epoch: contents.seal.seal_epoch.0,
+        shares: contents.seal.shares.into(),
+        threshold: contents.seal.threshold.into(),
+        index: contents.index.0,
+        audit_size: contents.audit_size() + 1,
+    })
+}
+
+/// Waits until this node takes part in Raft. All members have just answered, but they may have started
+/// a moment ago, and this node only asks them from time to time what they remember of it.
+async fn wait_for_recall(core: &Core) {
+    // If it is still silent then, forming the cluster is refused with that reason.
+    let _ = tokio::time::timeout(RECALL, core.raft.until_takes_part()).await;
+}
+
+/// Header and state agree, and an unsealed node signed them, if there is a signature.
+fn require_authentic(contents: &Contents, opening: &Opening) -> Result<(), Status> {
+    if let Some(field) = contents.contradicts(&opening.header) {
+        let message = format!("the header of the backup has another {field} than its state");
+        return Err(errors::precondition("BACKUP_UNUSABLE", message));
+    }
+    let key = &contents.cluster.batch_public_key;
+    if opening.signature.is_empty()
+        || verify_backup(key, &opening.digest, &opening.signature).is_ok()
+    {
+        return Ok(());
+    }
+    let message = "the backup's signature is not from an unsealed node of its cluster: the backup \
+                   was changed after its creation";
+    Err(errors::precondition("BACKUP_FORGED", message))
+}

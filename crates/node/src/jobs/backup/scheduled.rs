@@ -1,0 +1,201 @@
+//! Creates backups by the cluster's own schedule.
+//!
+//! The unsealed leader does it. The state has the schedule and the result of each attempt, so a new
+//! leader continues where the old one stopped, and makes up for what was missed. A node that no
+//! longer leads or serves gives up an attempt: the new leader begins it anew.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use futures::{Stream, StreamExt as _};
+use strongroom_archive::{ArchiveError, PutError, Summary, name};
+use strongroom_base::{LogIndex, UnixMillis, limits};
+use strongroom_model::{self as model, BackupRun, LastBackup, ScheduledBackups};
+use strongroom_state::Verdict;
+
+use super::{
+    create::{Wanted, create},
+    place, retention,
+};
+use crate::{
+    cluster::clock,
+    commit::own_acts::{self, OwnActError},
+    core::Core,
+    entropy::random_u64,
+    jobs::schedule,
+    monitoring::samples::BackupSample,
+};
+
+/// Between two checks whether a backup is due.
+const EVERY: Duration = Duration::from_secs(5);
+/// After an attempt whose result could not be recorded, the next one follows after this time.
+const PAUSE: Duration = Duration::from_secs(60);
+
+/// Why there is no new backup.
+#[derive(Debug, thiserror::Error)]
+enum RunError {
+    /// This node may not write there.
+    #[error("the destination {0}")]
+    Place(#[from] place::PlaceError),
+    /// The state can't be read.
+    #[error("this node can't create a backup: {0}")]
+    Source(String),
+    /// The place refuses it.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    /// Another node leads, or this one was sealed or ends.
+    #[error("this node stopped leading or serving")]
+    Stopped,
+}
+
+/// What is known of the schedule, for metrics; `None` while this node has no secrets.
+pub(crate) fn look(core: &Core) -> Option<BackupSample> {
+    let secrets = core.lifecycle.serving().ok()?;
+    let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
+    let Some(scheduled) = scheduled else { return Some(BackupSample::default()) };
+    let last = scheduled.runs.last.as_ref();
+    Some(BackupSample {
+        last: last.map_or(UnixMillis::default(), |last| last.began),
+        last_bytes: last.map_or(0, |last| last.bytes),
+        failures: scheduled.runs.failures,
+        due: scheduled.due(),
+    })
+}
+
+/// Creates backups whenever they are due, for ever.
+pub(crate) async fn run(core: Arc<Core>) {
+    let mut tick = tokio::time::interval(EVERY);
+    tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut not_before = Instant::now();
+    loop {
+        tick.tick().await;
+        if Instant::now() < not_before {
+            continue;
+        }
+        let Some(scheduled) = due(&core) else { continue };
+        let set = scheduled.schedule.set;
+        let Some(run) = attempt(&core, scheduled).await else { continue };
+        let recorded = record(&core, set, &run).await;
+        if let Err(error) = &recorded {
+            tracing::warn!(%error, "the result of a scheduled backup was not recorded");
+        }
+        if !recorded.unwrap_or(false) {
+            not_before = Instant::now() + PAUSE;
+        }
+    }
+}
+
+/// The schedule, if this node leads and a backup is due.
+fn due(core: &Core) -> Option<ScheduledBackups> {
+    let secrets = schedule::working(core)?;
+    match own_acts::decide_on(core, &secrets, model::scheduled_backups) {
+        Ok(scheduled) => scheduled.filter(|scheduled| {
+            scheduled.next_attempt().is_some_and(|next| next <= core.admission.cluster_time())
+        }),
+        Err(error) => {
+            tracing::warn!(%error, "can't read the schedule of backups");
+            None
+        }
+    }
+}
+
+/// Creates one backup; `None` if another node has to.
+async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<BackupRun> {
+    let began = core.admission.cluster_time();
+    tracing::info!("a scheduled backup begins");
+    let mut phases = core.lifecycle.watch();
+    let made = tokio::select! {
+        made = back_up(core, scheduled) => made,
+        // The keys of the store go, too.
+        _ = phases.wait_for(|phase| !phase.has_secrets()) => Err(RunError::Stopped),
+    };
+    let problem = match made {
+        Ok((name, summary, deleted)) => {
+            let (bytes, index) = (summary.bytes, summary.opening.header.index);
+            tracing::info!(bytes, index, deleted, "a scheduled backup is complete");
+            core.metrics.backup_ran(true);
+            let backup = LastBackup { began, name, bytes };
+            return Some(BackupRun::Good { backup, index: LogIndex(index), deleted });
+        }
+        Err(RunError::Stopped) => {
+            tracing::info!("a scheduled backup was given up: another node has to create it");
+            return None;
+        }
+        Err(error) => error.to_string(),
+    };
+    tracing::warn!(problem, "a scheduled backup failed; it will be tried again");
+    core.metrics.backup_ran(false);
+    Some(BackupRun::Failed { at: core.admission.cluster_time(), problem })
+}
+
+async fn back_up(
+    core: &Arc<Core>,
+    scheduled: ScheduledBackups,
+) -> Result<(String, Summary, u64), RunError> {
+    let (archive, keep) = {
+        let row = &scheduled.schedule;
+        let config = &core.config.backup;
+        (place::open_place(config, &row.destination, row.store.as_ref())?, row.keep)
+    };
+    drop(scheduled);
+    let random = random_u64().to_be_bytes();
+    let random = *random.first_chunk().expect("eight bytes have a first four");
+    let name = name::new(name::SCHEDULED, clock::wall_now().0, random);
+    let written = archive.put(&name, source(core)).await.map_err(|error| match error {
+        PutError::Source(error) => error,
+        PutError::Damaged(damage) => RunError::Source(damage.to_string()),
+        PutError::Archive(error) => error.into(),
+    })?;
+    let summary = match written.confirm(|_| ()).await {
+        Ok(summary) => summary,
+        Err(error) => {
+            // Copies that nobody read back must not push good ones out.
+            let _ = archive.delete(&name).await;
+            return Err(error.into());
+        }
+    };
+    let Some(keep) = keep else { return Ok((name, summary, 0)) };
+    if schedule::working(core).is_none() {
+        return Err(RunError::Stopped);
+    }
+    let deleted = match retention::prune(&archive, keep, (&name, &summary)).await {
+        Ok(deleted) => deleted,
+        // The new backup is good all the same.
+        Err(error) => {
+            tracing::warn!(%error, "older scheduled backups were not deleted");
+            0
+        }
+    };
+    Ok((name, summary, deleted))
+}
+
+/// The bytes of a backup, as long as this node leads and serves.
+fn source(core: &Arc<Core>) -> impl Stream<Item = Result<Vec<u8>, RunError>> + use<> {
+    let leader = Arc::clone(core);
+    create(Arc::clone(core), None, Wanted { complete: true, signed: true }).map(move |piece| {
+        if schedule::working(&leader).is_none() {
+            return Err(RunError::Stopped);
+        }
+        match piece {
+            Ok(piece) => Ok(piece.data),
+            Err(status) => Err(RunError::Source(status.message().to_owned())),
+        }
+    })
+}
+
+/// Has the result of an attempt committed; false if the rows kept changing. A node that was sealed
+/// meanwhile records nothing: the next leader finds the backup due.
+async fn record(core: &Core, set: UnixMillis, run: &BackupRun) -> Result<bool, OwnActError> {
+    for _ in 0..limits::DECISIONS_MAX {
+        let Some(secrets) = core.lifecycle.secrets() else { return Ok(true) };
+        let decide = |basis: &model::Basis<'_>| {
+            model::record_backup_run(basis, core.node, set, run).map(Some)
+        };
+        if own_acts::commit(core, secrets, decide).await? == Some(Verdict::Admitted) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

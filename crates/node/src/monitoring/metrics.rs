@@ -1,0 +1,273 @@
+//! Provides `/metrics` (crate prometheus). `docs/metrics.md` has the table of metrics, and a test
+//! compares the two.
+//!
+//! Events are counted when they happen. Present values are read when metrics are requested
+//! ([`Metrics::text`]), from memory only, so that metrics are available even if the disk hangs or
+//! the node is sealed. Labels come from fixed lists and from the membership; none reveals a caller,
+//! a key or a token.
+
+mod bound;
+mod elections;
+mod gauges;
+#[cfg(test)]
+mod interface;
+mod names;
+mod register;
+mod tasks;
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use prometheus::{Encoder as _, Histogram, HistogramVec, IntCounter, IntCounterVec, TextEncoder};
+use strongroom_audit::{Operation, Reason};
+use tonic::Code;
+
+pub(crate) use self::{
+    bound::Bound,
+    elections::watch as watch_elections,
+    gauges::Gauges,
+    names::{is_use, operation_of, operations},
+};
+
+use crate::monitoring::latencies::Latencies;
+
+use self::{
+    names::{SHARE_REASONS, code_name},
+    register::Register,
+    tasks::Tasks,
+};
+
+/// Upper bounds of buckets of times, in seconds: 0.1 ms to 10 s.
+const SECONDS: &[f64] = &[
+    0.0001, 0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 2.0, 5.0,
+    10.0,
+];
+
+/// Upper bounds of buckets of attempts in a batch, up to the maximum.
+const ATTEMPTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];
+
+/// Results of scheduled backups.
+const BACKUP_RESULTS: [&str; 2] = ["failed", "good"];
+
+/// The metrics of a node.
+pub(crate) struct Metrics {
+    register: Register,
+    calls: IntCounterVec,
+    call_seconds: HistogramVec,
+    bound_hits: IntCounterVec,
+    metadata_reads: IntCounterVec,
+    shares_refused: IntCounterVec,
+    proposed_seconds: HistogramVec,
+    /// Attempts that were decided again because they were superseded.
+    pub(crate) superseded: IntCounter,
+    /// Tasks of the schedule.
+    pub(crate) tasks: Tasks,
+    backup_runs: IntCounterVec,
+    /// Calls refused because they had no valid token; these are never committed one by one.
+    pub(crate) unauthenticated: IntCounter,
+    /// Attempts of each batch of the ledger.
+    pub(crate) batch_attempts: Histogram,
+    /// From a batch that this node proposes as leader until it is committed.
+    pub(crate) commit_seconds: Histogram,
+    /// From there until it is applied here.
+    pub(crate) apply_seconds: Histogram,
+    /// Synced writes of the Raft log.
+    pub(crate) log_sync_seconds: Histogram,
+    /// How long uses of keys took in each minute of the last hour.
+    pub(crate) latencies: Latencies,
+    /// New terms since the start.
+    term_changes: IntCounter,
+    /// New leaders since the start, each different from the one before.
+    leader_changes: IntCounter,
+    /// Read when metrics are requested, by one reader at a time.
+    gauges: Mutex<Gauges>,
+}
+
+/// Sets a counter to a number that is counted elsewhere.
+pub(crate) fn count(counter: &IntCounter, number: u64) {
+    counter.reset();
+    counter.inc_by(number);
+}
+
+/// Both results exist from the start.
+fn backup_runs(register: &Register) -> IntCounterVec {
+    let runs = register.counters(
+        "strongroom_backup_runs_total",
+        "Scheduled backups that this node attempted as leader, by result",
+        &["result"],
+    );
+    for result in BACKUP_RESULTS {
+        runs.with_label_values(&[result]);
+    }
+    runs
+}
+
+impl Metrics {
+    /// Registers everything.
+    #[must_use]
+    pub(crate) fn new(version: &str) -> Self {
+        let register = Register::default();
+        #[cfg(target_os = "linux")]
+        register.process();
+        register
+            .gauges(
+                "strongroom_build_info",
+                "Always 1; the labels describe the running program",
+                &["version", "arch", "os", "profile"],
+            )
+            .with_label_values(&[
+                version,
+                std::env::consts::ARCH,
+                std::env::consts::OS,
+                if cfg!(debug_assertions) { "debug" } else { "release" },
+            ])
+            .set(1);
+        let metrics = Self {
+            calls: register.counters(
+                "strongroom_calls_total",
+                "Finished calls, by operation and gRPC code",
+                &["operation", "code"],
+            ),
+            call_seconds: register.histograms(
+                "strongroom_call_duration_seconds",
+                "Time from the headers of a call to its answer, by operation",
+                &["operation"],
+                SECONDS,
+            ),
+            bound_hits: register.counters(
+                "strongroom_bound_hits_total",
+                "Times that a bound of this node was reached, by bound",
+                &["bound"],
+            ),
+            metadata_reads: register.counters(
+                "strongroom_metadata_reads_total",
+                "Reads of metadata, by operation",
+                &["operation"],
+            ),
+            shares_refused: register.counters(
+                "strongroom_shares_refused_total",
+                "Refused shares, by reason",
+                &["reason"],
+            ),
+            proposed_seconds: register.histograms(
+                "strongroom_batch_propose_duration_seconds",
+                "Time from first sending a batch to the leader until it is done, by outcome",
+                &["outcome"],
+                SECONDS,
+            ),
+            superseded: register.counter(
+                "strongroom_attempts_superseded_total",
+                "Attempts that were decided again because their data had changed",
+            ),
+            tasks: Tasks::new(&register),
+            backup_runs: backup_runs(&register),
+            unauthenticated: register.counter(
+                "strongroom_unauthenticated_total",
+                "Calls refused because they had no valid token",
+            ),
+            batch_attempts: register.histogram(
+                "strongroom_ledger_batch_attempts",
+                "Attempts in each batch that this node sent",
+                ATTEMPTS,
+            ),
+            commit_seconds: register.histogram(
+                "strongroom_raft_commit_duration_seconds",
+                "On the leader: time from proposing an entry until a quorum has stored it",
+                SECONDS,
+            ),
+            apply_seconds: register.histogram(
+                "strongroom_raft_apply_duration_seconds",
+                "Time from knowing that entries are committed until they are applied on this node",
+                SECONDS,
+            ),
+            log_sync_seconds: register.histogram(
+                "strongroom_raft_log_sync_duration_seconds",
+                "Synced writes of this node's Raft log",
+                SECONDS,
+            ),
+            term_changes: register.counter(
+                "strongroom_raft_term_changes_total",
+                "New Raft terms that this node saw since its start",
+            ),
+            leader_changes: register.counter(
+                "strongroom_raft_leader_changes_total",
+                "Times that a different node became leader since this node started",
+            ),
+            latencies: Latencies::default(),
+            gauges: Mutex::new(Gauges::new(&register)),
+            register,
+        };
+        // All series exist from the start: a series that begins with its first refusal would show
+        // no increase.
+        for bound in Bound::ALL {
+            metrics.bound_hits.with_label_values(&[bound.name()]);
+        }
+        for reason in SHARE_REASONS {
+            metrics.shares_refused.with_label_values(&[reason.text()]);
+        }
+        metrics
+    }
+
+    /// Counts a call.
+    pub(crate) fn call_ended(&self, operation: &'static str, code: Code, elapsed: Duration) {
+        self.calls.with_label_values(&[operation, code_name(code)]).inc();
+        self.call_seconds.with_label_values(&[operation]).observe(elapsed.as_secs_f64());
+        if is_use(operation) {
+            self.latencies.note(elapsed);
+        }
+    }
+
+    /// Counts a hit of a bound.
+    pub(crate) fn hit(&self, bound: Bound) {
+        self.bound_hits.with_label_values(&[bound.name()]).inc();
+    }
+
+    /// Sets the hits of a bound that are counted elsewhere.
+    pub(crate) fn set_hits(&self, bound: Bound, hits: u64) {
+        count(&self.bound_hits.with_label_values(&[bound.name()]), hits);
+    }
+
+    /// Counts a read of metadata.
+    pub(crate) fn metadata_read(&self, operation: Operation) {
+        self.metadata_reads.with_label_values(&[operation.name()]).inc();
+    }
+
+    /// Counts an attempt of a scheduled backup.
+    pub(crate) fn backup_ran(&self, good: bool) {
+        self.backup_runs.with_label_values(&[BACKUP_RESULTS[usize::from(good)]]).inc();
+    }
+
+    /// Counts a share that was refused.
+    pub(crate) fn share_refused(&self, reason: Reason) {
+        self.shares_refused.with_label_values(&[reason.text()]).inc();
+    }
+
+    /// Counts a batch that is resolved, by the name of its outcome.
+    pub(crate) fn proposed(&self, outcome: &'static str, elapsed: Duration) {
+        self.proposed_seconds.with_label_values(&[outcome]).observe(elapsed.as_secs_f64());
+    }
+
+    /// The text form (Prometheus exposition format 0.0.4), after `fill` has filled in the present
+    /// values.
+    ///
+    /// # Errors
+    ///
+    /// What the encoder reports.
+    pub(crate) fn text(
+        &self,
+        fill: impl FnOnce(&Self, &Gauges),
+    ) -> Result<Vec<u8>, prometheus::Error> {
+        // One reader at a time, so that the series of removed members do not disappear and reappear
+        // within one reading.
+        let families = {
+            let gauges = self.gauges.lock();
+            fill(self, &gauges);
+            self.register.gather()
+        };
+        let mut text = Vec::new();
+        TextEncoder::new().encode(&families, &mut text)?;
+        Ok(text)
+    }
+}

@@ -1,0 +1,128 @@
+//! What a node reports about itself and its cluster.
+
+use strongroom_base::{LogIndex, NodeId, UnixMillis};
+use strongroom_wire::v1::MemberChange;
+
+use crate::{cluster::members, core::Core, seal::lifecycle::Phase};
+
+/// A member, as this node sees it.
+pub(crate) struct MemberView {
+    /// Its id.
+    pub(crate) node: NodeId,
+    /// Its name.
+    pub(crate) name: String,
+    /// Its peer address.
+    pub(crate) address: String,
+    /// False for a learner.
+    pub(crate) voter: bool,
+    /// Its state; `None` if it did not report lately.
+    pub(crate) phase: Option<Phase>,
+    /// Its applied index in its last report.
+    pub(crate) applied: LogIndex,
+    /// Milliseconds since then; 0 for this node.
+    pub(crate) heard_ms_ago: u64,
+    /// Its clock minus this node's, milliseconds.
+    pub(crate) clock_offset_ms: i64,
+    /// How its membership is about to change.
+    pub(crate) change: MemberChange,
+    /// Version of its program; empty: not known.
+    pub(crate) version: String,
+    /// Address at which it serves callers; empty: not known.
+    pub(crate) client_address: String,
+    /// When its certificate expires; 0: not known.
+    pub(crate) certificate_not_after: UnixMillis,
+}
+
+impl MemberView {
+    /// A member of which nothing is known.
+    fn unknown(node: NodeId) -> Self {
+        Self {
+            node,
+            name: String::new(),
+            address: String::new(),
+            voter: false,
+            phase: None,
+            applied: LogIndex(0),
+            heard_ms_ago: 0,
+            clock_offset_ms: 0,
+            change: MemberChange::Unspecified,
+            version: String::new(),
+            client_address: String::new(),
+            certificate_not_after: UnixMillis(0),
+        }
+    }
+}
+
+/// The members, by ascending node id.
+#[must_use]
+pub(crate) fn members(core: &Core) -> Vec<MemberView> {
+    let wanted = members::wanted(core).ok().map(|wanted| wanted.members);
+    let change = |node, voter| match &wanted {
+        Some(wanted) => members::change_of(wanted, node, voter),
+        None => MemberChange::Unspecified,
+    };
+    let mut members: Vec<MemberView> = core
+        .raft
+        .status()
+        .members
+        .into_iter()
+        .map(|status| {
+            let node = status.member.node;
+            let mut view = MemberView {
+                node,
+                name: status.member.name,
+                address: status.member.address,
+                voter: status.settled_voter,
+                change: change(node, status.settled_voter),
+                ..MemberView::unknown(node)
+            };
+            if node == core.node {
+                view.phase = Some(core.lifecycle.phase());
+                view.applied = core.raft.applied();
+                crate::VERSION.clone_into(&mut view.version);
+                view.client_address = core.config.client_address();
+                view.certificate_not_after = core.certificates.not_after();
+            } else if let Some(report) = core.reports.of(node) {
+                let elapsed = report.heard.elapsed().as_millis();
+                view.phase = report.is_fresh().then_some(report.phase);
+                view.applied = report.applied;
+                view.heard_ms_ago = u64::try_from(elapsed).unwrap_or(u64::MAX);
+                view.clock_offset_ms = report.clock_offset_ms;
+                view.version = report.version;
+                view.client_address = report.client_address;
+                view.certificate_not_after = report.certificate_not_after;
+            }
+            view
+        })
+        .collect();
+    // Those that were added and have not been started yet.
+    let wanted = wanted.iter().flat_map(|wanted| wanted.members());
+    for awaited in wanted.map(|member| member.node) {
+        if !members.iter().any(|member| member.node == awaited) {
+            members.push(MemberView {
+                address: core.peers.told(awaited).unwrap_or_default(),
+                change: MemberChange::Awaited,
+                ..MemberView::unknown(awaited)
+            });
+        }
+    }
+    members.sort_by_key(|member| member.node);
+    members
+}
+
+/// Size and root of the audit log; the root as 64 hexadecimal digits.
+#[must_use]
+pub(crate) fn audit(core: &Core) -> (u64, String) {
+    // One view of the state, so that size and root belong together.
+    let view = core.state.latest();
+    let reader = view.reader();
+    let size = strongroom_state::audit_size(&reader).unwrap_or_default();
+    let root = strongroom_state::tree_root(&reader).map(|root| hex(&root)).unwrap_or_default();
+    (size, root)
+}
+
+/// Lower-case hexadecimal digits.
+#[must_use]
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    data_encoding::HEXLOWER.encode(bytes)
+}

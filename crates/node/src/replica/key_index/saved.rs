@@ -1,0 +1,75 @@
+//! Summaries in files, so that a node need not decrypt every key again after a start.
+//!
+//! The file of a zone is encrypted like a row, for a table that does not exist. It has, for each key
+//! by ascending id: id (16) ‖ fingerprint (8) ‖ summary. Nothing depends on it: a file that does not
+//! open is ignored, and a summary counts only while its fingerprint is that of the key's rows.
+
+use std::sync::LazyLock;
+
+use strongroom_base::{KeyId, Revision};
+use strongroom_crypto::{Nonces, RowAddress};
+use strongroom_model::KeySummary;
+use strongroom_storage::{StorageError, SummaryFiles};
+
+use super::{fingerprint::Fingerprint, zone::Entry};
+use crate::{entropy::OsEntropy, seal::lifecycle::Secrets};
+
+/// A smaller zone gets no file: its rows are read as fast.
+const KEYS_MIN: usize = 16;
+/// Rows have tables up to 255.
+const TABLE: u32 = u32::MAX;
+const REVISION: Revision = Revision(1);
+const ENTRY_BYTES: usize = 16 + 8 + KeySummary::BYTES;
+
+/// The keys of a zone as they were at some time; `None` if there is no usable file.
+pub(super) fn load(files: &SummaryFiles, secrets: &Secrets, zone: usize) -> Option<Vec<Entry>> {
+    let (sealed, row_id) = (files.read(zone)?, row_id(zone));
+    let plain = secrets.keyring().open_row(&address(secrets, &row_id), REVISION, &sealed).ok()?;
+    let (entries, rest) = plain.expose().as_chunks::<ENTRY_BYTES>();
+    let mut keys = Vec::with_capacity(entries.len());
+    for entry in entries {
+        keys.push(decode(entry)?);
+    }
+    rest.is_empty().then_some(keys)
+}
+
+/// Replaces the file of a zone.
+pub(super) fn save(
+    files: &SummaryFiles,
+    secrets: &Secrets,
+    zone: usize,
+    keys: &[Entry],
+) -> Result<(), StorageError> {
+    if keys.len() < KEYS_MIN {
+        return files.write(zone, None);
+    }
+    let mut plain = Vec::with_capacity(keys.len() * ENTRY_BYTES);
+    for key in keys {
+        plain.extend(key.id.as_bytes());
+        plain.extend(key.fingerprint.0);
+        plain.extend(key.summary.encode());
+    }
+    let (nonces, row_id) = (Nonces::draw(&mut OsEntropy), row_id(zone));
+    let sealed = secrets.keyring().seal_row(nonces, &address(secrets, &row_id), REVISION, &plain);
+    files.write(zone, Some(&sealed))
+}
+
+fn decode(entry: &[u8; ENTRY_BYTES]) -> Option<Entry> {
+    let (id, rest) = entry.split_first_chunk()?;
+    let (fingerprint, summary) = rest.split_first_chunk()?;
+    Some(Entry {
+        id: KeyId::from_bytes(*id),
+        fingerprint: Fingerprint(*fingerprint),
+        summary: KeySummary::decode(summary.try_into().ok()?)?,
+    })
+}
+
+/// Binds a file to its zone, and to programs that make the same summaries.
+fn row_id(zone: usize) -> Vec<u8> {
+    static ENCODING: LazyLock<Vec<u8>> = LazyLock::new(KeySummary::encoding);
+    [&(zone as u64).to_be_bytes(), ENCODING.as_slice()].concat()
+}
+
+fn address<'a>(secrets: &Secrets, row_id: &'a [u8]) -> RowAddress<'a> {
+    RowAddress { history: secrets.cluster.history, table: TABLE, row_id }
+}

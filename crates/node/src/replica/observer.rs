@@ -1,0 +1,195 @@
+//! What this node does about each applied entry.
+//!
+//! Runs on the state thread, in the order of the log, before the new applied index is published. So
+//! a task that sees the index also sees the effects here.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use strongroom_base::LogIndex;
+use strongroom_format::store::PlainName;
+use strongroom_model::{Cluster, RowId, RowTable};
+use strongroom_raft::{ApplyObserver, MemberLists};
+use strongroom_state::{Applied, BatchRefusal, Outcome, RefusalCause};
+use strongroom_storage::{DataDir, RaftLog, StateDb};
+use tokio::sync::watch;
+
+use crate::{
+    commit::signatures::Signatures,
+    fatal::Fatal,
+    monitoring::metrics::Metrics,
+    replica::{
+        hash_points::HashPoints,
+        key_index::{self, KeyIndex},
+        outcomes::Outcomes,
+        rows::RowCache,
+    },
+    seal::{lifecycle::Lifecycle, unseal, verify::Verification},
+};
+
+/// Notifies the parts of a node of applied entries.
+pub(crate) struct Observer {
+    /// Told which checksum the cluster's version allows.
+    pub(crate) log: RaftLog,
+    /// Told which signature it allows.
+    pub(crate) signatures: Arc<Signatures>,
+    /// The data directory.
+    pub(crate) data: Arc<DataDir>,
+    /// The replicated state.
+    pub(crate) state: StateDb,
+    /// Notified when the cluster is formed, and of new keyrings.
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    /// Receives the list of members.
+    pub(crate) members: MemberLists,
+    /// Notified of changed rows.
+    pub(crate) rows: Arc<RowCache>,
+    /// Notified of changed keys, aliases and tags.
+    pub(crate) key_index: Arc<KeyIndex>,
+    /// Notified of this node's own batches.
+    pub(crate) outcomes: Arc<Outcomes>,
+    /// Notified of hash points.
+    pub(crate) hash_points: Arc<HashPoints>,
+    /// Notified of installed snapshots.
+    pub(crate) verification: Arc<Verification>,
+    /// Receives the size of the audit log.
+    pub(crate) audit_size: watch::Sender<u64>,
+    /// Receives cluster time, in milliseconds.
+    pub(crate) applied_time: Arc<AtomicU64>,
+    /// Receives how long applying takes.
+    pub(crate) metrics: Arc<Metrics>,
+}
+
+impl Observer {
+    /// Uses the formats that every member understands at the cluster's version. The first ones always
+    /// work, so they are used if the version can't be read.
+    pub(crate) fn cluster_changed(&self) {
+        let version = unseal::records(&self.state).map_or(0, |records| records.cluster.version);
+        let is_fast = version >= Cluster::VERSION_WITH_FAST_HASHES;
+        self.log.use_crc(is_fast);
+        self.signatures.use_blake3(is_fast);
+    }
+
+    /// Shares of a seal that was replaced must not stay in memory.
+    fn seal_changed(&self) {
+        let records = unseal::records(&self.state);
+        match records.and_then(|records| unseal::barrier_config(&records)) {
+            Ok(config) => self.lifecycle.reconfigure(&config),
+            Err(error) => tracing::error!(%error, "can't read the seal configuration"),
+        }
+    }
+
+    fn members_changed(&self) {
+        match strongroom_state::plain(&self.state.latest(), PlainName::Members) {
+            Ok(Some(record)) => self.members.learn(&record.value),
+            Ok(None) => {}
+            Err(error) => tracing::error!(%error, "can't read the list of members"),
+        }
+    }
+
+    fn keyring_changed(&self) {
+        match unseal::reopen(&self.lifecycle, &self.state) {
+            Ok(()) => self.rows.clear(),
+            Err(error) => {
+                tracing::error!(%error, "can't open the new keyring; this node seals itself");
+                self.lifecycle.seal();
+                self.rows.clear();
+            }
+        }
+    }
+}
+
+impl Observer {
+    /// If a signed batch of this very boot is refused because it comes from an older boot, the
+    /// cluster has seen a later boot of this node than its own directory knows of. An unsigned
+    /// batch proves nothing, because other nodes can send one in this node's name.
+    fn refused(&self, refusal: &BatchRefusal, proven: bool) {
+        let own = refusal.batch.as_ref().is_some_and(|batch| self.outcomes.is_own(batch));
+        let older = refusal.cause == RefusalCause::OlderBoot;
+        if own && older && proven {
+            Fatal.diverged(&format!(
+                "the data directory {} was put back to an older copy: the cluster has seen a later \
+                 start of this node. Remedy: replace this node: remove it, move its \
+                 data directory aside, and let it join under a new node id",
+                self.data.path().display()
+            ));
+        }
+    }
+}
+
+impl ApplyObserver for Observer {
+    fn applied(&self, index: LogIndex, applied: &Applied) {
+        self.applied_time.store(applied.stamp.0, Ordering::Release);
+        let known = |table: u32, id: &[u8]| {
+            Some((RowTable::from_number(table)?, RowId::from_slice(id).ok()?))
+        };
+        if !applied.rows_changed.is_empty() {
+            let changed = || {
+                let changed = applied.rows_changed.iter();
+                changed.filter_map(|row| known(row.table.into(), &row.row_id))
+            };
+            self.rows.changed(changed());
+            let keys = changed().filter(|(table, _)| key_index::TABLES.contains(table));
+            self.key_index.changed(keys.map(|(_, id)| id));
+        }
+        if applied.plain_changed.contains(&PlainName::Cluster) {
+            self.cluster_changed();
+        }
+        if applied.plain_changed.contains(&PlainName::SealConfig) {
+            self.lifecycle.formed();
+            self.seal_changed();
+        }
+        if applied.plain_changed.contains(&PlainName::Keyring) {
+            self.keyring_changed();
+        }
+        if applied.plain_changed.contains(&PlainName::Members) {
+            self.members_changed();
+        }
+        if applied.records > 0 {
+            let size = applied.first_sequence.0 + applied.records;
+            self.audit_size.send_replace(size);
+        }
+        match &applied.outcome {
+            Outcome::Batch(outcome) => self.outcomes.applied(outcome, applied.proven),
+            Outcome::HashPoint { hash, .. } => self.hash_points.remember(index, *hash),
+            Outcome::Refused(refusal) => {
+                self.refused(refusal, applied.proven);
+                tracing::warn!(%index, ?refusal, "an entry of the Raft log was refused");
+            }
+        }
+    }
+
+    fn installed(&self) {
+        // If it can't be read, the old one stays. Expiries are also guarded at commit.
+        if let Ok(time) = strongroom_state::cluster_time(&self.state.latest()) {
+            self.applied_time.store(time.0, Ordering::Release);
+        }
+        self.rows.clear();
+        self.key_index.forget();
+        self.hash_points.clear();
+        self.verification.installed();
+        self.lifecycle.verify_again();
+        match strongroom_state::plain(&self.state.latest(), PlainName::SealConfig) {
+            Ok(Some(_)) => {
+                self.lifecycle.formed();
+                self.seal_changed();
+            }
+            Ok(None) => {}
+            Err(error) => tracing::error!(%error, "can't read the installed state"),
+        }
+        self.cluster_changed();
+        self.members_changed();
+        if let Ok(size) = strongroom_state::audit_size(&self.state.latest()) {
+            self.audit_size.send_replace(size);
+        }
+        self.keyring_changed();
+    }
+
+    fn published(&self, took: Duration) {
+        self.metrics.apply_seconds.observe(took.as_secs_f64());
+    }
+}

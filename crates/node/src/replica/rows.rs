@@ -1,0 +1,215 @@
+//! Decrypted rows of this node's applied state, with a cache.
+//!
+//! The cache is keyed by (table, row id) and holds the newest version that was read; `apply`
+//! reports every change to it. No release depends on the cache: the guards of each attempt name the
+//! versions that it used, and the replicated state compares them at commit.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use parking_lot::RwLock;
+use quick_cache::{Weighter, sync::Cache};
+use strongroom_base::limits;
+use strongroom_crypto::{Nonces, RowAddress, SecretBytes, TokenSecret};
+use strongroom_format::store::{self, guard::Expect};
+use strongroom_model::{NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
+use strongroom_state::StoredRow;
+use strongroom_storage::StateDb;
+
+use crate::{commit::turns::Patience, seal::lifecycle::Secrets};
+
+type Key = (RowTable, RowId);
+
+/// A row in the cache.
+#[derive(Clone)]
+struct Kept {
+    /// `None`: it does not exist.
+    row: Option<Arc<Opened>>,
+    /// Size of the row as stored.
+    bytes: usize,
+}
+
+/// Rows count by their size, so that the cache's bound limits memory.
+#[derive(Clone)]
+struct BySize;
+
+impl Weighter<Key, Kept> for BySize {
+    fn weight(&self, _: &Key, kept: &Kept) -> u64 {
+        1 + (kept.bytes / limits::ROW_CACHE_UNIT_BYTES) as u64
+    }
+}
+
+/// Decrypted rows of one unsealing.
+pub(crate) struct RowCache {
+    rows: Cache<Key, Kept, BySize>,
+    /// Incremented by each change that `apply` reports. A row that was read before a change is not
+    /// cached after it.
+    changes: RwLock<u64>,
+    hits: AtomicU64,
+    misses: AtomicU64,
+}
+
+impl Default for RowCache {
+    fn default() -> Self {
+        let rows = limits::ROW_CACHE_ROWS_MAX;
+        Self {
+            rows: Cache::with_weighter(rows, rows as u64, BySize),
+            changes: RwLock::new(0),
+            hits: AtomicU64::new(0),
+            misses: AtomicU64::new(0),
+        }
+    }
+}
+
+impl RowCache {
+    /// Drops rows that changed.
+    pub(crate) fn changed(&self, rows: impl Iterator<Item = Key>) {
+        let mut changes = self.changes.write();
+        *changes += 1;
+        for key in rows {
+            self.rows.remove(&key);
+        }
+    }
+
+    /// Drops everything. The rows are wiped when their last borrowers drop them.
+    pub(crate) fn clear(&self) {
+        let mut changes = self.changes.write();
+        *changes += 1;
+        self.rows.clear();
+    }
+
+    /// Drops the rows that guards name, because what was read of them is outdated.
+    pub(crate) fn forget(&self, guards: &[store::Guard]) {
+        for guard in guards {
+            let (table, id) = match &guard.expect {
+                Some(Expect::Row(row)) => (row.table, &row.row_id),
+                Some(Expect::Absent(row)) => (row.table, &row.row_id),
+                _ => continue,
+            };
+            if let (Some(table), Ok(id)) = (RowTable::from_number(table), RowId::from_slice(id)) {
+                self.rows.remove(&(table, id));
+            }
+        }
+    }
+
+    /// Cache hits and misses so far.
+    #[must_use]
+    pub(crate) fn counts(&self) -> (u64, u64) {
+        (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
+    }
+
+    fn keep(&self, seen: u64, key: Key, kept: Kept) {
+        let changes = self.changes.read();
+        if *changes == seen {
+            self.rows.insert(key, kept);
+        }
+    }
+}
+
+/// The rows that one attempt reads, with the secrets that open them.
+pub(crate) struct RowView<'a> {
+    state: &'a StateDb,
+    cache: &'a RowCache,
+    secrets: &'a Secrets,
+    patience: Option<Patience<'a>>,
+}
+
+impl<'a> RowView<'a> {
+    /// A view of `state` under `secrets`.
+    #[must_use]
+    pub(crate) fn new(state: &'a StateDb, cache: &'a RowCache, secrets: &'a Secrets) -> Self {
+        Self { state, cache, secrets, patience: None }
+    }
+
+    /// The same for a decision that a caller waits for.
+    #[must_use]
+    pub(crate) fn awaited(self, patience: Patience<'a>) -> Self {
+        Self { patience: Some(patience), ..self }
+    }
+
+    fn open(&self, table: RowTable, id: &RowId) -> Result<Kept, ReadError> {
+        let failed = |source: Box<dyn std::error::Error + Send + Sync>| ReadError { table, source };
+        let stored = strongroom_state::row(&self.state.latest(), table.number(), id.as_bytes())
+            .map_err(|error| failed(Box::new(error)))?;
+        let Some(stored) = stored else { return Ok(Kept { row: None, bytes: 0 }) };
+        let row = Arc::new(open(self.secrets, table, id.as_bytes(), &stored)?);
+        Ok(Kept { row: Some(row), bytes: stored.value.len() })
+    }
+}
+
+/// Decrypts a stored row, bypassing every cache.
+///
+/// # Errors
+///
+/// [`ReadError`] if it is not encrypted under `secrets` for this place, or can't be decoded.
+pub(crate) fn open(
+    secrets: &Secrets,
+    table: RowTable,
+    row_id: &[u8],
+    stored: &StoredRow,
+) -> Result<Opened, ReadError> {
+    let failed = |source: Box<dyn std::error::Error + Send + Sync>| ReadError { table, source };
+    let revision = stored.revision;
+    let address = RowAddress {
+        history: secrets.cluster.history_of_row(revision),
+        table: table.number(),
+        row_id,
+    };
+    let plain = secrets
+        .keyring()
+        .open_row(&address, revision, &stored.value)
+        .map_err(|error| failed(Box::new(error)))?;
+    let tag = strongroom_crypto::row_tag(&stored.value).map_err(|error| failed(Box::new(error)))?;
+    let row =
+        TypedRow::decode(table, plain.expose()).map_err(|error| ReadError::record(table, error))?;
+    Ok(Opened { revision, tag, row })
+}
+
+impl Rows for RowView<'_> {
+    fn read(&self, table: RowTable, id: &RowId) -> Result<Option<Arc<Opened>>, ReadError> {
+        let key = (table, *id);
+        if let Some(kept) = self.cache.rows.get(&key) {
+            self.cache.hits.fetch_add(1, Ordering::Relaxed);
+            return Ok(kept.row);
+        }
+        self.cache.misses.fetch_add(1, Ordering::Relaxed);
+        let seen = *self.cache.changes.read();
+        let kept = self.open(table, id)?;
+        let row = kept.row.clone();
+        let is_worth_it = match row {
+            // A wrapping key is used once, so it is not cached: it is wiped as soon as its reader drops
+            // it.
+            Some(_) => table != RowTable::ImportParameters,
+            // Callers can name any number of rows that don't exist, but not of these tables.
+            None => matches!(table, RowTable::Roles | RowTable::Grantees),
+        };
+        if is_worth_it {
+            self.cache.keep(seen, key, kept);
+        }
+        Ok(row)
+    }
+
+    fn abandoned(&self) -> bool {
+        self.patience.as_ref().is_some_and(Patience::is_over)
+    }
+}
+
+impl NameIndex for RowView<'_> {
+    fn name(&self, table: RowTable, name: &[u8]) -> RowId {
+        RowId::hashed(self.secrets.keyring().name_row_id(table.number(), name))
+    }
+
+    fn token(&self, token: &TokenSecret) -> RowId {
+        RowId::hashed(self.secrets.keyring().token_row_id(token))
+    }
+
+    fn seal_session(&self, nonces: Nonces, record: &[u8]) -> Vec<u8> {
+        self.secrets.keyring().seal_session(nonces, record)
+    }
+
+    fn open_session(&self, sealed: &[u8]) -> Option<SecretBytes> {
+        self.secrets.keyring().open_session(sealed).ok()
+    }
+}

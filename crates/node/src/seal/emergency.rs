@@ -1,0 +1,222 @@
+//! Emergency access: gathers the shares with which somebody becomes an administrator.
+//!
+//! An operator begins it on one unsealed node, with a token that the new administrator has made. Holders of
+//! shares then enter theirs on the same node, each for this token and name: the id that they give depends on the
+//! token. The threshold of shares must open the keyring, as when a node is unsealed.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use strongroom_audit::Operation;
+use strongroom_barrier::{self as barrier, Share, Step, UnsealProgress};
+use strongroom_base::{ChangeId, SealEpoch, limits};
+use strongroom_crypto::{SecretBytes, TokenSecret};
+use strongroom_model::{self as model, PrincipalName, facts};
+use strongroom_state::Verdict;
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::{
+    cluster::versions,
+    commit::{caller::Caller, errors, own_acts},
+    core::Core,
+    entropy::OsEntropy,
+    seal::{ceremony::NotAccepted, unseal},
+};
+
+/// How long shares can be entered for it.
+const VALID: Duration = Duration::from_secs(3600);
+
+/// What was begun on this node, if anything. Sealing the node forgets it.
+#[derive(Default)]
+pub(crate) struct EmergencyAccess(Mutex<Option<Begun>>);
+
+struct Begun {
+    id: ChangeId,
+    name: PrincipalName,
+    token: TokenSecret,
+    until: Instant,
+    shares: UnsealProgress,
+}
+
+impl EmergencyAccess {
+    /// Forgets it, with the shares entered so far.
+    pub(crate) fn forget(&self) {
+        drop(self.0.lock().take());
+    }
+
+    fn forget_if(&self, id: ChangeId) {
+        drop(self.0.lock().take_if(|begun| begun.id == id));
+    }
+}
+
+/// Begins it; what was begun on this node before is forgotten.
+pub(crate) async fn begin(
+    core: &Arc<Core>,
+    caller: &Caller,
+    request: v1::BeginEmergencyAccessRequest,
+) -> Result<v1::BeginEmergencyAccessResponse, Status> {
+    versions::require_approvals(core)?;
+    let refused = |refusal| errors::refused(&refusal);
+    let name = PrincipalName::new("administrator_name", &request.administrator_name);
+    let name = name.map_err(refused)?;
+    let token = new_token(request.new_token)?;
+    // Whether the name is free is known here only after this.
+    core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
+    let (threshold, epoch) = (config.scheme().threshold(), config.seal_epoch());
+    let id = {
+        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let decided = own_acts::decide_on(core, &secrets, |basis| {
+            model::grant_emergency_access(basis, threshold, &name, &token, &mut OsEntropy)
+        });
+        // The decision was only a rehearsal.
+        drop(decided.map_err(|error| errors::internal(&error))?.map_err(refused)?);
+        let hash = secrets.keyring().token_row_id(&token);
+        ChangeId::from_random(*hash.first_chunk().expect("an HMAC has 32 bytes"))
+    };
+    let shares = UnsealProgress::new(config);
+    let until = Instant::now() + VALID;
+    core.ceremony
+        .record(core, Operation::BeginEmergencyAccess, None, &[facts::seal_epoch(epoch)])
+        .await;
+    tracing::warn!(%id, "emergency access was begun: shares make somebody an administrator");
+    *core.emergency.0.lock() = Some(Begun { id, name, token, until, shares });
+    let forgetful = Arc::downgrade(core);
+    tokio::spawn(async move {
+        tokio::time::sleep(VALID).await;
+        if let Some(core) = forgetful.upgrade() {
+            core.emergency.forget_if(id);
+        }
+    });
+    Ok(v1::BeginEmergencyAccessResponse { access_id: id.to_string(), threshold: threshold.into() })
+}
+
+/// The token in a request, which a client has made.
+///
+/// # Errors
+///
+/// `INVALID_ARGUMENT`.
+pub(crate) fn new_token(text: String) -> Result<TokenSecret, Status> {
+    let text = SecretBytes::take_from(text.into_bytes());
+    let token = std::str::from_utf8(text.expose()).ok();
+    token.and_then(|token| TokenSecret::parse(token).ok()).ok_or_else(|| {
+        errors::invalid_argument("new_token", "must be a token: srt_ and 48 characters")
+    })
+}
+
+/// Takes one share for the access that its holder names.
+pub(crate) async fn submit(
+    core: &Core,
+    caller: &Caller,
+    request: &v1::SubmitEmergencyShareRequest,
+) -> Result<v1::SubmitEmergencyShareResponse, NotAccepted> {
+    let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+    let epoch = secrets.unsealed.config().seal_epoch();
+    drop(secrets);
+    let (progress, threshold, complete) = take(core, epoch, request)?;
+    if let Some((begun, shares)) = complete {
+        grant(core, caller, begun, shares, &request.share).await?;
+        tracing::warn!("emergency access was granted: there is a new administrator");
+    } else {
+        let steps = [facts::progress(progress), facts::threshold(threshold)];
+        core.ceremony.record(core, Operation::SubmitEmergencyShare, None, &steps).await;
+    }
+    Ok(v1::SubmitEmergencyShareResponse {
+        progress: progress.into(),
+        threshold: threshold.into(),
+        granted: progress == threshold,
+    })
+}
+
+/// What was begun, with all its shares.
+type Complete = Option<(Begun, Vec<Share>)>;
+
+/// Adds the share. Returns the number of shares so far, the threshold, and the shares once they are complete.
+fn take(
+    core: &Core,
+    epoch: SealEpoch,
+    request: &v1::SubmitEmergencyShareRequest,
+) -> Result<(u8, u8, Complete), NotAccepted> {
+    let mut present = core.emergency.0.lock();
+    let is_meant = |begun: &&mut Begun| {
+        begun.id.to_string() == request.access_id
+            && begun.name.as_str() == request.administrator_name
+            && Instant::now() < begun.until
+            // Not of shares that a rekey has replaced.
+            && begun.shares.config().seal_epoch() == epoch
+    };
+    let Some(begun) = present.as_mut().filter(is_meant) else {
+        return Err(errors::emergency_access_not_found().into());
+    };
+    let threshold = begun.shares.config().scheme().threshold();
+    match begun.shares.submit_text(&request.share).map_err(NotAccepted::Share)? {
+        Step::NeedShares { missing } => Ok((threshold - missing, threshold, None)),
+        Step::Combine(shares) => {
+            Ok((threshold, threshold, present.take().map(|begun| (begun, shares))))
+        }
+    }
+}
+
+/// Has the new administrator committed. If that fails, the last share can be entered again.
+async fn grant(
+    core: &Core,
+    caller: &Caller,
+    mut begun: Begun,
+    shares: Vec<Share>,
+    last: &str,
+) -> Result<(), Status> {
+    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    let (config, revision) = (begun.shares.config(), records.revisions.keyring);
+    if let Err(error) = barrier::unseal(&shares, config, revision, &records.keyring) {
+        tracing::error!(%error, "enough shares were entered, but they do not open the keyring");
+        return Err(errors::internal(&error));
+    }
+    let granted = commit(core, caller, &begun).await;
+    if granted.is_err()
+        && let Ok(last) = Share::parse(last)
+    {
+        begun.shares.put_back(shares, last.index());
+        core.emergency.0.lock().get_or_insert(begun);
+    }
+    granted
+}
+
+async fn commit(core: &Core, caller: &Caller, begun: &Begun) -> Result<(), Status> {
+    let threshold = begun.shares.config().scheme().threshold();
+    let deadline = caller.deadline().0;
+    for _ in 0..limits::DECISIONS_MAX {
+        core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let mut refused = None;
+        let decide = |basis: &model::Basis<'_>| {
+            let (name, token) = (&begun.name, &begun.token);
+            let decided =
+                model::grant_emergency_access(basis, threshold, name, token, &mut OsEntropy)?;
+            Ok(decided.unwrap_or_else(|refusal| {
+                refused = Some(refusal);
+                None
+            }))
+        };
+        let verdict = own_acts::commit(core, secrets, decide).await;
+        if let Some(refusal) = refused {
+            return Err(errors::refused(&refusal));
+        }
+        match verdict {
+            Ok(None | Some(Verdict::Admitted)) => return Ok(()),
+            Ok(Some(Verdict::Malformed)) => {
+                return Err(errors::fault("a transaction was refused as malformed"));
+            }
+            Ok(Some(_)) => {}
+            Err(error) => {
+                tracing::warn!(%error, "emergency access is not known to be granted");
+                return Err(errors::outcome_unknown());
+            }
+        }
+    }
+    Err(errors::contention())
+}

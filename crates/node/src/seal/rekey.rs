@@ -1,0 +1,323 @@
+//! A rekey: replaces the root key and its shares.
+//!
+//! An operator begins it on one unsealed node. Holders of enough present shares agree, each to this number of shares
+//! and threshold. Then this node makes the new root key and its shares, and gives the shares to who began. Once each
+//! new share was entered, a transaction puts them in force (`in_force`). Until then nothing has changed, and what this
+//! node knows about the rekey may get lost.
+
+mod in_force;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Weak},
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use strongroom_audit::{Fact, Operation};
+use strongroom_barrier::{self as barrier, Rekey, Share, ShareScheme, Step, UnsealProgress};
+use strongroom_base::{ChangeId, SealEpoch};
+use strongroom_model::{self as model, facts};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::{
+    cluster::versions,
+    commit::{caller::Caller, errors},
+    core::Core,
+    entropy::{OsEntropy, random_id},
+    seal::{ceremony::NotAccepted, unseal},
+};
+
+pub(crate) use self::in_force::{expect, prepare};
+
+/// How long shares can be entered in each stage.
+const VALID: Duration = Duration::from_secs(86_400);
+/// Between two looks whether that time is over.
+const LOOK: Duration = Duration::from_secs(600);
+
+/// What was begun on this node, if anything. Sealing the node forgets it.
+#[derive(Default)]
+pub(crate) struct Rekeying(Mutex<Option<Begun>>);
+
+struct Begun {
+    id: ChangeId,
+    /// Digest of the token that gets the new shares.
+    token: [u8; 32],
+    scheme: ShareScheme,
+    until: Instant,
+    stage: Stage,
+}
+
+enum Stage {
+    /// Holders of present shares agree.
+    Agreeing(UnsealProgress),
+    /// The new shares exist; holds the indexes of those that were entered.
+    Proving(Arc<Rekey>, BTreeSet<u8>),
+    /// The new shares are in force.
+    Done(barrier::SealConfig),
+}
+
+impl Rekeying {
+    /// Forgets it, with all shares.
+    pub(crate) fn forget(&self) {
+        drop(self.0.lock().take());
+    }
+
+    fn forget_if(&self, id: ChangeId) {
+        drop(self.0.lock().take_if(|begun| begun.id == id));
+    }
+
+    /// Does something with what was begun, as it is by now.
+    ///
+    /// # Errors
+    ///
+    /// `SEALED`.
+    fn with<R>(
+        &self,
+        core: &Core,
+        work: impl FnOnce(&mut Option<Begun>, &barrier::SealConfig) -> R,
+    ) -> Result<R, Status> {
+        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let present = secrets.unsealed.config().clone();
+        drop(secrets);
+        let mut begun = self.0.lock();
+        if let Some(begun) = begun.as_mut() {
+            begun.look_at(&present);
+        }
+        drop(begun.take_if(|begun| begun.is_over(&present)));
+        Ok(work(&mut begun, &present))
+    }
+}
+
+impl Begun {
+    /// It may have been put in force although its last answer got lost.
+    fn look_at(&mut self, present: &barrier::SealConfig) {
+        if matches!(&self.stage, Stage::Proving(rekey, _) if rekey.config() == present) {
+            self.stage = Stage::Done(present.clone());
+        }
+    }
+
+    /// Whether its time is over, or another rekey was finished meanwhile.
+    fn is_over(&self, present: &barrier::SealConfig) -> bool {
+        let is_overtaken = match &self.stage {
+            Stage::Agreeing(shares) => shares.config() != present,
+            Stage::Proving(rekey, _) => rekey.config().seal_epoch() != present.seal_epoch().next(),
+            Stage::Done(config) => config != present,
+        };
+        is_overtaken || Instant::now() >= self.until
+    }
+
+    fn seal_epoch(&self) -> SealEpoch {
+        match &self.stage {
+            Stage::Agreeing(shares) => shares.config().seal_epoch().next(),
+            Stage::Proving(rekey, _) => rekey.config().seal_epoch(),
+            Stage::Done(config) => config.seal_epoch(),
+        }
+    }
+
+    /// Stage, shares entered, and shares needed.
+    fn progress(&self) -> (v1::RekeyStage, u8, u8) {
+        match &self.stage {
+            Stage::Agreeing(shares) => {
+                let needed = shares.config().scheme().threshold();
+                (v1::RekeyStage::Agreeing, shares.gathered(), needed)
+            }
+            Stage::Proving(_, entered) => {
+                let entered = u8::try_from(entered.len()).expect("at most 255 shares");
+                (v1::RekeyStage::Proving, entered, self.scheme.shares())
+            }
+            Stage::Done(_) => (v1::RekeyStage::Done, self.scheme.shares(), self.scheme.shares()),
+        }
+    }
+
+    fn response(&self, show_shares: bool) -> v1::BeginRekeyResponse {
+        let (stage, progress, needed) = self.progress();
+        let new_shares = match &self.stage {
+            Stage::Proving(rekey, _) if show_shares => rekey.shares(),
+            _ => &[],
+        };
+        let text = |share: &Share| share.expose_text().expose().to_owned();
+        v1::BeginRekeyResponse {
+            rekey_id: self.id.to_string(),
+            stage: stage.into(),
+            progress: progress.into(),
+            needed: needed.into(),
+            new_shares: new_shares.iter().map(text).collect(),
+            seal_epoch: self.seal_epoch().0,
+        }
+    }
+
+    fn facts(&self) -> [Fact; 3] {
+        let (shares, threshold) = (self.scheme.shares(), self.scheme.threshold());
+        [facts::seal_epoch(self.seal_epoch()), facts::shares(shares), facts::threshold(threshold)]
+    }
+}
+
+fn scheme(shares: u32, threshold: u32) -> Result<ShareScheme, Status> {
+    ShareScheme::new(shares, threshold).map_err(|error| {
+        let field = if (1..=255).contains(&shares) { "threshold" } else { "shares" };
+        errors::invalid_argument(field, &format!("is not possible: {error}"))
+    })
+}
+
+/// Begins a rekey, or tells how far the one with the same token is.
+pub(crate) async fn begin(
+    core: &Arc<Core>,
+    caller: &Caller,
+    request: &v1::BeginRekeyRequest,
+) -> Result<v1::BeginRekeyResponse, Status> {
+    let scheme = scheme(request.shares, request.threshold)?;
+    let token = model::rekey_token_digest(&request.rekey_token);
+    let token = token.map_err(|refusal| errors::refused(&refusal))?;
+    versions::require_rekey(core)?;
+    core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let (response, told, new) = core.rekeying.with(core, |present, config| {
+        if let Some(begun) = present.as_ref() {
+            if begun.token == token && begun.scheme == scheme {
+                let response = begun.response(request.show_shares);
+                let told = (!response.new_shares.is_empty()).then(|| begun.facts());
+                return Ok((response, told, None));
+            }
+            if !matches!(begun.stage, Stage::Done(_)) && !request.discard_other {
+                return Err(under_way(begun));
+            }
+        }
+        let begun = Begun {
+            id: ChangeId::from_random(random_id()),
+            token,
+            scheme,
+            until: Instant::now() + VALID,
+            stage: Stage::Agreeing(UnsealProgress::new(config.clone())),
+        };
+        let (response, told, id) = (begun.response(false), begun.facts(), begun.id);
+        *present = Some(begun);
+        Ok((response, Some(told), Some(id)))
+    })??;
+    if let Some(told) = told {
+        core.ceremony.record(core, Operation::BeginRekey, None, &told).await;
+    }
+    if let Some(id) = new {
+        tracing::warn!(%id, "a rekey was begun: holders of shares can replace the root key");
+        tokio::spawn(forget_in_time(Arc::downgrade(core), id));
+    }
+    Ok(response)
+}
+
+fn under_way(begun: &Begun) -> Status {
+    let (shares, threshold) = (begun.scheme.shares(), begun.scheme.threshold());
+    errors::precondition(
+        "REKEY_UNDER_WAY",
+        format!(
+            "another rekey is under way on this node ({shares} new shares, threshold {threshold}), with another token \
+             or other numbers. Continue that one, or discard it"
+        ),
+    )
+}
+
+async fn forget_in_time(core: Weak<Core>, id: ChangeId) {
+    loop {
+        tokio::time::sleep(LOOK).await;
+        let Some(core) = core.upgrade() else { return };
+        let mut begun = core.rekeying.0.lock();
+        if begun.as_ref().is_none_or(|begun| begun.id != id) {
+            return;
+        }
+        drop(begun.take_if(|begun| Instant::now() >= begun.until));
+    }
+}
+
+/// Takes one share, present or new.
+pub(crate) async fn submit(
+    core: &Core,
+    caller: &Caller,
+    request: &v1::SubmitRekeyShareRequest,
+) -> Result<v1::SubmitRekeyShareResponse, NotAccepted> {
+    let scheme = scheme(request.shares, request.threshold)?;
+    let id = request.rekey_id.parse::<ChangeId>().ok();
+    let taken = core.rekeying.with(core, |present, _| {
+        let meant = present.as_mut().filter(|it| Some(it.id) == id && it.scheme == scheme);
+        let begun = meant.ok_or_else(errors::rekey_not_found)?;
+        let taken = take(core, begun, &request.share)?;
+        Ok::<_, NotAccepted>((taken, begun.progress(), begun.id))
+    })?;
+    let ((told, complete), (mut stage, mut progress, needed), id) = taken?;
+    core.ceremony.record(core, Operation::SubmitRekeyShare, None, &told).await;
+    if let Some(rekey) = complete {
+        in_force::put(core, caller, id, &rekey).await?;
+        (stage, progress) = (v1::RekeyStage::Done, needed);
+    }
+    Ok(v1::SubmitRekeyShareResponse {
+        stage: stage.into(),
+        progress: progress.into(),
+        needed: needed.into(),
+    })
+}
+
+/// What to record about a share, and the rekey if this was the last share that it needed.
+type Taken = ([Fact; 2], Option<Arc<Rekey>>);
+
+fn take(core: &Core, begun: &mut Begun, text: &str) -> Result<Taken, NotAccepted> {
+    let refused = NotAccepted::Share;
+    let (index, epoch, complete) = match &mut begun.stage {
+        Stage::Agreeing(shares) => {
+            let epoch = shares.config().seal_epoch();
+            let index = Share::parse(text).map_err(|error| refused(error.into()))?.index();
+            if let Step::Combine(given) = shares.submit_text(text).map_err(refused)? {
+                match agreed(core, shares.config(), &given, begun.scheme) {
+                    Ok(rekey) => {
+                        begun.stage = Stage::Proving(Arc::new(rekey), BTreeSet::new());
+                        begun.until = Instant::now() + VALID;
+                    }
+                    Err(status) => {
+                        shares.put_back(given, index);
+                        return Err(status.into());
+                    }
+                }
+            }
+            (index, epoch, None)
+        }
+        // A share that was entered before may be repeated: its answer may have been lost.
+        Stage::Proving(rekey, entered) => {
+            let epoch = rekey.config().seal_epoch();
+            if Share::parse(text).is_ok_and(|share| share.seal_epoch() < epoch) {
+                return Err(present_share().into());
+            }
+            let index = rekey.config().check_text(text).map_err(refused)?;
+            entered.insert(index);
+            let is_complete = entered.len() == usize::from(begun.scheme.shares());
+            (index, epoch, is_complete.then(|| Arc::clone(rekey)))
+        }
+        Stage::Done(config) => {
+            (config.check_text(text).map_err(refused)?, config.seal_epoch(), None)
+        }
+    };
+    Ok(([facts::share_index(index), facts::seal_epoch(epoch)], complete))
+}
+
+fn present_share() -> Status {
+    errors::share_refused(
+        "SHARE_OLD_EPOCH",
+        "this is one of the present shares, and enough of their holders have agreed. Keep it: it is valid until every \
+         new share was entered. Enter a new one"
+            .to_owned(),
+    )
+}
+
+/// The new root key, once the present shares have opened the keyring.
+fn agreed(
+    core: &Core,
+    config: &barrier::SealConfig,
+    shares: &[Share],
+    scheme: ShareScheme,
+) -> Result<Rekey, Status> {
+    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    barrier::unseal(shares, config, records.revisions.keyring, &records.keyring).map_err(
+        |error| {
+            tracing::error!(%error, "enough shares were entered, but they do not open the keyring");
+            errors::internal(&error)
+        },
+    )?;
+    tracing::warn!("holders of enough shares have agreed to a rekey: there are new shares");
+    Ok(Rekey::new(config, scheme, &mut OsEntropy))
+}

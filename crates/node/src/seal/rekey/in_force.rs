@@ -1,0 +1,196 @@
+//! Puts a new root key in force.
+//!
+//! The other unsealed members get it before the transaction that replaces the present one. So they open the keyring's
+//! new record, and go on serving. It is never stored for them, because old shares open old records of the keyring.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use strongroom_barrier::{Nonces, Rekey};
+use strongroom_base::{ChangeId, NodeId, RequestId, SealEpoch, limits};
+use strongroom_crypto::{TransferKey, seal_transfer};
+use strongroom_model::{self as model, SealConfig};
+use strongroom_raft::PeerPool;
+use strongroom_state::Verdict;
+use strongroom_wire::peer;
+use tonic::{Code, Status};
+
+use crate::{
+    cluster::peers,
+    commit::{
+        caller::Caller,
+        errors,
+        own_acts::{self, OwnActError},
+    },
+    core::Core,
+    entropy::{OsEntropy, random_id},
+    seal::{lifecycle::Secrets, unseal},
+};
+
+/// What key pairs for a root key are used for.
+const HANDOVER: &[u8] = b"root key";
+/// How long another member may take for the new root key. Shorter than its last report is believed: so a member that
+/// hangs is noticed, and the rekey waits.
+const PATIENCE: Duration = Duration::from_millis(1500);
+
+/// Commits the new root key. If that fails, any new share can be entered again.
+pub(super) async fn put(
+    core: &Core,
+    caller: &Caller,
+    id: ChangeId,
+    rekey: &Rekey,
+) -> Result<(), Status> {
+    let deadline = caller.deadline().0;
+    for _ in 0..limits::DECISIONS_MAX {
+        core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+        let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+        if records.seal.share_digests == rekey.config().share_digests() {
+            tracing::warn!(seal_epoch = records.seal.seal_epoch.0, "the root key was replaced");
+            return Ok(());
+        }
+        if records.seal.seal_epoch.next() != rekey.config().seal_epoch() {
+            core.rekeying.forget_if(id);
+            return Err(errors::rekey_overtaken());
+        }
+        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        hand_over(core, &secrets, rekey).await?;
+        core.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
+        match commit(core, secrets, &records, rekey).await {
+            Ok(Some(Verdict::Malformed)) => {
+                return Err(errors::fault("a transaction was refused as malformed"));
+            }
+            // The next look at the records tells.
+            Ok(_) => {}
+            Err(error) => {
+                tracing::warn!(%error, "a rekey is not known to be complete");
+                return Err(errors::outcome_unknown());
+            }
+        }
+    }
+    Err(errors::contention())
+}
+
+async fn commit(
+    core: &Core,
+    secrets: Arc<Secrets>,
+    present: &unseal::Records,
+    rekey: &Rekey,
+) -> Result<Option<Verdict>, OwnActError> {
+    let (config, scheme) = (rekey.config(), rekey.config().scheme());
+    let next = SealConfig {
+        seal_epoch: config.seal_epoch(),
+        shares: scheme.shares(),
+        threshold: scheme.threshold(),
+        share_digests: config.share_digests().to_vec(),
+        init_token: present.seal.init_token,
+    };
+    let held = Arc::clone(&secrets);
+    let decide = |basis: &model::Basis<'_>| {
+        let wrap = |revision| rekey.wrap(held.keyring(), revision, Nonces::draw(&mut OsEntropy));
+        match model::replace_root_key(basis, present.revisions.seal_config, &next, wrap) {
+            Ok(decision) => Ok(Some(decision)),
+            Err(error) => {
+                tracing::error!(%error, "the new shares do not open the new record of the keyring");
+                Ok(None)
+            }
+        }
+    };
+    let committed = own_acts::commit(core, secrets, decide);
+    committed.await
+}
+
+/// Gives the new root key to all other unsealed members: any that lacked it would seal itself.
+async fn hand_over(core: &Core, secrets: &Secrets, rekey: &Rekey) -> Result<(), Status> {
+    let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
+    let mut calls = tokio::task::JoinSet::new();
+    for node in core.peers.nodes() {
+        let nonces = Nonces::draw(&mut OsEntropy);
+        let sealed = secrets.keyring().seal_root_key(nonces, cluster, epoch, rekey.root());
+        let peers = core.peers.clone();
+        calls.spawn(async move {
+            let answer = tokio::time::timeout(PATIENCE, give(&peers, node, epoch, &sealed)).await;
+            (node, answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))))
+        });
+    }
+    while let Some(answer) = calls.join_next().await {
+        if let Ok((node, Err(status))) = answer {
+            require_sealed(core, node, &status)?;
+        }
+    }
+    Ok(())
+}
+
+/// Gives the sealed root key to one member, under a key that both have for this only. So a recorded connection never
+/// tells it, not even to somebody who has the keyring.
+async fn give(
+    peers: &PeerPool,
+    node: NodeId,
+    epoch: SealEpoch,
+    sealed: &[u8],
+) -> Result<(), Status> {
+    let mut client = peers::node_client(peers, node)?;
+    let prepared = client.prepare_root_key(peer::PrepareRootKeyRequest {}).await?.into_inner();
+    let nonces = Nonces::draw(&mut OsEntropy);
+    let sealed = seal_transfer(&prepared.public_key, nonces, HANDOVER, sealed);
+    let sealed = sealed.map_err(|_| Status::internal("the member sent no public key"))?.into();
+    let (seal_epoch, transfer_id) = (epoch.0, prepared.transfer_id);
+    client.take_root_key(peer::TakeRootKeyRequest { seal_epoch, transfer_id, sealed }).await?;
+    Ok(())
+}
+
+/// A member that did not take the root key must be one that does not need it.
+fn require_sealed(core: &Core, node: NodeId, status: &Status) -> Result<(), Status> {
+    let report = core.reports.of(node).filter(|report| report.is_fresh());
+    let is_sealed = status.code() == Code::FailedPrecondition
+        || report.is_none_or(|report| !report.phase.has_secrets());
+    if is_sealed {
+        tracing::warn!(%node, "a member is sealed or does not answer: it will need the new shares");
+        return Ok(());
+    }
+    tracing::warn!(%node, %status, "an unsealed member did not take the new root key");
+    Err(errors::unavailable(
+        "REKEY_NOT_TAKEN",
+        format!(
+            "node {node} is unsealed, but did not take the new root key; nothing has changed. Check its log and its \
+             version, then enter any new share again"
+        ),
+    ))
+}
+
+/// Makes a key pair with which another member can give this one a root key.
+///
+/// # Errors
+///
+/// This node is sealed.
+pub(crate) fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Status> {
+    if core.lifecycle.secrets().is_none() {
+        return Err(Status::failed_precondition("this node is sealed"));
+    }
+    let (id, key) = (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));
+    let public_key = key.public_key().to_vec().into();
+    core.transfers.keep(id, key, Instant::now());
+    Ok(peer::PrepareRootKeyResponse { transfer_id: id.to_string(), public_key })
+}
+
+/// Another member is about to replace the root key by this one.
+///
+/// # Errors
+///
+/// This node is sealed, or the sender was.
+pub(crate) fn expect(core: &Core, request: &peer::TakeRootKeyRequest) -> Result<(), Status> {
+    let Some(secrets) = core.lifecycle.secrets() else {
+        return Err(Status::failed_precondition("this node is sealed"));
+    };
+    let (cluster, epoch) = (secrets.unsealed.config().cluster(), SealEpoch(request.seal_epoch));
+    let id = request.transfer_id.parse().ok();
+    let key = id.and_then(|id| core.transfers.take(id, Instant::now()));
+    let sealed = key.and_then(|key| key.open(HANDOVER, &request.sealed).ok());
+    let root = sealed
+        .and_then(|sealed| secrets.keyring().open_root_key(cluster, epoch, sealed.expose()).ok());
+    let root =
+        root.ok_or_else(|| Status::invalid_argument("this is no root key of the cluster"))?;
+    core.lifecycle.expect_root(epoch, root);
+    Ok(())
+}

@@ -1,0 +1,282 @@
+//! From shares to serving.
+//!
+//! The last share restores the root key, which opens the keyring: the node has its secrets. Before
+//! it serves, it does four things. It catches up with what a quorum acknowledged. It opens the
+//! keyring as of then. It compares its state hash with a majority. It commits the record of its
+//! unsealing. The first such record also has the mark that ends the time in which `init` may be
+//! repeated.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use strongroom_barrier as barrier;
+use strongroom_base::{Plant, Revision, planted};
+use strongroom_format::store::PlainName;
+use strongroom_model::{self as model, Cluster, PlainRevisions, SealConfig};
+use strongroom_state::{TablesError, Verdict};
+use strongroom_storage::StateDb;
+
+use crate::{
+    commit::{
+        ledger::{Attempt, Settled},
+        record,
+    },
+    core::Core,
+    seal::{
+        lifecycle::{Lifecycle, Phase, Secrets},
+        verify,
+    },
+};
+
+/// Between two attempts to complete an unsealing.
+const PAUSE: Duration = Duration::from_millis(200);
+/// How long a seal waits for calls that still use the secrets.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// One attempt takes at most this long.
+const ATTEMPT: Duration = Duration::from_secs(10);
+
+/// Why the plain records can't be used.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub(crate) enum RecordsError {
+    /// They can't be read.
+    #[error(transparent)]
+    Tables(#[from] TablesError),
+    /// They can't be decoded.
+    #[error(transparent)]
+    Record(#[from] model::RecordError),
+    /// A required record is missing.
+    #[error("the cluster is not formed")]
+    NotFormed,
+    /// The keyring does not open under the root key that this node holds.
+    #[error(transparent)]
+    Keyring(#[from] barrier::KeyringError),
+    /// The seal's configuration contradicts itself.
+    #[error(transparent)]
+    Config(#[from] barrier::ConfigError),
+    /// The root key changed: the shares that were entered here are old.
+    #[error("the cluster's root key differs from the one that this node was unsealed with")]
+    OtherRoot,
+}
+
+/// The plain records of a formed cluster, as of this node's applied state.
+pub(crate) struct Records {
+    /// The cluster.
+    pub(crate) cluster: Cluster,
+    /// The seal.
+    pub(crate) seal: SealConfig,
+    /// The keyring, wrapped.
+    pub(crate) keyring: Vec<u8>,
+    /// Revisions of all of them.
+    pub(crate) revisions: PlainRevisions,
+}
+
+/// Reads the plain records.
+///
+/// # Errors
+///
+/// [`RecordsError::NotFormed`] before `init`.
+pub(crate) fn records(state: &StateDb) -> Result<Records, RecordsError> {
+    // One view of the state, because the records change together.
+    let view = state.latest();
+    let reader = view.reader();
+    let required = |name| strongroom_state::plain(&reader, name)?.ok_or(RecordsError::NotFormed);
+    let cluster = required(PlainName::Cluster)?;
+    let seal = required(PlainName::SealConfig)?;
+    let keyring = required(PlainName::Keyring)?;
+    Ok(Records {
+        revisions: revisions(&reader)?,
+        cluster: Cluster::decode(&cluster.value)?,
+        seal: SealConfig::decode(&seal.value)?,
+        keyring: keyring.value,
+    })
+}
+
+/// Revisions of the plain records.
+///
+/// # Errors
+///
+/// What the tables report.
+pub(crate) fn revisions(
+    reader: &impl strongroom_state::TablesReader,
+) -> Result<PlainRevisions, TablesError> {
+    let of = |name| -> Result<Revision, TablesError> {
+        let record = strongroom_state::plain(reader, name)?;
+        Ok(record.map_or(Revision::ABSENT, |record| record.revision))
+    };
+    Ok(PlainRevisions {
+        cluster: of(PlainName::Cluster)?,
+        seal_config: of(PlainName::SealConfig)?,
+        keyring: of(PlainName::Keyring)?,
+        unseal_mark: of(PlainName::UnsealMark)?,
+    })
+}
+
+/// The seal's configuration, as a type of the barrier.
+///
+/// # Errors
+///
+/// [`RecordsError::Config`] if the record contradicts itself.
+pub(crate) fn barrier_config(records: &Records) -> Result<barrier::SealConfig, RecordsError> {
+    Ok(barrier::SealConfig::new(
+        records.cluster.id,
+        records.seal.seal_epoch,
+        records.seal.shares.into(),
+        records.seal.threshold.into(),
+        records.seal.share_digests.clone(),
+    )?)
+}
+
+/// Opens the keyring of the applied state again, under the root key that the node holds; does
+/// nothing on a sealed node.
+///
+/// # Errors
+///
+/// [`RecordsError`] if that is not possible: the node has to seal itself.
+pub(crate) fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError> {
+    let Some(present) = lifecycle.secrets() else { return Ok(()) };
+    let records = records(state)?;
+    let revision = records.revisions.keyring;
+    let unsealed = if records.seal.seal_epoch != present.unsealed.config().seal_epoch() {
+        let config = barrier_config(&records)?;
+        lifecycle
+            .under_expected_root(&config, revision, &records.keyring)
+            .ok_or(RecordsError::OtherRoot)?
+    } else if revision == present.keyring_revision() {
+        return Ok(());
+    } else {
+        present.unsealed.renewed(revision, &records.keyring)?
+    };
+    let (cluster, generation) = (records.cluster, present.generation);
+    lifecycle.replace(Secrets { unsealed, cluster, generation });
+    Ok(())
+}
+
+/// Brings a node that has its secrets to serving, however long it waits for a quorum; ends if the
+/// node is sealed before.
+pub(crate) async fn complete(core: Arc<Core>) {
+    let mut phases = core.lifecycle.watch();
+    let Some(generation) = core.lifecycle.secrets().map(|secrets| secrets.generation) else {
+        return;
+    };
+    tokio::select! {
+        () = drive(&core, generation) => {}
+        _ = phases.wait_for(|phase| !phase.has_secrets()) => {
+            tracing::info!("sealed before the unsealing was complete");
+        }
+    }
+}
+
+async fn drive(core: &Core, generation: u64) {
+    loop {
+        // An earlier seal may have closed the ledger after this function began.
+        core.ledger.open();
+        let deadline = std::time::Instant::now() + ATTEMPT;
+        if core.reads.wait(deadline).await.is_err() {
+            tokio::time::sleep(PAUSE).await;
+            continue;
+        }
+        verify::compared(core).await;
+        // If only the state had to be compared again, the record exists already.
+        if core.unseal_recorded.load(Ordering::Acquire) == generation {
+            break;
+        }
+        match commit_record(core).await {
+            Ok(true) => {
+                core.unseal_recorded.store(generation, Ordering::Release);
+                break;
+            }
+            Ok(false) => {}
+            Err(error) => tracing::error!(%error, "can't record the unsealing in the audit log"),
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+    let verification = Arc::clone(&core.verification);
+    if core.lifecycle.verified(generation, || verification.is_compared()) {
+        tracing::info!("this node is unsealed and serves");
+    }
+}
+
+/// Commits the record of the unsealing; false: to be tried again.
+async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
+    // Hold no secrets while waiting for a quorum.
+    let keyring = core.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
+    let applied = core.raft.applied();
+    let records = records(&core.state)?;
+    if keyring != Some(records.revisions.keyring) {
+        return Ok(false);
+    }
+    let decision = model::complete_unseal(applied, &records.revisions, &records.seal);
+    let circumstances = record::circumstances(core, None);
+    let encoded = model::encode_leaf_only(&decision, &circumstances, None);
+    let Ok(model::Encoded { transaction, guards }) = encoded else { return Ok(false) };
+    let deadline = std::time::Instant::now() + ATTEMPT;
+    let settled = core.ledger.commit(Attempt { transaction, guards, deadline }).await;
+    Ok(matches!(settled, Settled::Verdict { verdict: Verdict::Admitted, .. }))
+}
+
+/// Completes an unsealing again whenever the state has to be compared again.
+pub(crate) async fn watch(core: Arc<Core>) {
+    let mut phases = core.lifecycle.watch();
+    loop {
+        if phases.wait_for(|phase| *phase == Phase::Verifying).await.is_err() {
+            return;
+        }
+        complete(Arc::clone(&core)).await;
+        // If the node serves by now, or was sealed, the loop waits for the next change of phase.
+        if core.lifecycle.phase() == Phase::Verifying {
+            tokio::time::sleep(PAUSE).await;
+        }
+    }
+}
+
+/// Seals this node at once: takes away its secrets and the shares entered into it, the attempts in
+/// the ledger, and the decrypted rows. Returns whether there were secrets. Tasks that still use
+/// them drop them soon ([`wiped`]).
+pub(crate) fn seal(core: &Core) -> bool {
+    if planted(Plant::UnsealedAfterSeal) {
+        return true;
+    }
+    let sealed = core.lifecycle.seal();
+    put_down(core);
+    sealed
+}
+
+/// Wipes the shares entered into this node. If they were complete and it does not serve yet, that
+/// seals it again; returns whether it did.
+pub(crate) fn reset(core: &Core) -> bool {
+    let sealed = core.lifecycle.reset();
+    if sealed {
+        put_down(core);
+    }
+    sealed
+}
+
+/// After the secrets were taken away: answers the attempts that wait in the ledger, and drops the
+/// decrypted rows and the shares entered for emergency access.
+pub(crate) fn put_down(core: &Core) {
+    core.ledger.close();
+    core.emergency.forget();
+    core.rekeying.forget();
+    core.transfers.forget();
+    core.rows.clear();
+    // The node may be unsealed again already. Then its ledger was opened before this closed it, and
+    // must be opened here, because no other task will.
+    if core.lifecycle.phase().has_secrets() {
+        core.ledger.open();
+    }
+}
+
+/// Waits, for a bounded time, until all tasks have dropped the secrets that were taken away;
+/// returns whether all of them are wiped.
+pub(crate) async fn wiped(core: &Core) -> bool {
+    let wiped = core.lifecycle.wiped(PATIENCE).await;
+    if !wiped {
+        tracing::error!(patience = ?PATIENCE, "calls in progress still hold secrets after sealing");
+    }
+    // A row that was read just before the secrets were taken away may have been cached after.
+    core.rows.clear();
+    wiped
+}

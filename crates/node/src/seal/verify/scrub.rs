@@ -1,0 +1,169 @@
+//! Recomputes what is kept about the state from the state itself, whenever necessary. Ends the
+//! process if the two contradict each other.
+
+use std::{
+    num::NonZero,
+    sync::Arc,
+    thread::{self, available_parallelism},
+    time::Instant,
+};
+
+use strongroom_base::is_planted;
+use strongroom_crypto::Entropy as _;
+use strongroom_state::{
+    Entry, Order, RowsPart, ScrubReport, Table, TablesError, TablesReader, Visit,
+};
+use strongroom_storage::StateReader;
+use tokio::sync::oneshot;
+
+use super::Known;
+use crate::{core::Core, entropy::OsEntropy, replica::key_index::ZoneFingerprints};
+
+/// Maximum number of threads that sum up rows.
+const THREADS_MAX: usize = 8;
+/// Priority of the thread that checks the audit log, of 0 to 19: calls go first.
+const NICE: i32 = 10;
+
+/// Entries between two checks whether the node ends: all threads share that variable.
+const LOOK: usize = 1024;
+
+/// The state as of one moment. Reading stops when the node ends, because a reading thread must not
+/// outlive the database.
+struct Subject<'a> {
+    reader: &'a StateReader<'a>,
+    core: &'a Core,
+}
+
+impl TablesReader for Subject<'_> {
+    fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>, TablesError> {
+        self.reader.get(table, key)
+    }
+
+    fn range(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: Option<&[u8]>,
+        order: Order,
+        limit: usize,
+    ) -> Result<Vec<Entry>, TablesError> {
+        self.reader.range(table, from, to, order, limit)
+    }
+
+    fn walk(
+        &self,
+        table: Table,
+        from: &[u8],
+        to: Option<&[u8]>,
+        visit: &mut Visit<'_>,
+    ) -> Result<(), TablesError> {
+        let mut passed = 0_usize;
+        self.reader.walk(table, from, to, &mut |key, value| {
+            passed += 1;
+            if passed.is_multiple_of(LOOK) && self.core.is_draining() {
+                return Err(TablesError::database("the node ends"));
+            }
+            visit(key, value)
+        })
+    }
+}
+
+/// Recomputes rows and plain records, on all processors, because the node only answers uses
+/// until this is done.
+pub(crate) async fn scrub_rows(core: Arc<Core>) {
+    loop {
+        let due = core.verification.until(|known| !known.is_scrubbed()).await;
+        core.key_index.scrub_begins();
+        if !run(&core, "rows", rows).await {
+            return;
+        }
+        core.verification.0.send_modify(|known| known.rows = due.present);
+    }
+}
+
+/// Checks the audit log, while the node serves.
+pub(crate) async fn scrub_audit(core: Arc<Core>) {
+    loop {
+        let is_due = |known: Known| known.is_scrubbed() && !known.is_audited();
+        let due = core.verification.until(is_due).await;
+        if !run(&core, "audit log", audit).await {
+            return;
+        }
+        core.verification.0.send_modify(|known| known.audit = due.present);
+    }
+}
+
+fn rows(state: &Subject<'_>) -> Result<ScrubReport, TablesError> {
+    let threads = available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
+    let parts = u8::try_from(threads).expect("threads are few");
+    let summed = thread::scope(|scope| {
+        let threads: Vec<_> =
+            (0..parts).map(|part| scope.spawn(move || sum(state, part, parts))).collect();
+        let ended = threads.into_iter().map(|thread| thread.join().expect("sums don't panic"));
+        ended.collect::<Result<Vec<_>, _>>()
+    })?;
+    let (summed, zones): (Vec<_>, Vec<_>) = summed.into_iter().unzip();
+    state.core.key_index.scrub_found(&zones);
+    strongroom_state::scrub_summed_rows(state, summed)
+}
+
+/// Sums up one part of the rows, for the state hash and for the index of keys.
+fn sum(
+    state: &Subject<'_>,
+    part: u8,
+    parts: u8,
+) -> Result<(RowsPart, ZoneFingerprints), TablesError> {
+    let mut zones = ZoneFingerprints::default();
+    let rows = strongroom_state::sum_rows(state, part, parts, |key, row| zones.see(key, row))?;
+    Ok((rows, zones))
+}
+
+fn audit(state: &Subject<'_>) -> Result<ScrubReport, TablesError> {
+    // This applies only to this thread. If the system refuses, the thread runs at normal priority.
+    let _ = rustix::process::setpriority_process(None, NICE);
+    let mut secret = [0; 32];
+    OsEntropy.fill(&mut secret);
+    strongroom_state::scrub_audit_quickly(state, &secret)
+}
+
+/// Runs a scrub on a separate thread; false if the node ends.
+async fn run(
+    core: &Arc<Core>,
+    what: &'static str,
+    scrub: fn(&Subject<'_>) -> Result<ScrubReport, TablesError>,
+) -> bool {
+    let begin = Instant::now();
+    let (done, report) = oneshot::channel();
+    let reading = Arc::clone(core);
+    let started = thread::Builder::new().name("scrub".to_owned()).spawn(move || {
+        let core = &*reading;
+        let report = core.state.read(|reader| scrub(&Subject { reader, core }));
+        // The receiver is gone if the node ends.
+        let _ = done.send(report);
+    });
+    if let Err(error) = started {
+        core.fatal.part_ended("the check of the state", &error.to_string());
+    }
+    match report.await {
+        Ok(Ok(report)) if report.is_clean() || is_planted() => {
+            tracing::info!(
+                what,
+                rows = report.rows,
+                records = report.records,
+                elapsed_ms = begin.elapsed().as_millis(),
+                "the state is consistent"
+            );
+            true
+        }
+        Ok(Ok(report)) => core.fatal.diverged(&format!(
+            "the state in {} is inconsistent: {report}; its files were changed from outside, or \
+             the disk is failing. Remedy: replace this node: remove it, move its data directory \
+             aside, and let it join under a new node id",
+            core.data.path().display()
+        )),
+        _ if core.is_draining() => false,
+        Ok(Err(error @ TablesError::Damaged { .. })) => core.fatal.diverged(&error.to_string()),
+        Ok(Err(error)) => core.fatal.storage(&error),
+        Err(_) => core.fatal.diverged("checking the state panicked"),
+    }
+}
