@@ -12,3 +12,62 @@ pub(crate) mod proposer;
 pub(crate) mod record;
 pub(crate) mod signatures;
 pub(crate) mod turns;
+
+use std::sync::Arc;
+
+use strongroom_base::limits;
+
+use self::{
+    admission::Admission,
+    callers::{Callers, Rates},
+    denials::DenialLimits,
+    ledger::{Ledger, Sequences},
+    proposer::Proposer,
+    turns::Turns,
+};
+
+/// What a call passes on its way to a committed record.
+pub(crate) struct CommitParts {
+    /// Attempts that wait for their commit.
+    pub(crate) ledger: Ledger,
+    /// Numbers of this boot's batches.
+    pub(crate) sequences: Arc<Sequences>,
+    /// Sends batches to the leader.
+    pub(crate) proposer: Arc<Proposer>,
+    /// What this node accepts into the Raft log while it leads.
+    pub(crate) admission: Arc<Admission>,
+    /// Bound on denials by principal.
+    pub(crate) denials: DenialLimits,
+    /// How much of this node each caller takes.
+    pub(crate) callers: Arc<Callers>,
+    /// Limits how many searches of the audit log and of keys run at a time.
+    pub(crate) searches: Turns,
+    /// Limits how many slow computations run at a time: one fewer than there are threads, so that
+    /// one is left for Raft.
+    pub(crate) computations: Turns,
+    /// Limits how many RSA keys are made at a time, in addition to those: each takes seconds.
+    pub(crate) rsa_keys: Turns,
+}
+
+impl CommitParts {
+    /// Without any call so far.
+    pub(crate) fn new(proposer: Arc<Proposer>, admission: Arc<Admission>, rates: Rates) -> Self {
+        Self {
+            ledger: Ledger::default(),
+            sequences: Arc::default(),
+            proposer,
+            admission,
+            denials: DenialLimits::default(),
+            callers: Arc::new(Callers::new(rates)),
+            searches: Turns::new(limits::SEARCHES_MAX),
+            computations: Turns::new(computations()),
+            rsa_keys: Turns::new(computations().div_ceil(4)),
+        }
+    }
+}
+
+/// How many slow computations run at a time. If there are several processors, one is left for Raft.
+fn computations() -> usize {
+    let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
+    processors.saturating_sub(1).max(1)
+}

@@ -84,12 +84,12 @@ impl Site for ConsoleSite {
             id: core.node.value(),
             name: core.config.node_name(),
             address: core.config.client_address(),
-            state: state(core.lifecycle.phase()),
+            state: state(core.seal.lifecycle.phase()),
             is_this: true,
         };
-        let others = core.peers.nodes().into_iter().filter(|node| *node != core.node);
+        let others = core.cluster.peers.nodes().into_iter().filter(|node| *node != core.node);
         let others = others.map(|node| {
-            let report = core.reports.of(node);
+            let report = core.cluster.reports.of(node);
             let configured = core.config.cluster.members.iter().find(|member| member.id == node);
             let phase = report.as_ref().filter(|it| it.is_fresh()).map(|it| it.phase);
             let name = report.as_ref().map(|it| it.name.clone());

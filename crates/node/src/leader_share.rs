@@ -56,17 +56,20 @@ pub(crate) async fn run(core: Arc<Core>, calls: CallLayer) {
         return;
     }
     let (share, mut before) = (calls.leader_share(), Work::now());
-    let mut batches = Batches::of(&core.metrics.batch_attempts);
+    let mut batches = Batches::of(&core.monitoring.metrics.batch_attempts);
     loop {
         tokio::time::sleep(EVERY).await;
         let now = Work::now();
-        let earlier = std::mem::replace(&mut batches, Batches::of(&core.metrics.batch_attempts));
+        let earlier =
+            std::mem::replace(&mut batches, Batches::of(&core.monitoring.metrics.batch_attempts));
         let is_loaded = now.busy_since(&before) > BUSY_MAX
             || batches.are_large_since(earlier, share.0.load(Relaxed))
             || calls.is_half_full()
-            || [&core.computations, &core.rsa_keys, &core.searches].into_iter().any(Turns::is_busy);
-        let leads = core.raft.status().role == RaftRole::Leader
-            && core.lifecycle.phase() == Phase::Unsealed
+            || [&core.commit.computations, &core.commit.rsa_keys, &core.commit.searches]
+                .into_iter()
+                .any(Turns::is_busy);
+        let leads = core.cluster.raft.status().role == RaftRole::Leader
+            && core.seal.lifecycle.phase() == Phase::Unsealed
             && !core.is_draining();
         let percent = if leads { next(share.0.load(Relaxed), is_loaded) } else { 0 };
         share.0.store(percent, Relaxed);

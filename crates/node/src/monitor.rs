@@ -35,7 +35,7 @@ pub(crate) fn router(node: Arc<Running>) -> Router {
 }
 
 async fn exposition(State(node): State<Arc<Running>>) -> Response {
-    match node.core.metrics.text(|metrics, gauges| fill::fill(&node, metrics, gauges)) {
+    match node.core.monitoring.metrics.text(|metrics, gauges| fill::fill(&node, metrics, gauges)) {
         Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
             .into_response(),
         Err(error) => {
@@ -60,11 +60,11 @@ fn uses(core: &Core) -> Value {
 
 async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
     let core = &node.core;
-    let raft = core.raft.status();
-    let records = unseal::records(&core.state).ok();
+    let raft = core.cluster.raft.status();
+    let records = unseal::records(&core.replica.state).ok();
     let seal = records.as_ref().map(|records| &records.seal);
-    let (size, root) = status::audit(core);
-    let point = core.hash_points.newest();
+    let (size, root) = status::audit(&core.replica);
+    let point = core.replica.hash_points.newest();
     let members: Vec<Value> = status::members(core)
         .into_iter()
         .map(|member| {
@@ -88,10 +88,10 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
         "ready": readiness::why_not_ready(core).is_none(),
         "uses": uses(core),
         "seal": {
-            "state": core.lifecycle.phase().name(),
+            "state": core.seal.lifecycle.phase().name(),
             "shares": seal.map_or(0, |seal| seal.shares),
             "threshold": seal.map_or(0, |seal| seal.threshold),
-            "progress": core.lifecycle.shares_given(),
+            "progress": core.seal.lifecycle.shares_given(),
             "seal_epoch": seal.map_or(0, |seal| seal.seal_epoch.0),
         },
         "raft": {
@@ -100,7 +100,7 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
             "leader_id": raft.leader.map_or(0, strongroom_base::NodeId::value),
             "last_log_index": raft.last_log.map_or(0, |index| index.0),
             "committed_index": raft.committed.map_or(0, |index| index.0),
-            "applied_index": core.raft.applied().0,
+            "applied_index": core.cluster.raft.applied().0,
             "snapshot_index": raft.snapshot.map_or(0, |index| index.0),
             "purged_index": raft.purged.map_or(0, |index| index.0),
             "since_quorum_ack_ms": raft.since_quorum_ack.map(|since| since.as_millis()),
@@ -110,19 +110,19 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
             "index": point.map_or(0, |(index, _)| index.0),
             "hash": point.map(|(_, hash)| hash.to_string()).unwrap_or_default(),
         },
-        "state_verified": core.verification.is_complete(),
+        "state_verified": core.seal.verification.is_complete(),
         "schedule": {
-            "next_due_ms": core.samples.first_due().0,
-            "tasks_due": core.samples.tasks_due(),
-            "tasks_done": core.metrics.tasks.total(),
-            "tasks_per_minute": core.samples.tasks_per_minute(),
+            "next_due_ms": core.monitoring.samples.first_due().0,
+            "tasks_due": core.monitoring.samples.tasks_due(),
+            "tasks_done": core.monitoring.metrics.tasks.total(),
+            "tasks_per_minute": core.monitoring.samples.tasks_per_minute(),
         },
-        "rewrite": { "rows_left": core.samples.rows_to_rewrite() },
-        "erasure": { "pending": core.samples.is_erasure_pending() },
-        "cluster_time_ms": core.cluster_time().0,
-        "cluster_time_ahead_ms": core.ahead.ms(),
+        "rewrite": { "rows_left": core.monitoring.samples.rows_to_rewrite() },
+        "erasure": { "pending": core.monitoring.samples.is_erasure_pending() },
+        "cluster_time_ms": core.replica.cluster_time().0,
+        "cluster_time_ahead_ms": core.cluster.ahead.ms(),
         "clock_ms": clock::wall_now().0,
-        "disk_free_bytes": core.disk.free_bytes(),
+        "disk_free_bytes": core.replica.disk.free_bytes(),
         "uptime_seconds": core.started.elapsed().as_secs(),
         "members": members,
     }))

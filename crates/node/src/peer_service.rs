@@ -39,7 +39,7 @@ impl PeerService {
     pub(crate) fn admit_from_links(&self) {
         // The links are a part of the core.
         let core = Arc::downgrade(&self.core);
-        self.core.peers.links().admit_batches(move |from, request| {
+        self.core.cluster.peers.links().admit_batches(move |from, request| {
             let service = core.upgrade().map(Self::new);
             Box::pin(async move {
                 let Some(service) = service else { return peer::ProposeResponse::default() };
@@ -53,7 +53,7 @@ impl PeerService {
         use peer::{not_proposed::Cause, propose_response::Result as Answer};
         let peer::ProposeRequest { batch, signature } = request;
         let signed: Option<BatchSignature> = signature.as_ref().try_into().ok();
-        match self.core.admission.admit(from, batch, signature).await {
+        match self.core.commit.admission.admit(from, batch, signature).await {
             Admitted::Applied { index, outcome } => {
                 let mac = signed.map(|signed| self.prove(Question::Batch(&signed), &outcome));
                 let (log_index, mac) = (index.0, mac.unwrap_or_default());
@@ -73,7 +73,7 @@ impl PeerService {
     /// The MAC that proves to another unsealed member that the answer comes from an unsealed one;
     /// empty while sealed.
     fn prove(&self, question: Question<'_>, answer: &[u8]) -> Bytes {
-        self.core.lifecycle.secrets().map_or_else(Bytes::new, |secrets| {
+        self.core.seal.lifecycle.secrets().map_or_else(Bytes::new, |secrets| {
             Bytes::copy_from_slice(&secrets.keyring().answer_mac(question, answer))
         })
     }
@@ -110,12 +110,12 @@ impl Node for PeerService {
     ) -> Result<Response<peer::ReadIndexResponse>, Status> {
         let nonce = request.get_ref().nonce.as_ref().try_into();
         let nonce = nonce.map_err(|_| Status::invalid_argument("a nonce must have 16 bytes"))?;
-        let leader_id = self.core.raft.status().leader.map_or(0, NodeId::value);
-        let Ok(index) = self.core.raft.read_index().await else {
+        let leader_id = self.core.cluster.raft.status().leader.map_or(0, NodeId::value);
+        let Ok(index) = self.core.cluster.raft.read_index().await else {
             let refused = peer::ReadIndexResponse { leader_id, ..Default::default() };
             return Ok(Response::new(refused));
         };
-        let point = ReadPoint { index, stamp: self.core.admission.cluster_time() };
+        let point = ReadPoint { index, stamp: self.core.commit.admission.cluster_time() };
         Ok(Response::new(peer::ReadIndexResponse {
             confirmed: true,
             log_index: point.index.0,
@@ -145,28 +145,28 @@ impl Node for PeerService {
         request: Request<peer::ReportRequest>,
     ) -> Result<Response<peer::ReportResponse>, Status> {
         let core = &self.core;
-        core.peers.tell(from(&request)?, &request.get_ref().address);
+        core.cluster.peers.tell(from(&request)?, &request.get_ref().address);
         let own = core.config.peer_address().map(|address| (core.node, address.to_owned()));
-        let members = core.peers.addresses().into_iter().chain(own);
+        let members = core.cluster.peers.addresses().into_iter().chain(own);
         let address = |(node, address): (NodeId, String)| peer::PeerAddress {
             node_id: node.value(),
             address,
         };
         Ok(Response::new(peer::ReportResponse {
-            state: core.lifecycle.phase() as u32,
-            incarnation: Bytes::copy_from_slice(core.data.incarnation().as_bytes()),
+            state: core.seal.lifecycle.phase() as u32,
+            incarnation: Bytes::copy_from_slice(core.replica.data.incarnation().as_bytes()),
             clock_ms: clock::wall_now().0,
-            applied_index: core.raft.applied().0,
-            initialised: core.raft.is_initialised(),
-            verified: core.verification.is_complete(),
-            disk_low: core.disk.is_low(),
+            applied_index: core.cluster.raft.applied().0,
+            initialised: core.cluster.raft.is_initialised(),
+            verified: core.seal.verification.is_complete(),
+            disk_low: core.replica.disk.is_low(),
             version: crate::VERSION.to_owned(),
             cluster_version_max: Cluster::VERSION_KNOWN,
             name: core.config.node_name(),
             members: members.map(address).collect(),
             client_address: core.config.client_address(),
-            certificate_not_after_ms: core.certificates.not_after().0,
-            voters: members::voters(core).into_iter().map(NodeId::value).collect(),
+            certificate_not_after_ms: core.cluster.certificates.not_after().0,
+            voters: members::voters(&core.cluster).into_iter().map(NodeId::value).collect(),
         }))
     }
 
@@ -195,7 +195,7 @@ impl Node for PeerService {
     ) -> Result<Response<peer::RecallResponse>, Status> {
         let origin = request.extensions().get::<PeerOrigin>().copied();
         let origin = origin.ok_or_else(|| Status::internal("a call that was not checked"))?;
-        let Some(position) = self.core.raft.remembered(&origin) else {
+        let Some(position) = self.core.cluster.raft.remembered(&origin) else {
             return Ok(Response::new(peer::RecallResponse {
                 nothing: true,
                 ..peer::RecallResponse::default()
@@ -219,7 +219,7 @@ impl Node for PeerService {
     ) -> Result<Response<peer::AppendHashPointResponse>, Status> {
         let from = from(&request)?;
         let nonce = request.into_inner().nonce;
-        let log_index = match self.core.admission.hash_point(from, nonce).await {
+        let log_index = match self.core.commit.admission.hash_point(from, nonce).await {
             Admitted::Applied { index, .. } => index.0,
             _ => 0,
         };
@@ -232,11 +232,12 @@ impl Node for PeerService {
     ) -> Result<Response<peer::StateHashResponse>, Status> {
         let index = LogIndex(request.into_inner().log_index);
         // If it is not applied in time, the answer is empty, and the peer asks again.
-        let _ = tokio::time::timeout(WAIT_APPLIED, self.core.raft.wait_applied(index)).await;
-        let hash = self.core.hash_points.at(index);
+        let _ =
+            tokio::time::timeout(WAIT_APPLIED, self.core.cluster.raft.wait_applied(index)).await;
+        let hash = self.core.replica.hash_points.at(index);
         Ok(Response::new(peer::StateHashResponse {
             hash: hash.map_or_else(Bytes::new, |hash| Bytes::copy_from_slice(&hash.0)),
-            scrubbed: self.core.verification.is_scrubbed(),
+            scrubbed: self.core.seal.verification.is_scrubbed(),
         }))
     }
 }

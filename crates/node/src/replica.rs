@@ -9,3 +9,49 @@ pub(crate) mod read_index;
 pub(crate) mod recall;
 pub mod recover;
 pub(crate) mod rows;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
+
+use strongroom_base::UnixMillis;
+use strongroom_storage::{DataDir, RaftLog, StateDb};
+use tokio::sync::watch;
+
+use self::{
+    disk::Disk, hash_points::HashPoints, key_index::KeyIndex, read_index::ReadIndex, rows::RowCache,
+};
+
+/// What this node stores, and what it derives from that.
+pub(crate) struct ReplicaParts {
+    /// The data directory, locked for this process.
+    pub(crate) data: Arc<DataDir>,
+    /// The Raft log.
+    pub(crate) log: RaftLog,
+    /// The replicated state.
+    pub(crate) state: StateDb,
+    /// Free space of the data directory's file system.
+    pub(crate) disk: Arc<Disk>,
+    /// Reads of the applied state that are linearizable.
+    pub(crate) reads: ReadIndex,
+    /// State hashes at the last hash points.
+    pub(crate) hash_points: Arc<HashPoints>,
+    /// Opened rows, bounded.
+    pub(crate) rows: Arc<RowCache>,
+    /// Summaries of keys, for searches and metrics.
+    pub(crate) key_index: Arc<KeyIndex>,
+    /// Records in the audit log, as applied here.
+    pub(crate) audit_size: watch::Sender<u64>,
+    /// Cluster time in milliseconds, as applied here.
+    pub(crate) applied_time: Arc<AtomicU64>,
+}
+
+impl ReplicaParts {
+    /// Cluster time as applied here. It is never ahead of the state, and never behind the applied
+    /// index that was published before.
+    #[must_use]
+    pub(crate) fn cluster_time(&self) -> UnixMillis {
+        UnixMillis(self.applied_time.load(Ordering::Acquire))
+    }
+}

@@ -7,3 +7,49 @@ pub(crate) mod lifecycle;
 pub(crate) mod rekey;
 pub(crate) mod unseal;
 pub(crate) mod verify;
+
+use std::{
+    sync::{Arc, atomic::AtomicU64},
+    time::Instant,
+};
+
+use strongroom_storage::CeremonyBacklog;
+
+use self::{
+    ceremony::Ceremony, emergency::EmergencyAccess, lifecycle::Lifecycle, rekey::Rekeying,
+    verify::Verification,
+};
+use crate::commit::denials::ShareEntries;
+
+/// The state of the seal, and the ceremonies in progress.
+pub(crate) struct SealParts {
+    /// Sealed or not, and the secrets of an unsealed node.
+    pub(crate) lifecycle: Arc<Lifecycle>,
+    /// Steps of the ceremony that wait to be recorded.
+    pub(crate) ceremony: Arc<Ceremony>,
+    /// The generation of secrets whose unsealing is recorded; 0 for none.
+    pub(crate) unseal_recorded: AtomicU64,
+    /// Emergency access that was begun here.
+    pub(crate) emergency: EmergencyAccess,
+    /// A rekey that was begun here.
+    pub(crate) rekeying: Rekeying,
+    /// Limits the rate at which shares are entered.
+    pub(crate) share_entries: ShareEntries,
+    /// Whether this node's state is the cluster's.
+    pub(crate) verification: Arc<Verification>,
+}
+
+impl SealParts {
+    /// Without a ceremony in progress. `backlog` has the steps that are not recorded yet.
+    pub(crate) fn new(lifecycle: Arc<Lifecycle>, backlog: CeremonyBacklog) -> Self {
+        Self {
+            verification: Arc::clone(lifecycle.verification()),
+            lifecycle,
+            ceremony: Arc::new(Ceremony::new(backlog)),
+            unseal_recorded: AtomicU64::new(0),
+            emergency: EmergencyAccess::default(),
+            rekeying: Rekeying::default(),
+            share_entries: ShareEntries::new(Instant::now()),
+        }
+    }
+}

@@ -69,8 +69,11 @@ pub fn run_blocking(config: Config) -> i32 {
     let code = runtime.block_on(async {
         match start(config).await {
             Ok(node) => {
-                process::told_to_end(|| node.core.certificates.reload(), || exit_now(EXIT_CLEAN))
-                    .await;
+                process::told_to_end(
+                    || node.core.cluster.certificates.reload(),
+                    || exit_now(EXIT_CLEAN),
+                )
+                .await;
                 shutdown::run(node).await;
                 EXIT_CLEAN
             }
@@ -113,8 +116,9 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     config.listen.client = endpoints.client;
     let parts = open::core(config, Arc::clone(&certificates)).await?;
     let core = parts.core;
-    let (metrics, callers) = (Arc::clone(&core.metrics), Arc::clone(&core.callers));
-    let calls = CallLayer::new(metrics, callers, Arc::clone(&core.lifecycle));
+    let (metrics, callers) =
+        (Arc::clone(&core.monitoring.metrics), Arc::clone(&core.commit.callers));
+    let calls = CallLayer::new(metrics, callers, Arc::clone(&core.seal.lifecycle));
     let node = Arc::new(Running {
         core: Arc::clone(&core),
         calls,
@@ -126,13 +130,13 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     });
     background(&node, certificates);
     let ledger = ledger::run(
-        core.ledger.clone(),
+        core.commit.ledger.clone(),
         core.node,
         core.boot,
-        Arc::clone(&core.sequences),
+        Arc::clone(&core.commit.sequences),
         parts.authority,
-        Arc::clone(&core.proposer),
-        core.metrics.batch_attempts.clone(),
+        Arc::clone(&core.commit.proposer),
+        core.monitoring.metrics.batch_attempts.clone(),
     );
     node.spawn_part("the ledger", ledger);
     serve::serve(&node, listeners);
@@ -143,7 +147,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
         monitor = %endpoints.monitor,
         node = %core.node,
         cluster = %core.config.cluster.id,
-        state = core.lifecycle.phase().name(),
+        state = core.seal.lifecycle.phase().name(),
         version = crate::VERSION,
         "listening"
     );
@@ -187,10 +191,10 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(readiness::ask(Arc::clone(core)));
     node.spawn(key_index::run(Arc::clone(core)));
     node.spawn(metrics::watch_elections(Arc::clone(core)));
-    let disk = Arc::clone(&core.disk);
+    let disk = Arc::clone(&core.replica.disk);
     node.spawn(async move { disk.watch().await });
     let asking = Arc::clone(core);
-    node.spawn(async move { asking.reports.watch(&asking.peers).await });
+    node.spawn(async move { asking.cluster.reports.watch(&asking.cluster.peers).await });
     node.spawn(join::run(Arc::clone(core)));
     node.spawn(members::run(Arc::clone(core)));
     node.spawn(certificates::renew(Arc::clone(core)));
@@ -200,7 +204,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(async move {
         // When the node is sealed for any reason, for example because it can't open a keyring, the
         // attempts in its ledger are dropped together with the secrets.
-        let mut phases = core.lifecycle.watch();
+        let mut phases = core.seal.lifecycle.watch();
         while phases.changed().await.is_ok() {
             if !phases.borrow_and_update().has_secrets() {
                 unseal::put_down(&core);

@@ -44,7 +44,9 @@ fn refused(core: &Core, operation: Operation, request: &Value, status: Status) -
         Code::FailedPrecondition => info.reason != "SEALED",
         _ => false,
     };
-    let Some(secrets) = core.lifecycle.serving().ok().filter(|_| is_final) else { return status };
+    let Some(secrets) = core.seal.lifecycle.serving().ok().filter(|_| is_final) else {
+        return status;
+    };
     let arn = |id| secrets.cluster.arn(id);
     let any = arn(KeyId::from_bytes([0; 16]));
     let place = any.split_once("key/").map_or("", |(place, _)| place);

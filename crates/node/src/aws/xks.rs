@@ -42,7 +42,7 @@ pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<
     let core = &arrived.core;
     match body {
         XksBody::Empty if operation == XksOperation::GetHealthStatus => {
-            core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+            core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
             Ok(answered(JSON, health(core).to_string()))
         }
         XksBody::Empty => {

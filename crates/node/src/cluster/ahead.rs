@@ -84,16 +84,18 @@ impl Teller {
 
 /// Measures the difference, reports it, and advances cluster time meanwhile; for ever.
 pub(crate) async fn watch(core: Arc<Core>) {
-    ask_for_the_clock(core.cluster_time(), clock::wall_now());
+    ask_for_the_clock(core.replica.cluster_time(), clock::wall_now());
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let (mut teller, mut ticked) = (Teller::default(), Instant::now());
     loop {
         tick.tick().await;
-        let leads = core.raft.status().role == RaftRole::Leader;
-        let time = if leads { core.admission.cluster_time() } else { core.cluster_time() };
-        let ahead_ms = core.median_clock().map_or(0, |clocks| time.0.saturating_sub(clocks.0));
-        core.ahead.0.store(ahead_ms, Relaxed);
+        let leads = core.cluster.raft.status().role == RaftRole::Leader;
+        let time =
+            if leads { core.commit.admission.cluster_time() } else { core.replica.cluster_time() };
+        let ahead_ms =
+            core.cluster.median_clock().map_or(0, |clocks| time.0.saturating_sub(clocks.0));
+        core.cluster.ahead.0.store(ahead_ms, Relaxed);
         match teller.look(ahead_ms, Instant::now()) {
             Tell::Nothing => {}
             Tell::Ahead => tracing::warn!(
@@ -103,10 +105,10 @@ pub(crate) async fn watch(core: Arc<Core>) {
             ),
             Tell::Over => tracing::info!("cluster time follows the members' clocks again"),
         }
-        let serves = core.lifecycle.serving().is_ok() && !core.is_draining();
+        let serves = core.seal.lifecycle.serving().is_ok() && !core.is_draining();
         if leads && serves && ahead_ms > LEAD_BORNE_MS && ticked.elapsed() >= TICK {
             ticked = Instant::now();
-            let ticking = core.admission.hash_point(core.node, random_u64());
+            let ticking = core.commit.admission.hash_point(core.node, random_u64());
             if let Ok(admitted) = tokio::time::timeout(TICK, ticking).await {
                 tracing::trace!(?admitted, "an entry for the time alone");
             }

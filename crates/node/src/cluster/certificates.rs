@@ -60,16 +60,16 @@ pub(crate) async fn issue(
     request: &SigningRequest,
     secret: Option<&[u8]>,
 ) -> Result<String, Status> {
-    members::require_version(core)?;
-    if secret.is_none() && !core.renewed.may(node) {
+    members::require_version(&core.replica)?;
+    if secret.is_none() && !core.cluster.renewed.may(node) {
         return Err(errors::overloaded("certificates for one node"));
     }
     for _ in 0..limits::DECISIONS_MAX {
         // What was acknowledged before, such as the invitation, is applied here then.
         let deadline = Instant::now() + own_acts::PATIENCE;
-        core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
-        let secrets = core.lifecycle.secrets();
-        let secrets = secrets.ok_or_else(|| errors::sealed(core.lifecycle.phase().name()))?;
+        core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+        let secrets = core.seal.lifecycle.secrets();
+        let secrets = secrets.ok_or_else(|| errors::sealed(core.seal.lifecycle.phase().name()))?;
         let mut signed = None;
         let decide = |basis: &Basis<'_>| {
             let (decision, certificate) = decide(core, basis, node, request, secret)?;

@@ -39,7 +39,7 @@ const BIND_EVERY: Duration = Duration::from_millis(500);
 ///
 /// Why it can't be done now.
 pub(crate) async fn form(core: &Core, absent: bool, deadline: Instant) -> Result<(), Status> {
-    while !core.raft.is_initialised() {
+    while !core.cluster.raft.is_initialised() {
         if former(core) == core.node {
             form_here(core, absent).await?;
         } else {
@@ -66,8 +66,8 @@ async fn ask_former(core: &Core, absent: bool) -> Result<(), Status> {
         allow_absent: absent,
     });
     request.set_timeout(FORM_TIMEOUT);
-    let mut client =
-        peers::node_client(&core.peers, node).map_err(|status| unreachable(core, node, &status))?;
+    let mut client = peers::node_client(&core.cluster.peers, node)
+        .map_err(|status| unreachable(core, node, &status))?;
     let status = match tokio::time::timeout(FORM_TIMEOUT, client.form(request)).await {
         Ok(Ok(_)) => return Ok(()),
         Ok(Err(status)) => status,
@@ -99,19 +99,19 @@ pub(crate) async fn serve(core: &Core, request: &peer::FormRequest) -> Result<()
             ),
         ));
     }
-    if former(core) == core.node && !core.raft.is_initialised() {
+    if former(core) == core.node && !core.cluster.raft.is_initialised() {
         form_here(core, request.allow_absent).await?;
     }
     Ok(())
 }
 
 async fn form_here(core: &Core, absent: bool) -> Result<(), Status> {
-    let _alone = core.restores.give_way().await;
+    let _alone = core.jobs.restores.give_way().await;
     let members = gather(core, absent).await?;
     for member in members.iter().filter(|member| member.incarnation.is_none()) {
         tracing::warn!(node = %member.node, "the cluster was formed without an absent member");
     }
-    if let Err(error) = core.raft.form(members).await {
+    if let Err(error) = core.cluster.raft.form(members).await {
         // Another `init` may just have formed it, or this node waits for its peers: the next check
         // shows which.
         tracing::info!(%error, "this attempt did not form the cluster");
@@ -134,9 +134,9 @@ pub(crate) async fn gather(core: &Core, absent: bool) -> Result<Vec<Member>, Sta
     let mut missing = Vec::new();
     for member in configured {
         let incarnation = if member.id == core.node {
-            Some(core.data.incarnation())
+            Some(core.replica.data.incarnation())
         } else {
-            match core.reports.ask(&core.peers, member.id).await {
+            match core.cluster.reports.ask(&core.cluster.peers, member.id).await {
                 Ok(report) => Some(require_fresh(core, member, &report)?.incarnation),
                 Err(status) => {
                     missing.push((member.id, status));
@@ -167,7 +167,7 @@ pub(crate) async fn gather(core: &Core, absent: bool) -> Result<Vec<Member>, Sta
 ///
 /// `ALREADY_FORMED`.
 pub(crate) fn require_new(core: &Core) -> Result<(), Status> {
-    let Some(member) = core.members.expects_other_directory() else { return Ok(()) };
+    let Some(member) = core.cluster.members.expects_other_directory() else { return Ok(()) };
     Err(errors::precondition(
         "ALREADY_FORMED",
         format!(
@@ -217,15 +217,17 @@ pub(crate) async fn bind_absent(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let status = core.raft.status();
+        let status = core.cluster.raft.status();
         if status.role != RaftRole::Leader {
             continue;
         }
         let members = status.members.into_iter().map(|status| status.member);
         for Member { node, .. } in members.filter(|member| member.incarnation.is_none()) {
-            let Some(report) = core.reports.of(node).filter(Report::is_fresh) else { continue };
+            let Some(report) = core.cluster.reports.of(node).filter(Report::is_fresh) else {
+                continue;
+            };
             let directory = report.incarnation;
-            match core.raft.bind(node, directory).await {
+            match core.cluster.raft.bind(node, directory).await {
                 Ok(()) => tracing::info!(
                     %node,
                     %directory,

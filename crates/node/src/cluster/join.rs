@@ -15,9 +15,9 @@ const SAY_EVERY: Duration = Duration::from_secs(10);
 /// Asks the configured addresses for the members, until this node is one of them.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut said: Option<Instant> = None;
-    while !core.config.cluster.join.is_empty() && !core.raft.is_initialised() {
+    while !core.config.cluster.join.is_empty() && !core.cluster.raft.is_initialised() {
         for address in &core.config.cluster.join {
-            let asked = core.reports.join(&core.peers, address).await;
+            let asked = core.cluster.reports.join(&core.cluster.peers, address).await;
             if said.is_none_or(|at| at.elapsed() >= SAY_EVERY) {
                 said = Some(Instant::now());
                 match asked {

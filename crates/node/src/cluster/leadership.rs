@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use strongroom_base::NodeId;
 use strongroom_raft::RaftRole;
 
-use crate::core::Core;
+use crate::{cluster::ClusterParts, core::Core, seal::SealParts};
 
 /// Between two checks whether this node leads and is sealed.
 const EVERY: Duration = Duration::from_millis(250);
@@ -18,12 +18,12 @@ pub(crate) async fn watch(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        if able(&core) || core.raft.status().role != RaftRole::Leader {
+        if able(&core.seal) || core.cluster.raft.status().role != RaftRole::Leader {
             continue;
         }
-        let Some(to) = successor(&core, true) else { continue };
+        let Some(to) = successor(&core.cluster, true) else { continue };
         tracing::info!(%to, "this leader can't serve; handing leadership to a member that can");
-        if let Err(error) = core.raft.transfer_leader(to).await {
+        if let Err(error) = core.cluster.raft.transfer_leader(to).await {
             tracing::warn!(%to, %error, "leadership was not handed over");
             tokio::time::sleep(PAUSE).await;
         }
@@ -32,17 +32,18 @@ pub(crate) async fn watch(core: Arc<Core>) {
 
 /// Whether this node can verify batches: it has secrets, and its state was compared with a
 /// quorum's.
-fn able(core: &Core) -> bool {
-    core.lifecycle.phase().has_secrets() && core.verification.is_complete()
+fn able(seal: &SealParts) -> bool {
+    seal.lifecycle.phase().has_secrets() && seal.verification.is_complete()
 }
 
 /// The voter that is best placed to lead: it can verify batches if `able` is set, reported lately,
 /// and has applied the most.
 #[must_use]
-pub(crate) fn successor(core: &Core, able: bool) -> Option<NodeId> {
-    let status = core.raft.status();
+pub(crate) fn successor(cluster: &ClusterParts, able: bool) -> Option<NodeId> {
+    let status = cluster.raft.status();
     let voter = |node: NodeId| status.members.iter().any(|m| m.voter && m.member.node == node);
-    core.reports
+    cluster
+        .reports
         .fresh()
         .into_iter()
         .filter(|(node, report)| voter(*node) && (!able || report.is_able()))

@@ -22,9 +22,10 @@ use tonic::Status;
 
 use self::plan::{Candidate, Next, View};
 use crate::{
-    cluster::reports::Report,
+    cluster::{ClusterParts, reports::Report},
     commit::errors,
     core::Core,
+    replica::ReplicaParts,
     seal::{lifecycle::Phase, unseal::RecordsError},
 };
 
@@ -55,7 +56,7 @@ pub(crate) struct Wanted {
 ///
 /// [`RecordsError`] if the records can't be read.
 pub(crate) fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
     let cluster = strongroom_state::plain(&reader, PlainName::Cluster)?;
     let cluster = Cluster::decode(&cluster.ok_or(RecordsError::NotFormed)?.value)?;
@@ -65,7 +66,7 @@ pub(crate) fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
     let members = match present {
         Some(members) if members.is_of(&cluster) => members,
         earlier => {
-            let members = core.raft.status().members;
+            let members = core.cluster.raft.status().members;
             let nodes: Vec<NodeId> = members.iter().map(|it| it.member.node).collect();
             if nodes.is_empty() {
                 return Err(RecordsError::NotFormed);
@@ -85,9 +86,9 @@ pub(crate) fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
 /// # Errors
 ///
 /// `MEMBER_TOO_OLD`.
-pub(crate) fn require_version(core: &Core) -> Result<(), Status> {
+pub(crate) fn require_version(replica: &ReplicaParts) -> Result<(), Status> {
     let needed = Cluster::VERSION_WITH_MEMBERS;
-    if crate::seal::unseal::records(&core.state).is_ok_and(|it| it.cluster.version < needed) {
+    if crate::seal::unseal::records(&replica.state).is_ok_and(|it| it.cluster.version < needed) {
         return Err(errors::precondition(
             "MEMBER_TOO_OLD",
             "a member runs an older program: run the same version on all members, and unseal a \
@@ -101,7 +102,7 @@ pub(crate) fn require_version(core: &Core) -> Result<(), Status> {
 /// not. Asks the other members.
 pub(crate) async fn risk_of_removal(core: &Core, node: NodeId) -> Option<String> {
     let wanted = wanted(core).ok()?.members;
-    let voters = voters(core);
+    let voters = voters(&core.cluster);
     // Without a vote, it counts for nothing yet.
     if !wanted.contains(node) || !voters.contains(&node) || wanted.members().len() == 1 {
         return None;
@@ -131,8 +132,8 @@ pub(crate) async fn risk_of_removal(core: &Core, node: NodeId) -> Option<String>
 }
 
 /// The members that have a vote now.
-pub(crate) fn voters(core: &Core) -> Vec<NodeId> {
-    let members = core.raft.status().members;
+pub(crate) fn voters(cluster: &ClusterParts) -> Vec<NodeId> {
+    let members = cluster.raft.status().members;
     members.iter().filter(|member| member.voter).map(|member| member.member.node).collect()
 }
 
@@ -144,9 +145,9 @@ async fn phases(core: &Core, nodes: &[NodeId]) -> Vec<Phase> {
 
 async fn phase_of(core: &Core, node: NodeId) -> Option<Phase> {
     if node == core.node {
-        return Some(core.lifecycle.phase());
+        return Some(core.seal.lifecycle.phase());
     }
-    core.reports.ask(&core.peers, node).await.ok().map(|report| report.phase)
+    core.cluster.reports.ask(&core.cluster.peers, node).await.ok().map(|report| report.phase)
 }
 
 /// How the membership of `node` is about to change.
@@ -165,7 +166,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut steward = Steward::default();
     loop {
         tick.tick().await;
-        let status = core.raft.status();
+        let status = core.cluster.raft.status();
         if status.role != RaftRole::Leader || core.is_draining() {
             steward = Steward::default();
             continue;
@@ -190,8 +191,8 @@ struct Steward {
 
 impl Steward {
     async fn step(&mut self, core: &Core, status: &RaftStatus, wanted: &Members) {
-        if let Some(moved) = self.moved(core, status).await.filter(|_| !status.changing) {
-            self.take(core, MembershipStep::Readdress(moved)).await;
+        if let Some(moved) = self.moved(&core.cluster, status).await.filter(|_| !status.changing) {
+            self.take(&core.cluster, MembershipStep::Readdress(moved)).await;
             return;
         }
         let candidates = self.candidates(core, status, wanted);
@@ -207,13 +208,13 @@ impl Steward {
             Next::Wait(why) => self.say(why),
             Next::HandOver(to) => {
                 tracing::info!(%to, "this leader leaves the cluster; handing leadership over");
-                if let Err(error) = core.raft.transfer_leader(to).await {
+                if let Err(error) = core.cluster.raft.transfer_leader(to).await {
                     tracing::warn!(%to, %error, "leadership was not handed over");
                 }
             }
             Next::Add(node) => {
                 if let Some(member) = newcomer(core, node) {
-                    self.take(core, MembershipStep::AddLearner(member)).await;
+                    self.take(&core.cluster, MembershipStep::AddLearner(member)).await;
                 }
             }
             Next::Take(step) => {
@@ -227,14 +228,14 @@ impl Steward {
                         return;
                     }
                 }
-                self.take(core, step).await;
+                self.take(&core.cluster, step).await;
             }
         }
     }
 
-    async fn take(&mut self, core: &Core, step: MembershipStep) {
+    async fn take(&mut self, cluster: &ClusterParts, step: MembershipStep) {
         let what = step.to_string();
-        match tokio::time::timeout(STEP, core.raft.change_members(step)).await {
+        match tokio::time::timeout(STEP, cluster.raft.change_members(step)).await {
             Ok(Ok(())) => tracing::info!(step = what, "the membership has changed"),
             Ok(Err(error)) => self.say(format!("the membership did not change: {error}")),
             Err(_) => self.say("no majority agreed to the new membership in time".to_owned()),
@@ -246,13 +247,13 @@ impl Steward {
         let mut candidates: BTreeMap<NodeId, Candidate> = BTreeMap::new();
         for member in &status.members {
             let node = member.member.node;
-            let report = core.reports.of(node).filter(Report::is_fresh);
+            let report = core.cluster.reports.of(node).filter(Report::is_fresh);
             let has_log = node == core.node
                 || (member.lag.is_some_and(|lag| lag <= LAG_MAX)
                     && member.heard_ago.is_some_and(|ago| ago <= SILENCE_MAX)
                     && report.is_some());
             let phase = match node == core.node {
-                true => Some(core.lifecycle.phase()),
+                true => Some(core.seal.lifecycle.phase()),
                 false => report.map(|report| report.phase),
             };
             if !has_log {
@@ -282,16 +283,16 @@ impl Steward {
     }
 
     /// A member that gives another address for itself than the membership has, and answers there.
-    async fn moved(&mut self, core: &Core, status: &RaftStatus) -> Option<Member> {
+    async fn moved(&mut self, cluster: &ClusterParts, status: &RaftStatus) -> Option<Member> {
         for member in status.members.iter().map(|status| &status.member) {
-            let told = core.peers.told(member.node).filter(|told| *told != member.address);
+            let told = cluster.peers.told(member.node).filter(|told| *told != member.address);
             let Some(address) = told.filter(|_| member.incarnation.is_some()) else { continue };
             let try_it = (member.node, address.clone());
             if self.tried.get(&try_it).is_some_and(|at| at.elapsed() < SAY_EVERY) {
                 continue;
             }
             self.tried.insert(try_it, Instant::now());
-            if core.reports.answers_at(&core.peers, member.node, &address).await {
+            if cluster.reports.answers_at(&cluster.peers, member.node, &address).await {
                 return Some(Member { address, ..member.clone() });
             }
         }
@@ -311,9 +312,10 @@ impl Steward {
 
 /// A node that was started to join, as it reported itself. Its program must understand the cluster.
 fn newcomer(core: &Core, node: NodeId) -> Option<Member> {
-    let report = core.reports.of(node).filter(|report| report.is_fresh() && !report.initialised)?;
-    let address = core.peers.addresses().remove(&node)?;
-    let version = crate::seal::unseal::records(&core.state).ok()?.cluster.version;
+    let report =
+        core.cluster.reports.of(node).filter(|report| report.is_fresh() && !report.initialised)?;
+    let address = core.cluster.peers.addresses().remove(&node)?;
+    let version = crate::seal::unseal::records(&core.replica.state).ok()?.cluster.version;
     if report.cluster_version_max < version {
         tracing::warn!(%node, "a new node has an older program than the cluster: update it");
         return None;

@@ -17,6 +17,7 @@ use crate::{
         own_acts::{self, OwnActError},
     },
     core::Core,
+    replica::ReplicaParts,
     seal::unseal::{self, RecordsError},
 };
 
@@ -37,7 +38,7 @@ enum UpgradeError {
 pub(crate) async fn supported_by_all(core: &Core) -> u32 {
     let mut version = Cluster::VERSION_KNOWN;
     for member in core.config.cluster.members.iter().filter(|member| member.id != core.node) {
-        let report = core.reports.ask(&core.peers, member.id).await;
+        let report = core.cluster.reports.ask(&core.cluster.peers, member.id).await;
         version = version.min(report.map_or(1, |report| report.cluster_version_max));
     }
     version
@@ -48,8 +49,8 @@ pub(crate) async fn supported_by_all(core: &Core) -> u32 {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_policies(core: &Core) -> Result<(), Status> {
-    require(core, Cluster::VERSION_WITH_POLICIES, "policies")
+pub(crate) fn require_policies(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_POLICIES, "policies")
 }
 
 /// Whether there can be access keys, logins by certificate, and roles that callers assume.
@@ -57,9 +58,9 @@ pub(crate) fn require_policies(core: &Core) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_sessions(core: &Core) -> Result<(), Status> {
+pub(crate) fn require_sessions(replica: &ReplicaParts) -> Result<(), Status> {
     let lacks = "access keys and roles that callers assume";
-    require(core, Cluster::VERSION_WITH_SESSIONS, lacks)
+    require(replica, Cluster::VERSION_WITH_SESSIONS, lacks)
 }
 
 /// Whether changes can need a second person.
@@ -67,8 +68,8 @@ pub(crate) fn require_sessions(core: &Core) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_approvals(core: &Core) -> Result<(), Status> {
-    require(core, Cluster::VERSION_WITH_APPROVALS, "approvals by a second person")
+pub(crate) fn require_approvals(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_APPROVALS, "approvals by a second person")
 }
 
 /// Whether there can be multi-Region keys.
@@ -76,8 +77,8 @@ pub(crate) fn require_approvals(core: &Core) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_multi_region(core: &Core) -> Result<(), Status> {
-    require(core, Cluster::VERSION_WITH_MULTI_REGION, "multi-Region keys")
+pub(crate) fn require_multi_region(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_MULTI_REGION, "multi-Region keys")
 }
 
 /// Whether the root key and its shares can be replaced: older members don't understand the records of this ceremony.
@@ -85,8 +86,8 @@ pub(crate) fn require_multi_region(core: &Core) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_rekey(core: &Core) -> Result<(), Status> {
-    require(core, Cluster::VERSION_WITH_REKEY, "replacing the root key")
+pub(crate) fn require_rekey(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_REKEY, "replacing the root key")
 }
 
 /// Whether there can be S3 gateways: older members don't understand their records.
@@ -94,8 +95,8 @@ pub(crate) fn require_rekey(core: &Core) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_objects(core: &Core) -> Result<(), Status> {
-    require(core, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
+pub(crate) fn require_objects(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
 }
 
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
@@ -105,13 +106,13 @@ pub(crate) fn require_objects(core: &Core) -> Result<(), Status> {
 /// `FAILED_PRECONDITION`.
 pub(crate) fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
     match name.as_str() {
-        "strongroom/ObjectGateway" => require_objects(core),
+        "strongroom/ObjectGateway" => require_objects(&core.replica),
         _ => Ok(()),
     }
 }
 
-fn require(core: &Core, version: u32, lacks: &str) -> Result<(), Status> {
-    let records = unseal::records(&core.state);
+fn require(replica: &ReplicaParts, version: u32, lacks: &str) -> Result<(), Status> {
+    let records = unseal::records(&replica.state);
     // Without records, the node is not formed, and refuses the call for that.
     if records.is_ok_and(|it| it.cluster.version < version) {
         let message = format!(
@@ -125,9 +126,9 @@ fn require(core: &Core, version: u32, lacks: &str) -> Result<(), Status> {
 
 /// The same from the latest reports; `None` if a member did not report lately.
 fn reported_by_all(core: &Core) -> Option<u32> {
-    let members = core.raft.status().members.into_iter().map(|member| member.member.node);
+    let members = core.cluster.raft.status().members.into_iter().map(|member| member.member.node);
     let reported = members.filter(|node| *node != core.node).map(|node| {
-        let report = core.reports.of(node).filter(|report| report.is_fresh())?;
+        let report = core.cluster.reports.of(node).filter(|report| report.is_fresh())?;
         Some(report.cluster_version_max)
     });
     reported.chain([Some(Cluster::VERSION_KNOWN)]).min()?
@@ -146,9 +147,9 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 async fn raise(core: &Core) -> Result<(), UpgradeError> {
-    let leads = core.raft.status().role == RaftRole::Leader && !core.is_draining();
-    let Some(secrets) = core.lifecycle.serving().ok().filter(|_| leads) else { return Ok(()) };
-    let records = unseal::records(&core.state)?;
+    let leads = core.cluster.raft.status().role == RaftRole::Leader && !core.is_draining();
+    let Some(secrets) = core.seal.lifecycle.serving().ok().filter(|_| leads) else { return Ok(()) };
+    let records = unseal::records(&core.replica.state)?;
     let (present, revision) = (&records.cluster, records.revisions.cluster);
     let Some(version) = reported_by_all(core).filter(|version| *version > present.version) else {
         return Ok(());

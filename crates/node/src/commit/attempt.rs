@@ -37,7 +37,7 @@ use self::{
     unreadable_row::UnreadableRow,
 };
 use crate::{
-    cluster::clock,
+    cluster::{ClusterParts, clock},
     commit::{
         caller::Caller,
         errors,
@@ -47,9 +47,9 @@ use crate::{
     },
     core::Core,
     entropy::{CallEntropy, pooled_id},
-    monitoring::{metrics::Bound, readiness::Room},
+    monitoring::{MonitoringParts, metrics::Bound, readiness::Room},
     replica::rows::RowView,
-    seal::lifecycle::Secrets,
+    seal::{SealParts, lifecycle::Secrets},
 };
 
 /// What a call changes. The error for an unknown outcome depends on it.
@@ -78,26 +78,27 @@ struct Ground<'a> {
 impl<'a> Ground<'a> {
     fn new(core: &'a Core, caller: &Caller, cluster_time: UnixMillis) -> Result<Self, Status> {
         let secrets = match caller.info.is_use {
-            true => core.lifecycle.serving_uses(),
-            false => core.lifecycle.serving(),
+            true => core.seal.lifecycle.serving_uses(),
+            false => core.seal.lifecycle.serving(),
         };
         let secrets = secrets.map_err(|phase| errors::sealed(phase.name()))?;
-        let cluster_time = cluster_time.max(core.cluster_time());
+        let cluster_time = cluster_time.max(core.replica.cluster_time());
         Ok(Self { core, secrets, cluster_time, deadline: caller.deadline().0 })
     }
 
     fn rows(&self) -> RowView<'_> {
         let generation = self.secrets.generation;
-        let patience = Patience::new(&self.core.lifecycle, generation, self.deadline);
-        RowView::new(&self.core.state, &self.core.rows, &self.secrets).awaited(patience)
+        let patience = Patience::new(&self.core.seal.lifecycle, generation, self.deadline);
+        RowView::new(&self.core.replica.state, &self.core.replica.rows, &self.secrets)
+            .awaited(patience)
     }
 
     /// The error for a call that was given up at its deadline.
     fn abandoned(&self) -> Status {
-        if self.core.lifecycle.may_release(self.secrets.generation) {
+        if self.core.seal.lifecycle.may_release(self.secrets.generation) {
             errors::deadline_exceeded()
         } else {
-            errors::sealed(self.core.lifecycle.phase().name())
+            errors::sealed(self.core.seal.lifecycle.phase().name())
         }
     }
 
@@ -105,13 +106,13 @@ impl<'a> Ground<'a> {
     /// never older.
     fn basis<'b>(&'b self, rows: &'b RowView<'b>) -> Basis<'b> {
         Basis {
-            applied: self.core.raft.applied(),
+            applied: self.core.cluster.raft.applied(),
             rows,
             index: rows,
             cluster: &self.secrets.cluster,
             keyring: self.secrets.keyring_revision(),
             cluster_time: self.cluster_time,
-            ahead_ms: self.core.ahead.to_lose_ms(),
+            ahead_ms: self.core.cluster.ahead.to_lose_ms(),
             node_time: clock::wall_now(),
         }
     }
@@ -182,7 +183,7 @@ where
     // time stands still while nothing is committed.
     let mut confirmed = match effect {
         Effect::Create | Effect::Schedule => {
-            core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
             present(core, caller).await?
         }
         Effect::Use | Effect::Change => UnixMillis::default(),
@@ -219,7 +220,7 @@ where
             continue;
         }
         if let Err(refusal) = &result {
-            core.denials.refused(authenticated.counted_as(), refusal, Instant::now());
+            core.commit.denials.refused(authenticated.counted_as(), refusal, Instant::now());
         }
         let settled = settle(&ground, caller, &decision).await;
         // What follows may wait for long, and needs no secrets: sealing takes them away.
@@ -234,15 +235,15 @@ where
                 return Err(errors::fault("a transaction was refused as malformed"));
             }
             Settled::Verdict { verdict, index } => {
-                core.metrics.superseded.inc();
+                core.monitoring.metrics.superseded.inc();
                 tracing::debug!(?verdict, %index, "decided again");
-                wait_applied(core, caller, index).await?;
-                core.rows.forget(&decision.reads.guards());
+                wait_applied(&core.cluster, caller, index).await?;
+                core.replica.rows.forget(&decision.reads.guards());
             }
             Settled::NotProposed => return Err(errors::no_quorum()),
-            Settled::Unknown if effect == Effect::Use => return Err(nothing_released(core)),
+            Settled::Unknown if effect == Effect::Use => return Err(nothing_released(&core.seal)),
             Settled::Unknown => return Err(errors::outcome_unknown()),
-            Settled::Sealed => return Err(errors::sealed(core.lifecycle.phase().name())),
+            Settled::Sealed => return Err(errors::sealed(core.seal.lifecycle.phase().name())),
             Settled::Overloaded => return Err(errors::overloaded("attempts in the ledger")),
             Settled::TooLarge => {
                 return Err(errors::invalid_argument(
@@ -252,20 +253,20 @@ where
             }
         }
     }
-    Err(in_vain(core, unreadable.as_ref()))
+    Err(in_vain(&core.monitoring, unreadable.as_ref()))
 }
 
 /// The present, for periods that begin now.
 async fn present(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
     let now = confirm(core, caller).await?;
     // A cluster time that lags behind the clocks must not shorten a period.
-    Ok(now.max(core.median_clock().unwrap_or_default()).max(UnixMillis(1)))
+    Ok(now.max(core.cluster.median_clock().unwrap_or_default()).max(UnixMillis(1)))
 }
 
 /// The error after the last permitted decision of a call failed. `unreadable` is set if the last
 /// failure was a row that could not be read.
-fn in_vain(core: &Core, unreadable: Option<&UnreadableRow>) -> Status {
-    core.metrics.hit(Bound::Decisions);
+fn in_vain(monitoring: &MonitoringParts, unreadable: Option<&UnreadableRow>) -> Status {
+    monitoring.metrics.hit(Bound::Decisions);
     unreadable.map_or_else(errors::contention, UnreadableRow::fault)
 }
 
@@ -273,7 +274,7 @@ fn in_vain(core: &Core, unreadable: Option<&UnreadableRow>) -> Status {
 fn require_member(core: &Core) -> Result<(), Status> {
     let message = if core.is_draining() {
         "this node is shutting down"
-    } else if core.reports.say_removed(|| core.raft.status().members.len()) {
+    } else if core.cluster.reports.say_removed(|| core.cluster.raft.status().members.len()) {
         "this node was removed from the cluster: use another one"
     } else {
         return Ok(());
@@ -286,10 +287,10 @@ fn require_member(core: &Core) -> Result<(), Status> {
 fn require_room(core: &Core) -> Result<(), Status> {
     let refusal = match Room::of(core) {
         Room::Enough => return Ok(()),
-        Room::OwnLow => errors::disk_reserve(core.disk.free_bytes()),
+        Room::OwnLow => errors::disk_reserve(core.replica.disk.free_bytes()),
         Room::OthersLow => errors::disk_reserve_of_others(),
     };
-    core.metrics.hit(Bound::DiskReserve);
+    core.monitoring.metrics.hit(Bound::DiskReserve);
     Err(refusal)
 }
 
@@ -306,7 +307,7 @@ pub(crate) async fn look<R: Send>(
     key: Option<&KeyReference>,
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
 ) -> Result<R, Status> {
-    core.metrics.metadata_read(operation);
+    core.monitoring.metrics.metadata_read(operation);
     see(core, caller, operation, key, view).await
 }
 
@@ -330,9 +331,9 @@ async fn looked<R: Send, G: Future<Output = Result<Glance<R>, Status>> + Send>(
     glance: impl Fn(UnixMillis) -> G + Send + Sync,
 ) -> Result<R, Status> {
     // A read has no guards, even if it is part of a use.
-    core.lifecycle.wait_for_scrub(caller.deadline().0).await;
+    core.seal.lifecycle.wait_for_scrub(caller.deadline().0).await;
     // A node without a cluster would wait in vain.
-    core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+    core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
     require_member(core)?;
     let stamp = confirm(core, caller).await?;
     let mut unreadable = None;
@@ -346,7 +347,7 @@ async fn looked<R: Send, G: Future<Output = Result<Glance<R>, Status>> + Send>(
             }
         }
     }
-    Err(in_vain(core, unreadable.as_ref()))
+    Err(in_vain(&core.monitoring, unreadable.as_ref()))
 }
 
 fn glance<R>(
@@ -369,8 +370,8 @@ fn glance<R>(
     match viewed {
         Err(error) => Ok(Glance::Unreadable(UnreadableRow::new(&basis, error))),
         // A refusal also reveals what was read.
-        Ok(_) if !core.lifecycle.may_release(ground.secrets.generation) => {
-            Err(errors::sealed(core.lifecycle.phase().name()))
+        Ok(_) if !core.seal.lifecycle.may_release(ground.secrets.generation) => {
+            Err(errors::sealed(core.seal.lifecycle.phase().name()))
         }
         Ok(Ok(result)) => Ok(Glance::Seen(result)),
         Ok(Err(refusal)) if refusal.is_denial() => Ok(Glance::Denied),
@@ -436,25 +437,25 @@ fn round<R>(
 /// Has further calls with the same credentials count for the principal.
 fn counted(core: &Core, caller: &Caller, by: &Authenticated) {
     if let Some(tag) = caller.info.credentials {
-        core.callers.accepted(tag, by.counted_as());
+        core.commit.callers.accepted(tag, by.counted_as());
     }
     if let Login::AccessKey(id) = by.login {
-        core.access_key_uses.used(id, Instant::now());
+        core.jobs.access_key_uses.used(id, Instant::now());
     }
 }
 
 /// Refuses a caller that was denied too often lately.
 fn within_denials(core: &Core, by: &Authenticated) -> Result<(), Status> {
-    if core.denials.may_be_denied(by.counted_as(), Instant::now()) {
+    if core.commit.denials.may_be_denied(by.counted_as(), Instant::now()) {
         return Ok(());
     }
-    core.metrics.hit(Bound::Denials);
+    core.monitoring.metrics.hit(Bound::Denials);
     Err(errors::denials_limit())
 }
 
 /// A use whose verdict is unknown releases nothing, and changed only the audit log.
-fn nothing_released(core: &Core) -> Status {
-    match core.lifecycle.phase() {
+fn nothing_released(seal: &SealParts) -> Status {
+    match seal.lifecycle.phase() {
         phase if phase.has_secrets() => errors::no_quorum(),
         phase => errors::sealed(phase.name()),
     }
@@ -463,13 +464,19 @@ fn nothing_released(core: &Core) -> Status {
 /// Waits for a ReadIndex. Returns the cluster time that the leader reported with it, as far as it
 /// is credible.
 async fn confirm(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
-    let point = core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    let present = core.median_clock().unwrap_or_else(clock::wall_now);
-    Ok(clock::believed(point.stamp, core.cluster_time(), present))
+    let point =
+        core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let present = core.cluster.median_clock().unwrap_or_else(clock::wall_now);
+    Ok(clock::believed(point.stamp, core.replica.cluster_time(), present))
 }
 
-async fn wait_applied(core: &Core, caller: &Caller, index: LogIndex) -> Result<(), Status> {
-    let waited = tokio::time::timeout_at(caller.deadline().0.into(), core.raft.wait_applied(index));
+async fn wait_applied(
+    cluster: &ClusterParts,
+    caller: &Caller,
+    index: LogIndex,
+) -> Result<(), Status> {
+    let waited =
+        tokio::time::timeout_at(caller.deadline().0.into(), cluster.raft.wait_applied(index));
     match waited.await {
         Ok(Ok(())) => Ok(()),
         _ => Err(errors::no_quorum()),
@@ -482,7 +489,7 @@ async fn settle(ground: &Ground<'_>, caller: &Caller, decision: &Decision) -> Se
     let mut sealer = KeyringSealer::new(ground.secrets.keyring(), ground.secrets.cluster.history);
     let encoded = model::encode_transaction(decision, &circumstances, pooled_id(), &mut sealer);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Settled::TooLarge };
-    core.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await
+    core.commit.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await
 }
 
 async fn release<R>(
@@ -495,18 +502,20 @@ async fn release<R>(
 ) -> Result<R, Status> {
     if effect != Effect::Use {
         // The next read on this node must see what was acknowledged here.
-        let waited =
-            tokio::time::timeout_at(caller.deadline().0.into(), core.raft.wait_applied(index));
+        let waited = tokio::time::timeout_at(
+            caller.deadline().0.into(),
+            core.cluster.raft.wait_applied(index),
+        );
         if !matches!(waited.await, Ok(Ok(()))) {
             return Err(errors::outcome_unknown());
         }
     }
     // After a long stall, the verdict and the deadline can arrive together.
     let late = Instant::now() >= caller.deadline().0;
-    if late || !core.lifecycle.may_release(generation) {
+    if late || !core.seal.lifecycle.may_release(generation) {
         return Err(match effect {
             Effect::Use if late => errors::deadline_exceeded(),
-            Effect::Use => errors::sealed(core.lifecycle.phase().name()),
+            Effect::Use => errors::sealed(core.seal.lifecycle.phase().name()),
             _ => errors::outcome_unknown(),
         });
     }

@@ -41,16 +41,16 @@ pub(crate) fn decide_on<R>(
     secrets: &Secrets,
     decide: impl FnOnce(&Basis<'_>) -> R,
 ) -> R {
-    let view = RowView::new(&core.state, &core.rows, secrets);
+    let view = RowView::new(&core.replica.state, &core.replica.rows, secrets);
     decide(&Basis {
-        applied: core.raft.applied(),
+        applied: core.cluster.raft.applied(),
         rows: &view,
         index: &view,
         cluster: &secrets.cluster,
         keyring: secrets.keyring_revision(),
         // The leader gives the stamps: no entry that it proposes from now on has an earlier one.
-        cluster_time: core.admission.cluster_time(),
-        ahead_ms: core.ahead.to_lose_ms(),
+        cluster_time: core.commit.admission.cluster_time(),
+        ahead_ms: core.cluster.ahead.to_lose_ms(),
         node_time: clock::wall_now(),
     })
 }
@@ -76,7 +76,7 @@ pub(crate) async fn commit(
         Attempt { transaction, guards, deadline: Instant::now() + PATIENCE }
     };
     drop(secrets);
-    match core.ledger.commit(attempt).await {
+    match core.commit.ledger.commit(attempt).await {
         Settled::Verdict { verdict, .. } => Ok(Some(verdict)),
         other => Err(OwnActError::NotSettled(other)),
     }

@@ -73,9 +73,10 @@ pub(crate) async fn run(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let version = unseal::records(&core.state).map_or(0, |records| records.cluster.version);
-        let Ok(secrets) = core.lifecycle.serving() else { continue };
-        let used = core.access_key_uses.take();
+        let version =
+            unseal::records(&core.replica.state).map_or(0, |records| records.cluster.version);
+        let Ok(secrets) = core.seal.lifecycle.serving() else { continue };
+        let used = core.jobs.access_key_uses.take();
         if used.is_empty() || version < Cluster::VERSION_WITH_APPROVALS || core.is_draining() {
             continue;
         }
@@ -83,7 +84,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         match own_acts::commit(&core, secrets, decide).await {
             Ok(None | Some(strongroom_state::Verdict::Admitted)) => {}
             other => {
-                core.access_key_uses.forget(&used);
+                core.jobs.access_key_uses.forget(&used);
                 tracing::debug!(?other, "the last use of access keys was not written");
             }
         }

@@ -23,7 +23,7 @@ use strongroom_state::TablesError;
 use strongroom_storage::{Erasure, ErasureProgress, StorageError};
 use tokio::{sync::watch, task::JoinError};
 
-use crate::{commit::own_acts, core::Core};
+use crate::{commit::own_acts, core::Core, replica::ReplicaParts};
 
 /// Between two checks for something to erase.
 const EVERY: Duration = Duration::from_secs(10);
@@ -94,13 +94,13 @@ impl Seen {
 /// # Errors
 ///
 /// [`TablesError`] when the state can't be read.
-pub(crate) fn standing(core: &Core) -> Result<(LogIndex, LogIndex), TablesError> {
-    let state = core.state.latest();
+pub(crate) fn standing(replica: &ReplicaParts) -> Result<(LogIndex, LogIndex), TablesError> {
+    let state = replica.state.latest();
     let mut deleted = LogIndex(0);
     for table in secrets() {
         deleted = deleted.max(strongroom_state::last_deletion(&state, table)?);
     }
-    Ok((deleted, core.state.erased_index().unwrap_or(LogIndex(0))))
+    Ok((deleted, replica.state.erased_index().unwrap_or(LogIndex(0))))
 }
 
 /// Tables of the rows whose bytes must be erased: they are encrypted, but still secret.
@@ -114,13 +114,13 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut not_before = Instant::now();
     loop {
         tokio::time::sleep(EVERY).await;
-        let Ok((deleted, erased)) = standing(&core) else { continue };
+        let Ok((deleted, erased)) = standing(&core.replica) else { continue };
         if deleted <= erased {
             continue;
         }
-        core.erasing.lock().await.settles_in(deleted, Instant::now());
+        core.jobs.erasing.lock().await.settles_in(deleted, Instant::now());
         // Rewriting needs free space; a full disk ends the node.
-        let rests = core.is_draining() || core.disk.is_low() || Instant::now() < not_before;
+        let rests = core.is_draining() || core.replica.disk.is_low() || Instant::now() < not_before;
         if rests {
             continue;
         }
@@ -144,15 +144,15 @@ pub(crate) async fn run(core: Arc<Core>) {
 ///
 /// [`ErasureError`]: to be tried again.
 pub(crate) async fn erase(core: &Arc<Core>) -> Result<LogIndex, ErasureError> {
-    let mut seen = core.erasing.lock().await;
-    let (deleted, erased) = standing(core)?;
+    let mut seen = core.jobs.erasing.lock().await;
+    let (deleted, erased) = standing(&core.replica)?;
     if deleted <= erased {
         return Ok(deleted);
     }
     let begin = Instant::now();
     tokio::time::sleep(seen.settles_in(deleted, begin)).await;
     // This also applies to an erasure that an operator requests: a full disk ends the node.
-    if core.disk.is_low() {
+    if core.replica.disk.is_low() {
         return Err(ErasureError::DiskLow);
     }
     let step = watch::Sender::new(Step::State);
@@ -178,25 +178,26 @@ async fn erase_through(
 ) -> Result<(), ErasureError> {
     let erasure = loop {
         step.send_replace(Step::State);
-        let erasure = rewrite_state(core).await?;
+        let erasure = rewrite_state(&core.replica).await?;
         if replace_snapshots(core, &erasure, step).await? {
             break erasure;
         }
     };
-    let covered = core.state.newest_snapshot().map(|newest| newest.manifest().applied_index);
+    let covered =
+        core.replica.state.newest_snapshot().map(|newest| newest.manifest().applied_index);
     step.send_replace(Step::Purge);
-    core.raft.purge_through(deleted.max(LogIndex(covered.unwrap_or(0))), PATIENCE).await?;
+    core.cluster.raft.purge_through(deleted.max(LogIndex(covered.unwrap_or(0))), PATIENCE).await?;
     step.send_replace(Step::Log);
-    let log = core.log.clone();
+    let log = core.replica.log.clone();
     tokio::task::spawn_blocking(move || log.rewrite()).await??;
-    let state = core.state.clone();
+    let state = core.replica.state.clone();
     tokio::task::spawn_blocking(move || state.note_erased(&erasure, deleted)).await??;
     Ok(())
 }
 
-async fn rewrite_state(core: &Core) -> Result<Erasure, ErasureError> {
+async fn rewrite_state(replica: &ReplicaParts) -> Result<Erasure, ErasureError> {
     loop {
-        let state = core.state.clone();
+        let state = replica.state.clone();
         let rewritten =
             tokio::task::spawn_blocking(move || state.erase_deleted_rows(&secrets())).await??;
         match rewritten {
@@ -215,12 +216,12 @@ async fn replace_snapshots(
     step: &watch::Sender<Step>,
 ) -> Result<bool, ErasureError> {
     loop {
-        match core.state.erasure_progress(erasure)? {
+        match core.replica.state.erasure_progress(erasure)? {
             ErasureProgress::Done => return Ok(true),
             ErasureProgress::Replaced => return Ok(false),
             ErasureProgress::NoSnapshot => {
                 step.send_replace(Step::Snapshot);
-                core.raft.snapshot_now().await?;
+                core.cluster.raft.snapshot_now().await?;
             }
             ErasureProgress::OldSnapshots | ErasureProgress::OldState => {
                 step.send_replace(Step::Readers);

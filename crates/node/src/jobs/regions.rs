@@ -172,7 +172,7 @@ async fn tell_node(
 ) -> Result<Option<v1::KeyMetadata>, RegionError> {
     // If the region has no such key, that counts only if nothing else is said meanwhile.
     let asked = {
-        let secrets = core.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
+        let secrets = core.seal.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
         let generation = |basis: &model::Basis<'_>| model::told_generation(basis, key);
         own_acts::decide_on(core, &secrets, generation).map_err(|_| RegionError::Useless)?
     };
@@ -225,7 +225,7 @@ async fn sealed(
     transfer: Transfer<'_>,
 ) -> Result<Sealed, RegionError> {
     for _ in 0..ATTEMPTS {
-        let secrets = core.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
+        let secrets = core.seal.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
         let (mut other, generation) = (None, secrets.generation);
         let verdict = own_acts::commit(core, secrets, |basis| {
             Ok(match model::tell_region(basis, key, transfer, &mut OsEntropy)? {
@@ -256,7 +256,9 @@ async fn sealed(
         match (verdict, other) {
             (None, Some(other)) => return other,
             (None, None) => return Err(RegionError::Useless),
-            (Some(Verdict::Admitted), Some(told)) if core.lifecycle.may_release(generation) => {
+            (Some(Verdict::Admitted), Some(told))
+                if core.seal.lifecycle.may_release(generation) =>
+            {
                 return told;
             }
             (Some(Verdict::Admitted), _) => return Err(RegionError::Sealed),
@@ -270,7 +272,7 @@ async fn sealed(
 /// Notes what a region answered.
 async fn note(core: &Core, key: KeyId, region: &str, answer: Answer) -> Result<(), RegionError> {
     for _ in 0..ATTEMPTS {
-        let secrets = core.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
+        let secrets = core.seal.lifecycle.serving().map_err(|_| RegionError::Sealed)?;
         let decide = |basis: &model::Basis<'_>| model::region_answered(basis, key, region, answer);
         match own_acts::commit(core, secrets, decide).await? {
             None | Some(Verdict::Admitted) => return Ok(()),
@@ -290,7 +292,7 @@ pub(crate) fn key_in(reference: &str) -> Option<KeyId> {
 pub(crate) async fn forget_deleted(core: &Core, key: &str) -> bool {
     let Some(key) = key_in(key) else { return false };
     let replicas = || {
-        let secrets = core.lifecycle.serving().ok()?;
+        let secrets = core.seal.lifecycle.serving().ok()?;
         own_acts::decide_on(core, &secrets, |basis| model::regions_with_replicas(basis, key)).ok()
     };
     let before = replicas().unwrap_or_default();

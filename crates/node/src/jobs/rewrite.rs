@@ -21,6 +21,7 @@ use crate::{
     commit::own_acts::{self, OwnActError},
     core::Core,
     jobs::pace::{self, Pace},
+    replica::ReplicaParts,
     seal::lifecycle::Secrets,
 };
 
@@ -68,12 +69,12 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// The secrets of a serving leader that has rows under old epochs.
 fn working(core: &Core) -> Option<Arc<Secrets>> {
-    let secrets = core.lifecycle.serving().ok()?;
-    let leads = core.raft.status().role == RaftRole::Leader;
-    if !leads || core.is_draining() || core.disk.is_low() {
+    let secrets = core.seal.lifecycle.serving().ok()?;
+    let leads = core.cluster.raft.status().role == RaftRole::Leader;
+    if !leads || core.is_draining() || core.replica.disk.is_low() {
         return None;
     }
-    left(core, &secrets).is_ok_and(|left| left > 0).then_some(secrets)
+    left(&core.replica, &secrets).is_ok_and(|left| left > 0).then_some(secrets)
 }
 
 /// Rows under epochs older than the newest.
@@ -81,8 +82,8 @@ fn working(core: &Core) -> Option<Arc<Secrets>> {
 /// # Errors
 ///
 /// [`TablesError`] when the tables can't be read.
-pub(crate) fn left(core: &Core, secrets: &Secrets) -> Result<u64, TablesError> {
-    let (newest, state) = (secrets.keyring().barrier_epoch(), core.state.latest());
+pub(crate) fn left(replica: &ReplicaParts, secrets: &Secrets) -> Result<u64, TablesError> {
+    let (newest, state) = (secrets.keyring().barrier_epoch(), replica.state.latest());
     let old = secrets.keyring().barrier_epochs().filter(|epoch| *epoch < newest);
     old.map(|epoch| strongroom_state::rows_under(&state, EpochKind::Barrier, epoch)).sum()
 }
@@ -105,7 +106,9 @@ async fn pass(
 ) -> Result<bool, PassError> {
     let newest = secrets.keyring().barrier_epoch();
     let before = cursor.clone();
-    let Some(rows) = next_rows(core, newest, cursor, pace.lot())? else { return Ok(false) };
+    let Some(rows) = next_rows(&core.replica, newest, cursor, pace.lot())? else {
+        return Ok(false);
+    };
     if rows.is_empty() {
         return Ok(true);
     }
@@ -121,14 +124,14 @@ async fn pass(
 
 /// The next rows under an old epoch; `None` at the end of all rows.
 fn next_rows(
-    core: &Core,
+    replica: &ReplicaParts,
     newest: BarrierEpoch,
     cursor: &mut Cursor,
     most: usize,
 ) -> Result<Option<Vec<(RowTable, RowId)>>, TablesError> {
     let Some(table) = RowTable::ALL.get(cursor.table).copied() else { return Ok(None) };
     let page = strongroom_state::rows_page(
-        &core.state.latest(),
+        &replica.state.latest(),
         table.number(),
         cursor.after.as_deref(),
         LOOKED_AT,

@@ -25,13 +25,15 @@ use strongroom_state::{TablesError, TablesReader, Verdict};
 use crate::{
     cluster::clock,
     commit::{
+        CommitParts,
         ledger::Settled,
         own_acts::{self, OwnActError},
     },
     core::Core,
     entropy::OsEntropy,
     jobs::pace::{self, Pace},
-    replica::rows,
+    monitoring::MonitoringParts,
+    replica::{ReplicaParts, rows},
     seal::lifecycle::Secrets,
 };
 
@@ -81,7 +83,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 Ok(true) => {}
                 Ok(false) => break,
                 Err(error) => {
-                    core.metrics.tasks.failed();
+                    core.monitoring.metrics.tasks.failed();
                     tracing::warn!(%error, "a scheduled task failed; it will be tried again");
                     if error.concerns_all() {
                         break;
@@ -95,8 +97,8 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 /// The secrets of a leader that serves.
 pub(crate) fn working(core: &Core) -> Option<Arc<Secrets>> {
-    let leads = core.raft.status().role == RaftRole::Leader;
-    core.lifecycle.serving().ok().filter(|_| leads && !core.is_draining())
+    let leads = core.cluster.raft.status().role == RaftRole::Leader;
+    core.seal.lifecycle.serving().ok().filter(|_| leads && !core.is_draining())
 }
 
 /// The waiting tasks of the schedule.
@@ -173,9 +175,9 @@ impl Pass {
 
     /// The next tasks that are due and may be done; `None` if none is due.
     fn lot(&self, core: &Core, secrets: &Secrets) -> Result<Option<Lot>, TablesError> {
-        let (state, now) = (core.state.latest(), now(core));
+        let (state, now) = (core.replica.state.latest(), now(&core.commit));
         // Zero if too few members reported.
-        let clocks = core.median_clock().unwrap_or_default();
+        let clocks = core.cluster.median_clock().unwrap_or_default();
         let present = clocks.min(now);
         let after = self.after.as_deref();
         let page = strongroom_state::rows_page(&state, TABLE.number(), after, LOOKED_AT)?;
@@ -185,7 +187,9 @@ impl Pass {
                 break;
             }
             match rows::open(secrets, TABLE, &id, &stored).map(|it| (it.revision, it.row)) {
-                Ok((revision, TypedRow::Scheduled(due))) if may_be_done(core, &due, clocks) => {
+                Ok((revision, TypedRow::Scheduled(due)))
+                    if may_be_done(&core.replica, &due, clocks) =>
+                {
                     let cluster = &secrets.cluster;
                     let task = match due.task_at(present) {
                         // Announced before the cluster was restored: nobody here could cancel it.
@@ -198,7 +202,7 @@ impl Pass {
                 }
                 Ok(_) => {}
                 Err(error) => {
-                    core.metrics.tasks.failed();
+                    core.monitoring.metrics.tasks.failed();
                     tracing::warn!(%error, "can't read a scheduled task that is due");
                 }
             }
@@ -215,7 +219,7 @@ async fn carry_out(
     tasks: &[(Task, Scheduled)],
 ) -> Result<Option<Verdict>, ScheduleError> {
     let mut done = Vec::new();
-    let clocks = core.median_clock().unwrap_or_default();
+    let clocks = core.cluster.median_clock().unwrap_or_default();
     let decide = |basis: &Basis<'_>| -> Result<_, ReadError> {
         // A cluster time that lags behind the clocks must not shorten the day.
         let basis = &Basis { cluster_time: basis.cluster_time.max(clocks), ..*basis };
@@ -231,39 +235,39 @@ async fn carry_out(
     };
     let verdict = own_acts::commit(core, secrets, decide).await?;
     if verdict == Some(Verdict::Admitted) {
-        tell(core, &done);
+        tell(&core.monitoring, &done);
     }
     Ok(verdict)
 }
 
-fn tell(core: &Core, done: &[Operation]) {
+fn tell(monitoring: &MonitoringParts, done: &[Operation]) {
     for task in Task::ALL {
         let of_task = |operation: &&Operation| Task::recorded_as(**operation) == Some(task);
         let count = done.iter().filter(of_task).count();
         if count > 0 {
-            core.metrics.tasks.done(task, count);
+            monitoring.metrics.tasks.done(task, count);
             tracing::info!(task = task.name(), count, "scheduled tasks are done");
         }
     }
 }
 
 /// Cluster time. The one in the state stands still while nothing is committed.
-fn now(core: &Core) -> UnixMillis {
+fn now(commit: &CommitParts) -> UnixMillis {
     if planted(Plant::DeletedByOneClock) {
         return clock::wall_now();
     }
-    core.admission.cluster_time()
+    commit.admission.cluster_time()
 }
 
 /// Whether the disk allows it and, if something is destroyed, the members' clocks.
-fn may_be_done(core: &Core, scheduled: &Scheduled, clocks: UnixMillis) -> bool {
+fn may_be_done(replica: &ReplicaParts, scheduled: &Scheduled, clocks: UnixMillis) -> bool {
     if scheduled.task == Task::TellRegions {
         // `regions` does these.
         false
     } else if scheduled.task.destroys() {
         clocks >= scheduled.due || planted(Plant::DeletedByOneClock)
     } else {
-        !core.disk.is_low()
+        !replica.disk.is_low()
     }
 }
 

@@ -36,7 +36,7 @@ fn age(since: Option<Duration>) -> f64 {
 
 /// Fills in everything, for one reading.
 pub(super) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
-    let raft = node.core.raft.status();
+    let raft = node.core.cluster.raft.status();
     fill_calls(node, metrics, gauges);
     fill_seal(node, gauges);
     fill_ledger(&node.core, metrics, gauges);
@@ -88,14 +88,14 @@ fn fill_seal(node: &Running, gauges: &Gauges) {
     let core = &node.core;
     gauges.ready.set(readiness::why_not_ready(core).is_none().into());
     gauges.uses_answered.set(readiness::why_no_uses(core).is_none().into());
-    let present = core.lifecycle.phase();
+    let present = core.seal.lifecycle.phase();
     for phase in [Phase::Uninitialised, Phase::Sealed, Phase::Verifying, Phase::Unsealed] {
         gauges.seal_state.with_label_values(&[phase.name()]).set((phase == present).into());
     }
-    gauges.shares_given.set(core.lifecycle.shares_given().into());
-    gauges.shares_threshold.set(whole(core.samples.threshold()));
-    gauges.state_verified.set(core.verification.is_complete().into());
-    let counts = core.key_index.counts();
+    gauges.shares_given.set(core.seal.lifecycle.shares_given().into());
+    gauges.shares_threshold.set(whole(core.monitoring.samples.threshold()));
+    gauges.state_verified.set(core.seal.verification.is_complete().into());
+    let counts = core.replica.key_index.counts();
     gauges.keys_counted.set(counts.is_some().into());
     gauges.keys.reset();
     if let Some(counts) = counts {
@@ -106,13 +106,13 @@ fn fill_seal(node: &Running, gauges: &Gauges) {
 }
 
 fn fill_ledger(core: &Core, metrics: &Metrics, gauges: &Gauges) {
-    let ledger = core.ledger.stats();
+    let ledger = core.commit.ledger.stats();
     gauges.ledger_queue.set(whole(ledger.queued));
     gauges.ledger_queue_bytes.set(whole(ledger.queued_bytes));
     gauges.ledger_oldest.set(ledger.oldest.as_secs_f64());
     metrics.set_hits(Bound::Ledger, ledger.refused);
-    count(&gauges.batch_resends, core.proposer.resends());
-    let (hits, misses) = core.rows.counts();
+    count(&gauges.batch_resends, core.commit.proposer.resends());
+    let (hits, misses) = core.replica.rows.counts();
     count(&gauges.row_cache.with_label_values(&["hit"]), hits);
     count(&gauges.row_cache.with_label_values(&["miss"]), misses);
 }
@@ -126,7 +126,7 @@ fn fill_raft(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
     let indexes = [
         ("last", raft.last_log),
         ("committed", raft.committed),
-        ("applied", Some(core.raft.applied())),
+        ("applied", Some(core.cluster.raft.applied())),
         ("snapshot", raft.snapshot),
         ("purged", raft.purged),
     ];
@@ -136,7 +136,7 @@ fn fill_raft(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
     }
     gauges.quorum_ack_age.set(age(raft.since_quorum_ack));
     gauges.leader_heard_age.set(age(raft.since_leader_heard));
-    gauges.log_unsynced_age.set(core.log.flush_lag().as_secs_f64());
+    gauges.log_unsynced_age.set(core.replica.log.flush_lag().as_secs_f64());
     gauges.follower_lag.reset();
     gauges.follower_ack_age.reset();
     for member in raft.members.iter().filter(|member| member.member.node != core.node) {
@@ -151,38 +151,42 @@ fn fill_raft(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
 }
 
 fn fill_storage(core: &Core, metrics: &Metrics, gauges: &Gauges) {
-    count(&gauges.audit_records, *core.audit_size.borrow());
-    gauges.audit_last_record.set(seconds(whole(core.samples.last_record().0)));
-    gauges.schedule_next.set(seconds(whole(core.samples.first_due().0)));
-    gauges.schedule_due.set(whole(core.samples.tasks_due()));
-    let backups = core.samples.backups();
+    count(&gauges.audit_records, *core.replica.audit_size.borrow());
+    gauges.audit_last_record.set(seconds(whole(core.monitoring.samples.last_record().0)));
+    gauges.schedule_next.set(seconds(whole(core.monitoring.samples.first_due().0)));
+    gauges.schedule_due.set(whole(core.monitoring.samples.tasks_due()));
+    let backups = core.monitoring.samples.backups();
     gauges.backup_last.set(seconds(whole(backups.last.0)));
     gauges.backup_last_bytes.set(whole(backups.last_bytes));
     gauges.backup_failures.set(backups.failures.into());
     gauges.backup_due.set(seconds(whole(backups.due.0)));
-    gauges.rewrite_left.set(whole(core.samples.rows_to_rewrite()));
-    gauges.erasure_pending.set(core.samples.is_erasure_pending().into());
-    for (part, bytes) in samples::PARTS.iter().zip(core.samples.bytes()) {
+    gauges.rewrite_left.set(whole(core.monitoring.samples.rows_to_rewrite()));
+    gauges.erasure_pending.set(core.monitoring.samples.is_erasure_pending().into());
+    for (part, bytes) in samples::PARTS.iter().zip(core.monitoring.samples.bytes()) {
         gauges.storage_bytes.with_label_values(&[part]).set(whole(bytes));
     }
-    metrics.set_hits(Bound::RaftLogQueue, core.samples.log_overloaded());
-    gauges.disk_free_bytes.set(whole(core.disk.free_bytes()));
+    metrics.set_hits(Bound::RaftLogQueue, core.monitoring.samples.log_overloaded());
+    gauges.disk_free_bytes.set(whole(core.replica.disk.free_bytes()));
     gauges.disk_reserve_bytes.set(whole(core.config.limits.disk_reserve_bytes));
-    gauges.disk_low.set(core.disk.is_low().into());
+    gauges.disk_low.set(core.replica.disk.is_low().into());
 }
 
 fn fill_surroundings(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
-    gauges.certificate_not_after.set(seconds(whole(core.certificates.not_after().0)));
-    let reloads = core.certificates.counts();
+    gauges.certificate_not_after.set(seconds(whole(core.cluster.certificates.not_after().0)));
+    let reloads = core.cluster.certificates.counts();
     count(&gauges.certificate_reloads.with_label_values(&["taken"]), reloads.reloaded);
     count(&gauges.certificate_reloads.with_label_values(&["refused"]), reloads.failed);
     let leader = raft.leader.and_then(|leader| {
         if leader == core.node {
             return Some(0);
         }
-        core.reports.of(leader).filter(|report| report.is_fresh()).map(|r| -r.clock_offset_ms)
+        core.cluster
+            .reports
+            .of(leader)
+            .filter(|report| report.is_fresh())
+            .map(|r| -r.clock_offset_ms)
     });
-    let median = core.reports.median_clock(raft.members.len());
+    let median = core.cluster.reports.median_clock(raft.members.len());
     let median = median.map(|median| whole(clock::wall_now().0) - whole(median.0));
     gauges.clock_offset.reset();
     for (to, offset_ms) in [("leader", leader), ("median", median)] {
@@ -190,7 +194,7 @@ fn fill_surroundings(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
             gauges.clock_offset.with_label_values(&[to]).set(seconds(offset_ms));
         }
     }
-    gauges.cluster_time_ahead.set(seconds(whole(core.ahead.ms())));
+    gauges.cluster_time_ahead.set(seconds(whole(core.cluster.ahead.ms())));
     let arena = strongroom_secmem::arena_status();
     gauges.secret_bytes.set(whole(arena.bytes_in_use));
     gauges.secret_memory_locked.set(arena.locked.into());

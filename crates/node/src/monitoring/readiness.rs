@@ -45,7 +45,7 @@ impl Room {
     /// By the members' last reports.
     #[must_use]
     pub(crate) fn of(core: &Core) -> Self {
-        if core.disk.is_low() {
+        if core.replica.disk.is_low() {
             Self::OwnLow
         } else if is_quorum_threatened(core) {
             Self::OthersLow
@@ -56,7 +56,10 @@ impl Room {
 }
 
 fn is_quorum_threatened(core: &Core) -> bool {
-    core.reports.disks_threaten_quorum(|| core.raft.status().members.len(), core.disk.is_low())
+    core.cluster.reports.disks_threaten_quorum(
+        || core.cluster.raft.status().members.len(),
+        core.replica.disk.is_low(),
+    )
 }
 
 /// What is known about a node.
@@ -79,16 +82,19 @@ struct Standing {
 
 impl Standing {
     fn of(core: &Core, silence: Duration) -> Self {
-        let others = core.reports.fresh();
+        let others = core.cluster.reports.fresh();
         let has_room =
             others.iter().any(|(_, other)| other.phase == Phase::Unsealed && !other.disk_low);
         Self {
             is_draining: core.is_draining(),
-            phase: core.lifecycle.phase(),
-            certificate_ended: core.certificates.not_after() < clock::wall_now(),
+            phase: core.seal.lifecycle.phase(),
+            certificate_ended: core.cluster.certificates.not_after() < clock::wall_now(),
             is_cut_off: is_cut_off(core, silence),
-            was_removed: core.reports.say_removed(|| core.raft.status().members.len()),
-            stalls: core.ledger.stats().oldest > STALL,
+            was_removed: core
+                .cluster
+                .reports
+                .say_removed(|| core.cluster.raft.status().members.len()),
+            stalls: core.commit.ledger.stats().oldest > STALL,
             room: Room::of(core),
             other_has_room: has_room && !is_quorum_threatened(core),
         }
@@ -131,14 +137,14 @@ impl Standing {
 }
 
 fn is_cut_off(core: &Core, silence: Duration) -> bool {
-    let raft = core.raft.status();
+    let raft = core.cluster.raft.status();
     let silent = match raft.role {
         RaftRole::Leader => raft.since_quorum_ack.is_none_or(|since| since > silence),
         _ => raft.leader.is_none() || raft.since_leader_heard.is_none_or(|since| since > silence),
     };
     // A leader can be reachable and still accept nothing: it is sealed, or the connection to it is
     // cut.
-    silent || core.reads.since_confirmed().is_none_or(|since| since > silence)
+    silent || core.replica.reads.since_confirmed().is_none_or(|since| since > silence)
 }
 
 /// Why this node should get no calls; `None` if it should.
@@ -164,9 +170,9 @@ pub(crate) struct Serves {
 
 /// What this node serves, as gRPC health reports it. `lag` is kept from one check to the next.
 pub(crate) fn serves(core: &Core, lag: &mut Lag) -> Serves {
-    let own = core.raft.applied();
-    let others = core.reports.fresh().into_iter().map(|(_, report)| report.applied);
-    let others = applied_by_majority(core.raft.status().members.len(), own, others);
+    let own = core.cluster.raft.applied();
+    let others = core.cluster.reports.fresh().into_iter().map(|(_, report)| report.applied);
+    let others = applied_by_majority(core.cluster.raft.status().members.len(), own, others);
     let is_late = lag.is_long(own, others, Instant::now());
     let standing = Standing::of(core, HEALTH_SILENCE);
     Serves {
@@ -181,8 +187,8 @@ pub(crate) async fn ask(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        if core.lifecycle.phase().has_secrets() {
-            let _ = core.reads.wait(Instant::now() + HEALTH_SILENCE).await;
+        if core.seal.lifecycle.phase().has_secrets() {
+            let _ = core.replica.reads.wait(Instant::now() + HEALTH_SILENCE).await;
         }
     }
 }

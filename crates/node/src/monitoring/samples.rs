@@ -119,38 +119,39 @@ impl Samples {
     }
 
     fn look(&self, core: &Core) {
-        core.metrics.latencies.look_at_clock(clock::wall_now());
+        core.monitoring.metrics.latencies.look_at_clock(clock::wall_now());
         for (part, bytes) in PARTS.iter().zip(&self.bytes) {
-            match file_bytes(&core.data.path().join(part)) {
+            match file_bytes(&core.replica.data.path().join(part)) {
                 Ok(sum) => bytes.store(sum, Relaxed),
                 Err(error) => tracing::debug!(%error, part, "can't read the sizes of files"),
             }
         }
-        if let Ok(records) = unseal::records(&core.state) {
+        if let Ok(records) = unseal::records(&core.replica.state) {
             self.threshold.store(records.seal.threshold.into(), Relaxed);
         }
-        let state = core.state.latest();
+        let state = core.replica.state.latest();
         if let Ok(size) = strongroom_state::audit_size(&state)
             && let Some(last) = size.checked_sub(1)
             && let Ok(Some(leaf)) = strongroom_state::leaf(&state, AuditSequence(last))
         {
             self.last_record_ms.store(leaf.stamp.0, Relaxed);
         }
-        if let Ok(backlog) = schedule::backlog(&state, core.cluster_time()) {
+        if let Ok(backlog) = schedule::backlog(&state, core.replica.cluster_time()) {
             self.first_due_ms.store(backlog.first.unwrap_or_default().0, Relaxed);
             self.tasks_due.store(backlog.due as u64, Relaxed);
         }
-        let done = core.metrics.tasks.total();
+        let done = core.monitoring.metrics.tasks.total();
         let lately = done - self.tasks_done.swap(done, Relaxed);
         self.tasks_per_minute.store(lately * 60 / EVERY.as_secs(), Relaxed);
-        let left = core.lifecycle.secrets().map(|secrets| rewrite::left(core, &secrets));
+        let left =
+            core.seal.lifecycle.secrets().map(|secrets| rewrite::left(&core.replica, &secrets));
         if let Ok(left) = left.transpose() {
             self.rows_to_rewrite.store(left.unwrap_or(0), Relaxed);
         }
-        if let Ok((deleted, erased)) = erasure::standing(core) {
+        if let Ok((deleted, erased)) = erasure::standing(&core.replica) {
             self.erasure_pending.store(deleted > erased, Relaxed);
         }
-        self.log_overloaded.store(core.log.stats().overloaded, Relaxed);
+        self.log_overloaded.store(core.replica.log.stats().overloaded, Relaxed);
         if let Some(sample) = backup::look_at_schedule(core) {
             *self.backups.lock() = sample;
         }
@@ -164,7 +165,7 @@ pub(crate) async fn watch(core: Arc<Core>) {
     loop {
         tick.tick().await;
         let looking = Arc::clone(&core);
-        let looked = tokio::task::spawn_blocking(move || looking.samples.look(&looking));
+        let looked = tokio::task::spawn_blocking(move || looking.monitoring.samples.look(&looking));
         if let Err(error) = looked.await {
             tracing::error!(%error, "reading file sizes and the state failed unexpectedly");
         }

@@ -3,7 +3,7 @@
 use strongroom_base::{LogIndex, NodeId, UnixMillis};
 use strongroom_wire::v1::MemberChange;
 
-use crate::{cluster::members, core::Core, seal::lifecycle::Phase};
+use crate::{cluster::members, core::Core, replica::ReplicaParts, seal::lifecycle::Phase};
 
 /// A member, as this node sees it.
 pub(crate) struct MemberView {
@@ -62,6 +62,7 @@ pub(crate) fn members(core: &Core) -> Vec<MemberView> {
         None => MemberChange::Unspecified,
     };
     let mut members: Vec<MemberView> = core
+        .cluster
         .raft
         .status()
         .members
@@ -77,12 +78,12 @@ pub(crate) fn members(core: &Core) -> Vec<MemberView> {
                 ..MemberView::unknown(node)
             };
             if node == core.node {
-                view.phase = Some(core.lifecycle.phase());
-                view.applied = core.raft.applied();
+                view.phase = Some(core.seal.lifecycle.phase());
+                view.applied = core.cluster.raft.applied();
                 crate::VERSION.clone_into(&mut view.version);
                 view.client_address = core.config.client_address();
-                view.certificate_not_after = core.certificates.not_after();
-            } else if let Some(report) = core.reports.of(node) {
+                view.certificate_not_after = core.cluster.certificates.not_after();
+            } else if let Some(report) = core.cluster.reports.of(node) {
                 let elapsed = report.heard.elapsed().as_millis();
                 view.phase = report.is_fresh().then_some(report.phase);
                 view.applied = report.applied;
@@ -100,7 +101,7 @@ pub(crate) fn members(core: &Core) -> Vec<MemberView> {
     for awaited in wanted.map(|member| member.node) {
         if !members.iter().any(|member| member.node == awaited) {
             members.push(MemberView {
-                address: core.peers.told(awaited).unwrap_or_default(),
+                address: core.cluster.peers.told(awaited).unwrap_or_default(),
                 change: MemberChange::Awaited,
                 ..MemberView::unknown(awaited)
             });
@@ -112,9 +113,9 @@ pub(crate) fn members(core: &Core) -> Vec<MemberView> {
 
 /// Size and root of the audit log; the root as 64 hexadecimal digits.
 #[must_use]
-pub(crate) fn audit(core: &Core) -> (u64, String) {
+pub(crate) fn audit(replica: &ReplicaParts) -> (u64, String) {
     // One view of the state, so that size and root belong together.
-    let view = core.state.latest();
+    let view = replica.state.latest();
     let reader = view.reader();
     let size = strongroom_state::audit_size(&reader).unwrap_or_default();
     let root = strongroom_state::tree_root(&reader).map(|root| hex(&root)).unwrap_or_default();

@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tonic::Code;
 
 use crate::{
-    cluster::{members, peers, reports::Report},
+    cluster::{ClusterParts, members, peers, reports::Report},
     core::Core,
 };
 
@@ -39,7 +39,7 @@ const SAY_EVERY: Duration = Duration::from_secs(10);
 
 /// Asks the members, then lets this node take part.
 pub(crate) async fn run(core: Arc<Core>) {
-    let own = core.raft.position_at_start();
+    let own = core.cluster.raft.position_at_start();
     let started = tokio::time::Instant::now();
     let mut answers = JoinSet::new();
     let (mut asked, mut heard) = (BTreeSet::new(), BTreeSet::from([core.node]));
@@ -53,11 +53,12 @@ pub(crate) async fn run(core: Arc<Core>) {
         for member in groups.iter().flatten().copied().filter(|member| *member != core.node) {
             if asked.insert(member) {
                 let core = Arc::clone(&core);
-                answers.spawn(async move { (member, ask(&core, member).await) });
+                answers.spawn(async move { (member, ask(&core.cluster, member).await) });
             }
         }
         let count = |group: &BTreeSet<NodeId>| heard.intersection(group).count();
-        let end = if groups[0] == BTreeSet::from([core.node]) && core.raft.is_initialised() {
+        let end = if groups[0] == BTreeSet::from([core.node]) && core.cluster.raft.is_initialised()
+        {
             Some(started + ALONE)
         } else if groups.iter().any(|group| !group.is_empty() && count(group) == group.len()) {
             break;
@@ -89,7 +90,7 @@ pub(crate) async fn run(core: Arc<Core>) {
             ),
         }
     }
-    core.raft.take_part();
+    core.cluster.raft.take_part();
     watch_lists(&core).await;
 }
 
@@ -97,7 +98,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 async fn watch_lists(core: &Core) {
     let mut checked = 0;
     loop {
-        let shown = core.members.number();
+        let shown = core.cluster.members.number();
         if shown > checked && has_lists(core).await {
             checked = shown;
         }
@@ -109,13 +110,13 @@ async fn watch_lists(core: &Core) {
 /// yet. Ends the node if it leads without that list. Others show what is committed, so a leader that a
 /// majority confirms afterwards has it.
 pub(crate) async fn has_lists(core: &Core) -> bool {
-    let shown = core.members.number();
+    let shown = core.cluster.members.number();
     let has_it = || members::wanted(core).ok().map(|stored| stored.members.number() >= shown);
     if shown == 0 || has_it() == Some(true) {
         return true;
     }
-    let Ok(index) = core.raft.read_index().await else { return false };
-    if core.raft.wait_applied(index).await.is_err() {
+    let Ok(index) = core.cluster.raft.read_index().await else { return false };
+    if core.cluster.raft.wait_applied(index).await.is_err() {
         return false;
     }
     let Some(has_it) = has_it() else { return false };
@@ -123,7 +124,7 @@ pub(crate) async fn has_lists(core: &Core) -> bool {
         core.fatal.diverged(&format!(
             "the data directory {} was put back to an older copy: this node leads with an older list \
              of members than other members have. {REMEDY}",
-            core.data.path().display(),
+            core.replica.data.path().display(),
         ));
     }
     true
@@ -132,13 +133,13 @@ pub(crate) async fn has_lists(core: &Core) -> bool {
 /// A member that belongs to a cluster in which this node has no vote, although this node is the only voter
 /// by its own membership: one of the two follows an impostor, or an older copy. `None` if there is none.
 pub(crate) fn contradicting_member(core: &Core) -> Option<NodeId> {
-    let wanted = core.members.wanted().unwrap_or_default();
+    let wanted = core.cluster.members.wanted().unwrap_or_default();
     let contradicts = |report: &Report| {
         report.initialised
             && !report.voters.is_empty()
             && !report.voters.contains(&core.node.value())
     };
-    let reports = core.reports.fresh().into_iter();
+    let reports = core.cluster.reports.fresh().into_iter();
     reports
         .filter(|(node, report)| wanted.contains(node) && contradicts(report))
         .map(|(node, _)| node)
@@ -152,20 +153,22 @@ pub(crate) fn contradicting_member(core: &Core) -> Option<NodeId> {
 /// If this node was the only voter, and others show a newer list than the one that is `stored` here,
 /// only that list counts.
 fn groups(core: &Core, stored: u64) -> [BTreeSet<NodeId>; 2] {
-    let status = core.raft.status();
+    let status = core.cluster.raft.status();
     let voters = status.members.iter().filter(|status| status.voter);
     let mut known: BTreeSet<NodeId> = voters.map(|status| status.member.node).collect();
     if !status.initialised {
         known = core.config.cluster.members.iter().map(|member| member.id).collect();
     }
     if known.is_empty() {
-        known = core.peers.nodes();
+        known = core.cluster.peers.nodes();
     }
-    if status.initialised && known == BTreeSet::from([core.node]) && core.members.number() > stored
+    if status.initialised
+        && known == BTreeSet::from([core.node])
+        && core.cluster.members.number() > stored
     {
         known.clear();
     }
-    [known, core.members.wanted().unwrap_or_default()]
+    [known, core.cluster.members.wanted().unwrap_or_default()]
 }
 
 fn require_not_behind(core: &Core, own: Position, member: NodeId, remembered: Position) {
@@ -176,7 +179,7 @@ fn require_not_behind(core: &Core, own: Position, member: NodeId, remembered: Po
         "the data directory {} was put back to an older copy: its files end at {}, but node \
          {member} saw this node at {}. The node would break promises that it made since then. \
          {REMEDY}",
-        core.data.path().display(),
+        core.replica.data.path().display(),
         words(own),
         words(remembered),
     ));
@@ -191,10 +194,10 @@ fn words(position: Position) -> String {
 }
 
 /// What `member` remembers of this node. Asks until it answers.
-async fn ask(core: &Core, member: NodeId) -> Option<Position> {
+async fn ask(cluster: &ClusterParts, member: NodeId) -> Option<Position> {
     let mut said = false;
     loop {
-        if let Ok(mut client) = peers::node_client(&core.peers, member) {
+        if let Ok(mut client) = peers::node_client(&cluster.peers, member) {
             let request = tonic::Request::new(peer::RecallRequest {});
             let answer = tokio::time::timeout(TIMEOUT, client.recall(request)).await;
             match answer {

@@ -22,6 +22,7 @@ use tokio::sync::Notify;
 use tonic::Status;
 
 use crate::{
+    cluster::ClusterParts,
     commit::{
         ledger::{self, Attempt, Resolution},
         record,
@@ -182,15 +183,15 @@ pub(crate) async fn count_refusals(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        for ((operation, reason), count) in core.ceremony.counted(Instant::now()) {
+        for ((operation, reason), count) in core.seal.ceremony.counted(Instant::now()) {
             tracing::warn!(operation = operation.name(), reason = reason.text(), count, "refused");
-            core.ceremony.keep(&core, operation, Some(reason), &[facts::count(count)]).await;
+            core.seal.ceremony.keep(&core, operation, Some(reason), &[facts::count(count)]).await;
         }
     }
 }
 
-fn leader_is_unsealed(core: &Core) -> bool {
-    let leader = core.raft.status().leader.and_then(|leader| core.reports.of(leader));
+fn leader_is_unsealed(cluster: &ClusterParts) -> bool {
+    let leader = cluster.raft.status().leader.and_then(|leader| cluster.reports.of(leader));
     leader.is_some_and(|report| report.is_fresh() && report.phase.has_secrets())
 }
 
@@ -211,21 +212,21 @@ fn counted(step: &CeremonyRecord) -> Vec<u8> {
 /// Records steps as they come, for ever.
 pub(crate) async fn run(core: Arc<Core>) {
     loop {
-        let arrival = core.ceremony.arrival.notified();
-        let mut steps = core.ceremony.backlog.list();
+        let arrival = core.seal.ceremony.arrival.notified();
+        let mut steps = core.seal.ceremony.backlog.list();
         steps.truncate(TOGETHER);
         if steps.is_empty() {
             arrival.await;
             continue;
         }
-        let proven = core.lifecycle.phase().has_secrets();
-        if !proven && leader_is_unsealed(&core) {
+        let proven = core.seal.lifecycle.phase().has_secrets();
+        if !proven && leader_is_unsealed(&core.cluster) {
             // The leader accepts nothing unsigned: the steps wait until this node is unsealed, or a
             // sealed node leads.
             tokio::time::sleep(PAUSE).await;
             continue;
         }
-        let applied = core.raft.applied();
+        let applied = core.cluster.raft.applied();
         let mut attempts: Vec<Attempt> = steps
             .iter()
             .map(|step| Attempt {
@@ -238,20 +239,20 @@ pub(crate) async fn run(core: Arc<Core>) {
                 deadline: Instant::now(),
             })
             .collect();
-        let sequence = core.sequences.next();
+        let sequence = core.commit.sequences.next();
         let batch = ledger::encode_batch(core.node, core.boot, sequence, attempts.iter_mut());
         let batch = Bytes::from(batch);
-        let secrets = core.lifecycle.secrets();
+        let secrets = core.seal.lifecycle.secrets();
         let signature = secrets.map(|secrets| secrets.keyring().sign_batch(&batch));
         // Starts again if this node was sealed or unsealed meanwhile, or if it can't sign and an
         // unsealed node has become leader.
         let wanted = || {
-            core.lifecycle.phase().has_secrets() == signature.is_some()
-                && (signature.is_some() || !leader_is_unsealed(&core))
+            core.seal.lifecycle.phase().has_secrets() == signature.is_some()
+                && (signature.is_some() || !leader_is_unsealed(&core.cluster))
         };
-        match core.proposer.propose(sequence, batch, signature, wanted, |_| true).await {
+        match core.commit.proposer.propose(sequence, batch, signature, wanted, |_| true).await {
             Resolution::Applied(_) => {
-                let (ceremony, fatal) = (Arc::clone(&core.ceremony), core.fatal);
+                let (ceremony, fatal) = (Arc::clone(&core.seal.ceremony), core.fatal);
                 let removed = tokio::task::spawn_blocking(move || {
                     if let Err(error) = ceremony.backlog.remove(&steps) {
                         fatal.storage(&error);

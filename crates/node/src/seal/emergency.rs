@@ -24,7 +24,7 @@ use crate::{
     commit::{caller::Caller, errors, own_acts},
     core::Core,
     entropy::OsEntropy,
-    seal::{ceremony::NotAccepted, unseal},
+    seal::{SealParts, ceremony::NotAccepted, unseal},
 };
 
 /// How long shares can be entered for it.
@@ -59,18 +59,19 @@ pub(crate) async fn begin(
     caller: &Caller,
     request: v1::BeginEmergencyAccessRequest,
 ) -> Result<v1::BeginEmergencyAccessResponse, Status> {
-    versions::require_approvals(core)?;
+    versions::require_approvals(&core.replica)?;
     let refused = |refusal| errors::refused(&refusal);
     let name = PrincipalName::new("administrator_name", &request.administrator_name);
     let name = name.map_err(refused)?;
     let token = new_token(request.new_token)?;
     // Whether the name is free is known here only after this.
-    core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
     let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
     let (threshold, epoch) = (config.scheme().threshold(), config.seal_epoch());
     let id = {
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let decided = own_acts::decide_on(core, &secrets, |basis| {
             model::grant_emergency_access(basis, threshold, &name, &token, &mut OsEntropy)
         });
@@ -81,16 +82,17 @@ pub(crate) async fn begin(
     };
     let shares = UnsealProgress::new(config);
     let until = Instant::now() + VALID;
-    core.ceremony
+    core.seal
+        .ceremony
         .record(core, Operation::BeginEmergencyAccess, None, &[facts::seal_epoch(epoch)])
         .await;
     tracing::warn!(%id, "emergency access was begun: shares make somebody an administrator");
-    *core.emergency.0.lock() = Some(Begun { id, name, token, until, shares });
+    *core.seal.emergency.0.lock() = Some(Begun { id, name, token, until, shares });
     let forgetful = Arc::downgrade(core);
     tokio::spawn(async move {
         tokio::time::sleep(VALID).await;
         if let Some(core) = forgetful.upgrade() {
-            core.emergency.forget_if(id);
+            core.seal.emergency.forget_if(id);
         }
     });
     Ok(v1::BeginEmergencyAccessResponse { access_id: id.to_string(), threshold: threshold.into() })
@@ -115,16 +117,16 @@ pub(crate) async fn submit(
     caller: &Caller,
     request: &v1::SubmitEmergencyShareRequest,
 ) -> Result<v1::SubmitEmergencyShareResponse, NotAccepted> {
-    let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+    let secrets = core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
     let epoch = secrets.unsealed.config().seal_epoch();
     drop(secrets);
-    let (progress, threshold, complete) = take(core, epoch, request)?;
+    let (progress, threshold, complete) = take(&core.seal, epoch, request)?;
     if let Some((begun, shares)) = complete {
         grant(core, caller, begun, shares, &request.share).await?;
         tracing::warn!("emergency access was granted: there is a new administrator");
     } else {
         let steps = [facts::progress(progress), facts::threshold(threshold)];
-        core.ceremony.record(core, Operation::SubmitEmergencyShare, None, &steps).await;
+        core.seal.ceremony.record(core, Operation::SubmitEmergencyShare, None, &steps).await;
     }
     Ok(v1::SubmitEmergencyShareResponse {
         progress: progress.into(),
@@ -138,11 +140,11 @@ type Complete = Option<(Begun, Vec<Share>)>;
 
 /// Adds the share. Returns the number of shares so far, the threshold, and the shares once they are complete.
 fn take(
-    core: &Core,
+    seal: &SealParts,
     epoch: SealEpoch,
     request: &v1::SubmitEmergencyShareRequest,
 ) -> Result<(u8, u8, Complete), NotAccepted> {
-    let mut present = core.emergency.0.lock();
+    let mut present = seal.emergency.0.lock();
     let is_meant = |begun: &&mut Begun| {
         begun.id.to_string() == request.access_id
             && begun.name.as_str() == request.administrator_name
@@ -170,7 +172,7 @@ async fn grant(
     shares: Vec<Share>,
     last: &str,
 ) -> Result<(), Status> {
-    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
     let (config, revision) = (begun.shares.config(), records.revisions.keyring);
     if let Err(error) = barrier::unseal(&shares, config, revision, &records.keyring) {
         tracing::error!(%error, "enough shares were entered, but they do not open the keyring");
@@ -181,7 +183,7 @@ async fn grant(
         && let Ok(last) = Share::parse(last)
     {
         begun.shares.put_back(shares, last.index());
-        core.emergency.0.lock().get_or_insert(begun);
+        core.seal.emergency.0.lock().get_or_insert(begun);
     }
     granted
 }
@@ -190,8 +192,9 @@ async fn commit(core: &Core, caller: &Caller, begun: &Begun) -> Result<(), Statu
     let threshold = begun.shares.config().scheme().threshold();
     let deadline = caller.deadline().0;
     for _ in 0..limits::DECISIONS_MAX {
-        core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let mut refused = None;
         let decide = |basis: &model::Basis<'_>| {
             let (name, token) = (&begun.name, &begun.token);

@@ -63,7 +63,7 @@ pub(crate) async fn init(
         .map_err(|error| errors::invalid_argument("threshold", &error.to_string()))?;
     let deadline = caller.deadline().0;
     form::form(core, request.allow_absent, deadline).await?;
-    core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+    core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
 
     let version = versions::supported_by_all(core).await;
     let (encoded, shown) = make(core, caller, version, token, &administrator, scheme)?;
@@ -107,9 +107,12 @@ fn make(
     administrator: &PrincipalName,
     scheme: ShareScheme,
 ) -> Result<(model::Encoded, Shown), Status> {
-    let applied = core.raft.applied();
-    let Present { revisions, seal, leftovers } =
-        core.state.read(|reader| present(reader)).map_err(|error| errors::internal(&error))?;
+    let applied = core.cluster.raft.applied();
+    let Present { revisions, seal, leftovers } = core
+        .replica
+        .state
+        .read(|reader| present(reader))
+        .map_err(|error| errors::internal(&error))?;
     let seal_epoch = model::admit_init(seal.as_ref(), &revisions, token).map_err(refused)?;
 
     let (shares, threshold) = (scheme.shares(), scheme.threshold());
@@ -199,10 +202,10 @@ fn leftovers(
 async fn propose(core: &Core, encoded: model::Encoded, deadline: Instant) -> Result<(), Status> {
     let model::Encoded { transaction, guards } = encoded;
     let mut attempt = [Attempt { transaction, guards, deadline }];
-    let sequence = core.sequences.next();
+    let sequence = core.commit.sequences.next();
     let batch = ledger::encode_batch(core.node, core.boot, sequence, attempt.iter_mut());
     let wanted = || Instant::now() < deadline;
-    match core.proposer.propose(sequence, Bytes::from(batch), None, wanted, |_| true).await {
+    match core.commit.proposer.propose(sequence, Bytes::from(batch), None, wanted, |_| true).await {
         Resolution::Applied(outcome) => match outcome.verdicts.first() {
             Some(Verdict::Admitted) => Ok(()),
             _ => Err(errors::already_exists(

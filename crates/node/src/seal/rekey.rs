@@ -26,7 +26,8 @@ use crate::{
     commit::{caller::Caller, errors},
     core::Core,
     entropy::{OsEntropy, random_id},
-    seal::{ceremony::NotAccepted, unseal},
+    replica::ReplicaParts,
+    seal::{SealParts, ceremony::NotAccepted, unseal},
 };
 
 pub(crate) use self::in_force::{expect, prepare};
@@ -75,10 +76,10 @@ impl Rekeying {
     /// `SEALED`.
     fn with<R>(
         &self,
-        core: &Core,
+        seal: &SealParts,
         work: impl FnOnce(&mut Option<Begun>, &barrier::SealConfig) -> R,
     ) -> Result<R, Status> {
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets = seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let present = secrets.unsealed.config().clone();
         drop(secrets);
         let mut begun = self.0.lock();
@@ -170,9 +171,9 @@ pub(crate) async fn begin(
     let scheme = scheme(request.shares, request.threshold)?;
     let token = model::rekey_token_digest(&request.rekey_token);
     let token = token.map_err(|refusal| errors::refused(&refusal))?;
-    versions::require_rekey(core)?;
-    core.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
-    let (response, told, new) = core.rekeying.with(core, |present, config| {
+    versions::require_rekey(&core.replica)?;
+    core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let (response, told, new) = core.seal.rekeying.with(&core.seal, |present, config| {
         if let Some(begun) = present.as_ref() {
             if begun.token == token && begun.scheme == scheme {
                 let response = begun.response(request.show_shares);
@@ -195,7 +196,7 @@ pub(crate) async fn begin(
         Ok((response, Some(told), Some(id)))
     })??;
     if let Some(told) = told {
-        core.ceremony.record(core, Operation::BeginRekey, None, &told).await;
+        core.seal.ceremony.record(core, Operation::BeginRekey, None, &told).await;
     }
     if let Some(id) = new {
         tracing::warn!(%id, "a rekey was begun: holders of shares can replace the root key");
@@ -219,7 +220,7 @@ async fn forget_in_time(core: Weak<Core>, id: ChangeId) {
     loop {
         tokio::time::sleep(LOOK).await;
         let Some(core) = core.upgrade() else { return };
-        let mut begun = core.rekeying.0.lock();
+        let mut begun = core.seal.rekeying.0.lock();
         if begun.as_ref().is_none_or(|begun| begun.id != id) {
             return;
         }
@@ -235,14 +236,14 @@ pub(crate) async fn submit(
 ) -> Result<v1::SubmitRekeyShareResponse, NotAccepted> {
     let scheme = scheme(request.shares, request.threshold)?;
     let id = request.rekey_id.parse::<ChangeId>().ok();
-    let taken = core.rekeying.with(core, |present, _| {
+    let taken = core.seal.rekeying.with(&core.seal, |present, _| {
         let meant = present.as_mut().filter(|it| Some(it.id) == id && it.scheme == scheme);
         let begun = meant.ok_or_else(errors::rekey_not_found)?;
-        let taken = take(core, begun, &request.share)?;
+        let taken = take(&core.replica, begun, &request.share)?;
         Ok::<_, NotAccepted>((taken, begun.progress(), begun.id))
     })?;
     let ((told, complete), (mut stage, mut progress, needed), id) = taken?;
-    core.ceremony.record(core, Operation::SubmitRekeyShare, None, &told).await;
+    core.seal.ceremony.record(core, Operation::SubmitRekeyShare, None, &told).await;
     if let Some(rekey) = complete {
         in_force::put(core, caller, id, &rekey).await?;
         (stage, progress) = (v1::RekeyStage::Done, needed);
@@ -257,14 +258,14 @@ pub(crate) async fn submit(
 /// What to record about a share, and the rekey if this was the last share that it needed.
 type Taken = ([Fact; 2], Option<Arc<Rekey>>);
 
-fn take(core: &Core, begun: &mut Begun, text: &str) -> Result<Taken, NotAccepted> {
+fn take(replica: &ReplicaParts, begun: &mut Begun, text: &str) -> Result<Taken, NotAccepted> {
     let refused = NotAccepted::Share;
     let (index, epoch, complete) = match &mut begun.stage {
         Stage::Agreeing(shares) => {
             let epoch = shares.config().seal_epoch();
             let index = Share::parse(text).map_err(|error| refused(error.into()))?.index();
             if let Step::Combine(given) = shares.submit_text(text).map_err(refused)? {
-                match agreed(core, shares.config(), &given, begun.scheme) {
+                match agreed(replica, shares.config(), &given, begun.scheme) {
                     Ok(rekey) => {
                         begun.stage = Stage::Proving(Arc::new(rekey), BTreeSet::new());
                         begun.until = Instant::now() + VALID;
@@ -306,12 +307,12 @@ fn present_share() -> Status {
 
 /// The new root key, once the present shares have opened the keyring.
 fn agreed(
-    core: &Core,
+    replica: &ReplicaParts,
     config: &barrier::SealConfig,
     shares: &[Share],
     scheme: ShareScheme,
 ) -> Result<Rekey, Status> {
-    let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+    let records = unseal::records(&replica.state).map_err(|error| errors::internal(&error))?;
     barrier::unseal(shares, config, records.revisions.keyring, &records.keyring).map_err(
         |error| {
             tracing::error!(%error, "enough shares were entered, but they do not open the keyring");

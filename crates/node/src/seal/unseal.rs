@@ -157,8 +157,8 @@ pub(crate) fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), Recor
 /// Brings a node that has its secrets to serving, however long it waits for a quorum; ends if the
 /// node is sealed before.
 pub(crate) async fn complete(core: Arc<Core>) {
-    let mut phases = core.lifecycle.watch();
-    let Some(generation) = core.lifecycle.secrets().map(|secrets| secrets.generation) else {
+    let mut phases = core.seal.lifecycle.watch();
+    let Some(generation) = core.seal.lifecycle.secrets().map(|secrets| secrets.generation) else {
         return;
     };
     tokio::select! {
@@ -172,20 +172,20 @@ pub(crate) async fn complete(core: Arc<Core>) {
 async fn drive(core: &Core, generation: u64) {
     loop {
         // An earlier seal may have closed the ledger after this function began.
-        core.ledger.open();
+        core.commit.ledger.open();
         let deadline = std::time::Instant::now() + ATTEMPT;
-        if core.reads.wait(deadline).await.is_err() {
+        if core.replica.reads.wait(deadline).await.is_err() {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
         verify::compared(core).await;
         // If only the state had to be compared again, the record exists already.
-        if core.unseal_recorded.load(Ordering::Acquire) == generation {
+        if core.seal.unseal_recorded.load(Ordering::Acquire) == generation {
             break;
         }
         match commit_record(core).await {
             Ok(true) => {
-                core.unseal_recorded.store(generation, Ordering::Release);
+                core.seal.unseal_recorded.store(generation, Ordering::Release);
                 break;
             }
             Ok(false) => {}
@@ -193,8 +193,8 @@ async fn drive(core: &Core, generation: u64) {
         }
         tokio::time::sleep(PAUSE).await;
     }
-    let verification = Arc::clone(&core.verification);
-    if core.lifecycle.verified(generation, || verification.is_compared()) {
+    let verification = Arc::clone(&core.seal.verification);
+    if core.seal.lifecycle.verified(generation, || verification.is_compared()) {
         tracing::info!("this node is unsealed and serves");
     }
 }
@@ -202,9 +202,9 @@ async fn drive(core: &Core, generation: u64) {
 /// Commits the record of the unsealing; false: to be tried again.
 async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
     // Hold no secrets while waiting for a quorum.
-    let keyring = core.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
-    let applied = core.raft.applied();
-    let records = records(&core.state)?;
+    let keyring = core.seal.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
+    let applied = core.cluster.raft.applied();
+    let records = records(&core.replica.state)?;
     if keyring != Some(records.revisions.keyring) {
         return Ok(false);
     }
@@ -213,20 +213,20 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
     let encoded = model::encode_leaf_only(&decision, &circumstances, None);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Ok(false) };
     let deadline = std::time::Instant::now() + ATTEMPT;
-    let settled = core.ledger.commit(Attempt { transaction, guards, deadline }).await;
+    let settled = core.commit.ledger.commit(Attempt { transaction, guards, deadline }).await;
     Ok(matches!(settled, Settled::Verdict { verdict: Verdict::Admitted, .. }))
 }
 
 /// Completes an unsealing again whenever the state has to be compared again.
 pub(crate) async fn watch(core: Arc<Core>) {
-    let mut phases = core.lifecycle.watch();
+    let mut phases = core.seal.lifecycle.watch();
     loop {
         if phases.wait_for(|phase| *phase == Phase::Verifying).await.is_err() {
             return;
         }
         complete(Arc::clone(&core)).await;
         // If the node serves by now, or was sealed, the loop waits for the next change of phase.
-        if core.lifecycle.phase() == Phase::Verifying {
+        if core.seal.lifecycle.phase() == Phase::Verifying {
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -239,7 +239,7 @@ pub(crate) fn seal(core: &Core) -> bool {
     if planted(Plant::UnsealedAfterSeal) {
         return true;
     }
-    let sealed = core.lifecycle.seal();
+    let sealed = core.seal.lifecycle.seal();
     put_down(core);
     sealed
 }
@@ -247,7 +247,7 @@ pub(crate) fn seal(core: &Core) -> bool {
 /// Wipes the shares entered into this node. If they were complete and it does not serve yet, that
 /// seals it again; returns whether it did.
 pub(crate) fn reset(core: &Core) -> bool {
-    let sealed = core.lifecycle.reset();
+    let sealed = core.seal.lifecycle.reset();
     if sealed {
         put_down(core);
     }
@@ -257,26 +257,26 @@ pub(crate) fn reset(core: &Core) -> bool {
 /// After the secrets were taken away: answers the attempts that wait in the ledger, and drops the
 /// decrypted rows and the shares entered for emergency access.
 pub(crate) fn put_down(core: &Core) {
-    core.ledger.close();
-    core.emergency.forget();
-    core.rekeying.forget();
-    core.transfers.forget();
-    core.rows.clear();
+    core.commit.ledger.close();
+    core.seal.emergency.forget();
+    core.seal.rekeying.forget();
+    core.jobs.transfers.forget();
+    core.replica.rows.clear();
     // The node may be unsealed again already. Then its ledger was opened before this closed it, and
     // must be opened here, because no other task will.
-    if core.lifecycle.phase().has_secrets() {
-        core.ledger.open();
+    if core.seal.lifecycle.phase().has_secrets() {
+        core.commit.ledger.open();
     }
 }
 
 /// Waits, for a bounded time, until all tasks have dropped the secrets that were taken away;
 /// returns whether all of them are wiped.
 pub(crate) async fn wiped(core: &Core) -> bool {
-    let wiped = core.lifecycle.wiped(PATIENCE).await;
+    let wiped = core.seal.lifecycle.wiped(PATIENCE).await;
     if !wiped {
         tracing::error!(patience = ?PATIENCE, "calls in progress still hold secrets after sealing");
     }
     // A row that was read just before the secrets were taken away may have been cached after.
-    core.rows.clear();
+    core.replica.rows.clear();
     wiped
 }

@@ -134,15 +134,15 @@ impl Verification {
 /// Waits until a majority agrees with the state hash. The scrub may still be running.
 pub(crate) async fn compared(core: &Core) {
     let mut told = Instant::now();
-    let _ = tokio::time::timeout(SHORT_SCRUB, core.verification.scrubbed()).await;
+    let _ = tokio::time::timeout(SHORT_SCRUB, core.seal.verification.scrubbed()).await;
     loop {
-        let known = core.verification.known();
+        let known = core.seal.verification.known();
         if known.is_compared() {
             return;
         }
         match compare(core).await {
             Compared::Agrees => {
-                core.verification.0.send_modify(|now| now.compared = known.present);
+                core.seal.verification.0.send_modify(|now| now.compared = known.present);
                 continue;
             }
             Compared::Diverged => core.fatal.diverged(
@@ -164,10 +164,10 @@ pub(crate) async fn compared(core: &Core) {
 }
 
 async fn compare(core: &Core) -> Compared {
-    let quorum = core.admission.quorum();
+    let quorum = core.commit.admission.quorum();
     if quorum.voters() == [core.node] {
         // No other disk can vouch for its rows.
-        core.verification.scrubbed().await;
+        core.seal.verification.scrubbed().await;
         // Others may know that it was not the only one for long.
         if let Some(member) = recall::contradicting_member(core) {
             tracing::error!(
@@ -188,16 +188,17 @@ async fn compare(core: &Core) -> Compared {
 
 async fn hash_point(core: &Core) -> Option<LogIndex> {
     let nonce = entropy::random_u64();
-    let leader = core.raft.status().leader?;
+    let leader = core.cluster.raft.status().leader?;
     if leader == core.node {
         // A leader without a quorum would wait here until it has one.
-        let appended = tokio::time::timeout(ASK, core.admission.hash_point(core.node, nonce));
+        let appended =
+            tokio::time::timeout(ASK, core.commit.admission.hash_point(core.node, nonce));
         return match appended.await {
             Ok(Admitted::Applied { index, .. }) => Some(index),
             _ => None,
         };
     }
-    let mut client = peers::node_client(&core.peers, leader).ok()?;
+    let mut client = peers::node_client(&core.cluster.peers, leader).ok()?;
     let request = tonic::Request::new(peer::AppendHashPointRequest { nonce });
     let answer = tokio::time::timeout(ASK, client.append_hash_point(request)).await.ok()?.ok()?;
     Some(answer.into_inner().log_index).filter(|index| *index != 0).map(LogIndex)

@@ -1,13 +1,10 @@
 //! Opens what a node stores, and assembles its parts.
 
-use std::{
-    sync::{Arc, atomic::AtomicU64},
-    time::Instant,
-};
+use std::{sync::Arc, time::Instant};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
-use strongroom_base::{BootId, NodeId, limits};
+use strongroom_base::{BootId, NodeId};
 use strongroom_crypto::BatchSignature;
 use strongroom_format::store::PlainName;
 use strongroom_model::{Cluster, Partition, Region};
@@ -20,27 +17,25 @@ use strongroom_storage::{
 use tokio::sync::watch;
 
 use crate::{
-    cluster::{ahead::Ahead, certificates::Renewed, reports::Reports},
+    cluster::{ClusterParts, ahead::Ahead, certificates::Renewed, reports::Reports},
     commit::{
+        CommitParts,
         admission::Admission,
-        callers::{Callers, Rates},
-        denials::{DenialLimits, ShareEntries},
-        ledger::{BatchAuthority, Ledger, Sequences},
+        callers::Rates,
+        ledger::BatchAuthority,
         proposer::{Confirmer, Proposer},
         signatures::{MemberListSignatures, Signatures, SnapshotSignatures},
-        turns::Turns,
     },
     config::Config,
     core::Core,
     entropy::{random_id, random_u64},
     fatal::{self, Fatal},
-    jobs::{access_key_uses::AccessKeyUses, backup::Restores, regions::Transfers},
-    monitoring::{metrics::Metrics, samples::Samples},
-    replica::{disk::Disk, observer::Observer, outcomes::Outcomes, read_index::ReadIndex},
-    seal::{
-        ceremony::Ceremony, emergency::EmergencyAccess, lifecycle::Lifecycle, rekey::Rekeying,
-        verify::Quorum,
+    jobs::JobParts,
+    monitoring::{MonitoringParts, metrics::Metrics, samples::Samples},
+    replica::{
+        ReplicaParts, disk::Disk, observer::Observer, outcomes::Outcomes, read_index::ReadIndex,
     },
+    seal::{SealParts, lifecycle::Lifecycle, verify::Quorum},
 };
 
 /// A node's parts, assembled.
@@ -254,51 +249,31 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
         outcomes,
         Arc::clone(&metrics),
     ));
-    let core = Arc::new(Core {
-        reads: shared_reads(config.node.id, &raft, &admission, &lifecycle),
-        node: config.node.id,
-        boot,
-        started: Instant::now(),
+    let replica = ReplicaParts {
         data,
         log,
         state,
-        raft,
-        peers,
-        certificates,
-        lifecycle,
-        rows: Arc::clone(&observed.rows),
-        ledger: Ledger::default(),
-        sequences: Arc::new(Sequences::default()),
-        proposer,
-        admission,
-        reports,
-        members,
-        ahead: Ahead::default(),
-        ceremony: Arc::new(Ceremony::new(backlog)),
-        emergency: EmergencyAccess::default(),
-        rekeying: Rekeying::default(),
-        hash_points: Arc::clone(&observed.hash_points),
-        verification: Arc::clone(&observed.verification),
-        metrics,
-        samples: Samples::default(),
-        key_index: Arc::clone(&observed.key_index),
         disk,
-        denials: DenialLimits::default(),
-        callers: Arc::new(Callers::new(rates(&config)?)),
-        access_key_uses: AccessKeyUses::default(),
-        transfers: Transfers::default(),
-        unseal_recorded: AtomicU64::new(0),
-        share_entries: ShareEntries::new(Instant::now()),
+        reads: shared_reads(config.node.id, &raft, &admission, &lifecycle),
+        hash_points: Arc::clone(&observed.hash_points),
+        rows: Arc::clone(&observed.rows),
+        key_index: Arc::clone(&observed.key_index),
         audit_size,
         applied_time: Arc::clone(&observed.applied_time),
-        erasing: tokio::sync::Mutex::default(),
-        searches: Turns::new(limits::SEARCHES_MAX),
-        computations: Turns::new(computations()),
-        rsa_keys: Turns::new(computations().div_ceil(4)),
-        restores: Restores::default(),
-        renewed: Renewed::default(),
+    };
+    let (ahead, renewed) = (Ahead::default(), Renewed::default());
+    let core = Arc::new(Core {
+        node: config.node.id,
+        boot,
+        started: Instant::now(),
         draining: watch::Sender::new(false),
         fatal: Fatal,
+        replica,
+        cluster: ClusterParts { raft, peers, certificates, members, reports, ahead, renewed },
+        seal: SealParts::new(lifecycle, backlog),
+        commit: CommitParts::new(proposer, admission, rates(&config)?),
+        jobs: JobParts::default(),
+        monitoring: MonitoringParts { metrics, samples: Samples::default() },
         config,
     });
     Ok(Parts { core, authority })
@@ -306,10 +281,4 @@ pub(super) async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow
 
 fn rates(config: &Config) -> anyhow::Result<Rates> {
     Rates::parse(&config.limits.rates).map_err(anyhow::Error::msg)
-}
-
-/// How many slow computations run at a time. If there are several processors, one is left for Raft.
-fn computations() -> usize {
-    let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    processors.saturating_sub(1).max(1)
 }

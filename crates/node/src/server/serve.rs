@@ -129,7 +129,7 @@ impl Listeners {
 /// Serves on all listeners until the node ends.
 pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     let incoming = |tcp, listener, stats| {
-        let certificates = Arc::clone(&node.core.certificates);
+        let certificates = Arc::clone(&node.core.cluster.certificates);
         Incoming::new(tcp, listener, certificates, AcceptorLimits::of(listener), stats)
     };
     let client = incoming(listeners.client, Listener::Client, Arc::clone(&node.client_stats));
@@ -148,7 +148,7 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
 
     let until = node.peers_serving.clone();
     let ended = until.clone().cancelled_owned();
-    let peer = node.core.raft.without_links(peer);
+    let peer = node.core.cluster.raft.without_links(peer);
     let serving = between_peers(node).serve_with_incoming_shutdown(peer, ended);
     node.watch_part("the peer listener", until, serving);
 
@@ -222,7 +222,7 @@ fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
     // It was read when the node started.
     let provider = console::provider(&core.config.console).unwrap_or_default();
     let console = Console::new(ConsoleSite(Arc::clone(core)), calls, provider);
-    let (signed_in, mut phases) = (console.clone(), core.lifecycle.watch());
+    let (signed_in, mut phases) = (console.clone(), core.seal.lifecycle.watch());
     node.spawn(async move {
         while phases.changed().await.is_ok() {
             if !phases.borrow_and_update().has_secrets() {
@@ -235,7 +235,9 @@ fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
 
 /// Keeps gRPC health up to date.
 async fn tell_health(node: Weak<Running>, health: HealthReporter) {
-    let Some(mut phases) = node.upgrade().map(|node| node.core.lifecycle.watch()) else { return };
+    let Some(mut phases) = node.upgrade().map(|node| node.core.seal.lifecycle.watch()) else {
+        return;
+    };
     let (mut told, mut lag) = (None, Lag::default());
     loop {
         phases.mark_unchanged();
@@ -272,6 +274,6 @@ fn between_peers(node: &Arc<Running>) -> Router {
         .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
         .http2_max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
         .tcp_nodelay(true)
-        .add_service(core.raft.peer_service())
-        .add_service(InterceptedService::new(service, core.raft.peer_guard()))
+        .add_service(core.cluster.raft.peer_service())
+        .add_service(InterceptedService::new(service, core.cluster.raft.peer_guard()))
 }

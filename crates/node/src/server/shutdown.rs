@@ -34,12 +34,12 @@ pub(super) async fn run(node: Arc<Running>) {
     unseal::seal(&core);
     unseal::wiped(&core).await;
     node.peers_serving.cancel();
-    let _ = tokio::time::timeout(patience / 4, core.raft.shutdown()).await;
+    let _ = tokio::time::timeout(patience / 4, core.cluster.raft.shutdown()).await;
     node.tasks.close();
     if tokio::time::timeout(patience / 8, node.tasks.wait()).await.is_err() {
         tracing::debug!("some connections did not close in time");
     }
-    let (log, state) = (core.log.clone(), core.state.clone());
+    let (log, state) = (core.replica.log.clone(), core.replica.state.clone());
     let closing = tokio::task::spawn_blocking(move || {
         if let Err(error) = state.flush() {
             tracing::error!(
@@ -55,11 +55,11 @@ pub(super) async fn run(node: Arc<Running>) {
 
 async fn hand_over(node: &Running, end: Instant) {
     let core = &node.core;
-    if core.raft.status().role != RaftRole::Leader {
+    if core.cluster.raft.status().role != RaftRole::Leader {
         return;
     }
-    let Some(to) = leadership::successor(core, false) else { return };
-    match tokio::time::timeout_at(end, core.raft.transfer_leader(to)).await {
+    let Some(to) = leadership::successor(&core.cluster, false) else { return };
+    match tokio::time::timeout_at(end, core.cluster.raft.transfer_leader(to)).await {
         Ok(Ok(())) => tracing::info!(%to, "leadership handed over"),
         Ok(Err(error)) => tracing::warn!(%to, %error, "leadership was not handed over"),
         Err(_) => tracing::warn!(%to, "leadership was not handed over in time"),

@@ -47,7 +47,7 @@ impl AccessService {
     /// The caller of a change of access keys and sessions, once every member knows them.
     fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
-        versions::require_sessions(&self.core)?;
+        versions::require_sessions(&self.core.replica)?;
         Ok(caller)
     }
 }
@@ -70,7 +70,11 @@ fn role_number(role: model::Role) -> i32 {
 
 /// Older programs can't read rows with the role `policy`.
 fn require_known(core: &Core, role: u32) -> Result<(), Status> {
-    if role == model::Role::Policy.number() { versions::require_policies(core) } else { Ok(()) }
+    if role == model::Role::Policy.number() {
+        versions::require_policies(&core.replica)
+    } else {
+        Ok(())
+    }
 }
 
 fn refused(refusal: model::Refusal) -> Status {
@@ -161,7 +165,7 @@ impl Access for AccessService {
         request: Request<v1::RenewTokenRequest>,
     ) -> Result<Response<v1::RenewTokenResponse>, Status> {
         let caller = Caller::of(&request)?;
-        versions::require_approvals(&self.core)?;
+        versions::require_approvals(&self.core.replica)?;
         let new = emergency::new_token(request.into_inner().new_token)?;
         let view = commit(&self.core, &caller, Effect::Change, |basis, by, entropy| {
             model::renew_token(basis, by, &new, entropy)

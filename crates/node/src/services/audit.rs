@@ -81,7 +81,7 @@ async fn find(
         if let Err(refusal) = model::allows(basis, by, operation, None)? {
             return Ok(Err(refusal));
         }
-        let Some(secrets) = core.lifecycle.secrets() else {
+        let Some(secrets) = core.seal.lifecycle.secrets() else {
             return Ok(Err(model::Refusal::Unauthenticated));
         };
         search::Resolved::new(basis, filter).map(|found| Ok((found, secrets.generation)))
@@ -91,15 +91,15 @@ async fn find(
     let deadline = caller.deadline().0;
     let page = turn
         .begin(move || {
-            let patience = Patience::new(&searching.lifecycle, generation, deadline);
+            let patience = Patience::new(&searching.seal.lifecycle, generation, deadline);
             search::run(&searching, &found, &filter, search, &patience)
         })
         .await
         .map_err(|_| errors::fault("a search of the audit log failed unexpectedly"))?
         // Errors of the search are faults of this node; the caller learns only that there was one.
         .map_err(|error| errors::internal(&error))?;
-    if !core.lifecycle.may_release(generation) {
-        return Err(errors::sealed(core.lifecycle.phase().name()));
+    if !core.seal.lifecycle.may_release(generation) {
+        return Err(errors::sealed(core.seal.lifecycle.phase().name()));
     }
     Ok(page)
 }
@@ -151,7 +151,7 @@ impl Audit for AuditService {
         // A caller without rights is refused at once, and takes no place.
         let from = begin(&self.core, &caller, from).await?;
         let permit = Arc::clone(&self.tails).try_acquire_owned().map_err(|_| {
-            self.core.metrics.hit(Bound::EventStreams);
+            self.core.monitoring.metrics.hit(Bound::EventStreams);
             errors::overloaded("streams of events")
         })?;
         let (pages, stream) = mpsc::channel(TAIL_PAGES);
@@ -172,7 +172,7 @@ async fn begin(
         if let Err(refusal) = model::allows(basis, by, Operation::TailEvents, None)? {
             return Ok(Err(refusal));
         }
-        *size.lock().unwrap_or_else(PoisonError::into_inner) = *core.audit_size.borrow();
+        *size.lock().unwrap_or_else(PoisonError::into_inner) = *core.replica.audit_size.borrow();
         Ok(Ok(()))
     })
     .await?;
@@ -191,7 +191,7 @@ struct Tail {
 
 impl Tail {
     async fn run(self, next: AuditSequence) {
-        let mut phases = self.core.lifecycle.watch();
+        let mut phases = self.core.seal.lifecycle.watch();
         let mut draining = self.core.draining.subscribe();
         let ended = tokio::select! {
             ended = self.follow(next) => ended,
@@ -211,7 +211,7 @@ impl Tail {
 
     /// Sends pages until the reader is gone (`None`), or returns why there are no more.
     async fn follow(&self, mut next: AuditSequence) -> Option<Status> {
-        let mut size = self.core.audit_size.subscribe();
+        let mut size = self.core.replica.audit_size.subscribe();
         loop {
             // Wait for room first, so that the events are as recent as the check of the rights to
             // them.
@@ -219,7 +219,7 @@ impl Tail {
                 Ok(Ok(room)) => room,
                 Ok(Err(_)) => return None,
                 Err(_) => {
-                    self.core.metrics.hit(Bound::EventStall);
+                    self.core.monitoring.metrics.hit(Bound::EventStall);
                     return Some(errors::overloaded("events that are not read"));
                 }
             };

@@ -39,7 +39,7 @@ impl BackupService {
 
     /// Older programs understand neither the records of operators' backups nor the schedule.
     fn require_version(&self) -> Result<(), Status> {
-        let records = unseal::records(&self.core.state).map_err(|error| match error {
+        let records = unseal::records(&self.core.replica.state).map_err(|error| match error {
             unseal::RecordsError::NotFormed => errors::precondition(
                 "UNINITIALISED",
                 "the cluster is not initialised, so there is nothing to back up",
@@ -73,7 +73,7 @@ impl BackupService {
             .await;
         }
         self.require_version()?;
-        core.ceremony.record(core, Operation::CreateBackup, None, &[node]).await;
+        core.seal.ceremony.record(core, Operation::CreateBackup, None, &[node]).await;
         Ok(())
     }
 }

@@ -88,7 +88,7 @@ impl Certificates for CertificatesService {
         let key = pem::private_key(private_key.as_bytes())
             .map_err(|error| refused("private_key", error))?;
         self.check(&certificate, &key)?;
-        members::require_version(&self.core)?;
+        members::require_version(&self.core.replica)?;
         let key = SecretBytes::take_from(key.to_vec());
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
             model::set_certificate_authority(basis, by, &certificate, &key)
@@ -120,7 +120,7 @@ impl Certificates for CertificatesService {
         request: Request<v1::RemoveCertificateAuthorityRequest>,
     ) -> Result<Response<v1::RemoveCertificateAuthorityResponse>, Status> {
         let caller = Caller::of(&request)?;
-        members::require_version(&self.core)?;
+        members::require_version(&self.core.replica)?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
             model::remove_certificate_authority(basis, by)
         })
@@ -135,14 +135,14 @@ impl Certificates for CertificatesService {
         let caller = Caller::of(&request)?;
         let node = node_id(request.get_ref().node_id)?;
         let core = &self.core;
-        members::require_version(core)?;
+        members::require_version(&core.replica)?;
         let mut random = Zeroizing::new([0; 32]);
         OsEntropy.fill(&mut *random);
         let secret = Zeroizing::new(format!(
             "{SECRET_PREFIX}{}",
             data_encoding::BASE32_NOPAD.encode(&*random).to_ascii_lowercase()
         ));
-        let present = core.raft.status().members;
+        let present = core.cluster.raft.status().members;
         let invited = InviteNode {
             node,
             has_joined: present.iter().any(|member| member.member.node == node),

@@ -47,6 +47,7 @@ impl ClusterService {
     /// since; then the decision will be superseded anyway.
     fn secrets_of(&self, basis: &Basis<'_>) -> Result<Arc<Secrets>, Refusal> {
         self.core
+            .seal
             .lifecycle
             .secrets()
             .filter(|secrets| secrets.keyring_revision() == basis.keyring)
@@ -85,8 +86,8 @@ impl ClusterService {
 
     async fn change_members(&self, caller: &Caller, change: MemberChange) -> Result<(), Status> {
         let core = &self.core;
-        members::require_version(core)?;
-        let voters = members::voters(core);
+        members::require_version(&core.replica)?;
+        let voters = members::voters(&core.cluster);
         commit(core, caller, Effect::Change, |basis, by, _| {
             let table = model::RowTable::Keys;
             let unreadable =
@@ -141,7 +142,7 @@ impl Cluster for ClusterService {
             if let Err(refusal) = model::allows(basis, by, Operation::ListMembers, None)? {
                 return Ok(Err(refusal));
             }
-            let raft = core.raft.status();
+            let raft = core.cluster.raft.status();
             let next_node_id =
                 members::wanted(core).map_or(0, |wanted| wanted.members.next_node_id());
             let members = status::members(core).into_iter().map(|member| v1::Member {
@@ -215,9 +216,9 @@ impl Cluster for ClusterService {
         _: Request<v1::NodeStatusRequest>,
     ) -> Result<Response<v1::NodeStatusResponse>, Status> {
         let core = &self.core;
-        let raft = core.raft.status();
-        let point = core.hash_points.newest();
-        let (audit_size, audit_root) = status::audit(core);
+        let raft = core.cluster.raft.status();
+        let point = core.replica.hash_points.newest();
+        let (audit_size, audit_root) = status::audit(&core.replica);
         Ok(Response::new(v1::NodeStatusResponse {
             seal: Some(seal_status(core)),
             role: raft.role.name().to_owned(),
@@ -225,25 +226,25 @@ impl Cluster for ClusterService {
             leader_id: raft.leader.map_or(0, NodeId::value),
             last_log_index: raft.last_log.map_or(0, |index| index.0),
             committed_index: raft.committed.map_or(0, |index| index.0),
-            applied_index: core.raft.applied().0,
+            applied_index: core.cluster.raft.applied().0,
             snapshot_index: raft.snapshot.map_or(0, |index| index.0),
             state_hash: point.map(|(_, hash)| hash.to_string()).unwrap_or_default(),
             state_hash_index: point.map_or(0, |(index, _)| index.0),
             audit_size,
             audit_root,
-            cluster_time_ms: core.cluster_time().0,
-            disk_free_bytes: core.disk.free_bytes(),
+            cluster_time_ms: core.replica.cluster_time().0,
+            disk_free_bytes: core.replica.disk.free_bytes(),
             uptime_seconds: core.started.elapsed().as_secs(),
-            next_task_due_ms: core.samples.first_due().0,
-            erasure_pending: core.samples.is_erasure_pending(),
-            tasks_due: core.samples.tasks_due(),
-            tasks_done: core.metrics.tasks.total(),
-            tasks_per_minute: core.samples.tasks_per_minute(),
-            rows_to_rewrite: core.samples.rows_to_rewrite(),
+            next_task_due_ms: core.monitoring.samples.first_due().0,
+            erasure_pending: core.monitoring.samples.is_erasure_pending(),
+            tasks_due: core.monitoring.samples.tasks_due(),
+            tasks_done: core.monitoring.metrics.tasks.total(),
+            tasks_per_minute: core.monitoring.samples.tasks_per_minute(),
+            rows_to_rewrite: core.monitoring.samples.rows_to_rewrite(),
             not_ready: readiness::why_not_ready(core).unwrap_or_default().to_owned(),
             uses_refused: readiness::why_no_uses(core).unwrap_or_default().to_owned(),
             clock_ms: clock::wall_now().0,
-            cluster_time_ahead_ms: core.ahead.ms(),
+            cluster_time_ahead_ms: core.cluster.ahead.ms(),
         }))
     }
 
@@ -275,7 +276,7 @@ impl Cluster for ClusterService {
         }
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
             let table = model::RowTable::Keys;
-            let left = strongroom_state::rows_under(&self.core.state.latest(), kind, epoch)
+            let left = strongroom_state::rows_under(&self.core.replica.state.latest(), kind, epoch)
                 .map_err(|error| model::ReadError { table, source: Box::new(error) })?;
             model::drop_epoch(basis, by, kind, epoch, left, |revision| {
                 self.drop_epoch(basis, kind, epoch, revision)
@@ -295,12 +296,12 @@ impl Cluster for ClusterService {
             if let Err(refusal) = model::allows(basis, by, Operation::ListEpochs, None)? {
                 return Ok(Err(refusal));
             }
-            let Some(secrets) = core.lifecycle.secrets() else {
+            let Some(secrets) = core.seal.lifecycle.secrets() else {
                 return Ok(Err(Refusal::Unauthenticated));
             };
             let table = model::RowTable::Keys;
             let count = |kind, epoch| {
-                strongroom_state::rows_under(&core.state.latest(), kind, epoch)
+                strongroom_state::rows_under(&core.replica.state.latest(), kind, epoch)
                     .map_err(|error| model::ReadError { table, source: Box::new(error) })
             };
             let mut epochs = Vec::new();
@@ -327,20 +328,20 @@ impl Cluster for ClusterService {
         let asked = request.into_inner().node_id;
         let core = &self.core;
         let to = match asked {
-            0 => leadership::successor(core, false),
+            0 => leadership::successor(&core.cluster, false),
             asked => NodeId::new(asked).ok(),
         };
         let to = to.ok_or_else(|| {
             errors::invalid_argument("node_id", "must be the id of another voter that is reachable")
         })?;
-        if core.raft.status().leader != Some(core.node) {
+        if core.cluster.raft.status().leader != Some(core.node) {
             return Err(errors::precondition(
                 "NOT_LEADER",
                 "this node is not the leader; send the request to the leader",
             ));
         }
         self.record(&caller, Operation::TransferLeader, &[facts::node(to)]).await?;
-        let transfer = core.raft.transfer_leader(to);
+        let transfer = core.cluster.raft.transfer_leader(to);
         match tokio::time::timeout_at(caller.deadline().0.into(), transfer).await {
             Ok(Ok(())) => {}
             Ok(Err(RaftError::NotVoter { .. })) => {
@@ -364,8 +365,10 @@ impl Cluster for ClusterService {
         let caller = Caller::of(&request)?;
         self.record(&caller, Operation::TakeSnapshot, &[]).await?;
         // The snapshot is taken even if the caller's deadline passes first.
-        let taken =
-            tokio::time::timeout_at(caller.deadline().0.into(), self.core.raft.snapshot_now());
+        let taken = tokio::time::timeout_at(
+            caller.deadline().0.into(),
+            self.core.cluster.raft.snapshot_now(),
+        );
         let index = match taken.await {
             Ok(Ok(index)) => index,
             Ok(Err(error)) => return Err(errors::unavailable("NO_SNAPSHOT", error.to_string())),

@@ -171,7 +171,8 @@ pub(super) fn page_of_ids(
     after: Option<&[u8]>,
     limit: usize,
 ) -> Result<Vec<Vec<u8>>, ReadError> {
-    let rows = strongroom_state::rows_page(&core.state.latest(), table.number(), after, limit);
+    let rows =
+        strongroom_state::rows_page(&core.replica.state.latest(), table.number(), after, limit);
     let rows = rows.map_err(|error| ReadError { table, source: Box::new(error) })?;
     Ok(rows.into_iter().map(|(id, _)| id).collect())
 }

@@ -51,7 +51,7 @@ impl Keys for KeysService {
         let policy = match request.policy.is_empty() {
             true => None,
             false => {
-                versions::require_policies(&self.core)?;
+                versions::require_policies(&self.core.replica)?;
                 let bypass = request.bypass_policy_lockout_safety_check;
                 Some(NewKeyPolicy::new(request.policy, bypass))
             }
@@ -68,7 +68,7 @@ impl Keys for KeysService {
         .map_err(|refusal| errors::refused(&refusal))?
         .with_tags(tags(request.tags)?);
         if request.multi_region {
-            versions::require_multi_region(&self.core)?;
+            versions::require_multi_region(&self.core.replica)?;
         }
         let asked = match policy {
             Some(policy) => asked.with_policy(policy),

@@ -35,7 +35,8 @@ impl Listing {
         if marker.is_empty() {
             return Ok(None);
         }
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let sealed = (marker.len() <= limits::MARKER_CHARS_MAX)
             .then(|| BASE64URL_NOPAD.decode(marker.as_bytes()).ok())
             .flatten();
@@ -53,7 +54,8 @@ impl Listing {
     ///
     /// `SEALED`.
     pub(super) fn marker(&self, core: &Core, position: &[u8]) -> Result<String, Status> {
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let nonces = Nonces::draw(&mut OsEntropy);
         let sealed = secrets.keyring().seal_marker(nonces, &self.0, position);
         Ok(BASE64URL_NOPAD.encode(&sealed))

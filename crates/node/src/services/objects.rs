@@ -54,7 +54,7 @@ async fn access(
     mut request: v1::AccessObjectRequest,
 ) -> Result<Result<v1::AccessObjectResponse, SignatureRejection>, Status> {
     known(core, gateway).await?.map_err(|_| errors::refused(&Refusal::Unauthenticated))?;
-    versions::require_objects(core)?;
+    versions::require_objects(&core.replica)?;
     let missing = || errors::invalid_argument("signature", "is required");
     let signature = request.signature.take().ok_or_else(missing)?;
     let proof = match Proof::new(signature, request.signed_chunks) {
@@ -68,12 +68,12 @@ async fn access(
         Err(Rejection::Expired) => return Ok(Err(SignatureRejection::Expired)),
         Err(_) => return Ok(Err(SignatureRejection::UnknownAccessKey)),
     };
-    if signer.is_some_and(|signer| !core.denials.may_be_denied(signer, Instant::now())) {
-        core.metrics.hit(Bound::Denials);
+    if signer.is_some_and(|signer| !core.commit.denials.may_be_denied(signer, Instant::now())) {
+        core.monitoring.metrics.hit(Bound::Denials);
         return Ok(Err(SignatureRejection::Throttled));
     }
     if proof.session.is_none() {
-        core.access_key_uses.used(proof.id, Instant::now());
+        core.jobs.access_key_uses.used(proof.id, Instant::now());
     }
     let home = OnceLock::new();
     let verdict = commit(core, gateway, Effect::Use, |basis, by, entropy| {
@@ -92,7 +92,7 @@ async fn access(
         }
         Err(refusal) => {
             if let Some(signer) = signer {
-                core.denials.refused(signer, &refusal, Instant::now());
+                core.commit.denials.refused(signer, &refusal, Instant::now());
             }
             answer.refusal = Some(item_error(&refusal));
         }

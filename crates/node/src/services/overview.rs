@@ -38,13 +38,13 @@ pub(super) async fn overview(
         if let Err(refusal) = model::allows(basis, by, Operation::GetOverview, None)? {
             return Ok(Err(refusal));
         }
-        let Some(secrets) = looking.lifecycle.secrets() else {
+        let Some(secrets) = looking.seal.lifecycle.secrets() else {
             return Ok(Err(model::Refusal::Unauthenticated));
         };
         let now = basis.cluster_time;
         let unreadable =
             |error: TablesError| ReadError { table: RowTable::Schedule, source: Box::new(error) };
-        let counts = looking.key_index.counts();
+        let counts = looking.replica.key_index.counts();
         let numbers = counts.iter().flat_map(|counts| key_index::STATES.iter().zip(counts));
         let keys = numbers
             .filter(|(_, count)| **count > 0)
@@ -62,9 +62,9 @@ pub(super) async fn overview(
 
 /// The last hour.
 fn minutes(core: &Core, now: UnixMillis) -> Result<Vec<v1::Minute>, TablesError> {
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
-    core.metrics.latencies.look_at_clock(clock::wall_now());
+    core.monitoring.metrics.latencies.look_at_clock(clock::wall_now());
     let present = now.0 / MINUTE_MS;
     let first = (present + 1).saturating_sub(MINUTES);
     let begin = |minute: u64, from| {
@@ -74,7 +74,7 @@ fn minutes(core: &Core, now: UnixMillis) -> Result<Vec<v1::Minute>, TablesError>
     let mut minutes = Vec::new();
     for minute in first..=present {
         let next = begin(minute + 1, seen)?;
-        let uses = core.metrics.latencies.of_minute(minute);
+        let uses = core.monitoring.metrics.latencies.of_minute(minute);
         minutes.push(v1::Minute {
             from_ms: minute * MINUTE_MS,
             records: next.0 - seen.0,
@@ -93,7 +93,7 @@ fn deletions(
     secrets: &Secrets,
     now: UnixMillis,
 ) -> Result<Vec<v1::ComingDeletion>, TablesError> {
-    let (state, until) = (core.state.latest(), now.plus_ms(AHEAD_MS));
+    let (state, until) = (core.replica.state.latest(), now.plus_ms(AHEAD_MS));
     let (mut found, mut after) = (Vec::new(), None::<Vec<u8>>);
     for _ in 0..TASKS_READ_MAX / TASKS_PAGE {
         let page = page(&state, after.as_deref())?;

@@ -46,14 +46,14 @@ impl PoliciesService {
     /// The caller of a change, once every member knows policies.
     fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
-        versions::require_policies(&self.core)?;
+        versions::require_policies(&self.core.replica)?;
         Ok(caller)
     }
 
     /// The caller of a change of what came later: roles, and the creation of users.
     fn changes_roles<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
-        versions::require_sessions(&self.core)?;
+        versions::require_sessions(&self.core.replica)?;
         Ok(caller)
     }
 }

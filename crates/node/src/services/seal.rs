@@ -80,18 +80,18 @@ impl SealService {
 
     /// Lets a share in, unless too many come.
     fn entry(&self, caller: &Caller) -> Result<SemaphorePermit<'_>, Status> {
-        let within_rate = self.core.share_entries.take(caller.source_address, Instant::now());
+        let within_rate = self.core.seal.share_entries.take(caller.source_address, Instant::now());
         within_rate.then(|| self.entries_under_way.try_acquire().ok()).flatten().ok_or_else(|| {
-            self.core.metrics.hit(Bound::ShareEntries);
+            self.core.monitoring.metrics.hit(Bound::ShareEntries);
             errors::share_rate()
         })
     }
 
     async fn refuse_share(&self, operation: Operation, refusal: &ShareRefusal) -> Status {
         let reason = reason_of(refusal);
-        self.core.metrics.share_refused(reason);
+        self.core.monitoring.metrics.share_refused(reason);
         tracing::warn!(reason = reason.text(), "a share was refused");
-        self.core.ceremony.record(&self.core, operation, Some(reason), &[]).await;
+        self.core.seal.ceremony.record(&self.core, operation, Some(reason), &[]).await;
         errors::share_refused(reason.text(), refusal.to_string())
     }
 
@@ -105,9 +105,9 @@ impl SealService {
             cause,
             "enough shares were entered, but they do not unseal this node"
         );
-        self.core.metrics.share_refused(Reason::UnsealFailed);
+        self.core.monitoring.metrics.share_refused(Reason::UnsealFailed);
         let failed = Some(Reason::UnsealFailed);
-        self.core.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
+        self.core.seal.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
         errors::precondition(
             Reason::UnsealFailed.text(),
             format!(
@@ -126,9 +126,9 @@ impl SealService {
             "the record of the cluster and its keyring do not belong together: somebody changed \
              the stored state, or the backup that it comes from"
         );
-        self.core.metrics.share_refused(Reason::UnsealFailed);
+        self.core.monitoring.metrics.share_refused(Reason::UnsealFailed);
         let failed = Some(Reason::UnsealFailed);
-        self.core.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
+        self.core.seal.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
         errors::precondition(
             "BACKUP_FORGED",
             "the shares are correct, but the state of this cluster was forged: its record names \
@@ -142,7 +142,7 @@ impl SealService {
     /// be rebuilt from the log.
     async fn records(&self, caller: &Caller) -> Result<unseal::Records, Status> {
         loop {
-            match unseal::records(&self.core.state) {
+            match unseal::records(&self.core.replica.state) {
                 Ok(records) => return Ok(records),
                 Err(unseal::RecordsError::NotFormed) if Instant::now() < caller.deadline().0 => {
                     tokio::time::sleep(CATCH_UP_LOOK).await;
@@ -164,7 +164,7 @@ impl SealService {
     /// that this node knows is used, because shares are also accepted without a quorum.
     async fn hear_of_seal(&self, caller: &Caller) {
         let deadline = caller.deadline().0.min(Instant::now() + SEAL_CONFIRMED);
-        if let Err(error) = self.core.reads.wait(deadline).await {
+        if let Err(error) = self.core.replica.reads.wait(deadline).await {
             tracing::debug!(
                 %error,
                 "can't look for a newer init; the share is checked against the one that this node \
@@ -176,10 +176,10 @@ impl SealService {
     /// Accepts a share, or returns why not.
     async fn enter(&self, caller: &Caller, share: &str) -> Result<(), Status> {
         let malformed = Share::parse(share).err();
-        if malformed.is_none() && !self.core.lifecycle.phase().has_secrets() {
+        if malformed.is_none() && !self.core.seal.lifecycle.phase().has_secrets() {
             self.hear_of_seal(caller).await;
         }
-        let phase = self.core.lifecycle.phase();
+        let phase = self.core.seal.lifecycle.phase();
         if phase == Phase::Uninitialised {
             form::require_new(&self.core)?;
             return Err(errors::precondition(
@@ -199,7 +199,7 @@ impl SealService {
     async fn take_share(&self, share: &str, records: unseal::Records) -> Result<(), Status> {
         let core = &self.core;
         let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
-        let (step, round) = match core.lifecycle.submit(&config, share) {
+        let (step, round) = match core.seal.lifecycle.submit(&config, share) {
             Ok(taken) => taken,
             Err(refusal) => return Err(self.refuse_share(Operation::SubmitShare, &refusal).await),
         };
@@ -214,7 +214,7 @@ impl SealService {
             Step::NeedShares { .. } => Ok(()),
             Step::Combine(shares) => {
                 let opened = self.open(&config, records, round, shares, share);
-                core.lifecycle.used(round);
+                core.seal.lifecycle.used(round);
                 opened
             }
         };
@@ -225,7 +225,7 @@ impl SealService {
             facts::threshold(threshold),
             facts::seal_epoch(config.seal_epoch()),
         ];
-        core.ceremony.record(core, Operation::SubmitShare, None, &step_facts).await;
+        core.seal.ceremony.record(core, Operation::SubmitShare, None, &step_facts).await;
         tracing::info!(given, threshold, "a share was accepted");
         match opened {
             Ok(()) => Ok(()),
@@ -244,7 +244,7 @@ impl SealService {
         shares: Vec<Share>,
         last: &str,
     ) -> Result<(), StaysSealed> {
-        let lifecycle = &self.core.lifecycle;
+        let lifecycle = &self.core.seal.lifecycle;
         let (revision, record) = (records.revisions.keyring, &records.keyring);
         let unsealed = match barrier::unseal(&shares, config, revision, record) {
             Ok(unsealed) => unsealed,
@@ -263,7 +263,7 @@ impl SealService {
             tracing::info!("the node was sealed or unsealed before its last share was used");
         }
         // Another keyring may have been applied since the records were read.
-        unseal::reopen(lifecycle, &self.core.state).map_err(|error| {
+        unseal::reopen(lifecycle, &self.core.replica.state).map_err(|error| {
             lifecycle.seal();
             StaysSealed::Records(error)
         })
@@ -298,8 +298,8 @@ fn reason_of(refusal: &ShareRefusal) -> Reason {
 /// The state of this node's seal.
 #[must_use]
 pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
-    let (phase, progress) = core.lifecycle.progress();
-    let records = unseal::records(&core.state).ok();
+    let (phase, progress) = core.seal.lifecycle.progress();
+    let records = unseal::records(&core.replica.state).ok();
     let seal = records.as_ref().map(|records| &records.seal);
     v1::SealStatusResponse {
         state: match phase {
@@ -353,7 +353,7 @@ impl Seal for SealService {
         let caller = Caller::of(&request)?;
         self.require_operator(&caller, Operation::ResetUnseal).await?;
         let sealed = unseal::reset(&self.core);
-        self.core.ceremony.record(&self.core, Operation::ResetUnseal, None, &[]).await;
+        self.core.seal.ceremony.record(&self.core, Operation::ResetUnseal, None, &[]).await;
         if sealed {
             tracing::warn!(
                 "sealed again before this node served; the shares entered so far are forgotten"
@@ -374,7 +374,7 @@ impl Seal for SealService {
         let sealed = unseal::seal(&self.core);
         if sealed {
             // Recorded before the wait, because the caller may give up during it.
-            self.core.ceremony.record(&self.core, Operation::Seal, None, &[]).await;
+            self.core.seal.ceremony.record(&self.core, Operation::Seal, None, &[]).await;
         }
         self.require_wiped().await?;
         if sealed {

@@ -24,7 +24,8 @@ fn read_error(error: TablesError) -> ReadError {
 ///
 /// `UNAVAILABLE` if that takes longer than the caller waits.
 pub(super) async fn audited(core: &Core, caller: &Caller) -> Result<(), Status> {
-    let checked = tokio::time::timeout_at(caller.deadline().0.into(), core.verification.audited());
+    let checked =
+        tokio::time::timeout_at(caller.deadline().0.into(), core.seal.verification.audited());
     checked.await.map_err(|_| {
         errors::unavailable("AUDIT_LOG_UNCHECKED", "this node is still checking its audit log")
     })
@@ -39,7 +40,7 @@ pub(super) async fn audited(core: &Core, caller: &Caller) -> Result<(), Status> 
 ///
 /// [`ReadError`] if the state can't be read.
 pub(super) fn last_usage(core: &Core, key: KeyId) -> Result<Option<v1::KeyLastUsage>, ReadError> {
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
     let Some(last) = strongroom_state::last_use(&reader, &key).map_err(read_error)? else {
         return Ok(None);
@@ -72,7 +73,7 @@ pub(super) fn of_versions(
     first: KeyVersion,
     limit: usize,
 ) -> Result<Vec<(VersionUses, u64)>, ReadError> {
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
     let uses = strongroom_state::uses_of_key(&reader, &key, first, limit).map_err(read_error)?;
     let when = |uses: VersionUses| {

@@ -16,7 +16,7 @@ use strongroom_wire::peer;
 use tonic::Code;
 
 use crate::{
-    cluster::{clock, peers},
+    cluster::{ClusterParts, clock, peers},
     core::Core,
 };
 
@@ -33,7 +33,7 @@ const KEY_BYTES_MAX: usize = 64 * 1024;
 pub(crate) async fn renew(core: Arc<Core>) {
     loop {
         tokio::time::sleep(EVERY).await;
-        if !is_due(&core) {
+        if !is_due(&core.cluster) {
             continue;
         }
         match attempt(&core).await {
@@ -49,10 +49,10 @@ pub(crate) async fn renew(core: Arc<Core>) {
     }
 }
 
-fn is_due(core: &Core) -> bool {
-    let present = core.certificates.current();
+fn is_due(cluster: &ClusterParts) -> bool {
+    let present = cluster.certificates.current();
     let (from, to) = (present.not_before().0, present.not_after().0);
-    core.raft.is_initialised()
+    cluster.raft.is_initialised()
         && to.saturating_sub(clock::wall_now().0) < to.saturating_sub(from) / 3
 }
 
@@ -69,7 +69,7 @@ async fn attempt(core: &Arc<Core>) -> anyhow::Result<bool> {
     let Some(certificate) = ask(core, &request).await? else { return Ok(false) };
     let paths = tls.paths();
     tokio::task::spawn_blocking(move || replace(paths, &certificate)).await??;
-    core.certificates.reload().context("the new certificate is not used")?;
+    core.cluster.certificates.reload().context("the new certificate is not used")?;
     Ok(true)
 }
 
@@ -81,7 +81,7 @@ fn is_one_file(one: &Path, other: &Path) -> bool {
 /// The request for a certificate with the present key and names.
 async fn request(core: &Core) -> anyhow::Result<Vec<u8>> {
     let path = core.config.tls.key.clone();
-    let names = Names::of_certificate(core.certificates.current().certificate());
+    let names = Names::of_certificate(core.cluster.certificates.current().certificate());
     tokio::task::spawn_blocking(move || {
         let file = read::file(&path, KEY_BYTES_MAX).with_context(|| unreadable(&path))?;
         let key = pem::private_key(&file).with_context(|| unreadable(&path))?;
@@ -97,16 +97,17 @@ fn unreadable(path: &Path) -> String {
 /// Asks this node, if it is unsealed, and otherwise the others; `None` if the cluster has no CA.
 async fn ask(core: &Arc<Core>, request: &[u8]) -> anyhow::Result<Option<String>> {
     let mut refused = None;
-    if core.lifecycle.phase().has_secrets() {
+    if core.seal.lifecycle.phase().has_secrets() {
         let parsed = SigningRequest::parse(request)?;
         match super::issue(core, core.node, &parsed, None).await {
             Ok(certificate) => return Ok(Some(certificate)),
             Err(status) => refused = Some(status),
         }
     }
-    let unsealed = core.reports.fresh().into_iter().filter(|(_, it)| it.phase.has_secrets());
+    let unsealed =
+        core.cluster.reports.fresh().into_iter().filter(|(_, it)| it.phase.has_secrets());
     for node in unsealed.map(|(node, _)| node) {
-        match ask_member(core, node, request).await {
+        match ask_member(&core.cluster, node, request).await {
             Ok(certificate) => return Ok(Some(certificate)),
             Err(status) => refused = Some(status),
         }
@@ -122,9 +123,13 @@ async fn ask(core: &Arc<Core>, request: &[u8]) -> anyhow::Result<Option<String>>
     }
 }
 
-async fn ask_member(core: &Core, node: NodeId, request: &[u8]) -> Result<String, tonic::Status> {
+async fn ask_member(
+    cluster: &ClusterParts,
+    node: NodeId,
+    request: &[u8],
+) -> Result<String, tonic::Status> {
     let request = peer::RenewCertificateRequest { signing_request: request.to_vec().into() };
-    let mut client = peers::node_client(&core.peers, node)?;
+    let mut client = peers::node_client(&cluster.peers, node)?;
     let answer = tokio::time::timeout(TIMEOUT, client.renew_certificate(request)).await;
     let answer = answer.map_err(|_| tonic::Status::deadline_exceeded("no certificate in time"))?;
     Ok(answer?.into_inner().certificate)

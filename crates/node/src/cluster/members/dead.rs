@@ -69,7 +69,7 @@ impl Silent {
 async fn remove(core: &Core, node: NodeId) -> Result<(), String> {
     let secrets = schedule::working(core).ok_or("this node does not serve")?;
     let wanted = wanted(core).map_err(|error| error.to_string())?;
-    let voters = voters(core);
+    let voters = voters(&core.cluster);
     let signer = std::sync::Arc::clone(&secrets);
     let mut refused = None;
     let refusal = &mut refused;

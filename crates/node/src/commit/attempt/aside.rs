@@ -62,7 +62,7 @@ async fn aside<T: Send + 'static>(
     caller: &Caller,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    compute(core, &core.computations, caller, work).await
+    compute(core, &core.commit.computations, caller, work).await
 }
 
 /// Has `make` create a key of `spec` before the decision, if `wanted` says that the decision will
@@ -85,7 +85,7 @@ pub(crate) async fn make_ahead(
         return Ok(());
     }
     let is_rsa = spec.rsa_modulus_bytes().is_some();
-    let turns = if is_rsa { &core.rsa_keys } else { &core.computations };
+    let turns = if is_rsa { &core.commit.rsa_keys } else { &core.commit.computations };
     compute(core, turns, caller, make).await
 }
 
@@ -112,7 +112,7 @@ async fn compute<T: Send + 'static>(
 ) -> Result<T, Status> {
     let deadline = caller.deadline().0;
     let turn = turns.take(owner(core, caller)?, deadline).await.ok_or_else(|| {
-        core.metrics.hit(Bound::Computations);
+        core.monitoring.metrics.hit(Bound::Computations);
         errors::overloaded("slow computations")
     })?;
     tokio::time::timeout_at(deadline.into(), turn.begin(work))
@@ -135,9 +135,9 @@ fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
 ///
 /// `OVERLOADED` if no thread was free before the deadline; `SEALED`.
 pub(crate) async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, Status> {
-    let turn = core.searches.take(owner(core, caller)?, caller.deadline().0).await;
+    let turn = core.commit.searches.take(owner(core, caller)?, caller.deadline().0).await;
     turn.ok_or_else(|| {
-        core.metrics.hit(Bound::Searches);
+        core.monitoring.metrics.hit(Bound::Searches);
         errors::overloaded("searches")
     })
 }
@@ -154,7 +154,7 @@ pub(crate) async fn search<R: Send + 'static>(
     operation: Operation,
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync + 'static,
 ) -> Result<R, Status> {
-    core.metrics.metadata_read(operation);
+    core.monitoring.metrics.metadata_read(operation);
     let turn = search_turn(core, caller).await?;
     let (view, deadline) = (Arc::new(view), caller.deadline().0);
     looked(core, caller, operation, None, |stamp| {

@@ -40,9 +40,9 @@ pub(super) fn authenticate(
 
 /// The answer to a caller whose credentials are not valid.
 pub(super) fn unauthenticated(core: &Core, caller: &Caller) -> Status {
-    core.metrics.unauthenticated.inc();
+    core.monitoring.metrics.unauthenticated.inc();
     if let Some(tag) = caller.info.credentials {
-        core.callers.rejected(tag);
+        core.commit.callers.rejected(tag);
     }
     errors::refused(&Refusal::Unauthenticated)
 }

@@ -36,9 +36,9 @@ impl UnreadableRow {
     /// A fault, if it had been notified of all that before; `NO_QUORUM` if it is not notified
     /// before the deadline.
     pub(super) async fn catch_up(&self, core: &Core, caller: &Caller) -> Result<(), Status> {
-        let readable = core.state.latest().applied_index();
+        let readable = core.replica.state.latest().applied_index();
         let readable = readable.map_err(|error| errors::internal(&error))?.unwrap_or_default();
-        let keyring = core.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
+        let keyring = core.seal.lifecycle.secrets().map(|secrets| secrets.keyring_revision());
         if self.is_fault(readable, keyring) {
             return Err(self.fault());
         }
@@ -46,7 +46,7 @@ impl UnreadableRow {
             error = %self.error,
             "a row was read before this node had applied its entry; reading it again"
         );
-        wait_applied(core, caller, readable).await
+        wait_applied(&core.cluster, caller, readable).await
     }
 
     /// Whether the row itself is at fault, if everything up to `readable` is readable by now, and

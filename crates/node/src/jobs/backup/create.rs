@@ -64,17 +64,17 @@ pub(crate) fn create(
 /// A snapshot of everything that is applied by now.
 async fn snapshot(core: &Core, complete: bool) -> Result<SnapshotDir, Status> {
     if planted(Plant::BackupBehind)
-        && let Some(older) = core.state.newest_snapshot()
+        && let Some(older) = core.replica.state.newest_snapshot()
     {
         return Ok(older);
     }
-    let caught_up = core.reads.wait(Instant::now() + CATCH_UP).await.is_ok();
+    let caught_up = core.replica.reads.wait(Instant::now() + CATCH_UP).await.is_ok();
     if complete && !caught_up {
         return Err(errors::no_quorum());
     }
     let failed = |error: String| errors::unavailable("NO_SNAPSHOT", error);
-    core.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
-    let newest = core.state.newest_snapshot();
+    core.cluster.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
+    let newest = core.replica.state.newest_snapshot();
     newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
 }
 
@@ -82,7 +82,7 @@ fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> 
     let manifest = snapshot.manifest();
     // What can't be opened and read is no backup.
     let mut contents = Err(RecordsError::NotFormed);
-    let opened = core.state.verify(snapshot, |state| {
+    let opened = core.replica.state.verify(snapshot, |state| {
         contents = Contents::read_all(state, manifest.applied_index);
         true
     });
@@ -94,9 +94,9 @@ fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> 
         ),
         error => errors::internal(&error),
     })?;
-    let secrets = core.lifecycle.secrets();
+    let secrets = core.seal.lifecycle.secrets();
     if signed && secrets.is_none() {
-        return Err(errors::sealed(core.lifecycle.phase().name()));
+        return Err(errors::sealed(core.seal.lifecycle.phase().name()));
     }
     let sign = |digest: &[u8; 32]| {
         secrets.map_or_else(Vec::new, |it| it.keyring().sign_backup(digest).to_vec())

@@ -20,7 +20,7 @@ use tonic::Status;
 
 use super::contents::Contents;
 use crate::{
-    cluster::{form, versions},
+    cluster::{ClusterParts, form, versions},
     commit::{caller::Caller, errors, record},
     core::Core,
     entropy::random_id,
@@ -123,7 +123,7 @@ async fn take(
     if request.data.len() > limits::RESTORE_BYTES_MAX {
         return Err(errors::invalid_argument("data", "must have at most 1048576 bytes"));
     }
-    let mut progress = core.restores.progress.lock().await;
+    let mut progress = core.jobs.restores.progress.lock().await;
     if let Progress::Forming(forming) = &*progress {
         if forming.id == id {
             return Ok(Taken::All(forming.clone()));
@@ -194,7 +194,7 @@ impl Forming {
 
 /// Only an empty node restores, and of several the one that would form the cluster.
 fn require_empty(core: &Core) -> Result<(), Status> {
-    if core.raft.is_initialised() {
+    if core.cluster.raft.is_initialised() {
         return Err(errors::precondition(
             "ALREADY_FORMED",
             "this node already belongs to a cluster. Only nodes with empty data directories can \
@@ -228,7 +228,7 @@ impl Receiving {
             match (part, &self.opening, &mut self.writer) {
                 (Part::Opening(opening), ..) => {
                     self.admit(core, &opening)?;
-                    let writer = core.state.receive(opening.manifest.clone());
+                    let writer = core.replica.state.receive(opening.manifest.clone());
                     self.writer = Some(writer.map_err(refused)?);
                     self.opening = Some(opening);
                 }
@@ -307,7 +307,7 @@ async fn form_cluster(
     circumstances: Circumstances,
     (opening, snapshot): Received,
 ) -> Result<RestoredCluster, Status> {
-    let (state, of) = (core.state.clone(), snapshot.clone());
+    let (state, of) = (core.replica.state.clone(), snapshot.clone());
     let check = move || {
         let mut contents = Err(RecordsError::NotFormed);
         let index = of.manifest().applied_index;
@@ -322,7 +322,7 @@ async fn form_cluster(
     let contents = checked.map_err(|error| errors::internal(&error))??;
     require_authentic(&contents, &opening)?;
     let members = form::gather(core, false).await?;
-    wait_for_recall(core).await;
+    wait_for_recall(&core.cluster).await;
     if versions::supported_by_all(core).await < Cluster::VERSION_KNOWN {
         return Err(errors::precondition(
             "MEMBER_TOO_OLD",
@@ -342,8 +342,9 @@ async fn form_cluster(
         let record = restored.with_earlier_nodes(nodes).encode();
         refound(batch, &Refounding { index, cluster: &record, membership, leaf: &leaf })
     };
-    let alone = core.restores.forming.lock().await;
-    let formed = core.raft.found(core.state.clone(), snapshot, members, change).await;
+    let alone = core.jobs.restores.forming.lock().await;
+    let formed =
+        core.cluster.raft.found(core.replica.state.clone(), snapshot, members, change).await;
     drop(alone);
     formed.map_err(|error| match error {
         RaftError::Silent => errors::unavailable(
@@ -361,7 +362,7 @@ async fn form_cluster(
     );
     // The members elect a leader by themselves; a caller who is answered before would be told to
     // wait by the next call.
-    let _ = core.reads.wait(std::time::Instant::now() + ELECTION).await;
+    let _ = core.replica.reads.wait(std::time::Instant::now() + ELECTION).await;
     Ok(RestoredCluster {
         cluster_id: cluster.id.to_string(),
         history_id: cluster.history.to_string(),
@@ -375,9 +376,9 @@ async fn form_cluster(
 
 /// Waits until this node takes part in Raft. All members have just answered, but they may have started
 /// a moment ago, and this node only asks them from time to time what they remember of it.
-async fn wait_for_recall(core: &Core) {
+async fn wait_for_recall(cluster: &ClusterParts) {
     // If it is still silent then, forming the cluster is refused with that reason.
-    let _ = tokio::time::timeout(RECALL, core.raft.until_takes_part()).await;
+    let _ = tokio::time::timeout(RECALL, cluster.raft.until_takes_part()).await;
 }
 
 /// Header and state agree, and an unsealed node signed them, if there is a signature.

@@ -52,7 +52,7 @@ enum RunError {
 
 /// What is known of the schedule, for metrics; `None` while this node has no secrets.
 pub(crate) fn look(core: &Core) -> Option<BackupSample> {
-    let secrets = core.lifecycle.serving().ok()?;
+    let secrets = core.seal.lifecycle.serving().ok()?;
     let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
     let Some(scheduled) = scheduled else { return Some(BackupSample::default()) };
     let last = scheduled.runs.last.as_ref();
@@ -92,7 +92,9 @@ fn due(core: &Core) -> Option<ScheduledBackups> {
     let secrets = schedule::working(core)?;
     match own_acts::decide_on(core, &secrets, model::scheduled_backups) {
         Ok(scheduled) => scheduled.filter(|scheduled| {
-            scheduled.next_attempt().is_some_and(|next| next <= core.admission.cluster_time())
+            scheduled
+                .next_attempt()
+                .is_some_and(|next| next <= core.commit.admission.cluster_time())
         }),
         Err(error) => {
             tracing::warn!(%error, "can't read the schedule of backups");
@@ -103,9 +105,9 @@ fn due(core: &Core) -> Option<ScheduledBackups> {
 
 /// Creates one backup; `None` if another node has to.
 async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<BackupRun> {
-    let began = core.admission.cluster_time();
+    let began = core.commit.admission.cluster_time();
     tracing::info!("a scheduled backup begins");
-    let mut phases = core.lifecycle.watch();
+    let mut phases = core.seal.lifecycle.watch();
     let made = tokio::select! {
         made = back_up(core, scheduled) => made,
         // The keys of the store go, too.
@@ -115,7 +117,7 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
         Ok((name, summary, deleted)) => {
             let (bytes, index) = (summary.bytes, summary.opening.header.index);
             tracing::info!(bytes, index, deleted, "a scheduled backup is complete");
-            core.metrics.backup_ran(true);
+            core.monitoring.metrics.backup_ran(true);
             let backup = LastBackup { began, name, bytes };
             return Some(BackupRun::Good { backup, index: LogIndex(index), deleted });
         }
@@ -126,8 +128,8 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
         Err(error) => error.to_string(),
     };
     tracing::warn!(problem, "a scheduled backup failed; it will be tried again");
-    core.metrics.backup_ran(false);
-    Some(BackupRun::Failed { at: core.admission.cluster_time(), problem })
+    core.monitoring.metrics.backup_ran(false);
+    Some(BackupRun::Failed { at: core.commit.admission.cluster_time(), problem })
 }
 
 async fn back_up(
@@ -189,7 +191,7 @@ fn source(core: &Arc<Core>) -> impl Stream<Item = Result<Vec<u8>, RunError>> + u
 /// meanwhile records nothing: the next leader finds the backup due.
 async fn record(core: &Core, set: UnixMillis, run: &BackupRun) -> Result<bool, OwnActError> {
     for _ in 0..limits::DECISIONS_MAX {
-        let Some(secrets) = core.lifecycle.secrets() else { return Ok(true) };
+        let Some(secrets) = core.seal.lifecycle.secrets() else { return Ok(true) };
         let decide = |basis: &model::Basis<'_>| {
             model::record_backup_run(basis, core.node, set, run).map(Some)
         };

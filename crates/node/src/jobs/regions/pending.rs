@@ -31,7 +31,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     let mut resting = Resting::default();
     loop {
         tick.tick().await;
-        core.transfers.expire(Instant::now());
+        core.jobs.transfers.expire(Instant::now());
         if core.config.regions.is_empty() {
             continue;
         }
@@ -52,9 +52,10 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// the end.
 fn due(core: &Core, secrets: &Secrets, after: Option<&[u8]>) -> Option<(Vec<KeyId>, Vec<u8>)> {
     let table = RowTable::Schedule;
-    let now = core.admission.cluster_time();
+    let now = core.commit.admission.cluster_time();
     let page =
-        strongroom_state::rows_page(&core.state.latest(), table.number(), after, PAGE).ok()?;
+        strongroom_state::rows_page(&core.replica.state.latest(), table.number(), after, PAGE)
+            .ok()?;
     let is_due = |id: &[u8]| model::RowId::due_of(id).is_some_and(|due| due <= now);
     let mut rows: Vec<_> = page.into_iter().take_while(|(id, _)| is_due(id)).collect();
     let last = rows.last()?.0.clone();
@@ -68,7 +69,7 @@ fn due(core: &Core, secrets: &Secrets, after: Option<&[u8]>) -> Option<(Vec<KeyI
 }
 
 async fn tell_those_behind(core: &Core, key: KeyId, resting: &mut Resting) {
-    let Ok(secrets) = core.lifecycle.serving() else { return };
+    let Ok(secrets) = core.seal.lifecycle.serving() else { return };
     let behind = own_acts::decide_on(core, &secrets, |basis| model::regions_behind(basis, key));
     drop(secrets);
     let behind = behind.unwrap_or_else(|error| {

@@ -28,8 +28,8 @@ impl Seen {
 
 /// Counts, for ever.
 pub(crate) async fn watch(core: Arc<Core>) {
-    let mut statuses = core.raft.watch();
-    let status = core.raft.status();
+    let mut statuses = core.cluster.raft.watch();
+    let status = core.cluster.raft.status();
     let mut seen = Seen { term: status.term, leader: status.leader };
     while statuses.changed().await.is_ok() {
         let (term, leader) = {
@@ -37,8 +37,8 @@ pub(crate) async fn watch(core: Arc<Core>) {
             (status.term, status.leader)
         };
         let (terms, other) = seen.note(term, leader);
-        core.metrics.term_changes.inc_by(terms);
-        core.metrics.leader_changes.inc_by(u64::from(other));
+        core.monitoring.metrics.term_changes.inc_by(terms);
+        core.monitoring.metrics.leader_changes.inc_by(u64::from(other));
     }
 }
 

@@ -24,7 +24,7 @@ const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Keeps the index up to date while the node is unsealed, for ever.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut phases = core.lifecycle.watch();
+    let mut phases = core.seal.lifecycle.watch();
     loop {
         if phases.wait_for(|phase| *phase == Phase::Unsealed).await.is_err() {
             return;
@@ -34,12 +34,12 @@ pub(crate) async fn run(core: Arc<Core>) {
             () = save(&core) => {}
             _ = phases.wait_for(|phase| *phase != Phase::Unsealed) => {}
         }
-        core.key_index.forget();
+        core.replica.key_index.forget();
     }
 }
 
 async fn follow(core: &Arc<Core>) {
-    core.verification.scrubbed().await;
+    core.seal.verification.scrubbed().await;
     let reading = Arc::clone(core);
     if tokio::task::spawn_blocking(move || read_at_once(&reading)).await.is_err() {
         return;
@@ -63,7 +63,7 @@ async fn follow(core: &Arc<Core>) {
             };
             tokio::time::sleep(pause).await;
         }
-        core.key_index.arrival.notified().await;
+        core.replica.key_index.arrival.notified().await;
     }
 }
 
@@ -76,8 +76,8 @@ fn read_at_once(core: &Core) {
             return;
         }
         // For one zone at a time: sealing waits for them.
-        let Ok(secrets) = core.lifecycle.serving() else { return };
-        match core.key_index.ask(zone, &KeyReader::new(core, &secrets), |_| ()) {
+        let Ok(secrets) = core.seal.lifecycle.serving() else { return };
+        match core.replica.key_index.ask(zone, &KeyReader::new(core, &secrets), |_| ()) {
             Ok(((), work)) => read += work,
             // The steps that follow try again, and report the error.
             Err(_) => return,
@@ -87,12 +87,12 @@ fn read_at_once(core: &Core) {
 
 /// Brings zones up to date, starting at `zone`; returns where to continue.
 fn step(core: &Core, mut zone: usize) -> Result<Option<usize>, ReadError> {
-    let Ok(secrets) = core.lifecycle.serving() else { return Ok(None) };
+    let Ok(secrets) = core.seal.lifecycle.serving() else { return Ok(None) };
     let reader = KeyReader::new(core, &secrets);
     let mut read = 0;
     while read < STEP {
-        let Some(behind) = core.key_index.next_behind(zone) else { return Ok(None) };
-        read += core.key_index.ask(behind, &reader, |_| ())?.1;
+        let Some(behind) = core.replica.key_index.next_behind(zone) else { return Ok(None) };
+        read += core.replica.key_index.ask(behind, &reader, |_| ())?.1;
         zone = behind + 1;
     }
     Ok(Some(zone))
@@ -116,12 +116,12 @@ async fn save(core: &Arc<Core>) {
 }
 
 fn save_zones(core: &Core) -> Result<(), StorageError> {
-    for (zone, place) in core.key_index.places.iter().enumerate() {
-        if core.disk.is_low() || core.is_draining() {
+    for (zone, place) in core.replica.key_index.places.iter().enumerate() {
+        if core.replica.disk.is_low() || core.is_draining() {
             break;
         }
         // For one zone at a time: sealing waits for them.
-        let Ok(secrets) = core.lifecycle.serving() else { break };
+        let Ok(secrets) = core.seal.lifecycle.serving() else { break };
         let unsaved = place.zone.lock().take_unsaved();
         if let Some(keys) = unsaved {
             KeyReader::new(core, &secrets).save(zone, &keys)?;

@@ -44,12 +44,12 @@ impl<'a> KeyReader<'a> {
     /// Reads the applied state of `core` with `secrets`.
     #[must_use]
     pub(crate) fn new(core: &'a Core, secrets: &'a Secrets) -> Self {
-        Self { core, secrets, files: SummaryFiles::of(&core.data) }
+        Self { core, secrets, files: SummaryFiles::of(&core.replica.data) }
     }
 
     /// Whether what was read may stay in memory: these secrets are still in force.
     pub(super) fn may_keep(&self) -> bool {
-        self.core.lifecycle.may_release(self.secrets.generation)
+        self.core.seal.lifecycle.may_release(self.secrets.generation)
     }
 
     /// Keeps the keys of a zone for the next start.
@@ -146,7 +146,7 @@ impl<'a> KeyReader<'a> {
     }
 
     fn row(&self, table: RowTable, id: KeyId) -> Result<Option<StoredRow>, ReadError> {
-        strongroom_state::row(&self.core.state.latest(), table.number(), id.as_bytes())
+        strongroom_state::row(&self.core.replica.state.latest(), table.number(), id.as_bytes())
             .map_err(|error| ReadError { table, source: Box::new(error) })
     }
 
@@ -157,7 +157,7 @@ impl<'a> KeyReader<'a> {
         zone: usize,
         mut each: impl FnMut(KeyId, &StoredRow) -> Result<(), ReadError>,
     ) -> Result<(), ReadError> {
-        let state = self.core.state.latest();
+        let state = self.core.replica.state.latest();
         let mut from = match zone {
             0 => Vec::new(),
             zone => after(last_of(zone - 1).as_bytes()),

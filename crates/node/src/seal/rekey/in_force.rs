@@ -18,7 +18,7 @@ use strongroom_wire::peer;
 use tonic::{Code, Status};
 
 use crate::{
-    cluster::peers,
+    cluster::{ClusterParts, peers},
     commit::{
         caller::Caller,
         errors,
@@ -44,19 +44,21 @@ pub(super) async fn put(
 ) -> Result<(), Status> {
     let deadline = caller.deadline().0;
     for _ in 0..limits::DECISIONS_MAX {
-        core.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
-        let records = unseal::records(&core.state).map_err(|error| errors::internal(&error))?;
+        core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+        let records =
+            unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
         if records.seal.share_digests == rekey.config().share_digests() {
             tracing::warn!(seal_epoch = records.seal.seal_epoch.0, "the root key was replaced");
             return Ok(());
         }
         if records.seal.seal_epoch.next() != rekey.config().seal_epoch() {
-            core.rekeying.forget_if(id);
+            core.seal.rekeying.forget_if(id);
             return Err(errors::rekey_overtaken());
         }
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         hand_over(core, &secrets, rekey).await?;
-        core.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
+        core.seal.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
         match commit(core, secrets, &records, rekey).await {
             Ok(Some(Verdict::Malformed)) => {
                 return Err(errors::fault("a transaction was refused as malformed"));
@@ -105,10 +107,10 @@ async fn commit(
 async fn hand_over(core: &Core, secrets: &Secrets, rekey: &Rekey) -> Result<(), Status> {
     let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
     let mut calls = tokio::task::JoinSet::new();
-    for node in core.peers.nodes() {
+    for node in core.cluster.peers.nodes() {
         let nonces = Nonces::draw(&mut OsEntropy);
         let sealed = secrets.keyring().seal_root_key(nonces, cluster, epoch, rekey.root());
-        let peers = core.peers.clone();
+        let peers = core.cluster.peers.clone();
         calls.spawn(async move {
             let answer = tokio::time::timeout(PATIENCE, give(&peers, node, epoch, &sealed)).await;
             (node, answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer"))))
@@ -116,7 +118,7 @@ async fn hand_over(core: &Core, secrets: &Secrets, rekey: &Rekey) -> Result<(), 
     }
     while let Some(answer) = calls.join_next().await {
         if let Ok((node, Err(status))) = answer {
-            require_sealed(core, node, &status)?;
+            require_sealed(&core.cluster, node, &status)?;
         }
     }
     Ok(())
@@ -141,8 +143,8 @@ async fn give(
 }
 
 /// A member that did not take the root key must be one that does not need it.
-fn require_sealed(core: &Core, node: NodeId, status: &Status) -> Result<(), Status> {
-    let report = core.reports.of(node).filter(|report| report.is_fresh());
+fn require_sealed(cluster: &ClusterParts, node: NodeId, status: &Status) -> Result<(), Status> {
+    let report = cluster.reports.of(node).filter(|report| report.is_fresh());
     let is_sealed = status.code() == Code::FailedPrecondition
         || report.is_none_or(|report| !report.phase.has_secrets());
     if is_sealed {
@@ -165,12 +167,12 @@ fn require_sealed(core: &Core, node: NodeId, status: &Status) -> Result<(), Stat
 ///
 /// This node is sealed.
 pub(crate) fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Status> {
-    if core.lifecycle.secrets().is_none() {
+    if core.seal.lifecycle.secrets().is_none() {
         return Err(Status::failed_precondition("this node is sealed"));
     }
     let (id, key) = (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));
     let public_key = key.public_key().to_vec().into();
-    core.transfers.keep(id, key, Instant::now());
+    core.jobs.transfers.keep(id, key, Instant::now());
     Ok(peer::PrepareRootKeyResponse { transfer_id: id.to_string(), public_key })
 }
 
@@ -180,17 +182,17 @@ pub(crate) fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Statu
 ///
 /// This node is sealed, or the sender was.
 pub(crate) fn expect(core: &Core, request: &peer::TakeRootKeyRequest) -> Result<(), Status> {
-    let Some(secrets) = core.lifecycle.secrets() else {
+    let Some(secrets) = core.seal.lifecycle.secrets() else {
         return Err(Status::failed_precondition("this node is sealed"));
     };
     let (cluster, epoch) = (secrets.unsealed.config().cluster(), SealEpoch(request.seal_epoch));
     let id = request.transfer_id.parse().ok();
-    let key = id.and_then(|id| core.transfers.take(id, Instant::now()));
+    let key = id.and_then(|id| core.jobs.transfers.take(id, Instant::now()));
     let sealed = key.and_then(|key| key.open(HANDOVER, &request.sealed).ok());
     let root = sealed
         .and_then(|sealed| secrets.keyring().open_root_key(cluster, epoch, sealed.expose()).ok());
     let root =
         root.ok_or_else(|| Status::invalid_argument("this is no root key of the cluster"))?;
-    core.lifecycle.expect_root(epoch, root);
+    core.seal.lifecycle.expect_root(epoch, root);
     Ok(())
 }

@@ -72,12 +72,12 @@ impl TablesReader for Subject<'_> {
 /// until this is done.
 pub(crate) async fn scrub_rows(core: Arc<Core>) {
     loop {
-        let due = core.verification.until(|known| !known.is_scrubbed()).await;
-        core.key_index.scrub_begins();
+        let due = core.seal.verification.until(|known| !known.is_scrubbed()).await;
+        core.replica.key_index.scrub_begins();
         if !run(&core, "rows", rows).await {
             return;
         }
-        core.verification.0.send_modify(|known| known.rows = due.present);
+        core.seal.verification.0.send_modify(|known| known.rows = due.present);
     }
 }
 
@@ -85,11 +85,11 @@ pub(crate) async fn scrub_rows(core: Arc<Core>) {
 pub(crate) async fn scrub_audit(core: Arc<Core>) {
     loop {
         let is_due = |known: Known| known.is_scrubbed() && !known.is_audited();
-        let due = core.verification.until(is_due).await;
+        let due = core.seal.verification.until(is_due).await;
         if !run(&core, "audit log", audit).await {
             return;
         }
-        core.verification.0.send_modify(|known| known.audit = due.present);
+        core.seal.verification.0.send_modify(|known| known.audit = due.present);
     }
 }
 
@@ -103,7 +103,7 @@ fn rows(state: &Subject<'_>) -> Result<ScrubReport, TablesError> {
         ended.collect::<Result<Vec<_>, _>>()
     })?;
     let (summed, zones): (Vec<_>, Vec<_>) = summed.into_iter().unzip();
-    state.core.key_index.scrub_found(&zones);
+    state.core.replica.key_index.scrub_found(&zones);
     strongroom_state::scrub_summed_rows(state, summed)
 }
 
@@ -137,7 +137,7 @@ async fn run(
     let reading = Arc::clone(core);
     let started = thread::Builder::new().name("scrub".to_owned()).spawn(move || {
         let core = &*reading;
-        let report = core.state.read(|reader| scrub(&Subject { reader, core }));
+        let report = core.replica.state.read(|reader| scrub(&Subject { reader, core }));
         // The receiver is gone if the node ends.
         let _ = done.send(report);
     });
@@ -159,7 +159,7 @@ async fn run(
             "the state in {} is inconsistent: {report}; its files were changed from outside, or \
              the disk is failing. Remedy: replace this node: remove it, move its data directory \
              aside, and let it join under a new node id",
-            core.data.path().display()
+            core.replica.data.path().display()
         )),
         _ if core.is_draining() => false,
         Ok(Err(error @ TablesError::Damaged { .. })) => core.fatal.diverged(&error.to_string()),

@@ -83,7 +83,8 @@ async fn provider(
     name: &str,
 ) -> Result<Option<IdentityProvider>, Status> {
     let find = || {
-        let secrets = core.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let found =
             own_acts::decide_on(core, &secrets, |basis| model::find_identity_provider(basis, name));
         found.map_err(|error| errors::internal(&error))
@@ -92,7 +93,7 @@ async fn provider(
         return Ok(Some(found));
     }
     let until = caller.deadline().0.min(Instant::now() + LAG);
-    core.reads.wait(until).await.map_err(|_| errors::no_quorum())?;
+    core.replica.reads.wait(until).await.map_err(|_| errors::no_quorum())?;
     find()
 }
 

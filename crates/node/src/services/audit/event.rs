@@ -16,7 +16,7 @@ pub(super) fn render(
     stored: &StoredLeaf,
 ) -> Result<v1::Event, TablesError> {
     let body = strongroom_state::body(reader, sequence)?;
-    let opened = body.zip(core.lifecycle.secrets()).and_then(|(body, secrets)| {
+    let opened = body.zip(core.seal.lifecycle.secrets()).and_then(|(body, secrets)| {
         let digest = leaf_digest(&stored.leaf);
         let history = secrets.cluster.history_of_record(sequence);
         secrets.keyring().open_body(history, &digest, &body).ok()

@@ -24,7 +24,7 @@ pub(super) async fn prove(
         model::allows(basis, by, Operation::GetEventProof, None)
     })
     .await?;
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
     let unreadable = |error: TablesError| errors::internal(&error);
     let present = strongroom_state::audit_size(&reader).map_err(unreadable)?;

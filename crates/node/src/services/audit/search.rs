@@ -174,11 +174,11 @@ pub(super) fn run(
     search: Search,
     patience: &Patience<'_>,
 ) -> Result<Page, TablesError> {
-    let view = core.state.latest();
+    let view = core.replica.state.latest();
     let reader = view.reader();
     // Only up to the size that this node was notified of: the keyring for later bodies may not be
     // open.
-    let heard = *core.audit_size.borrow();
+    let heard = *core.replica.audit_size.borrow();
     let size = AuditSequence(strongroom_state::audit_size(&reader)?.min(heard));
     let mut range = bounds(&reader, size, filter, search)?;
     let mut page = Page { events: Vec::new(), next: None, size };

@@ -64,7 +64,7 @@ pub(super) async fn put_key_policy(
     caller: &Caller,
     request: v1::PutKeyPolicyRequest,
 ) -> Result<v1::PutKeyPolicyResponse, Status> {
-    versions::require_policies(core)?;
+    versions::require_policies(&core.replica)?;
     let key = managed_key("key_id", &request.key_id)?;
     let bypass = request.bypass_policy_lockout_safety_check;
     let policy = NewKeyPolicy::new(request.policy, bypass).map_err(refused)?;
@@ -81,7 +81,7 @@ pub(super) async fn create_grant(
     caller: &Caller,
     request: v1::CreateGrantRequest,
 ) -> Result<v1::CreateGrantResponse, Status> {
-    versions::require_policies(core)?;
+    versions::require_policies(&core.replica)?;
     let key = managed_key("key_id", &request.key_id)?;
     let mut asked = model::CreateGrant::new(
         key,

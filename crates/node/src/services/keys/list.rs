@@ -154,14 +154,15 @@ fn fitting(core: &Core, basis: &Basis<'_>, by: &Authenticated, wanted: &Wanted) 
         let added = filling.add_fitting(basis, by, named.into_iter().collect(), &rest)?;
         return Ok(added.map(|_| filling.page));
     }
-    let Some(secrets) = core.lifecycle.secrets() else {
+    let Some(secrets) = core.seal.lifecycle.secrets() else {
         // The node was sealed meanwhile, and the caller gets that error instead.
         return Ok(Err(model::Refusal::Unauthenticated));
     };
     let reader = KeyReader::new(core, &secrets);
     let mut read = 0;
     for zone in wanted.after.map_or(0, zone_after)..ZONES {
-        let found = core.key_index.candidates(zone, &wanted.filter, wanted.after, &reader)?;
+        let found =
+            core.replica.key_index.candidates(zone, &wanted.filter, wanted.after, &reader)?;
         read += found.read + found.ids.len();
         match filling.add_fitting(basis, by, found.ids, &wanted.filter)? {
             Ok(true) => {}

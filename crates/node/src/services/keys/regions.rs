@@ -45,7 +45,7 @@ pub(super) async fn replicate_key(
     caller: &Caller,
     request: v1::ReplicateKeyRequest,
 ) -> Result<v1::ReplicateKeyResponse, Status> {
-    versions::require_multi_region(core)?;
+    versions::require_multi_region(&core.replica)?;
     let region = request.replica_region;
     let key = managed_key("key_id", &request.key_id)?;
     let is_configured = regions::find(core, &region).is_ok();
@@ -87,7 +87,7 @@ pub(super) async fn update_primary_region(
     caller: &Caller,
     request: v1::UpdatePrimaryRegionRequest,
 ) -> Result<v1::UpdatePrimaryRegionResponse, Status> {
-    versions::require_multi_region(core)?;
+    versions::require_multi_region(&core.replica)?;
     let (key, region) = (managed_key("key_id", &request.key_id)?, request.primary_region);
     let asked = OfRegion::new(key, "primary_region", region.clone(), true).map_err(refused)?;
     let key = commit(core, caller, Effect::Schedule, |basis, by, _| {
@@ -108,7 +108,7 @@ pub(super) async fn forget_region(
     caller: &Caller,
     request: v1::ForgetRegionRequest,
 ) -> Result<v1::ForgetRegionResponse, Status> {
-    versions::require_multi_region(core)?;
+    versions::require_multi_region(&core.replica)?;
     let key = managed_key("key_id", &request.key_id)?;
     let asked = OfRegion::new(key, "region", request.region, true).map_err(refused)?;
     let view = commit(core, caller, Effect::Change, |basis, by, _| {
@@ -125,7 +125,7 @@ pub(super) async fn prepare_key_transfer(
     request: v1::PrepareKeyTransferRequest,
 ) -> Result<v1::PrepareKeyTransferResponse, Status> {
     const OPERATION: Operation = Operation::SynchronizeMultiRegionKey;
-    versions::require_multi_region(core)?;
+    versions::require_multi_region(&core.replica)?;
     let key: Option<KeyId> = request.key_id.parse().ok().filter(KeyId::is_multi_region);
     let key = key.ok_or_else(|| {
         errors::invalid_argument("key_id", "must be the id of a multi-Region key")
@@ -136,7 +136,7 @@ pub(super) async fn prepare_key_transfer(
     let (id, transfer) =
         (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));
     let public_key = transfer.public_key().to_vec();
-    core.transfers.keep(id, transfer, Instant::now());
+    core.jobs.transfers.keep(id, transfer, Instant::now());
     Ok(v1::PrepareKeyTransferResponse {
         transfer_id: id.to_string(),
         public_key,
@@ -153,9 +153,9 @@ pub(super) async fn synchronize_multi_region_key(
     caller: &Caller,
     request: v1::SynchronizeMultiRegionKeyRequest,
 ) -> Result<v1::SynchronizeMultiRegionKeyResponse, Status> {
-    versions::require_multi_region(core)?;
+    versions::require_multi_region(&core.replica)?;
     let id: Option<RequestId> = request.transfer_id.parse().ok();
-    let transfer = id.and_then(|id| core.transfers.take(id, Instant::now()));
+    let transfer = id.and_then(|id| core.jobs.transfers.take(id, Instant::now()));
     let transfer = transfer.ok_or_else(|| {
         errors::invalid_argument(
             "transfer_id",

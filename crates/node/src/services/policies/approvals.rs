@@ -23,7 +23,7 @@ pub(super) async fn set_rule(
     caller: &Caller,
     request: v1::SetApprovalRuleRequest,
 ) -> Result<v1::SetApprovalRuleResponse, Status> {
-    versions::require_approvals(core)?;
+    versions::require_approvals(&core.replica)?;
     let rule = model::approval_rule(request.required, request.valid_hours).map_err(refused)?;
     commit(core, caller, Effect::Change, |basis, by, _| model::set_approval_rule(basis, by, rule))
         .await?;
