@@ -5,7 +5,7 @@
 //! answers at once: what is left is the queue, the batch's bytes and the waking.
 
 #[path = "../../../crates/node/src/commit"]
-#[allow(dead_code, unused_imports, reason = "a part of it is measured")]
+#[allow(dead_code, unreachable_pub, unused_imports, reason = "a part of it is measured")]
 mod node {
     pub(crate) mod ledger;
 }

@@ -1,15 +1,15 @@
 //! The other members: forming and changing the cluster, its certificates, version and time.
 
-pub(crate) mod ahead;
-pub(crate) mod certificates;
-pub(crate) mod clock;
-pub(crate) mod form;
-pub(crate) mod join;
-pub(crate) mod leadership;
-pub(crate) mod members;
+pub mod ahead;
+pub mod certificates;
+pub mod clock;
+pub mod form;
+pub mod join;
+pub mod leadership;
+pub mod members;
 pub(crate) mod peers;
 pub(crate) mod reports;
-pub(crate) mod versions;
+pub mod versions;
 
 use std::sync::Arc;
 
@@ -20,19 +20,19 @@ use strongroom_raft::{MemberLists, PeerPool, RaftNode};
 use self::{ahead::Ahead, certificates::Renewed, reports::Reports};
 
 /// Raft, and what this node knows about the other members.
-pub(crate) struct ClusterParts {
+pub struct ClusterParts {
     /// Consensus.
-    pub(crate) raft: RaftNode,
+    pub raft: RaftNode,
     /// Connections to the other members.
-    pub(crate) peers: PeerPool,
+    pub peers: PeerPool,
     /// This node's certificates, reloaded when their files change.
-    pub(crate) certificates: Arc<CertStore>,
+    pub certificates: Arc<CertStore>,
     /// The newest list of members that this node knows.
-    pub(crate) members: MemberLists,
+    pub members: MemberLists,
     /// The last report of each other member.
-    pub(crate) reports: Arc<Reports>,
+    pub reports: Arc<Reports>,
     /// How far cluster time is ahead of the members' clocks.
-    pub(crate) ahead: Ahead,
+    pub ahead: Ahead,
     /// Limits how many certificates a member gets.
     pub(crate) renewed: Renewed,
 }
@@ -40,7 +40,7 @@ pub(crate) struct ClusterParts {
 impl ClusterParts {
     /// The median of the members' wall clocks, if a majority reported lately.
     #[must_use]
-    pub(crate) fn median_clock(&self) -> Option<UnixMillis> {
+    pub fn median_clock(&self) -> Option<UnixMillis> {
         self.reports.median_clock(self.raft.status().members.len())
     }
 }

@@ -1,17 +1,17 @@
 //! Authorise at commit: from a call to its committed record.
 
-pub(crate) mod admission;
-pub(crate) mod attempt;
-pub(crate) mod caller;
-pub(crate) mod callers;
+pub mod admission;
+pub mod attempt;
+pub mod caller;
+pub mod callers;
 pub(crate) mod denials;
-pub(crate) mod errors;
-pub(crate) mod ledger;
-pub(crate) mod own_acts;
+pub mod errors;
+pub mod ledger;
+pub mod own_acts;
 pub(crate) mod proposer;
 pub(crate) mod record;
 pub(crate) mod signatures;
-pub(crate) mod turns;
+pub mod turns;
 
 use std::sync::Arc;
 
@@ -27,26 +27,26 @@ use self::{
 };
 
 /// What a call passes on its way to a committed record.
-pub(crate) struct CommitParts {
+pub struct CommitParts {
     /// Attempts that wait for their commit.
-    pub(crate) ledger: Ledger,
+    pub ledger: Ledger,
     /// Numbers of this boot's batches.
-    pub(crate) sequences: Arc<Sequences>,
+    pub sequences: Arc<Sequences>,
     /// Sends batches to the leader.
-    pub(crate) proposer: Arc<Proposer>,
+    pub proposer: Arc<Proposer>,
     /// What this node accepts into the Raft log while it leads.
-    pub(crate) admission: Arc<Admission>,
+    pub admission: Arc<Admission>,
     /// Bound on denials by principal.
-    pub(crate) denials: DenialLimits,
+    pub denials: DenialLimits,
     /// How much of this node each caller takes.
-    pub(crate) callers: Arc<Callers>,
+    pub callers: Arc<Callers>,
     /// Limits how many searches of the audit log and of keys run at a time.
-    pub(crate) searches: Turns,
+    pub searches: Turns,
     /// Limits how many slow computations run at a time: one fewer than there are threads, so that
     /// one is left for Raft.
-    pub(crate) computations: Turns,
+    pub computations: Turns,
     /// Limits how many RSA keys are made at a time, in addition to those: each takes seconds.
-    pub(crate) rsa_keys: Turns,
+    pub rsa_keys: Turns,
 }
 
 impl CommitParts {

@@ -275,7 +275,7 @@ impl LogConfig {
     }
 
     /// What is logged.
-    pub(crate) fn lines(&self) -> Lines<'_> {
+    pub fn lines(&self) -> Lines<'_> {
         let (problem, quiet) = (self.problem(), Some("openraft"));
         Lines { level: &self.level, problem, quiet, format: self.format }
     }

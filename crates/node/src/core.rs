@@ -14,38 +14,38 @@ use crate::{
 };
 
 /// A node's parts.
-pub(crate) struct Core {
+pub struct Core {
     /// This node.
-    pub(crate) node: NodeId,
+    pub node: NodeId,
     /// This run of the process; part of the name of each batch.
-    pub(crate) boot: BootId,
+    pub boot: BootId,
     /// When this run began, by the monotonic clock.
-    pub(crate) started: Instant,
+    pub started: Instant,
     /// The configuration that the node was started with.
-    pub(crate) config: Config,
+    pub config: Config,
     /// Whether this node is shutting down.
-    pub(crate) draining: watch::Sender<bool>,
+    pub draining: watch::Sender<bool>,
     /// Ends a process that must not go on.
-    pub(crate) fatal: Fatal,
+    pub fatal: Fatal,
 
     /// What this node stores, and what it derives from that.
-    pub(crate) replica: ReplicaParts,
+    pub replica: ReplicaParts,
     /// Raft, and what this node knows about the other members.
-    pub(crate) cluster: ClusterParts,
+    pub cluster: ClusterParts,
     /// The state of the seal, and the ceremonies in progress.
-    pub(crate) seal: SealParts,
+    pub seal: SealParts,
     /// What a call passes on its way to a committed record.
-    pub(crate) commit: CommitParts,
+    pub commit: CommitParts,
     /// The state of background work.
-    pub(crate) jobs: JobParts,
+    pub jobs: JobParts,
     /// What this node measures.
-    pub(crate) monitoring: MonitoringParts,
+    pub monitoring: MonitoringParts,
 }
 
 impl Core {
     /// Whether this node is shutting down: it accepts no new call.
     #[must_use]
-    pub(crate) fn is_draining(&self) -> bool {
+    pub fn is_draining(&self) -> bool {
         *self.draining.borrow()
     }
 }

@@ -20,7 +20,7 @@ thread_local! {
 
 /// `getrandom(2)`.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct OsEntropy;
+pub struct OsEntropy;
 
 impl Entropy for OsEntropy {
     /// # Panics
@@ -34,7 +34,7 @@ impl Entropy for OsEntropy {
 
 /// The entropy of a call.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum CallEntropy {
+pub enum CallEntropy {
     /// A system call for each request: for key material, tokens and the nonces of rows.
     Direct,
     /// The same bytes, fetched ahead for many requests: for the data keys, nonces and ids of uses.
@@ -78,7 +78,7 @@ impl Pool {
 
 /// Sixteen random bytes, for the id of a request or an attempt.
 #[must_use]
-pub(crate) fn pooled_id() -> [u8; 16] {
+pub fn pooled_id() -> [u8; 16] {
     let mut bytes = [0; 16];
     CallEntropy::Pooled.fill(&mut bytes);
     bytes
@@ -86,7 +86,7 @@ pub(crate) fn pooled_id() -> [u8; 16] {
 
 /// Sixteen random bytes, for an id.
 #[must_use]
-pub(crate) fn random_id() -> [u8; 16] {
+pub fn random_id() -> [u8; 16] {
     let mut bytes = [0; 16];
     OsEntropy.fill(&mut bytes);
     bytes

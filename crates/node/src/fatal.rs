@@ -9,9 +9,9 @@
 use strongroom_storage::StorageError;
 
 /// Exit code after a clean shutdown.
-pub(crate) const EXIT_CLEAN: i32 = 0;
+pub const EXIT_CLEAN: i32 = 0;
 /// Exit code if the node could not start.
-pub(crate) const EXIT_START: i32 = 1;
+pub const EXIT_START: i32 = 1;
 /// Exit code if storage failed: a write, a sync, or a disk that hangs.
 pub(crate) const EXIT_STORAGE: i32 = 70;
 /// Exit code if the state is corrupt or differs from the quorum's.
@@ -24,7 +24,7 @@ const LAST_WORDS: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Ends the process.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Fatal;
+pub struct Fatal;
 
 impl Fatal {
     /// Storage failed.
@@ -43,14 +43,14 @@ impl Fatal {
     }
 
     /// `part` ended for this reason, without having been told to.
-    pub(crate) fn part_ended(&self, part: &'static str, reason: &str) -> ! {
+    pub fn part_ended(&self, part: &'static str, reason: &str) -> ! {
         end(EXIT_PART, &format!("{part} ended unexpectedly: {reason}"))
     }
 }
 
 /// An error with all its causes.
 #[must_use]
-pub(crate) fn chain(error: &(dyn std::error::Error + 'static)) -> String {
+pub fn chain(error: &(dyn std::error::Error + 'static)) -> String {
     let mut reason = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

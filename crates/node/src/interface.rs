@@ -9,8 +9,7 @@ use strongroom_model::Class;
 use crate::{commit::errors, config::Config, fatal};
 
 /// Where its errors are made.
-const FOLDERS: [&str; 2] =
-    [env!("CARGO_MANIFEST_DIR"), concat!(env!("CARGO_MANIFEST_DIR"), "/../edge")];
+const CRATES: [&str; 5] = ["node", "api", "protocols", "server", "edge"];
 
 #[test]
 fn configuration_keys_are_as_recorded() {
@@ -43,7 +42,8 @@ fn reasons_and_codes_are_as_recorded() {
         let reason = Reason::ALL.iter().find(|reason| format!("{reason:?}") == name);
         reason.map(|reason| reason.text().to_owned())
     };
-    let mut items = source::reasons(&FOLDERS, &makers, text);
+    let folders = CRATES.map(|name| format!("{}/../{name}", env!("CARGO_MANIFEST_DIR")));
+    let mut items = source::reasons(&folders.each_ref().map(String::as_str), &makers, text);
     let classes = [
         Class::InvalidArgument,
         Class::Unauthenticated,

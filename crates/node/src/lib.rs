@@ -1,55 +1,40 @@
-//! The daemon: a member of a Strongroom cluster.
+//! A member of a Strongroom cluster, without any listener.
 //!
-//! The pure crates decide; this one acts: it listens, reads clocks, draws randomness, opens
-//! databases, proposes and releases.
+//! The pure crates decide; this one acts: it reads clocks, draws randomness, opens databases,
+//! proposes and releases. The crate `api` calls it for callers, and `server` runs its tasks.
 //!
 //! | part | does |
 //! |---|---|
-//! | `server` | start and end of a node, its listeners |
-//! | `core` | what the parts of a node share |
+//! | [`open`], [`core`] | assembles a node; what its parts share |
 //! | [`config`] | configuration: file, environment, flags |
-//! | `lifecycle`, `unseal`, `init`, `form`, `ceremony` | sealed or not, and how that changes |
-//! | `attempt`, `ledger`, `proposer`, `admission`, `signatures` | authorise at commit: from a call to its committed record |
-//! | `turns` | runs long work on separate threads |
-//! | `schedule`, `rewrite`, `erasure`, `own_acts`, `pace` | the work that the cluster does by itself |
-//! | `rows`, `observer`, `outcomes`, `hash_points` | what this node learns from its own `apply` |
-//! | `members`, `join`, `certificates` | nodes that come and go, and their certificates |
-//! | `verify` | whether this node's state is the cluster's |
-//! | `recall` | whether this node's directory was put back to an older copy |
-//! | `read_index`, `reports`, `clock`, `ahead`, `leadership`, `peers`, `peer_service` | the other members |
-//! | `services`, `layers`, `caller`, `errors`, `denials`, `leader_share` | the public interface |
-//! | `aws` | requests of AWS clients |
-//! | `readiness`, `monitor`, `metrics`, `samples`, `key_index`, `status`, `disk` | watching |
-//! | `fatal` | ends a process that must not go on |
+//! | [`seal`] | sealed or not, and how that changes |
+//! | [`commit`] | authorise at commit: from a call to its committed record |
+//! | [`replica`] | what this node stores, and what it learns from its own `apply` |
+//! | [`cluster`] | the other members, certificates, cluster version and time |
+//! | [`jobs`] | work that no call waits for |
+//! | [`monitoring`] | metrics, status and readiness |
+//! | [`fatal`] | exits a process that must not go on |
 
 #![allow(
     clippy::disallowed_methods,
     reason = "the daemon is where clocks are read and entropy is drawn"
 )]
 
-mod aws;
-mod cluster;
-mod commit;
+pub mod cluster;
+pub mod commit;
 pub mod config;
-mod console;
-mod core;
-mod entropy;
-mod fatal;
+pub mod core;
+pub mod entropy;
+pub mod fatal;
 #[cfg(test)]
 mod interface;
-mod jobs;
-mod layers;
-mod leader_share;
-mod monitor;
-mod monitoring;
-mod peer_service;
-mod replica;
-mod seal;
-mod server;
-mod services;
+pub mod jobs;
+pub mod monitoring;
+pub mod open;
+pub mod replica;
+pub mod seal;
 
 pub use replica::recover;
-pub use server::{check, run_blocking};
 /// Certificates for trials and small installations.
 pub use strongroom_net as tls;
 /// For the binary: the global allocator, which wipes what foreign code frees while it handles

@@ -1,20 +1,20 @@
 //! What a node reports about itself: metrics, status and readiness.
 
-pub(crate) mod lag;
-pub(crate) mod latencies;
-pub(crate) mod metrics;
-pub(crate) mod readiness;
-pub(crate) mod samples;
-pub(crate) mod status;
+pub mod lag;
+pub mod latencies;
+pub mod metrics;
+pub mod readiness;
+pub mod samples;
+pub mod status;
 
 use std::sync::Arc;
 
 use self::{metrics::Metrics, samples::Samples};
 
 /// What this node measures.
-pub(crate) struct MonitoringParts {
+pub struct MonitoringParts {
     /// Counters and gauges for monitoring.
-    pub(crate) metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     /// Values that are sampled periodically, for metrics.
-    pub(crate) samples: Samples,
+    pub samples: Samples,
 }

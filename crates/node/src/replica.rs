@@ -2,13 +2,13 @@
 
 pub(crate) mod disk;
 pub(crate) mod hash_points;
-pub(crate) mod key_index;
+pub mod key_index;
 pub(crate) mod observer;
 pub(crate) mod outcomes;
-pub(crate) mod read_index;
-pub(crate) mod recall;
+pub mod read_index;
+pub mod recall;
 pub mod recover;
-pub(crate) mod rows;
+pub mod rows;
 
 use std::sync::{
     Arc,
@@ -24,25 +24,25 @@ use self::{
 };
 
 /// What this node stores, and what it derives from that.
-pub(crate) struct ReplicaParts {
+pub struct ReplicaParts {
     /// The data directory, locked for this process.
-    pub(crate) data: Arc<DataDir>,
+    pub data: Arc<DataDir>,
     /// The Raft log.
-    pub(crate) log: RaftLog,
+    pub log: RaftLog,
     /// The replicated state.
-    pub(crate) state: StateDb,
+    pub state: StateDb,
     /// Free space of the data directory's file system.
-    pub(crate) disk: Arc<Disk>,
+    pub disk: Arc<Disk>,
     /// Reads of the applied state that are linearizable.
-    pub(crate) reads: ReadIndex,
+    pub reads: ReadIndex,
     /// State hashes at the last hash points.
-    pub(crate) hash_points: Arc<HashPoints>,
+    pub hash_points: Arc<HashPoints>,
     /// Opened rows, bounded.
-    pub(crate) rows: Arc<RowCache>,
+    pub rows: Arc<RowCache>,
     /// Summaries of keys, for searches and metrics.
-    pub(crate) key_index: Arc<KeyIndex>,
+    pub key_index: Arc<KeyIndex>,
     /// Records in the audit log, as applied here.
-    pub(crate) audit_size: watch::Sender<u64>,
+    pub audit_size: watch::Sender<u64>,
     /// Cluster time in milliseconds, as applied here.
     pub(crate) applied_time: Arc<AtomicU64>,
 }
@@ -51,7 +51,7 @@ impl ReplicaParts {
     /// Cluster time as applied here. It is never ahead of the state, and never behind the applied
     /// index that was published before.
     #[must_use]
-    pub(crate) fn cluster_time(&self) -> UnixMillis {
+    pub fn cluster_time(&self) -> UnixMillis {
         UnixMillis(self.applied_time.load(Ordering::Acquire))
     }
 }

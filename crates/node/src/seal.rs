@@ -1,12 +1,12 @@
 //! Whether this node is sealed, and how that changes.
 
-pub(crate) mod ceremony;
-pub(crate) mod emergency;
-pub(crate) mod init;
-pub(crate) mod lifecycle;
-pub(crate) mod rekey;
-pub(crate) mod unseal;
-pub(crate) mod verify;
+pub mod ceremony;
+pub mod emergency;
+pub mod init;
+pub mod lifecycle;
+pub mod rekey;
+pub mod unseal;
+pub mod verify;
 
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -22,11 +22,11 @@ use self::{
 use crate::commit::denials::ShareEntries;
 
 /// The state of the seal, and the ceremonies in progress.
-pub(crate) struct SealParts {
+pub struct SealParts {
     /// Sealed or not, and the secrets of an unsealed node.
-    pub(crate) lifecycle: Arc<Lifecycle>,
+    pub lifecycle: Arc<Lifecycle>,
     /// Steps of the ceremony that wait to be recorded.
-    pub(crate) ceremony: Arc<Ceremony>,
+    pub ceremony: Arc<Ceremony>,
     /// The generation of secrets whose unsealing is recorded; 0 for none.
     pub(crate) unseal_recorded: AtomicU64,
     /// Emergency access that was begun here.
@@ -34,9 +34,9 @@ pub(crate) struct SealParts {
     /// A rekey that was begun here.
     pub(crate) rekeying: Rekeying,
     /// Limits the rate at which shares are entered.
-    pub(crate) share_entries: ShareEntries,
+    pub share_entries: ShareEntries,
     /// Whether this node's state is the cluster's.
-    pub(crate) verification: Arc<Verification>,
+    pub verification: Arc<Verification>,
 }
 
 impl SealParts {

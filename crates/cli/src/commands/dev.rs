@@ -116,7 +116,7 @@ impl Server {
         thread::Builder::new()
             .name("node".to_owned())
             .spawn(move || {
-                let code = strongroom_node::run_blocking(config);
+                let code = strongroom_server::run_blocking(config);
                 // The receiver is gone if preparing failed.
                 let _ = sender.send(code);
             })

@@ -90,10 +90,10 @@ pub(crate) fn run(
         None => "the configuration can't be used (no file is given with --config)".to_owned(),
     })?;
     if args.check_config {
-        strongroom_node::check(&config).context("the node could not start")?;
+        strongroom_server::check(&config).context("the node could not start")?;
         return checked(&config, output);
     }
-    let code = strongroom_node::run_blocking(config);
+    let code = strongroom_server::run_blocking(config);
     Ok(u8::try_from(code).unwrap_or(1))
 }
 

@@ -40,12 +40,12 @@ const OFF_MS: u64 = 24 * 3_600_000;
 
 /// The difference at the last measurement.
 #[derive(Debug, Default)]
-pub(crate) struct Ahead(AtomicU64);
+pub struct Ahead(AtomicU64);
 
 impl Ahead {
     /// Milliseconds; 0 if there is no difference, or if too few members' clocks are known.
     #[must_use]
-    pub(crate) fn ms(&self) -> u64 {
+    pub fn ms(&self) -> u64 {
         self.0.load(Relaxed)
     }
 
@@ -83,7 +83,7 @@ impl Teller {
 }
 
 /// Measures the difference, reports it, and advances cluster time meanwhile; for ever.
-pub(crate) async fn watch(core: Arc<Core>) {
+pub async fn watch(core: Arc<Core>) {
     ask_for_the_clock(core.replica.cluster_time(), clock::wall_now());
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);

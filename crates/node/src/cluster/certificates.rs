@@ -18,7 +18,7 @@ use strongroom_net::{Authority, AuthorityError, PeerIdentity, SigningRequest, Va
 use strongroom_state::Verdict;
 use tonic::Status;
 
-pub(crate) use self::renewal::renew;
+pub use self::renewal::renew;
 use crate::{
     cluster::members,
     commit::{
@@ -54,7 +54,7 @@ impl Renewed {
 /// # Errors
 ///
 /// The refusal, or why this node can't decide.
-pub(crate) async fn issue(
+pub async fn issue(
     core: &Core,
     node: NodeId,
     request: &SigningRequest,

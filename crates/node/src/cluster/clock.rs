@@ -27,7 +27,7 @@ const AHEAD_MS: u64 = 60_000;
 
 /// The node's wall clock. Data only: no decision depends on it alone.
 #[must_use]
-pub(crate) fn wall_now() -> UnixMillis {
+pub fn wall_now() -> UnixMillis {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     UnixMillis(u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)).min(UnixMillis::MAX)
 }

@@ -85,7 +85,7 @@ async fn ask_former(core: &Core, absent: bool) -> Result<(), Status> {
 /// # Errors
 ///
 /// A refusal, or why the cluster can't be formed now.
-pub(crate) async fn serve(core: &Core, request: &peer::FormRequest) -> Result<(), Status> {
+pub async fn serve(core: &Core, request: &peer::FormRequest) -> Result<(), Status> {
     let own: BTreeSet<u64> =
         core.config.cluster.members.iter().map(|member| member.id.value()).collect();
     let theirs: BTreeSet<u64> = request.member_ids.iter().copied().collect();
@@ -166,7 +166,7 @@ pub(crate) async fn gather(core: &Core, absent: bool) -> Result<Vec<Member>, Sta
 /// # Errors
 ///
 /// `ALREADY_FORMED`.
-pub(crate) fn require_new(core: &Core) -> Result<(), Status> {
+pub fn require_new(core: &Core) -> Result<(), Status> {
     let Some(member) = core.cluster.members.expects_other_directory() else { return Ok(()) };
     Err(errors::precondition(
         "ALREADY_FORMED",
@@ -212,7 +212,7 @@ fn unreachable(core: &Core, node: NodeId, status: &Status) -> Status {
 }
 
 /// Binds members that were absent when the cluster was formed, for ever.
-pub(crate) async fn bind_absent(core: Arc<Core>) {
+pub async fn bind_absent(core: Arc<Core>) {
     let mut tick = tokio::time::interval(BIND_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

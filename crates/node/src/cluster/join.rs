@@ -13,7 +13,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
 /// Asks the configured addresses for the members, until this node is one of them.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut said: Option<Instant> = None;
     while !core.config.cluster.join.is_empty() && !core.cluster.raft.is_initialised() {
         for address in &core.config.cluster.join {

@@ -13,7 +13,7 @@ const EVERY: Duration = Duration::from_millis(250);
 const PAUSE: Duration = Duration::from_secs(2);
 
 /// Watches, for ever.
-pub(crate) async fn watch(core: Arc<Core>) {
+pub async fn watch(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -39,7 +39,7 @@ fn able(seal: &SealParts) -> bool {
 /// The voter that is best placed to lead: it can verify batches if `able` is set, reported lately,
 /// and has applied the most.
 #[must_use]
-pub(crate) fn successor(cluster: &ClusterParts, able: bool) -> Option<NodeId> {
+pub fn successor(cluster: &ClusterParts, able: bool) -> Option<NodeId> {
     let status = cluster.raft.status();
     let voter = |node: NodeId| status.members.iter().any(|m| m.voter && m.member.node == node);
     cluster

@@ -43,11 +43,11 @@ const STEP: Duration = Duration::from_secs(10);
 const SAY_EVERY: Duration = Duration::from_secs(30);
 
 /// The list of members, and the revision of its record.
-pub(crate) struct Wanted {
+pub struct Wanted {
     /// The list.
-    pub(crate) members: Members,
+    pub members: Members,
     /// Revision of the record; absent before the first change.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
 }
 
 /// The members that are wanted.
@@ -55,7 +55,7 @@ pub(crate) struct Wanted {
 /// # Errors
 ///
 /// [`RecordsError`] if the records can't be read.
-pub(crate) fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
+pub fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
     let view = core.replica.state.latest();
     let reader = view.reader();
     let cluster = strongroom_state::plain(&reader, PlainName::Cluster)?;
@@ -86,7 +86,7 @@ pub(crate) fn wanted(core: &Core) -> Result<Wanted, RecordsError> {
 /// # Errors
 ///
 /// `MEMBER_TOO_OLD`.
-pub(crate) fn require_version(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_version(replica: &ReplicaParts) -> Result<(), Status> {
     let needed = Cluster::VERSION_WITH_MEMBERS;
     if crate::seal::unseal::records(&replica.state).is_ok_and(|it| it.cluster.version < needed) {
         return Err(errors::precondition(
@@ -100,7 +100,7 @@ pub(crate) fn require_version(replica: &ReplicaParts) -> Result<(), Status> {
 
 /// Why the cluster would lose its quorum, or its last unsealed node, without `node`; `None` if it would
 /// not. Asks the other members.
-pub(crate) async fn risk_of_removal(core: &Core, node: NodeId) -> Option<String> {
+pub async fn risk_of_removal(core: &Core, node: NodeId) -> Option<String> {
     let wanted = wanted(core).ok()?.members;
     let voters = voters(&core.cluster);
     // Without a vote, it counts for nothing yet.
@@ -132,7 +132,7 @@ pub(crate) async fn risk_of_removal(core: &Core, node: NodeId) -> Option<String>
 }
 
 /// The members that have a vote now.
-pub(crate) fn voters(cluster: &ClusterParts) -> Vec<NodeId> {
+pub fn voters(cluster: &ClusterParts) -> Vec<NodeId> {
     let members = cluster.raft.status().members;
     members.iter().filter(|member| member.voter).map(|member| member.member.node).collect()
 }
@@ -160,7 +160,7 @@ pub(crate) fn change_of(wanted: &Members, node: NodeId, voter: bool) -> v1::Memb
 }
 
 /// Leads the membership to the list, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut steward = Steward::default();

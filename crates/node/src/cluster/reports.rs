@@ -31,21 +31,21 @@ pub(crate) const FRESH: Duration = Duration::from_secs(3);
 
 /// The report of a member.
 #[derive(Clone, Debug)]
-pub(crate) struct Report {
+pub struct Report {
     /// Its state.
-    pub(crate) phase: Phase,
+    pub phase: Phase,
     /// Its data directory.
-    pub(crate) incarnation: Incarnation,
+    pub incarnation: Incarnation,
     /// Its wall clock at the time of the report, accurate to half a round trip.
     pub(crate) clock: UnixMillis,
     /// The same minus this node's clock, milliseconds.
-    pub(crate) clock_offset_ms: i64,
+    pub clock_offset_ms: i64,
     /// Name from its configuration.
-    pub(crate) name: String,
+    pub name: String,
     /// Newest cluster version that its program supports, from 1.
     pub(crate) cluster_version_max: u32,
     /// The newest index that it applied.
-    pub(crate) applied: LogIndex,
+    pub applied: LogIndex,
     /// Whether it belongs to a formed cluster.
     pub(crate) initialised: bool,
     /// The voters by the newest membership that it knows; empty if its program does not say so.
@@ -53,13 +53,13 @@ pub(crate) struct Report {
     /// Whether its state was compared with a quorum's since it started.
     pub(crate) verified: bool,
     /// Version of its program.
-    pub(crate) version: String,
+    pub version: String,
     /// Address at which it serves callers; empty if its program does not say so.
-    pub(crate) client_address: String,
+    pub client_address: String,
     /// When its certificate expires; 0 if its program does not say so.
-    pub(crate) certificate_not_after: UnixMillis,
+    pub certificate_not_after: UnixMillis,
     /// Whether its disk has less free space than its reserve.
-    pub(crate) disk_low: bool,
+    pub disk_low: bool,
     /// When the report arrived.
     pub(crate) heard: Instant,
 }
@@ -67,7 +67,7 @@ pub(crate) struct Report {
 impl Report {
     /// Whether the report is recent enough.
     #[must_use]
-    pub(crate) fn is_fresh(&self) -> bool {
+    pub fn is_fresh(&self) -> bool {
         self.heard.elapsed() < FRESH
     }
 
@@ -80,7 +80,7 @@ impl Report {
 
 /// The newest report of each other member.
 #[derive(Default)]
-pub(crate) struct Reports {
+pub struct Reports {
     newest: RwLock<BTreeMap<NodeId, Report>>,
     /// How this node introduces itself.
     own: peer::ReportRequest,
@@ -98,7 +98,7 @@ impl Reports {
 
     /// The newest report of `node`.
     #[must_use]
-    pub(crate) fn of(&self, node: NodeId) -> Option<Report> {
+    pub fn of(&self, node: NodeId) -> Option<Report> {
         self.newest.read().get(&node).cloned()
     }
 
@@ -125,7 +125,7 @@ impl Reports {
 
     /// The median of the wall clocks of `members` members, if a majority reported lately.
     #[must_use]
-    pub(crate) fn median_clock(&self, members: usize) -> Option<UnixMillis> {
+    pub fn median_clock(&self, members: usize) -> Option<UnixMillis> {
         clock::median_clock(&mut self.clocks(), members)
     }
 
@@ -210,7 +210,7 @@ impl Reports {
     /// # Errors
     ///
     /// The error of the channel, or of the node itself.
-    pub(crate) async fn join(&self, peers: &PeerPool, address: &str) -> Result<(), tonic::Status> {
+    pub async fn join(&self, peers: &PeerPool, address: &str) -> Result<(), tonic::Status> {
         let channel = peers.channel_at(address);
         let channel = channel.ok_or_else(|| tonic::Status::invalid_argument("not host:port"))?;
         let answer = self.call(NodeClient::new(channel)).await?;
@@ -226,7 +226,7 @@ impl Reports {
     }
 
     /// Asks every other member repeatedly, for ever, also those that join later.
-    pub(crate) async fn watch(&self, peers: &PeerPool) {
+    pub async fn watch(&self, peers: &PeerPool) {
         let mut tick = tokio::time::interval(EVERY);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut asked = BTreeMap::new();

@@ -49,7 +49,7 @@ pub(crate) async fn supported_by_all(core: &Core) -> u32 {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_policies(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_policies(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_POLICIES, "policies")
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn require_policies(replica: &ReplicaParts) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_sessions(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_sessions(replica: &ReplicaParts) -> Result<(), Status> {
     let lacks = "access keys and roles that callers assume";
     require(replica, Cluster::VERSION_WITH_SESSIONS, lacks)
 }
@@ -68,7 +68,7 @@ pub(crate) fn require_sessions(replica: &ReplicaParts) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_approvals(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_approvals(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_APPROVALS, "approvals by a second person")
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn require_approvals(replica: &ReplicaParts) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_multi_region(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_multi_region(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_MULTI_REGION, "multi-Region keys")
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn require_rekey(replica: &ReplicaParts) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_objects(replica: &ReplicaParts) -> Result<(), Status> {
+pub fn require_objects(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
 }
 
@@ -104,7 +104,7 @@ pub(crate) fn require_objects(replica: &ReplicaParts) -> Result<(), Status> {
 /// # Errors
 ///
 /// `FAILED_PRECONDITION`.
-pub(crate) fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
+pub fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
     match name.as_str() {
         "strongroom/ObjectGateway" => require_objects(&core.replica),
         _ => Ok(()),
@@ -135,7 +135,7 @@ fn reported_by_all(core: &Core) -> Option<u32> {
 }
 
 /// Raises the version whenever that is possible, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

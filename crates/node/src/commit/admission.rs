@@ -36,7 +36,7 @@ const UNPROVEN_PER_SECOND: u32 = 30;
 
 /// The leader's answer to a batch.
 #[derive(Debug)]
-pub(crate) enum Admitted {
+pub enum Admitted {
     /// Applied here.
     Applied {
         /// Index of its entry.
@@ -68,7 +68,7 @@ struct BatchHeader {
 }
 
 /// Accepts batches into the Raft log of this node, while it leads.
-pub(crate) struct Admission {
+pub struct Admission {
     raft: RaftNode,
     state: StateDb,
     lifecycle: Arc<Lifecycle>,
@@ -107,7 +107,7 @@ impl Admission {
 
     /// Checks a batch that `from` sent, and proposes it.
     /// `signature`: empty, or an unsealed member's.
-    pub(crate) async fn admit(&self, from: NodeId, batch: Bytes, signature: Bytes) -> Admitted {
+    pub async fn admit(&self, from: NodeId, batch: Bytes, signature: Bytes) -> Admitted {
         if batch.len() > limits::BATCH_BYTES_MAX {
             return Admitted::Refused;
         }
@@ -147,7 +147,7 @@ impl Admission {
     }
 
     /// Appends a hash point.
-    pub(crate) async fn hash_point(&self, node: NodeId, nonce: u64) -> Admitted {
+    pub async fn hash_point(&self, node: NodeId, nonce: u64) -> Admitted {
         if !self.may_be_unproven() {
             return Admitted::NoQuorum;
         }
@@ -157,7 +157,7 @@ impl Admission {
 
     /// The present cluster time, while this node leads: the stamp that an entry would get. Reads of
     /// metadata are decided by it, because they append no entry.
-    pub(crate) fn cluster_time(&self) -> UnixMillis {
+    pub fn cluster_time(&self) -> UnixMillis {
         let applied = strongroom_state::cluster_time(&self.state.latest()).unwrap_or_default();
         let median = self.reports.median_clock(self.raft.status().members.len());
         self.stamps.peek(Instant::now(), applied, median).max(applied)

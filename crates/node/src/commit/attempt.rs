@@ -30,8 +30,8 @@ use strongroom_model::{
 use strongroom_state::Verdict;
 use tonic::Status;
 
-pub(crate) use self::aside::{commit_aside, make_ahead, search, search_turn};
-pub(crate) use self::credentials::known;
+pub use self::aside::{commit_aside, make_ahead, search, search_turn};
+pub use self::credentials::known;
 use self::{
     credentials::{authenticate, unauthenticated},
     unreadable_row::UnreadableRow,
@@ -54,7 +54,7 @@ use crate::{
 
 /// What a call changes. The error for an unknown outcome depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub enum Effect {
     /// Nothing but the audit log: a use of a key.
     Use,
     /// Rows or plain records. Allowed while the disk is nearly full: it revokes, seals, or
@@ -145,7 +145,7 @@ enum Glance<R> {
 /// # Errors
 ///
 /// The refusal that was decided and recorded, or why no decision was possible.
-pub(crate) async fn commit<R: Send>(
+pub async fn commit<R: Send>(
     core: &Core,
     caller: &Caller,
     effect: Effect,
@@ -300,7 +300,7 @@ fn require_room(core: &Core) -> Result<(), Status> {
 ///
 /// The refusal that was decided (a denial is committed before it is returned), or why no decision
 /// was possible.
-pub(crate) async fn look<R: Send>(
+pub async fn look<R: Send>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
@@ -384,7 +384,7 @@ fn glance<R>(
 /// # Errors
 ///
 /// As [`look`].
-pub(crate) async fn require_right(
+pub async fn require_right(
     core: &Core,
     caller: &Caller,
     operation: Operation,

@@ -24,23 +24,23 @@ const BEARER: &str = "Bearer ";
 
 /// When a call must have been answered: the caller's deadline minus a margin.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Deadline(pub(crate) Instant);
+pub struct Deadline(pub Instant);
 
 /// What is known about a call before its service sees it; in the extensions of its request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct CallInfo {
+pub struct CallInfo {
     /// Given by the caller, or generated here.
-    pub(crate) request_id: RequestId,
+    pub request_id: RequestId,
     /// When it must have been answered.
-    pub(crate) deadline: Deadline,
+    pub deadline: Deadline,
     /// Stands for its credentials, if it has some.
-    pub(crate) credentials: Option<CredentialTag>,
+    pub credentials: Option<CredentialTag>,
     /// Whether it uses a key.
-    pub(crate) is_use: bool,
+    pub is_use: bool,
 }
 
 /// Credentials in a call's metadata.
-pub(crate) enum Credentials {
+pub enum Credentials {
     /// A bearer token.
     Token(TokenSecret),
     /// An access key, of a user or of a session.
@@ -52,16 +52,16 @@ pub(crate) enum Credentials {
 }
 
 /// What a call says about its caller.
-pub(crate) struct Caller {
+pub struct Caller {
     /// Request id and deadline.
-    pub(crate) info: CallInfo,
+    pub info: CallInfo,
     /// The credentials, if there are some of the right form.
-    pub(crate) credentials: Option<Arc<Credentials>>,
+    pub credentials: Option<Arc<Credentials>>,
     /// Address of the other end of the connection, or of the connection to the
     /// front.
-    pub(crate) source_address: Option<IpAddr>,
+    pub source_address: Option<IpAddr>,
     /// The identity in its certificate, if it has one of our CA.
-    pub(crate) identity: Option<Arc<PeerIdentity>>,
+    pub identity: Option<Arc<PeerIdentity>>,
     /// Whether only a front says so.
     is_forwarded: bool,
 }
@@ -73,7 +73,7 @@ impl Caller {
     ///
     /// `UNAUTHENTICATED` for an `authorization` entry that is no bearer token; `PERMISSION_DENIED`
     /// for forwarded entries from a peer that is no front.
-    pub(crate) fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+    pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
         let info = *request
             .extensions()
             .get::<CallInfo>()
@@ -103,13 +103,13 @@ impl Caller {
 
     /// The deadline.
     #[must_use]
-    pub(crate) fn deadline(&self) -> Deadline {
+    pub fn deadline(&self) -> Deadline {
         self.info.deadline
     }
 
     /// The same caller, with another deadline: for one page of a stream.
     #[must_use]
-    pub(crate) fn until(&self, deadline: Instant) -> Self {
+    pub fn until(&self, deadline: Instant) -> Self {
         Self {
             info: CallInfo { deadline: Deadline(deadline), ..self.info },
             credentials: self.credentials.clone(),
@@ -121,13 +121,13 @@ impl Caller {
 
     /// The same call with these credentials.
     #[must_use]
-    pub(crate) fn with(self, credentials: Credentials) -> Self {
+    pub fn with(self, credentials: Credentials) -> Self {
         Self { credentials: Some(Arc::new(credentials)), ..self }
     }
 
     /// The signer of a request that this caller relays. Its mistakes don't count for this caller.
     #[must_use]
-    pub(crate) fn relaying(&self, proof: Arc<dyn AccessKeyProof>) -> Self {
+    pub fn relaying(&self, proof: Arc<dyn AccessKeyProof>) -> Self {
         let mut signer = self.until(self.deadline().0).with(Credentials::Signed(proof));
         signer.info.credentials = None;
         signer
@@ -135,7 +135,7 @@ impl Caller {
 
     /// The name in an operator's certificate.
     #[must_use]
-    pub(crate) fn operator(&self) -> Option<&str> {
+    pub fn operator(&self) -> Option<&str> {
         match &self.identity.as_deref()?.role {
             Role::Operator(name) => Some(name),
             _ => None,
@@ -145,7 +145,7 @@ impl Caller {
     /// The name in a client's certificate, which can be enough to log in. A front can't vouch for it: it
     /// could call as any user.
     #[must_use]
-    pub(crate) fn client(&self) -> Option<&str> {
+    pub fn client(&self) -> Option<&str> {
         match &self.identity.as_deref()?.role {
             Role::Client(name) if !self.is_forwarded => Some(name),
             _ => None,

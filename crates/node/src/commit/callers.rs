@@ -26,7 +26,7 @@ const ANY: &str = "*";
 
 /// Stands for the credentials of a call, without being able to reveal them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct CredentialTag(u64);
+pub struct CredentialTag(u64);
 
 /// By whom calls are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -50,7 +50,7 @@ impl Taken {
 
 /// Why a call is too much.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TooMuch {
+pub enum TooMuch {
     /// The caller has its share of the node's calls.
     Share,
     /// The caller has used up its rate. There is room for one more call after this time.
@@ -58,7 +58,7 @@ pub(crate) enum TooMuch {
 }
 
 /// The callers of a node.
-pub(crate) struct Callers {
+pub struct Callers {
     hasher: RandomState,
     known: RwLock<HashMap<CredentialTag, PrincipalId>>,
     taken: Mutex<HashMap<Account, Taken>>,
@@ -68,19 +68,19 @@ pub(crate) struct Callers {
 impl Callers {
     /// Nobody has called yet.
     #[must_use]
-    pub(crate) fn new(rates: Rates) -> Self {
+    pub fn new(rates: Rates) -> Self {
         let (known, taken) = (RwLock::default(), Mutex::default());
         Self { hasher: RandomState::new(), known, taken, rates }
     }
 
     /// The tag of an `authorization` entry, or of the name in a certificate.
     #[must_use]
-    pub(crate) fn tag(&self, credentials: &[u8]) -> CredentialTag {
+    pub fn tag(&self, credentials: &[u8]) -> CredentialTag {
         CredentialTag(self.hasher.hash_one(credentials))
     }
 
     /// Credentials that were accepted: from now on their calls count for the principal.
-    pub(crate) fn accepted(&self, tag: CredentialTag, principal: PrincipalId) {
+    pub fn accepted(&self, tag: CredentialTag, principal: PrincipalId) {
         if self.known.read().get(&tag) == Some(&principal) {
             return;
         }
@@ -101,7 +101,7 @@ impl Callers {
 
     /// Takes one call of `operation`, if the caller may. `free` is the number of calls for which the node has
     /// room.
-    pub(crate) fn take(
+    pub fn take(
         self: &Arc<Self>,
         tag: Option<CredentialTag>,
         address: Option<IpAddr>,
@@ -140,7 +140,7 @@ impl Callers {
 }
 
 /// A call in progress, counted for its caller until dropped.
-pub(crate) struct Share {
+pub struct Share {
     callers: Arc<Callers>,
     account: Account,
 }
@@ -153,7 +153,7 @@ impl Drop for Share {
 
 /// Calls a second that one caller may make, by operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Rates(HashMap<&'static str, u32>);
+pub struct Rates(HashMap<&'static str, u32>);
 
 impl Rates {
     /// Reads entries such as `Decrypt=500`, or `*=2000` for each operation without an entry.

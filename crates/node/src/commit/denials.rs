@@ -21,13 +21,13 @@ struct Bucket {
 
 /// Token buckets by principal, bounded in number.
 #[derive(Default)]
-pub(crate) struct DenialLimits {
+pub struct DenialLimits {
     buckets: Mutex<HashMap<PrincipalId, Bucket>>,
 }
 
 impl DenialLimits {
     /// True while `principal` may still be denied at `now`: its call goes on.
-    pub(crate) fn may_be_denied(&self, principal: PrincipalId, now: Instant) -> bool {
+    pub fn may_be_denied(&self, principal: PrincipalId, now: Instant) -> bool {
         let mut buckets = self.buckets.lock();
         buckets.get_mut(&principal).is_none_or(|bucket| {
             bucket.fill(now);
@@ -36,7 +36,7 @@ impl DenialLimits {
     }
 
     /// Counts a refusal of `principal`, if the reason was a missing right.
-    pub(crate) fn refused(&self, principal: PrincipalId, refusal: &Refusal, now: Instant) {
+    pub fn refused(&self, principal: PrincipalId, refusal: &Refusal, now: Instant) {
         if refusal.class() == Class::PermissionDenied {
             self.denied(principal, now);
         }
@@ -110,7 +110,7 @@ impl RateLimit {
 }
 
 /// The rates of share entry: of the node, and of each peer.
-pub(crate) struct ShareEntries {
+pub struct ShareEntries {
     node: RateLimit,
     peers: Mutex<HashMap<IpAddr, RateLimit>>,
 }
@@ -125,7 +125,7 @@ impl ShareEntries {
 
     /// Takes one entry from `peer` (`None`: its address is not known); false if its rate, or that
     /// of the node, is used up. A peer over its own rate takes nothing from the node's.
-    pub(crate) fn take(&self, peer: Option<IpAddr>, now: Instant) -> bool {
+    pub fn take(&self, peer: Option<IpAddr>, now: Instant) -> bool {
         peer.is_none_or(|peer| self.take_of(source_network(peer), now)) && self.node.take(now)
     }
 

@@ -17,7 +17,7 @@
 use std::time::Duration;
 
 use strongroom_audit::Reason;
-pub(crate) use strongroom_edge::statuses::invalid_argument;
+pub use strongroom_edge::statuses::invalid_argument;
 use strongroom_edge::statuses::{self, RETRY_SOON, plain, status};
 use strongroom_model::{Class, Refusal};
 use tonic::{Code, Status};
@@ -27,14 +27,14 @@ const RETRY_QUORUM: Duration = Duration::from_secs(1);
 
 /// A refusal by a decision.
 #[must_use]
-pub(crate) fn refused(refusal: &Refusal) -> Status {
+pub fn refused(refusal: &Refusal) -> Status {
     let code = code_of(refusal.class());
     status(code, refusal.reason().text(), refusal.to_string(), refusal.metadata(), None)
 }
 
 /// The code of a class of refusals.
 #[must_use]
-pub(crate) fn code_of(class: Class) -> Code {
+pub fn code_of(class: Class) -> Code {
     match class {
         Class::InvalidArgument => Code::InvalidArgument,
         Class::Unauthenticated => Code::Unauthenticated,
@@ -47,14 +47,14 @@ pub(crate) fn code_of(class: Class) -> Code {
 
 /// The node is sealed, or does not serve yet.
 #[must_use]
-pub(crate) fn sealed(state: &'static str) -> Status {
+pub fn sealed(state: &'static str) -> Status {
     let message = format!("this node is {state}, and can't use or manage keys");
     status(Code::FailedPrecondition, "SEALED", message, [("state", state.to_owned())], None)
 }
 
 /// No quorum: nothing was released and nothing was changed.
 #[must_use]
-pub(crate) fn no_quorum() -> Status {
+pub fn no_quorum() -> Status {
     let message = "no majority of the cluster answered in time; nothing was done";
     plain(Code::Unavailable, "NO_QUORUM", message, Some(RETRY_QUORUM))
 }
@@ -69,7 +69,7 @@ pub(crate) fn outcome_unknown() -> Status {
 
 /// The call was carried out, but there was no room to keep its answer until the caller reads it.
 #[must_use]
-pub(crate) fn answer_lost() -> Status {
+pub fn answer_lost() -> Status {
     let message = "the answer was dropped, because too many answers wait to be read; a change \
                    took effect";
     plain(Code::ResourceExhausted, "ANSWER_LOST", message, Some(RETRY_SOON))
@@ -84,7 +84,7 @@ pub(crate) fn contention() -> Status {
 
 /// More shares a second were entered than a node accepts.
 #[must_use]
-pub(crate) fn share_rate() -> Status {
+pub fn share_rate() -> Status {
     let message = "too many shares arrive in a second; enter this share again";
     let retry = Some(RETRY_SOON);
     plain(Code::ResourceExhausted, Reason::ShareRateLimit.text(), message, retry)
@@ -92,13 +92,13 @@ pub(crate) fn share_rate() -> Status {
 
 /// A bound of this node is reached.
 #[must_use]
-pub(crate) fn overloaded(what: &'static str) -> Status {
+pub fn overloaded(what: &'static str) -> Status {
     statuses::overloaded("this node", what)
 }
 
 /// The caller has used up its rate for this operation.
 #[must_use]
-pub(crate) fn caller_limit(again: Duration) -> Status {
+pub fn caller_limit(again: Duration) -> Status {
     let message = "you have made as many calls of this operation in a second as this node allows one caller; \
                    nothing was done";
     plain(Code::ResourceExhausted, "CALLER_LIMIT", message, Some(again.max(RETRY_SOON)))
@@ -131,19 +131,19 @@ pub(crate) fn disk_reserve_of_others() -> Status {
 
 /// A message was refused as a whole.
 #[must_use]
-pub(crate) fn invalid_message(reason: &'static str, message: &str) -> Status {
+pub fn invalid_message(reason: &'static str, message: &str) -> Status {
     plain(Code::InvalidArgument, reason, message, None)
 }
 
 /// A share was refused.
 #[must_use]
-pub(crate) fn share_refused(reason: &'static str, message: String) -> Status {
+pub fn share_refused(reason: &'static str, message: String) -> Status {
     plain(Code::InvalidArgument, reason, message, None)
 }
 
 /// The state of the cluster forbids it.
 #[must_use]
-pub(crate) fn precondition(reason: &'static str, message: impl Into<String>) -> Status {
+pub fn precondition(reason: &'static str, message: impl Into<String>) -> Status {
     plain(Code::FailedPrecondition, reason, message, None)
 }
 
@@ -180,32 +180,32 @@ pub(crate) fn already_exists(reason: &'static str, message: impl Into<String>) -
 
 /// Not allowed to this caller.
 #[must_use]
-pub(crate) fn denied(message: &'static str) -> Status {
+pub fn denied(message: &'static str) -> Status {
     plain(Code::PermissionDenied, "ACCESS_DENIED", message, None)
 }
 
 /// Something that can't be reached at the moment.
 #[must_use]
-pub(crate) fn unavailable(reason: &'static str, message: impl Into<String>) -> Status {
+pub fn unavailable(reason: &'static str, message: impl Into<String>) -> Status {
     plain(Code::Unavailable, reason, message, Some(RETRY_QUORUM))
 }
 
 /// The deadline passed.
 #[must_use]
-pub(crate) fn deadline_exceeded() -> Status {
+pub fn deadline_exceeded() -> Status {
     statuses::deadline_exceeded("the node")
 }
 
 /// No such method.
 #[must_use]
-pub(crate) fn unimplemented(message: &str) -> Status {
+pub fn unimplemented(message: &str) -> Status {
     let message = if message.is_empty() { "no such method" } else { message };
     plain(Code::Unimplemented, "UNIMPLEMENTED", message, None)
 }
 
 /// A fault of this node that has no error value: `what` goes to the log.
 #[must_use]
-pub(crate) fn fault(what: &'static str) -> Status {
+pub fn fault(what: &'static str) -> Status {
     tracing::error!("a call failed because of a bug in this node: {what}");
     let message = "internal error of this node; its log has the details";
     plain(Code::Internal, "INTERNAL", message, None)
@@ -214,7 +214,7 @@ pub(crate) fn fault(what: &'static str) -> Status {
 /// A fault of this node: the chain of causes goes to the log, the caller learns only that there was
 /// one.
 #[must_use]
-pub(crate) fn internal(error: &dyn std::error::Error) -> Status {
+pub fn internal(error: &dyn std::error::Error) -> Status {
     let mut chain = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {

@@ -28,12 +28,12 @@ use strongroom_state::Verdict;
 use tokio::sync::oneshot;
 
 pub(crate) use batch::encode as encode_batch;
-pub(crate) use run::{BatchAuthority, Proposals, Resolution, Sequences, run};
+pub use run::{BatchAuthority, Proposals, Resolution, Sequences, run};
 
 use queue::Queue;
 
 /// A guarded transaction that waits for its verdict.
-pub(crate) struct Attempt {
+pub struct Attempt {
     /// The transaction; its `reads` index into `guards`.
     pub(crate) transaction: store::Transaction,
     /// Its own read set.
@@ -44,7 +44,7 @@ pub(crate) struct Attempt {
 
 /// The outcome of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Settled {
+pub enum Settled {
     /// Applied, with this verdict.
     Verdict {
         /// The verdict.
@@ -71,20 +71,20 @@ impl Settled {
 
 /// Statistics of the ledger.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct LedgerStats {
+pub struct LedgerStats {
     /// Attempts that wait to be sent.
-    pub(crate) queued: usize,
+    pub queued: usize,
     /// Their bytes.
-    pub(crate) queued_bytes: usize,
+    pub queued_bytes: usize,
     /// Age of the oldest attempt without a verdict, queued or sent.
-    pub(crate) oldest: Duration,
+    pub oldest: Duration,
     /// Attempts refused because too many waited.
-    pub(crate) refused: u64,
+    pub refused: u64,
 }
 
 /// Handle of a node's ledger.
 #[derive(Clone)]
-pub(crate) struct Ledger {
+pub struct Ledger {
     queue: Arc<Queue>,
 }
 
@@ -97,7 +97,7 @@ impl Default for Ledger {
 impl Ledger {
     /// Commits an attempt: waits until a quorum has its records, or says that it doesn't. If the
     /// future is dropped before the attempt is sent, the attempt is withdrawn.
-    pub(crate) async fn commit(&self, attempt: Attempt) -> Settled {
+    pub async fn commit(&self, attempt: Attempt) -> Settled {
         let deadline = attempt.deadline;
         let changes_nothing = attempt.transaction.writes.is_empty();
         if changes_nothing && planted(Plant::ReleasedOnLocalState) {
@@ -128,18 +128,18 @@ impl Ledger {
 
     /// Answers every attempt, queued or sent ([`Settled::Unknown`]), at once, so that the results
     /// that it would release are dropped. Refuses new attempts until [`Ledger::open`].
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.queue.close();
     }
 
     /// Accepts attempts again.
-    pub(crate) fn open(&self) {
+    pub fn open(&self) {
         self.queue.open();
     }
 
     /// Statistics.
     #[must_use]
-    pub(crate) fn stats(&self) -> LedgerStats {
+    pub fn stats(&self) -> LedgerStats {
         self.queue.stats()
     }
 }

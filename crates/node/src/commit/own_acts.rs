@@ -19,11 +19,11 @@ use crate::{
 };
 
 /// One transaction takes at most this long.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(10);
+pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Why something was not done.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum OwnActError {
+pub enum OwnActError {
     /// A row can't be read.
     #[error(transparent)]
     Read(#[from] ReadError),
@@ -36,11 +36,7 @@ pub(crate) enum OwnActError {
 }
 
 /// Decides on this node's applied state.
-pub(crate) fn decide_on<R>(
-    core: &Core,
-    secrets: &Secrets,
-    decide: impl FnOnce(&Basis<'_>) -> R,
-) -> R {
+pub fn decide_on<R>(core: &Core, secrets: &Secrets, decide: impl FnOnce(&Basis<'_>) -> R) -> R {
     let view = RowView::new(&core.replica.state, &core.replica.rows, secrets);
     decide(&Basis {
         applied: core.cluster.raft.applied(),

@@ -45,7 +45,7 @@ const LOOK: Duration = Duration::from_millis(100);
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
 /// Sends batches to the leader, whichever node that is.
-pub(crate) struct Proposer {
+pub struct Proposer {
     node: NodeId,
     raft: RaftNode,
     peers: PeerPool,
@@ -88,7 +88,7 @@ impl Proposer {
 
     /// How often a batch was sent again.
     #[must_use]
-    pub(crate) fn resends(&self) -> u64 {
+    pub fn resends(&self) -> u64 {
         self.resends.load(Ordering::Relaxed)
     }
 

@@ -29,7 +29,7 @@ use crate::seal::lifecycle::Lifecycle;
 type Owner = Option<PrincipalId>;
 
 /// Limits how much work runs at a time.
-pub(crate) struct Turns {
+pub struct Turns {
     all: Arc<Semaphore>,
     /// Turns of one owner.
     share: usize,
@@ -57,7 +57,7 @@ impl Drop for Waiting<'_> {
 
 /// Permission to begin a piece of work.
 #[derive(Clone)]
-pub(crate) struct Turn {
+pub struct Turn {
     /// One permit from the owner's share, and one from the common total.
     _permits: Arc<[OwnedSemaphorePermit; 2]>,
 }
@@ -71,7 +71,7 @@ impl Turns {
     }
 
     /// Waits for a turn; `None` if there was none before the deadline.
-    pub(crate) async fn take(&self, owner: Owner, deadline: Instant) -> Option<Turn> {
+    pub async fn take(&self, owner: Owner, deadline: Instant) -> Option<Turn> {
         let (share, _waiting) = (self.share_of(owner), Waiting::begin(&self.waiting));
         let permits = async {
             let own = share.acquire_owned().await?;
@@ -82,7 +82,7 @@ impl Turns {
     }
 
     /// Whether some work waits for a turn.
-    pub(crate) fn is_busy(&self) -> bool {
+    pub fn is_busy(&self) -> bool {
         self.waiting.load(Relaxed) > 0
     }
 
@@ -100,7 +100,7 @@ impl Turns {
 
 impl Turn {
     /// Begins the work, which holds the turn until it ends, whether a caller waits or not.
-    pub(crate) fn begin<T: Send + 'static>(
+    pub fn begin<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
@@ -114,7 +114,7 @@ impl Turn {
 
 /// How long work is useful: until its caller's deadline, and while the secrets that it began with
 /// are in force.
-pub(crate) struct Patience<'a> {
+pub struct Patience<'a> {
     lifecycle: &'a Lifecycle,
     generation: u64,
     deadline: Instant,
@@ -123,13 +123,13 @@ pub(crate) struct Patience<'a> {
 impl<'a> Patience<'a> {
     /// For work with the secrets of `generation`.
     #[must_use]
-    pub(crate) fn new(lifecycle: &'a Lifecycle, generation: u64, deadline: Instant) -> Self {
+    pub fn new(lifecycle: &'a Lifecycle, generation: u64, deadline: Instant) -> Self {
         Self { lifecycle, generation, deadline }
     }
 
     /// Whether the result of the work can no longer be used.
     #[must_use]
-    pub(crate) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         Instant::now() >= self.deadline || !self.lifecycle.may_release(self.generation)
     }
 }

@@ -23,7 +23,7 @@ const AT_ONCE: usize = 100;
 
 /// The access keys that were used on this node.
 #[derive(Default)]
-pub(crate) struct AccessKeyUses {
+pub struct AccessKeyUses {
     noted: Mutex<Noted>,
 }
 
@@ -37,7 +37,7 @@ struct Noted {
 
 impl AccessKeyUses {
     /// Notes a use.
-    pub(crate) fn used(&self, id: AccessKeyId, now: Instant) {
+    pub fn used(&self, id: AccessKeyId, now: Instant) {
         let mut noted = self.noted.lock();
         if noted.known.get(&id).is_some_and(|at| now.saturating_duration_since(*at) < AGAIN) {
             return;
@@ -68,7 +68,7 @@ impl AccessKeyUses {
 }
 
 /// Tells the cluster, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

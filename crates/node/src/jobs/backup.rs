@@ -14,7 +14,7 @@ mod retention;
 mod scheduled;
 
 pub(crate) use contents::Contents;
-pub(crate) use create::{Wanted, create};
-pub(crate) use place::{PlaceError, open_place};
-pub(crate) use restore::{Restores, restore};
-pub(crate) use scheduled::{look as look_at_schedule, run as run_schedule};
+pub use create::{Wanted, create};
+pub use place::{PlaceError, open_place};
+pub use restore::{Restores, restore};
+pub use scheduled::{look as look_at_schedule, run as run_schedule};

@@ -42,7 +42,8 @@ const LOOK: Duration = Duration::from_millis(250);
 
 /// Why deleted material is still in the files.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ErasureError {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum ErasureError {
     #[error(transparent)]
     Tables(#[from] TablesError),
     #[error(transparent)]
@@ -62,7 +63,8 @@ pub(crate) enum ErasureError {
 
 /// The present step of an erasure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Step {
+#[expect(missing_docs, reason = "the messages describe the variants")]
+pub enum Step {
     #[error("the files of the state are still being rewritten or read")]
     State,
     #[error("a snapshot is still being taken")]
@@ -110,7 +112,7 @@ fn secrets() -> [u8; RowTable::SECRET.len()] {
 }
 
 /// Erases whenever there is something to erase, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut not_before = Instant::now();
     loop {
         tokio::time::sleep(EVERY).await;
@@ -143,7 +145,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// # Errors
 ///
 /// [`ErasureError`]: to be tried again.
-pub(crate) async fn erase(core: &Arc<Core>) -> Result<LogIndex, ErasureError> {
+pub async fn erase(core: &Arc<Core>) -> Result<LogIndex, ErasureError> {
     let mut seen = core.jobs.erasing.lock().await;
     let (deleted, erased) = standing(&core.replica)?;
     if deleted <= erased {

@@ -15,7 +15,7 @@ use strongroom_model::{self as model, Answer, Known, Telling, Transfer};
 use strongroom_state::Verdict;
 use tonic::Status;
 
-pub(crate) use self::{pending::run, transfers::Transfers};
+pub use self::{pending::run, transfers::Transfers};
 use crate::{
     commit::{
         errors,
@@ -35,13 +35,18 @@ const AGAIN: Duration = Duration::from_millis(20);
 
 /// Why a region was not told.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RegionError {
+pub enum RegionError {
     /// This node does not know it.
     #[error("the region is not in `regions` of this node's configuration")]
     Unknown,
     /// A file of its configuration can't be used.
     #[error("can't use {file}: {problem}")]
-    File { file: String, problem: String },
+    File {
+        /// Its path.
+        file: String,
+        /// What is wrong with it.
+        problem: String,
+    },
     /// It refused, or can't be reached.
     #[error("the other region: {0}")]
     Other(#[from] strongroom_client::Error),
@@ -84,7 +89,7 @@ impl RegionError {
     }
 
     /// For a caller whose change is committed here, and not known there.
-    pub(crate) fn status(&self) -> Status {
+    pub fn status(&self) -> Status {
         match self {
             Self::Unknown => errors::invalid_argument("replica_region", &self.to_string()),
             // What the other region refuses concerns the request, such as a policy.
@@ -105,7 +110,7 @@ impl RegionError {
 /// # Errors
 ///
 /// [`RegionError::Unknown`].
-pub(crate) fn find<'a>(core: &'a Core, name: &str) -> Result<&'a RegionConfig, RegionError> {
+pub fn find<'a>(core: &'a Core, name: &str) -> Result<&'a RegionConfig, RegionError> {
     let found = core.config.regions.iter().find(|region| region.name == name);
     found.ok_or(RegionError::Unknown)
 }
@@ -115,7 +120,7 @@ pub(crate) fn find<'a>(core: &'a Core, name: &str) -> Result<&'a RegionConfig, R
 /// # Errors
 ///
 /// [`RegionError::File`].
-pub(crate) fn check(regions: &[RegionConfig]) -> Result<(), RegionError> {
+pub fn check(regions: &[RegionConfig]) -> Result<(), RegionError> {
     regions.iter().try_for_each(|region| settings(region).map(drop))
 }
 
@@ -142,7 +147,7 @@ fn wrong(path: &std::path::Path, problem: String) -> RegionError {
 /// # Errors
 ///
 /// [`RegionError`]. The region may know the key all the same.
-pub(crate) async fn tell(
+pub async fn tell(
     core: &Core,
     key: KeyId,
     region: &str,
@@ -283,13 +288,13 @@ async fn note(core: &Core, key: KeyId, region: &str, answer: Answer) -> Result<(
 }
 
 /// The key in a reference that has its id or ARN, if it is a multi-Region key.
-pub(crate) fn key_in(reference: &str) -> Option<KeyId> {
+pub fn key_in(reference: &str) -> Option<KeyId> {
     reference.rsplit('/').next()?.parse().ok().filter(KeyId::is_multi_region)
 }
 
 /// Asks the regions of a primary key whether their replicas still exist; true if one does not. For the deletion of the
 /// primary key, which comes last.
-pub(crate) async fn forget_deleted(core: &Core, key: &str) -> bool {
+pub async fn forget_deleted(core: &Core, key: &str) -> bool {
     let Some(key) = key_in(key) else { return false };
     let replicas = || {
         let secrets = core.seal.lifecycle.serving().ok()?;

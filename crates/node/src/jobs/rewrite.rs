@@ -2,7 +2,7 @@
 //!
 //! Old rows stay readable as long as their epoch is in the keyring. An epoch can be dropped only
 //! when no row uses it any more. So the leader rewrites old rows, with their content unchanged, a
-//! few at a time ([`crate::jobs::pace`]), each time as a guarded transaction with its own record. A row
+//! few at a time (`pace`), each time as a guarded transaction with its own record. A row
 //! that changes meanwhile is under the newest epoch anyway: its rewriting is superseded, and the
 //! next pass finds it done.
 
@@ -44,7 +44,7 @@ struct Cursor {
 }
 
 /// Rewrites rows whenever there is something to do, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -2,7 +2,7 @@
 //!
 //! The row ids of the schedule begin with the due time. So its first rows show whether there is
 //! anything to do, without a search through all keys. The leader carries out the tasks, a lot at a
-//! time ([`crate::jobs::pace`]), as guarded transactions. A new leader continues where the old one
+//! time (`pace`), as guarded transactions. A new leader continues where the old one
 //! stopped. A rotation depends on cluster time alone. A task that destroys something also needs the
 //! members' own clocks: a majority of them must be past the date, so that a single wrong clock
 //! can't delete anything. Such a task is announced a day before, or as soon as the cluster can;
@@ -71,7 +71,7 @@ impl ScheduleError {
 }
 
 /// Carries out due tasks, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

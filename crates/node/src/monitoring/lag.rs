@@ -14,7 +14,7 @@ const LAG_MAX: Duration = Duration::from_secs(1);
 /// The index that this node has to apply to catch up with the others, and since when they are
 /// there.
 #[derive(Debug, Default)]
-pub(crate) struct Lag {
+pub struct Lag {
     goal: Option<(LogIndex, Instant)>,
     /// The previous index took too long.
     was_long: bool,

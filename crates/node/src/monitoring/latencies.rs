@@ -13,9 +13,9 @@ use parking_lot::Mutex;
 use strongroom_base::UnixMillis;
 
 /// Minutes that are remembered.
-pub(crate) const MINUTES: u64 = 60;
+pub const MINUTES: u64 = 60;
 /// Milliseconds of a minute.
-pub(crate) const MINUTE_MS: u64 = 60_000;
+pub const MINUTE_MS: u64 = 60_000;
 /// Buckets for each power of two.
 const PARTS: u64 = 8;
 /// Enough for 2^32 microseconds, more than an hour.
@@ -23,17 +23,17 @@ const BUCKETS: usize = 32 * PARTS as usize;
 
 /// The uses of one minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Uses {
+pub struct Uses {
     /// Number.
-    pub(crate) count: u64,
+    pub count: u64,
     /// Half of them took at most this long, microseconds.
-    pub(crate) median_us: u64,
+    pub median_us: u64,
     /// 99 % of them took at most this long, microseconds.
-    pub(crate) p99_us: u64,
+    pub p99_us: u64,
 }
 
 /// Times of the last hour.
-pub(crate) struct Latencies {
+pub struct Latencies {
     present: [AtomicU64; BUCKETS],
     /// The minute that `present` is about, and those before it. Minutes count from the Unix epoch.
     past: Mutex<(u64, VecDeque<(u64, Uses)>)>,
@@ -53,7 +53,7 @@ impl Latencies {
     }
 
     /// Ends the present minute if `now` is in a later one. Call it every few seconds.
-    pub(crate) fn look_at_clock(&self, now: UnixMillis) {
+    pub fn look_at_clock(&self, now: UnixMillis) {
         let minute = now.0 / MINUTE_MS;
         let mut past = self.past.lock();
         if past.0 == minute {
@@ -68,7 +68,7 @@ impl Latencies {
 
     /// The uses of a minute, counted from the Unix epoch.
     #[must_use]
-    pub(crate) fn of_minute(&self, minute: u64) -> Uses {
+    pub fn of_minute(&self, minute: u64) -> Uses {
         let past = self.past.lock();
         if past.0 == minute {
             return summary(&self.present.each_ref().map(|count| count.load(Relaxed)));

@@ -24,7 +24,7 @@ use prometheus::{Encoder as _, Histogram, HistogramVec, IntCounter, IntCounterVe
 use strongroom_audit::{Operation, Reason};
 use tonic::Code;
 
-pub(crate) use self::{
+pub use self::{
     bound::Bound,
     elections::watch as watch_elections,
     gauges::Gauges,
@@ -52,7 +52,7 @@ const ATTEMPTS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 5
 const BACKUP_RESULTS: [&str; 2] = ["failed", "good"];
 
 /// The metrics of a node.
-pub(crate) struct Metrics {
+pub struct Metrics {
     register: Register,
     calls: IntCounterVec,
     call_seconds: HistogramVec,
@@ -63,12 +63,12 @@ pub(crate) struct Metrics {
     /// Attempts that were decided again because they were superseded.
     pub(crate) superseded: IntCounter,
     /// Tasks of the schedule.
-    pub(crate) tasks: Tasks,
+    pub tasks: Tasks,
     backup_runs: IntCounterVec,
     /// Calls refused because they had no valid token; these are never committed one by one.
     pub(crate) unauthenticated: IntCounter,
     /// Attempts of each batch of the ledger.
-    pub(crate) batch_attempts: Histogram,
+    pub batch_attempts: Histogram,
     /// From a batch that this node proposes as leader until it is committed.
     pub(crate) commit_seconds: Histogram,
     /// From there until it is applied here.
@@ -76,7 +76,7 @@ pub(crate) struct Metrics {
     /// Synced writes of the Raft log.
     pub(crate) log_sync_seconds: Histogram,
     /// How long uses of keys took in each minute of the last hour.
-    pub(crate) latencies: Latencies,
+    pub latencies: Latencies,
     /// New terms since the start.
     term_changes: IntCounter,
     /// New leaders since the start, each different from the one before.
@@ -86,7 +86,7 @@ pub(crate) struct Metrics {
 }
 
 /// Sets a counter to a number that is counted elsewhere.
-pub(crate) fn count(counter: &IntCounter, number: u64) {
+pub fn count(counter: &IntCounter, number: u64) {
     counter.reset();
     counter.inc_by(number);
 }
@@ -107,7 +107,7 @@ fn backup_runs(register: &Register) -> IntCounterVec {
 impl Metrics {
     /// Registers everything.
     #[must_use]
-    pub(crate) fn new(version: &str) -> Self {
+    pub fn new(version: &str) -> Self {
         let register = Register::default();
         #[cfg(target_os = "linux")]
         register.process();
@@ -211,7 +211,7 @@ impl Metrics {
     }
 
     /// Counts a call.
-    pub(crate) fn call_ended(&self, operation: &'static str, code: Code, elapsed: Duration) {
+    pub fn call_ended(&self, operation: &'static str, code: Code, elapsed: Duration) {
         self.calls.with_label_values(&[operation, code_name(code)]).inc();
         self.call_seconds.with_label_values(&[operation]).observe(elapsed.as_secs_f64());
         if is_use(operation) {
@@ -220,12 +220,12 @@ impl Metrics {
     }
 
     /// Counts a hit of a bound.
-    pub(crate) fn hit(&self, bound: Bound) {
+    pub fn hit(&self, bound: Bound) {
         self.bound_hits.with_label_values(&[bound.name()]).inc();
     }
 
     /// Sets the hits of a bound that are counted elsewhere.
-    pub(crate) fn set_hits(&self, bound: Bound, hits: u64) {
+    pub fn set_hits(&self, bound: Bound, hits: u64) {
         count(&self.bound_hits.with_label_values(&[bound.name()]), hits);
     }
 
@@ -240,7 +240,7 @@ impl Metrics {
     }
 
     /// Counts a share that was refused.
-    pub(crate) fn share_refused(&self, reason: Reason) {
+    pub fn share_refused(&self, reason: Reason) {
         self.shares_refused.with_label_values(&[reason.text()]).inc();
     }
 
@@ -255,10 +255,7 @@ impl Metrics {
     /// # Errors
     ///
     /// What the encoder reports.
-    pub(crate) fn text(
-        &self,
-        fill: impl FnOnce(&Self, &Gauges),
-    ) -> Result<Vec<u8>, prometheus::Error> {
+    pub fn text(&self, fill: impl FnOnce(&Self, &Gauges)) -> Result<Vec<u8>, prometheus::Error> {
         // One reader at a time, so that the series of removed members do not disappear and reappear
         // within one reading.
         let families = {

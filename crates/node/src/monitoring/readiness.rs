@@ -149,27 +149,27 @@ fn is_cut_off(core: &Core, silence: Duration) -> bool {
 
 /// Why this node should get no calls; `None` if it should.
 #[must_use]
-pub(crate) fn why_not_ready(core: &Core) -> Option<&'static str> {
+pub fn why_not_ready(core: &Core) -> Option<&'static str> {
     Standing::of(core, QUORUM_SILENCE).why_not_ready()
 }
 
 /// Why this node refuses all uses of keys; `None` if it answers them.
 #[must_use]
-pub(crate) fn why_no_uses(core: &Core) -> Option<&'static str> {
+pub fn why_no_uses(core: &Core) -> Option<&'static str> {
     Standing::of(core, QUORUM_SILENCE).why_no_uses()
 }
 
 /// What gRPC health reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Serves {
+pub struct Serves {
     /// Callers should use this node.
-    pub(crate) calls: bool,
+    pub calls: bool,
     /// Uses of keys are answered.
-    pub(crate) uses: bool,
+    pub uses: bool,
 }
 
 /// What this node serves, as gRPC health reports it. `lag` is kept from one check to the next.
-pub(crate) fn serves(core: &Core, lag: &mut Lag) -> Serves {
+pub fn serves(core: &Core, lag: &mut Lag) -> Serves {
     let own = core.cluster.raft.applied();
     let others = core.cluster.reports.fresh().into_iter().map(|(_, report)| report.applied);
     let others = applied_by_majority(core.cluster.raft.status().members.len(), own, others);
@@ -182,7 +182,7 @@ pub(crate) fn serves(core: &Core, lag: &mut Lag) -> Serves {
 }
 
 /// Repeatedly asks the leader for a confirmation that it serves, as calls do; for ever.
-pub(crate) async fn ask(core: Arc<Core>) {
+pub async fn ask(core: Arc<Core>) {
     let mut tick = tokio::time::interval(ASK_EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

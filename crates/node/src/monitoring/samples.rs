@@ -25,11 +25,11 @@ use crate::{
 const EVERY: Duration = Duration::from_secs(5);
 
 /// Folders of the data directory whose sizes are reported.
-pub(crate) const PARTS: [&str; 3] = ["log", "state", "snapshots"];
+pub const PARTS: [&str; 3] = ["log", "state", "snapshots"];
 
 /// The last sample. If a disk hangs, it does not change.
 #[derive(Default)]
-pub(crate) struct Samples {
+pub struct Samples {
     bytes: [AtomicU64; PARTS.len()],
     threshold: AtomicU64,
     last_record_ms: AtomicU64,
@@ -45,76 +45,76 @@ pub(crate) struct Samples {
 
 /// The cluster's own backups. Zeros: there is no schedule, or this node was not unsealed yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BackupSample {
+pub struct BackupSample {
     /// When the latest good one began.
-    pub(crate) last: UnixMillis,
+    pub last: UnixMillis,
     /// Its length.
-    pub(crate) last_bytes: u64,
+    pub last_bytes: u64,
     /// Failed attempts since then.
-    pub(crate) failures: u32,
+    pub failures: u32,
     /// When the next one is or was due.
-    pub(crate) due: UnixMillis,
+    pub due: UnixMillis,
 }
 
 impl Samples {
     /// Bytes of the files of each of [`PARTS`]. A snapshot shares files with the state, so the sum
     /// may be more than the space used.
     #[must_use]
-    pub(crate) fn bytes(&self) -> [u64; PARTS.len()] {
+    pub fn bytes(&self) -> [u64; PARTS.len()] {
         self.bytes.each_ref().map(|bytes| bytes.load(Relaxed))
     }
 
     /// The number of shares that unseal the node; 0 before `init`.
     #[must_use]
-    pub(crate) fn threshold(&self) -> u64 {
+    pub fn threshold(&self) -> u64 {
         self.threshold.load(Relaxed)
     }
 
     /// Cluster time of the newest audit record; 0 if there is none.
     #[must_use]
-    pub(crate) fn last_record(&self) -> UnixMillis {
+    pub fn last_record(&self) -> UnixMillis {
         UnixMillis(self.last_record_ms.load(Relaxed))
     }
 
     /// Appends that found too much data waiting for the disk of the Raft log.
     #[must_use]
-    pub(crate) fn log_overloaded(&self) -> u64 {
+    pub fn log_overloaded(&self) -> u64 {
         self.log_overloaded.load(Relaxed)
     }
 
     /// When the first task of the schedule is due; 0 if there is none.
     #[must_use]
-    pub(crate) fn first_due(&self) -> UnixMillis {
+    pub fn first_due(&self) -> UnixMillis {
         UnixMillis(self.first_due_ms.load(Relaxed))
     }
 
     /// Tasks of the schedule that are due and not done, 100,000 at most.
     #[must_use]
-    pub(crate) fn tasks_due(&self) -> u64 {
+    pub fn tasks_due(&self) -> u64 {
         self.tasks_due.load(Relaxed)
     }
 
     /// Tasks that this node carries out in a minute, by the last two samples.
     #[must_use]
-    pub(crate) fn tasks_per_minute(&self) -> u64 {
+    pub fn tasks_per_minute(&self) -> u64 {
         self.tasks_per_minute.load(Relaxed)
     }
 
     /// Rows under older barrier epochs; 0 while this node is not unsealed.
     #[must_use]
-    pub(crate) fn rows_to_rewrite(&self) -> u64 {
+    pub fn rows_to_rewrite(&self) -> u64 {
         self.rows_to_rewrite.load(Relaxed)
     }
 
     /// Whether files may hold encrypted key material that was deleted.
     #[must_use]
-    pub(crate) fn is_erasure_pending(&self) -> bool {
+    pub fn is_erasure_pending(&self) -> bool {
         self.erasure_pending.load(Relaxed)
     }
 
     /// The cluster's own backups. Stays as it is while this node is sealed.
     #[must_use]
-    pub(crate) fn backups(&self) -> BackupSample {
+    pub fn backups(&self) -> BackupSample {
         *self.backups.lock()
     }
 
@@ -159,7 +159,7 @@ impl Samples {
 }
 
 /// Takes samples, for ever.
-pub(crate) async fn watch(core: Arc<Core>) {
+pub async fn watch(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {

@@ -6,31 +6,31 @@ use strongroom_wire::v1::MemberChange;
 use crate::{cluster::members, core::Core, replica::ReplicaParts, seal::lifecycle::Phase};
 
 /// A member, as this node sees it.
-pub(crate) struct MemberView {
+pub struct MemberView {
     /// Its id.
-    pub(crate) node: NodeId,
+    pub node: NodeId,
     /// Its name.
-    pub(crate) name: String,
+    pub name: String,
     /// Its peer address.
-    pub(crate) address: String,
+    pub address: String,
     /// False for a learner.
-    pub(crate) voter: bool,
+    pub voter: bool,
     /// Its state; `None` if it did not report lately.
-    pub(crate) phase: Option<Phase>,
+    pub phase: Option<Phase>,
     /// Its applied index in its last report.
-    pub(crate) applied: LogIndex,
+    pub applied: LogIndex,
     /// Milliseconds since then; 0 for this node.
-    pub(crate) heard_ms_ago: u64,
+    pub heard_ms_ago: u64,
     /// Its clock minus this node's, milliseconds.
-    pub(crate) clock_offset_ms: i64,
+    pub clock_offset_ms: i64,
     /// How its membership is about to change.
-    pub(crate) change: MemberChange,
+    pub change: MemberChange,
     /// Version of its program; empty: not known.
-    pub(crate) version: String,
+    pub version: String,
     /// Address at which it serves callers; empty: not known.
-    pub(crate) client_address: String,
+    pub client_address: String,
     /// When its certificate expires; 0: not known.
-    pub(crate) certificate_not_after: UnixMillis,
+    pub certificate_not_after: UnixMillis,
 }
 
 impl MemberView {
@@ -55,7 +55,7 @@ impl MemberView {
 
 /// The members, by ascending node id.
 #[must_use]
-pub(crate) fn members(core: &Core) -> Vec<MemberView> {
+pub fn members(core: &Core) -> Vec<MemberView> {
     let wanted = members::wanted(core).ok().map(|wanted| wanted.members);
     let change = |node, voter| match &wanted {
         Some(wanted) => members::change_of(wanted, node, voter),
@@ -113,7 +113,7 @@ pub(crate) fn members(core: &Core) -> Vec<MemberView> {
 
 /// Size and root of the audit log; the root as 64 hexadecimal digits.
 #[must_use]
-pub(crate) fn audit(replica: &ReplicaParts) -> (u64, String) {
+pub fn audit(replica: &ReplicaParts) -> (u64, String) {
     // One view of the state, so that size and root belong together.
     let view = replica.state.latest();
     let reader = view.reader();
@@ -124,6 +124,6 @@ pub(crate) fn audit(replica: &ReplicaParts) -> (u64, String) {
 
 /// Lower-case hexadecimal digits.
 #[must_use]
-pub(crate) fn hex(bytes: &[u8]) -> String {
+pub fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }

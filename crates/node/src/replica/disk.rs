@@ -10,7 +10,7 @@ use std::{
 const EVERY: Duration = Duration::from_secs(1);
 
 /// What is known about the data disk.
-pub(crate) struct Disk {
+pub struct Disk {
     path: PathBuf,
     reserve_bytes: u64,
     free_bytes: AtomicU64,
@@ -35,18 +35,18 @@ impl Disk {
     }
 
     /// Free bytes at the last check.
-    pub(crate) fn free_bytes(&self) -> u64 {
+    pub fn free_bytes(&self) -> u64 {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
     /// True while less than the reserve is free. Uses are then refused, but revoking, sealing and
     /// pruning go on.
-    pub(crate) fn is_low(&self) -> bool {
+    pub fn is_low(&self) -> bool {
         self.low.load(Ordering::Relaxed)
     }
 
     /// Checks again periodically, for ever.
-    pub(crate) async fn watch(&self) {
+    pub async fn watch(&self) {
         let mut tick = tokio::time::interval(EVERY);
         loop {
             tick.tick().await;

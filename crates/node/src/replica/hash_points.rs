@@ -11,7 +11,7 @@ const REMEMBERED: usize = 1024;
 
 /// The newest hash points of this node.
 #[derive(Default)]
-pub(crate) struct HashPoints {
+pub struct HashPoints {
     newest: Mutex<VecDeque<(LogIndex, StateHash)>>,
 }
 
@@ -28,13 +28,13 @@ impl HashPoints {
     /// The hash at `index`. `None` if there is no hash point, it is not applied yet, or it was
     /// dropped.
     #[must_use]
-    pub(crate) fn at(&self, index: LogIndex) -> Option<StateHash> {
+    pub fn at(&self, index: LogIndex) -> Option<StateHash> {
         self.newest.lock().iter().find(|(at, _)| *at == index).map(|(_, hash)| *hash)
     }
 
     /// The newest.
     #[must_use]
-    pub(crate) fn newest(&self) -> Option<(LogIndex, StateHash)> {
+    pub fn newest(&self) -> Option<(LogIndex, StateHash)> {
         self.newest.lock().back().copied()
     }
 

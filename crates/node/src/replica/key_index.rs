@@ -29,15 +29,15 @@ use strongroom_model::{KeyFilter, KeyState, ReadError, RowId};
 use tokio::sync::Notify;
 
 pub(crate) use fingerprint::{TABLES, ZoneFingerprints};
-pub(crate) use follow::run;
-pub(crate) use read::KeyReader;
+pub use follow::run;
+pub use read::KeyReader;
 
 use self::zone::{Entry, Todo, Zone, fitting};
 
 /// Every state that is counted, in the order of the counts.
-pub(crate) const STATES: [KeyState; 5] = KeyState::ALL;
+pub const STATES: [KeyState; 5] = KeyState::ALL;
 /// Zones. With a million keys, each has a thousand, which are read in about 5 ms.
-pub(crate) const ZONES: usize = 1 << ZONE_BITS;
+pub const ZONES: usize = 1 << ZONE_BITS;
 /// A zone contains the keys whose ids begin with the same bits. The ids are random.
 const ZONE_BITS: u32 = 10;
 
@@ -48,7 +48,7 @@ pub(crate) type Counts = [u64; STATES.len()];
 type Summary = (KeyId, Option<Entry>);
 
 /// Summaries of keys, by zone.
-pub(crate) struct KeyIndex {
+pub struct KeyIndex {
     places: Vec<Place>,
     /// Notified when a key changed in a known zone, or the index was dropped.
     arrival: Notify,
@@ -72,11 +72,11 @@ impl Place {
 }
 
 /// Keys of one zone that may match a filter.
-pub(crate) struct Candidates {
+pub struct Candidates {
     /// Their ids, ascending.
-    pub(crate) ids: Vec<KeyId>,
+    pub ids: Vec<KeyId>,
     /// Number of keys that were read for this.
-    pub(crate) read: usize,
+    pub read: usize,
 }
 
 impl Default for KeyIndex {
@@ -89,7 +89,7 @@ impl Default for KeyIndex {
 impl KeyIndex {
     /// Rows of these keys, their aliases or tags were written or deleted. What `apply` wrote must
     /// be readable already.
-    pub(crate) fn changed(&self, keys: impl Iterator<Item = RowId>) {
+    pub fn changed(&self, keys: impl Iterator<Item = RowId>) {
         let mut any = false;
         for id in keys.filter_map(|row| KeyId::from_slice(row.as_bytes()).ok()) {
             any |= self.places[zone_of(id)].zone.lock().changed(id);
@@ -119,7 +119,7 @@ impl KeyIndex {
 
     /// Keys by state; `None` while not all zones are known.
     #[must_use]
-    pub(crate) fn counts(&self) -> Option<Counts> {
+    pub fn counts(&self) -> Option<Counts> {
         let mut counts = Counts::default();
         for place in &self.places {
             for key in place.zone.lock().known()? {
@@ -135,7 +135,7 @@ impl KeyIndex {
     /// # Errors
     ///
     /// [`ReadError`] if a row can't be read.
-    pub(crate) fn candidates(
+    pub fn candidates(
         &self,
         zone: usize,
         filter: &KeyFilter,
@@ -212,13 +212,13 @@ fn zone_of(key: KeyId) -> usize {
 }
 
 /// The first zone that can have keys after this id; [`ZONES`] if there can be none.
-pub(crate) fn zone_after(key: KeyId) -> usize {
+pub fn zone_after(key: KeyId) -> usize {
     let zone = zone_of(key);
     if key == last_of(zone) { zone + 1 } else { zone }
 }
 
 /// The highest id that a key of this zone can have.
-pub(crate) fn last_of(zone: usize) -> KeyId {
+pub fn last_of(zone: usize) -> KeyId {
     let mut id = [0xff; 16];
     let end = u16::try_from(zone + 1).expect("zones are few") << (u16::BITS - ZONE_BITS);
     id[..2].copy_from_slice(&end.wrapping_sub(1).to_be_bytes());

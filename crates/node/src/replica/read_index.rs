@@ -16,17 +16,17 @@ use tokio::sync::{mpsc, oneshot};
 
 /// A confirmed point in the Raft log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ReadPoint {
+pub struct ReadPoint {
     /// State at or after this index reflects everything that was acknowledged before the read.
-    pub(crate) index: LogIndex,
+    pub index: LogIndex,
     /// Cluster time at that point.
-    pub(crate) stamp: UnixMillis,
+    pub stamp: UnixMillis,
 }
 
 impl ReadPoint {
     /// The bytes over which a leader's MAC is made: index, then stamp, big endian.
     #[must_use]
-    pub(crate) fn to_bytes(self) -> [u8; 16] {
+    pub fn to_bytes(self) -> [u8; 16] {
         let mut bytes = [0; 16];
         bytes[..8].copy_from_slice(&self.index.0.to_be_bytes());
         bytes[8..].copy_from_slice(&self.stamp.0.to_be_bytes());
@@ -37,7 +37,7 @@ impl ReadPoint {
 /// Why no index was confirmed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no leader confirmed in time that it has a majority")]
-pub(crate) struct NotConfirmed;
+pub struct NotConfirmed;
 
 /// Confirms an index and waits until this node has applied it.
 pub(crate) trait Confirm: Send + Sync + 'static {
@@ -49,7 +49,7 @@ type Waiter = oneshot::Sender<Option<ReadPoint>>;
 
 /// Handle of the shared reads.
 #[derive(Clone)]
-pub(crate) struct ReadIndex {
+pub struct ReadIndex {
     waiters: mpsc::UnboundedSender<Waiter>,
     confirmed: Arc<Mutex<Option<Instant>>>,
 }
@@ -94,7 +94,7 @@ impl ReadIndex {
     /// # Errors
     ///
     /// [`NotConfirmed`] if that was not so before `deadline`.
-    pub(crate) async fn wait(&self, deadline: Instant) -> Result<ReadPoint, NotConfirmed> {
+    pub async fn wait(&self, deadline: Instant) -> Result<ReadPoint, NotConfirmed> {
         loop {
             let (waiter, answer) = oneshot::channel();
             self.waiters.send(waiter).map_err(|_| NotConfirmed)?;

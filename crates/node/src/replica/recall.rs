@@ -38,7 +38,7 @@ const ALONE: Duration = Duration::from_secs(1);
 const SAY_EVERY: Duration = Duration::from_secs(10);
 
 /// Asks the members, then lets this node take part.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let own = core.cluster.raft.position_at_start();
     let started = tokio::time::Instant::now();
     let mut answers = JoinSet::new();

@@ -42,7 +42,7 @@ impl Weighter<Key, Kept> for BySize {
 }
 
 /// Decrypted rows of one unsealing.
-pub(crate) struct RowCache {
+pub struct RowCache {
     rows: Cache<Key, Kept, BySize>,
     /// Incremented by each change that `apply` reports. A row that was read before a change is not
     /// cached after it.
@@ -65,7 +65,7 @@ impl Default for RowCache {
 
 impl RowCache {
     /// Drops rows that changed.
-    pub(crate) fn changed(&self, rows: impl Iterator<Item = Key>) {
+    pub fn changed(&self, rows: impl Iterator<Item = Key>) {
         let mut changes = self.changes.write();
         *changes += 1;
         for key in rows {
@@ -96,7 +96,7 @@ impl RowCache {
 
     /// Cache hits and misses so far.
     #[must_use]
-    pub(crate) fn counts(&self) -> (u64, u64) {
+    pub fn counts(&self) -> (u64, u64) {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
 
@@ -144,7 +144,7 @@ impl<'a> RowView<'a> {
 /// # Errors
 ///
 /// [`ReadError`] if it is not encrypted under `secrets` for this place, or can't be decoded.
-pub(crate) fn open(
+pub fn open(
     secrets: &Secrets,
     table: RowTable,
     row_id: &[u8],

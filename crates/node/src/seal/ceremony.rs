@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// Why a share was not accepted for something other than unsealing.
-pub(crate) enum NotAccepted {
+pub enum NotAccepted {
     /// It is the share's fault.
     Share(ShareRefusal),
     /// The call was refused.
@@ -58,7 +58,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The steps that wait.
-pub(crate) struct Ceremony {
+pub struct Ceremony {
     backlog: CeremonyBacklog,
     refusals: Mutex<BTreeMap<Kind, Refusals>>,
     arrival: Notify,
@@ -105,7 +105,7 @@ impl Ceremony {
 
     /// Keeps a step, durably, and has it recorded. A flood of refusals is kept
     /// as a few of them and a count.
-    pub(crate) async fn record(
+    pub async fn record(
         self: &Arc<Self>,
         core: &Core,
         operation: Operation,
@@ -178,7 +178,7 @@ impl Ceremony {
 
 /// Records, at the end of each window, how many refusals were only counted; for
 /// ever.
-pub(crate) async fn count_refusals(core: Arc<Core>) {
+pub async fn count_refusals(core: Arc<Core>) {
     let mut tick = tokio::time::interval(LOOK);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -210,7 +210,7 @@ fn counted(step: &CeremonyRecord) -> Vec<u8> {
 }
 
 /// Records steps as they come, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     loop {
         let arrival = core.seal.ceremony.arrival.notified();
         let mut steps = core.seal.ceremony.backlog.list();

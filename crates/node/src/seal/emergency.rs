@@ -54,7 +54,7 @@ impl EmergencyAccess {
 }
 
 /// Begins it; what was begun on this node before is forgotten.
-pub(crate) async fn begin(
+pub async fn begin(
     core: &Arc<Core>,
     caller: &Caller,
     request: v1::BeginEmergencyAccessRequest,
@@ -103,7 +103,7 @@ pub(crate) async fn begin(
 /// # Errors
 ///
 /// `INVALID_ARGUMENT`.
-pub(crate) fn new_token(text: String) -> Result<TokenSecret, Status> {
+pub fn new_token(text: String) -> Result<TokenSecret, Status> {
     let text = SecretBytes::take_from(text.into_bytes());
     let token = std::str::from_utf8(text.expose()).ok();
     token.and_then(|token| TokenSecret::parse(token).ok()).ok_or_else(|| {
@@ -112,7 +112,7 @@ pub(crate) fn new_token(text: String) -> Result<TokenSecret, Status> {
 }
 
 /// Takes one share for the access that its holder names.
-pub(crate) async fn submit(
+pub async fn submit(
     core: &Core,
     caller: &Caller,
     request: &v1::SubmitEmergencyShareRequest,

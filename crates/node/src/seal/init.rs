@@ -47,7 +47,7 @@ fn refused(refusal: model::Refusal) -> Status {
 /// # Errors
 ///
 /// A refusal, or why the cluster can't be formed now.
-pub(crate) async fn init(
+pub async fn init(
     core: &Core,
     caller: &Caller,
     mut request: v1::InitRequest,

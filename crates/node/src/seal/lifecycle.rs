@@ -34,7 +34,7 @@ const EXPECTED_ROOTS_MAX: usize = 4;
 
 /// State of a node. Numbers are those of `strongroom.v1.NodeState`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub enum Phase {
     /// Belongs to no formed cluster yet.
     Uninitialised = 1,
     /// Replicates and votes; answers no key operation.
@@ -59,7 +59,7 @@ impl Phase {
 
     /// Its name, as in `/status`.
     #[must_use]
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Uninitialised => "uninitialised",
             Self::Sealed => "sealed",
@@ -70,38 +70,38 @@ impl Phase {
 
     /// Whether secrets are in memory.
     #[must_use]
-    pub(crate) fn has_secrets(self) -> bool {
+    pub fn has_secrets(self) -> bool {
         matches!(self, Self::Verifying | Self::Unsealed)
     }
 }
 
 /// What an unsealed node holds. Wiped when the last borrower drops it.
-pub(crate) struct Secrets {
+pub struct Secrets {
     /// Root key and keyring.
-    pub(crate) unsealed: Unsealed,
+    pub unsealed: Unsealed,
     /// The cluster.
-    pub(crate) cluster: Cluster,
+    pub cluster: Cluster,
     /// The unsealing that they come from.
-    pub(crate) generation: u64,
+    pub generation: u64,
 }
 
 impl Secrets {
     /// The keyring.
     #[must_use]
-    pub(crate) fn keyring(&self) -> &Keyring {
+    pub fn keyring(&self) -> &Keyring {
         self.unsealed.keyring()
     }
 
     /// Revision of the record that the keyring was unwrapped from.
     #[must_use]
-    pub(crate) fn keyring_revision(&self) -> Revision {
+    pub fn keyring_revision(&self) -> Revision {
         self.unsealed.keyring_revision()
     }
 }
 
 /// Numbers the rounds in which shares are entered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct ShareRound(u64);
+pub struct ShareRound(u64);
 
 /// The shares entered so far in one round.
 #[derive(Default)]
@@ -115,7 +115,7 @@ struct Given {
 /// The state of this node.
 ///
 /// Locks are taken in the order of the fields.
-pub(crate) struct Lifecycle {
+pub struct Lifecycle {
     phase: watch::Sender<Phase>,
     given: Mutex<Given>,
     /// Secrets that are or were in force, with their generation, until the last borrower drops
@@ -146,25 +146,25 @@ impl Default for Lifecycle {
 impl Lifecycle {
     /// The present phase.
     #[must_use]
-    pub(crate) fn phase(&self) -> Phase {
+    pub fn phase(&self) -> Phase {
         *self.phase.borrow()
     }
 
     /// Reports every change of phase.
     #[must_use]
-    pub(crate) fn watch(&self) -> watch::Receiver<Phase> {
+    pub fn watch(&self) -> watch::Receiver<Phase> {
         self.phase.subscribe()
     }
 
     /// The secrets, if there are any. Hold them for one attempt, no longer.
     #[must_use]
-    pub(crate) fn secrets(&self) -> Option<Arc<Secrets>> {
+    pub fn secrets(&self) -> Option<Arc<Secrets>> {
         self.secrets.load_full()
     }
 
     /// What is known about this node's state.
     #[must_use]
-    pub(crate) fn verification(&self) -> &Arc<Verification> {
+    pub fn verification(&self) -> &Arc<Verification> {
         &self.verification
     }
 
@@ -173,13 +173,13 @@ impl Lifecycle {
     /// # Errors
     ///
     /// The phase that the node is in instead; [`Phase::Verifying`] while the scrub is running.
-    pub(crate) fn serving(&self) -> Result<Arc<Secrets>, Phase> {
+    pub fn serving(&self) -> Result<Arc<Secrets>, Phase> {
         let secrets = self.serving_uses()?;
         if self.verification.is_scrubbed() { Ok(secrets) } else { Err(Phase::Verifying) }
     }
 
     /// If the node answers only uses so far, waits until its scrub has ended, or until `deadline`.
-    pub(crate) async fn wait_for_scrub(&self, deadline: Instant) {
+    pub async fn wait_for_scrub(&self, deadline: Instant) {
         if self.phase() == Phase::Unsealed && !self.verification.is_scrubbed() {
             let _ = tokio::time::timeout_at(deadline.into(), self.verification.scrubbed()).await;
         }
@@ -200,7 +200,7 @@ impl Lifecycle {
 
     /// Whether a result made with secrets of `generation` may leave the node.
     #[must_use]
-    pub(crate) fn may_release(&self, generation: u64) -> bool {
+    pub fn may_release(&self, generation: u64) -> bool {
         self.phase() == Phase::Unsealed && self.generation.load(Ordering::Acquire) == generation
     }
 
@@ -228,7 +228,7 @@ impl Lifecycle {
     /// # Errors
     ///
     /// [`ShareRefusal`]; earlier shares still count.
-    pub(crate) fn submit(
+    pub fn submit(
         &self,
         config: &SealConfig,
         share: &str,
@@ -245,13 +245,7 @@ impl Lifecycle {
 
     /// Puts the shares of a `Combine` under `config` back, except share `last`: the keyring did not
     /// open, through no fault of theirs. If `round` is over, they are wiped.
-    pub(crate) fn put_back(
-        &self,
-        round: ShareRound,
-        config: &SealConfig,
-        shares: Vec<Share>,
-        last: u8,
-    ) {
+    pub fn put_back(&self, round: ShareRound, config: &SealConfig, shares: Vec<Share>, last: u8) {
         let mut given = self.given.lock();
         if given.round != round {
             return;
@@ -265,7 +259,7 @@ impl Lifecycle {
 
     /// The present phase, and how many shares were entered so far.
     #[must_use]
-    pub(crate) fn progress(&self) -> (Phase, u8) {
+    pub fn progress(&self) -> (Phase, u8) {
         let phase = self.phase.borrow();
         let given = self.given.lock();
         let gathered = given.sealed.as_ref().map_or(0, |sealed| sealed.progress().gathered());
@@ -274,12 +268,12 @@ impl Lifecycle {
 
     /// Shares entered so far.
     #[must_use]
-    pub(crate) fn shares_given(&self) -> u8 {
+    pub fn shares_given(&self) -> u8 {
         self.progress().1
     }
 
     /// The complete shares of `round` were used, with or without success.
-    pub(crate) fn used(&self, round: ShareRound) {
+    pub fn used(&self, round: ShareRound) {
         let mut given = self.given.lock();
         if given.round == round {
             given.in_use = 0;
@@ -288,7 +282,7 @@ impl Lifecycle {
 
     /// The shares of `round` opened these secrets: from sealed to verifying. False, and the secrets
     /// are wiped, if the round is over or another unsealing was faster.
-    pub(crate) fn unsealed(&self, round: ShareRound, make: impl FnOnce(u64) -> Secrets) -> bool {
+    pub fn unsealed(&self, round: ShareRound, make: impl FnOnce(u64) -> Secrets) -> bool {
         self.phase.send_if_modified(|phase| {
             let mut given = self.given.lock();
             let may = *phase == Phase::Sealed && given.round == round;
@@ -339,7 +333,7 @@ impl Lifecycle {
 
     /// Replaces the secrets by those of a newer keyring, within the same unsealing. Does nothing if
     /// the node was sealed since, or has a newer keyring already.
-    pub(crate) fn replace(&self, next: Secrets) {
+    pub fn replace(&self, next: Secrets) {
         let next = Arc::new(next);
         self.phase.send_if_modified(|phase| {
             let same = self.generation.load(Ordering::Acquire) == next.generation;
@@ -386,13 +380,13 @@ impl Lifecycle {
     }
 
     /// Seals: takes the secrets and the shares away. Returns whether there were secrets.
-    pub(crate) fn seal(&self) -> bool {
+    pub fn seal(&self) -> bool {
         self.withdraw(Phase::has_secrets)
     }
 
     /// Wipes the shares entered so far. If they were complete, and the node does not serve yet, its
     /// secrets are wiped too. Returns whether that was so.
-    pub(crate) fn reset(&self) -> bool {
+    pub fn reset(&self) -> bool {
         self.withdraw(|phase| phase == Phase::Verifying)
     }
 

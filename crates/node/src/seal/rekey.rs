@@ -30,7 +30,7 @@ use crate::{
     seal::{SealParts, ceremony::NotAccepted, unseal},
 };
 
-pub(crate) use self::in_force::{expect, prepare};
+pub use self::in_force::{expect, prepare};
 
 /// How long shares can be entered in each stage.
 const VALID: Duration = Duration::from_secs(86_400);
@@ -163,7 +163,7 @@ fn scheme(shares: u32, threshold: u32) -> Result<ShareScheme, Status> {
 }
 
 /// Begins a rekey, or tells how far the one with the same token is.
-pub(crate) async fn begin(
+pub async fn begin(
     core: &Arc<Core>,
     caller: &Caller,
     request: &v1::BeginRekeyRequest,
@@ -229,7 +229,7 @@ async fn forget_in_time(core: Weak<Core>, id: ChangeId) {
 }
 
 /// Takes one share, present or new.
-pub(crate) async fn submit(
+pub async fn submit(
     core: &Core,
     caller: &Caller,
     request: &v1::SubmitRekeyShareRequest,

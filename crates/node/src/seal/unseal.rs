@@ -40,7 +40,7 @@ const ATTEMPT: Duration = Duration::from_secs(10);
 /// Why the plain records can't be used.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub(crate) enum RecordsError {
+pub enum RecordsError {
     /// They can't be read.
     #[error(transparent)]
     Tables(#[from] TablesError),
@@ -62,15 +62,15 @@ pub(crate) enum RecordsError {
 }
 
 /// The plain records of a formed cluster, as of this node's applied state.
-pub(crate) struct Records {
+pub struct Records {
     /// The cluster.
-    pub(crate) cluster: Cluster,
+    pub cluster: Cluster,
     /// The seal.
-    pub(crate) seal: SealConfig,
+    pub seal: SealConfig,
     /// The keyring, wrapped.
-    pub(crate) keyring: Vec<u8>,
+    pub keyring: Vec<u8>,
     /// Revisions of all of them.
-    pub(crate) revisions: PlainRevisions,
+    pub revisions: PlainRevisions,
 }
 
 /// Reads the plain records.
@@ -78,7 +78,7 @@ pub(crate) struct Records {
 /// # Errors
 ///
 /// [`RecordsError::NotFormed`] before `init`.
-pub(crate) fn records(state: &StateDb) -> Result<Records, RecordsError> {
+pub fn records(state: &StateDb) -> Result<Records, RecordsError> {
     // One view of the state, because the records change together.
     let view = state.latest();
     let reader = view.reader();
@@ -119,7 +119,7 @@ pub(crate) fn revisions(
 /// # Errors
 ///
 /// [`RecordsError::Config`] if the record contradicts itself.
-pub(crate) fn barrier_config(records: &Records) -> Result<barrier::SealConfig, RecordsError> {
+pub fn barrier_config(records: &Records) -> Result<barrier::SealConfig, RecordsError> {
     Ok(barrier::SealConfig::new(
         records.cluster.id,
         records.seal.seal_epoch,
@@ -135,7 +135,7 @@ pub(crate) fn barrier_config(records: &Records) -> Result<barrier::SealConfig, R
 /// # Errors
 ///
 /// [`RecordsError`] if that is not possible: the node has to seal itself.
-pub(crate) fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError> {
+pub fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError> {
     let Some(present) = lifecycle.secrets() else { return Ok(()) };
     let records = records(state)?;
     let revision = records.revisions.keyring;
@@ -218,7 +218,7 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
 }
 
 /// Completes an unsealing again whenever the state has to be compared again.
-pub(crate) async fn watch(core: Arc<Core>) {
+pub async fn watch(core: Arc<Core>) {
     let mut phases = core.seal.lifecycle.watch();
     loop {
         if phases.wait_for(|phase| *phase == Phase::Verifying).await.is_err() {
@@ -235,7 +235,7 @@ pub(crate) async fn watch(core: Arc<Core>) {
 /// Seals this node at once: takes away its secrets and the shares entered into it, the attempts in
 /// the ledger, and the decrypted rows. Returns whether there were secrets. Tasks that still use
 /// them drop them soon ([`wiped`]).
-pub(crate) fn seal(core: &Core) -> bool {
+pub fn seal(core: &Core) -> bool {
     if planted(Plant::UnsealedAfterSeal) {
         return true;
     }
@@ -246,7 +246,7 @@ pub(crate) fn seal(core: &Core) -> bool {
 
 /// Wipes the shares entered into this node. If they were complete and it does not serve yet, that
 /// seals it again; returns whether it did.
-pub(crate) fn reset(core: &Core) -> bool {
+pub fn reset(core: &Core) -> bool {
     let sealed = core.seal.lifecycle.reset();
     if sealed {
         put_down(core);
@@ -256,7 +256,7 @@ pub(crate) fn reset(core: &Core) -> bool {
 
 /// After the secrets were taken away: answers the attempts that wait in the ledger, and drops the
 /// decrypted rows and the shares entered for emergency access.
-pub(crate) fn put_down(core: &Core) {
+pub fn put_down(core: &Core) {
     core.commit.ledger.close();
     core.seal.emergency.forget();
     core.seal.rekeying.forget();
@@ -271,7 +271,7 @@ pub(crate) fn put_down(core: &Core) {
 
 /// Waits, for a bounded time, until all tasks have dropped the secrets that were taken away;
 /// returns whether all of them are wiped.
-pub(crate) async fn wiped(core: &Core) -> bool {
+pub async fn wiped(core: &Core) -> bool {
     let wiped = core.seal.lifecycle.wiped(PATIENCE).await;
     if !wiped {
         tracing::error!(patience = ?PATIENCE, "calls in progress still hold secrets after sealing");

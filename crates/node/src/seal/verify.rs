@@ -26,7 +26,7 @@ use strongroom_wire::peer;
 use tokio::sync::watch;
 
 use self::quorum::ASK;
-pub(crate) use self::{
+pub use self::{
     quorum::{Compared, Quorum},
     scrub::{scrub_audit, scrub_rows},
 };
@@ -38,7 +38,7 @@ const EVERY: Duration = Duration::from_millis(300);
 const SHORT_SCRUB: Duration = Duration::from_millis(50);
 
 /// What is known about this node's state since it started.
-pub(crate) struct Verification(watch::Sender<Known>);
+pub struct Verification(watch::Sender<Known>);
 
 /// Each installed snapshot creates another state; the states are numbered from 1.
 #[derive(Clone, Copy)]
@@ -92,7 +92,7 @@ impl Verification {
     /// Whether all rows and plain records were recomputed since the process
     /// started, or since the newest snapshot was installed.
     #[must_use]
-    pub(crate) fn is_scrubbed(&self) -> bool {
+    pub fn is_scrubbed(&self) -> bool {
         self.known().is_scrubbed()
     }
 
@@ -115,13 +115,13 @@ impl Verification {
 
     /// Whether the rows were recomputed, and the state compared.
     #[must_use]
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.known().is_complete()
     }
 
     /// Waits until the audit log was checked, too. Before that, it may contain events that were
     /// never recorded.
-    pub(crate) async fn audited(&self) {
+    pub async fn audited(&self) {
         self.until(Known::is_audited).await;
     }
 

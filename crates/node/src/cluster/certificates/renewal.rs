@@ -30,7 +30,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 const KEY_BYTES_MAX: usize = 64 * 1024;
 
 /// Renews the certificate whenever less than a third of its time is left, for ever.
-pub(crate) async fn renew(core: Arc<Core>) {
+pub async fn renew(core: Arc<Core>) {
     loop {
         tokio::time::sleep(EVERY).await;
         if !is_due(&core.cluster) {

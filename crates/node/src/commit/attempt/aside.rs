@@ -23,8 +23,8 @@ use crate::{
 ///
 /// # Errors
 ///
-/// Those of `commit`, and [`aside`].
-pub(crate) async fn commit_aside<R: Send + 'static>(
+/// Those of `commit`, and `run_blocking`.
+pub async fn commit_blocking<R: Send + 'static>(
     core: &Arc<Core>,
     caller: Caller,
     effect: Effect,
@@ -73,8 +73,8 @@ async fn aside<T: Send + 'static>(
 ///
 /// # Errors
 ///
-/// As [`aside`]; `DENIAL_LIMIT`.
-pub(crate) async fn make_ahead(
+/// As `run_blocking`; `DENIAL_LIMIT`.
+pub async fn pregenerate_key(
     core: &Core,
     caller: &Caller,
     spec: KeySpec,
@@ -134,7 +134,7 @@ fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
 /// # Errors
 ///
 /// `OVERLOADED` if no thread was free before the deadline; `SEALED`.
-pub(crate) async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, Status> {
+pub async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, Status> {
     let turn = core.commit.searches.take(owner(core, caller)?, caller.deadline().0).await;
     turn.ok_or_else(|| {
         core.monitoring.metrics.hit(Bound::Searches);
@@ -148,7 +148,7 @@ pub(crate) async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, St
 /// # Errors
 ///
 /// Those of `look`, and [`search_turn`].
-pub(crate) async fn search<R: Send + 'static>(
+pub async fn search<R: Send + 'static>(
     core: &Arc<Core>,
     caller: &Caller,
     operation: Operation,

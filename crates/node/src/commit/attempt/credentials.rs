@@ -56,7 +56,7 @@ type Known = Result<Option<PrincipalId>, Rejection>;
 /// # Errors
 ///
 /// Why that can't be said.
-pub(crate) async fn known(core: &Core, caller: &Caller) -> Result<Known, Status> {
+pub async fn known(core: &Core, caller: &Caller) -> Result<Known, Status> {
     if let Ok(principal) = look(core, caller, UnixMillis(0))? {
         return Ok(Ok(principal));
     }

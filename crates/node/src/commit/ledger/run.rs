@@ -23,14 +23,14 @@ use super::{
 };
 
 /// Proves that a batch comes from an unsealed member.
-pub(crate) trait BatchAuthority: Send + Sync + 'static {
+pub trait BatchAuthority: Send + Sync + 'static {
     /// The signature of `batch`; `None` while sealed.
     fn sign(&self, batch: &Bytes) -> Option<BatchSignature>;
 }
 
 /// Numbers the batches of one boot, from 1.
 #[derive(Debug, Default)]
-pub(crate) struct Sequences(AtomicU64);
+pub struct Sequences(AtomicU64);
 
 impl Sequences {
     /// The next number.
@@ -41,7 +41,7 @@ impl Sequences {
 
 /// The outcome of a batch.
 #[derive(Debug)]
-pub(crate) enum Resolution {
+pub enum Resolution {
     /// Applied.
     Applied(BatchOutcome),
     /// Refused as a whole; no part of it was or will be applied.
@@ -63,7 +63,7 @@ impl Resolution {
 }
 
 /// Sends batches to the leader.
-pub(crate) trait Proposals: Send + Sync + 'static {
+pub trait Proposals: Send + Sync + 'static {
     /// Proposes `batch` until its outcome is known, or `wanted` says that no caller waits for it
     /// any more. `doubt` is told whether the batch may have been proposed by now. If it returns
     /// false before a try, the batch must not be proposed, and is refused.
@@ -79,7 +79,7 @@ pub(crate) trait Proposals: Send + Sync + 'static {
 
 /// Runs the ledger until the task is dropped. `sequences` is shared with everything else that
 /// proposes batches of this boot; `batch_attempts` observes how many attempts each batch carries.
-pub(crate) async fn run(
+pub async fn run(
     ledger: Ledger,
     node: NodeId,
     boot: BootId,

@@ -25,15 +25,15 @@ type Pieces = mpsc::Sender<Result<CreateBackupResponse, Status>>;
 
 /// What a backup must be.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub struct Wanted {
     /// It must have everything that was acknowledged before the call, not only what this node can get.
-    pub(crate) complete: bool,
+    pub complete: bool,
     /// It must have a signature, so the node must be unsealed until it has signed.
-    pub(crate) signed: bool,
+    pub signed: bool,
 }
 
 /// Streams a backup until its end, or until nobody reads it any more; holds `permit` meanwhile.
-pub(crate) fn create(
+pub fn create(
     core: Arc<Core>,
     permit: Option<OwnedSemaphorePermit>,
     wanted: Wanted,

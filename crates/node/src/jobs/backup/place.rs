@@ -10,7 +10,7 @@ use crate::config::BackupConfig;
 
 /// Why a place can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum PlaceError {
+pub enum PlaceError {
     /// It is neither the URL of a bucket nor an absolute path.
     #[error("must have the form s3://BUCKET/PREFIX, or be the absolute path of a directory")]
     Form,
@@ -39,7 +39,7 @@ pub(crate) enum PlaceError {
 /// # Errors
 ///
 /// [`PlaceError`]. Nobody was asked.
-pub(crate) fn open_place(
+pub fn open_place(
     config: &BackupConfig,
     destination: &str,
     store: Option<&StoreAccess>,

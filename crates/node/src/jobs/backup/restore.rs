@@ -34,7 +34,7 @@ const RECALL: Duration = Duration::from_secs(10);
 
 /// The restore in progress on this node. There is one at a time.
 #[derive(Default)]
-pub(crate) struct Restores {
+pub struct Restores {
     progress: tokio::sync::Mutex<Progress>,
     /// Held while a cluster is formed, with or without a backup.
     forming: tokio::sync::Mutex<()>,
@@ -99,7 +99,7 @@ enum Taken {
 /// # Errors
 ///
 /// Why the backup, or its next bytes, are refused.
-pub(crate) async fn restore(
+pub async fn restore(
     core: &Arc<Core>,
     caller: &Caller,
     request: RestoreBackupRequest,

@@ -51,7 +51,7 @@ enum RunError {
 }
 
 /// What is known of the schedule, for metrics; `None` while this node has no secrets.
-pub(crate) fn look(core: &Core) -> Option<BackupSample> {
+pub fn look(core: &Core) -> Option<BackupSample> {
     let secrets = core.seal.lifecycle.serving().ok()?;
     let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
     let Some(scheduled) = scheduled else { return Some(BackupSample::default()) };
@@ -65,7 +65,7 @@ pub(crate) fn look(core: &Core) -> Option<BackupSample> {
 }
 
 /// Creates backups whenever they are due, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut not_before = Instant::now();

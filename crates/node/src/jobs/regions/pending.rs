@@ -25,7 +25,7 @@ const PAGE: usize = 256;
 type Resting = HashMap<(String, Option<KeyId>), Instant>;
 
 /// Tells regions, whenever this node leads.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut resting = Resting::default();

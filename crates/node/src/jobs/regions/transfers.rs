@@ -16,11 +16,11 @@ const MOST: usize = 64;
 
 /// The key pairs that were made and not used yet.
 #[derive(Default)]
-pub(crate) struct Transfers(Mutex<VecDeque<(RequestId, TransferKey, Instant)>>);
+pub struct Transfers(Mutex<VecDeque<(RequestId, TransferKey, Instant)>>);
 
 impl Transfers {
     /// Keeps a key pair under a new id.
-    pub(crate) fn keep(&self, id: RequestId, key: TransferKey, now: Instant) {
+    pub fn keep(&self, id: RequestId, key: TransferKey, now: Instant) {
         self.expire(now);
         let mut kept = self.0.lock();
         if kept.len() == MOST {
@@ -30,7 +30,7 @@ impl Transfers {
     }
 
     /// Takes a key pair: it can be used once.
-    pub(crate) fn take(&self, id: RequestId, now: Instant) -> Option<TransferKey> {
+    pub fn take(&self, id: RequestId, now: Instant) -> Option<TransferKey> {
         let mut kept = self.0.lock();
         let at = kept.iter().position(|(known, ..)| *known == id)?;
         let (_, key, made) = kept.remove(at)?;

@@ -2,7 +2,7 @@
 
 /// A bound. What exceeds it is refused, dropped or made to wait.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Bound {
+pub enum Bound {
     /// Connections of the client listener.
     ClientConnections,
     /// Connections of the peer listener.
@@ -75,7 +75,7 @@ impl Bound {
 
     /// Its value as a label.
     #[must_use]
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::ClientConnections => "client_connections",
             Self::PeerConnections => "peer_connections",

@@ -27,7 +27,7 @@ impl Seen {
 }
 
 /// Counts, for ever.
-pub(crate) async fn watch(core: Arc<Core>) {
+pub async fn watch(core: Arc<Core>) {
     let mut statuses = core.cluster.raft.watch();
     let status = core.cluster.raft.status();
     let mut seen = Seen { term: status.term, leader: status.leader };

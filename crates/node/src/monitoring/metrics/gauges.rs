@@ -5,7 +5,8 @@ use prometheus::{Gauge, GaugeVec, IntCounter, IntCounterVec, IntGauge, IntGaugeV
 use super::register::Register;
 
 /// Numbers that are kept elsewhere.
-pub(crate) struct Gauges {
+#[expect(missing_docs, reason = "each has its help text where it is registered")]
+pub struct Gauges {
     pub calls_in_flight: IntGauge,
     pub streams: IntGauge,
     pub request_bytes: IntGauge,

@@ -24,14 +24,14 @@ const OF_GRPC: [&str; 3] = ["Check", "ServerReflectionInfo", "Watch"];
 /// Any operation that does not exist.
 const OTHER: &str = "other";
 
-/// The methods of the client listener's services. Any other name that a caller sends is [`OTHER`].
-pub(crate) fn operations() -> impl Iterator<Item = &'static str> {
+/// The methods of the client listener's services. Any other name that a caller sends is `OTHER`.
+pub fn operations() -> impl Iterator<Item = &'static str> {
     calls().map(Call::method).chain(OF_GRPC)
 }
 
 /// The operation of a path `/package.Service/Operation`.
 #[must_use]
-pub(crate) fn operation_of(path: &str) -> &'static str {
+pub fn operation_of(path: &str) -> &'static str {
     static NAMES: LazyLock<HashSet<&str>> = LazyLock::new(|| operations().collect());
     let name = path.rsplit('/').next().unwrap_or_default();
     NAMES.get(name).copied().unwrap_or(OTHER)
@@ -39,7 +39,7 @@ pub(crate) fn operation_of(path: &str) -> &'static str {
 
 /// Whether an operation uses a key.
 #[must_use]
-pub(crate) fn is_use(operation: &str) -> bool {
+pub fn is_use(operation: &str) -> bool {
     static USES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let uses = Operation::ALL.iter().filter(|operation| operation.kind() == Kind::Use);
         uses.filter_map(|operation| operation.call()).map(Call::method).collect()
@@ -86,7 +86,7 @@ mod tests {
         assert_eq!(operation_of(""), OTHER);
     }
 
-    /// Without this test, a new method could be counted as [`OTHER`] unnoticed.
+    /// Without this test, a new method could be counted as `OTHER` unnoticed.
     #[test]
     fn every_method_that_is_served_has_its_own_label() {
         let served = [strongroom_wire::FILE_DESCRIPTOR_SET, tonic_health::pb::FILE_DESCRIPTOR_SET];

@@ -6,7 +6,7 @@ use strongroom_model::Task;
 use super::register::Register;
 
 /// Tasks of the schedule, done and failed.
-pub(crate) struct Tasks {
+pub struct Tasks {
     done: IntCounterVec,
     failed: IntCounter,
 }
@@ -33,12 +33,12 @@ impl Tasks {
 
     /// All tasks done since the start.
     #[must_use]
-    pub(crate) fn total(&self) -> u64 {
+    pub fn total(&self) -> u64 {
         Task::ALL.iter().map(|task| self.done.with_label_values(&[task.name()]).get()).sum()
     }
 
     /// Counts a task that could not be done.
-    pub(crate) fn failed(&self) {
+    pub fn failed(&self) {
         self.failed.inc();
     }
 }

@@ -23,7 +23,7 @@ const AGAIN: Duration = Duration::from_secs(5);
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Keeps the index up to date while the node is unsealed, for ever.
-pub(crate) async fn run(core: Arc<Core>) {
+pub async fn run(core: Arc<Core>) {
     let mut phases = core.seal.lifecycle.watch();
     loop {
         if phases.wait_for(|phase| *phase == Phase::Unsealed).await.is_err() {

@@ -24,7 +24,7 @@ const SAVED_PER_KEY: usize = 64;
 const COMPARED_PER_KEY: usize = 4;
 
 /// Reads keys with their aliases and tags.
-pub(crate) struct KeyReader<'a> {
+pub struct KeyReader<'a> {
     core: &'a Core,
     secrets: &'a Secrets,
     files: SummaryFiles,
@@ -43,7 +43,7 @@ pub(super) struct Read {
 impl<'a> KeyReader<'a> {
     /// Reads the applied state of `core` with `secrets`.
     #[must_use]
-    pub(crate) fn new(core: &'a Core, secrets: &'a Secrets) -> Self {
+    pub fn new(core: &'a Core, secrets: &'a Secrets) -> Self {
         Self { core, secrets, files: SummaryFiles::of(&core.replica.data) }
     }
 

@@ -166,7 +166,7 @@ fn require_sealed(cluster: &ClusterParts, node: NodeId, status: &Status) -> Resu
 /// # Errors
 ///
 /// This node is sealed.
-pub(crate) fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Status> {
+pub fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Status> {
     if core.seal.lifecycle.secrets().is_none() {
         return Err(Status::failed_precondition("this node is sealed"));
     }
@@ -181,7 +181,7 @@ pub(crate) fn prepare(core: &Core) -> Result<peer::PrepareRootKeyResponse, Statu
 /// # Errors
 ///
 /// This node is sealed, or the sender was.
-pub(crate) fn expect(core: &Core, request: &peer::TakeRootKeyRequest) -> Result<(), Status> {
+pub fn expect(core: &Core, request: &peer::TakeRootKeyRequest) -> Result<(), Status> {
     let Some(secrets) = core.seal.lifecycle.secrets() else {
         return Err(Status::failed_precondition("this node is sealed"));
     };

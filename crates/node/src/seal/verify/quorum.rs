@@ -16,7 +16,7 @@ const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_mil
 
 /// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Compared {
+pub enum Compared {
     /// A majority agrees with this node.
     Agrees,
     /// A majority agrees on another state.
@@ -27,7 +27,7 @@ pub(crate) enum Compared {
 
 /// The voters, as one node sees them.
 #[derive(Clone)]
-pub(crate) struct Quorum {
+pub struct Quorum {
     pub(crate) node: NodeId,
     pub(crate) raft: RaftNode,
     pub(crate) hash_points: Arc<HashPoints>,

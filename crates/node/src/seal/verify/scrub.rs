@@ -70,7 +70,7 @@ impl TablesReader for Subject<'_> {
 
 /// Recomputes rows and plain records, on all processors, because the node only answers uses
 /// until this is done.
-pub(crate) async fn scrub_rows(core: Arc<Core>) {
+pub async fn scrub_rows(core: Arc<Core>) {
     loop {
         let due = core.seal.verification.until(|known| !known.is_scrubbed()).await;
         core.replica.key_index.scrub_begins();
@@ -82,7 +82,7 @@ pub(crate) async fn scrub_rows(core: Arc<Core>) {
 }
 
 /// Checks the audit log, while the node serves.
-pub(crate) async fn scrub_audit(core: Arc<Core>) {
+pub async fn scrub_audit(core: Arc<Core>) {
     loop {
         let is_due = |known: Known| known.is_scrubbed() && !known.is_audited();
         let due = core.seal.verification.until(is_due).await;

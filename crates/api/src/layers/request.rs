@@ -1,0 +1,325 @@
+//! Bodies of requests: checked as they arrive, and counted for as long as any part of them is in
+//! memory.
+
+use std::{
+    mem,
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll, ready},
+};
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
+use strongroom_base::limits;
+use strongroom_edge::budget::{Budget, Portion};
+use strongroom_net::{Place, read_rest};
+use strongroom_node::commit::errors;
+use tokio_util::sync::WaitForCancellationFutureOwned;
+use tonic::Status;
+
+use super::{
+    bounds::{CallBounds, Class, Counted},
+    scan::{Expected, Scan},
+};
+
+/// What is held of a request. Its call also keeps this, because what was decoded from the bytes
+/// lives until the call has ended.
+pub(super) struct Received(Mutex<Held>);
+
+struct Held {
+    bytes: Portion,
+    /// The call, if it is counted only once its request is complete.
+    at_work: Option<Portion>,
+    refusal: Option<Status>,
+}
+
+impl Received {
+    /// Holds nothing yet of what counts against `budget`.
+    pub(super) fn new(budget: &Arc<Budget>) -> Arc<Self> {
+        let held = Held { bytes: budget.nothing(), at_work: None, refusal: None };
+        Arc::new(Self(Mutex::new(held)))
+    }
+
+    /// Why the request was refused, if it was. The reader of the body keeps no details of that.
+    pub(super) fn refusal(&self) -> Option<Status> {
+        self.0.lock().refusal.take()
+    }
+}
+
+/// Rules for a request, in addition to the budget of bytes.
+pub(super) enum Terms {
+    /// None.
+    Plain,
+    /// For a stream that any caller may open. Its reader has finished with a message before it asks
+    /// for more, so only an incomplete message is held. Without `Lost`, it would wait for a caller
+    /// that goes on asking after the stream lost its place.
+    Open(Lost),
+    /// For a reserved call. It counts as a call in progress once its request is complete. Until
+    /// then it gives way to others; otherwise callers that never complete a request would lock
+    /// operators out.
+    Reserved { _arriving: Place, lost: Lost, calls: Arc<Budget> },
+}
+
+type Lost = Pin<Box<WaitForCancellationFutureOwned>>;
+
+impl Terms {
+    /// The rules for `class`; takes the place of a reserved call out of `counted`.
+    pub(super) fn new(class: Class, counted: &mut Counted, bounds: &CallBounds) -> Self {
+        match class {
+            Class::Open => counted.place.as_ref().map(|place| Self::Open(Box::pin(place.ended()))),
+            Class::Reserved => counted.place.take().map(|place| Self::Reserved {
+                lost: Box::pin(place.ended()),
+                _arriving: place,
+                calls: Arc::clone(bounds.reserved_calls()),
+            }),
+            Class::Stream | Class::Ordinary => None,
+        }
+        .unwrap_or(Self::Plain)
+    }
+}
+
+/// A request's body on its way to the decoder.
+pub(super) struct RequestBody {
+    inner: tonic::body::Body,
+    /// `None` for a request of an AWS client, which is JSON or a form.
+    scan: Option<Scan>,
+    /// Bytes so far.
+    taken: usize,
+    terms: Terms,
+    received: Arc<Received>,
+}
+
+impl RequestBody {
+    /// `inner` of a request to `path`.
+    pub(super) fn new(
+        inner: tonic::body::Body,
+        path: &str,
+        terms: Terms,
+        received: Arc<Received>,
+    ) -> Self {
+        let many = path.starts_with("/grpc.reflection.");
+        let scan = || Scan::new(path, if many { Expected::Many } else { Expected::One });
+        let scan = (!path.starts_with("/aws.")).then(scan);
+        Self { inner, scan, taken: 0, terms, received }
+    }
+
+    /// Checks a frame, and counts it.
+    fn take(&mut self, frame: &Frame<Bytes>) -> Result<(), Status> {
+        let Some(data) = frame.data_ref() else { return Ok(()) };
+        self.taken += data.len();
+        let Some(scan) = &mut self.scan else { return self.take_json(data.len()) };
+        let unfinished = scan.unfinished();
+        let items = scan.feed(data)?;
+        let fits = match &self.terms {
+            Terms::Reserved { .. } if self.taken > limits::RESERVED_REQUEST_BYTES_MAX => {
+                let most = limits::RESERVED_REQUEST_BYTES_MAX;
+                let message = format!("a request to this service can have at most {most} bytes");
+                return Err(errors::invalid_message("MESSAGE_TOO_LARGE", &message));
+            }
+            Terms::Open(_) => {
+                unfinished + data.len() <= limits::STREAM_REQUEST_BYTES_HELD_MAX
+                    && self.taken <= limits::STREAM_REQUEST_BYTES_MAX
+            }
+            // The decoder collects a message in a buffer that doubles as it grows, so each byte can
+            // occupy two.
+            Terms::Plain | Terms::Reserved { .. } => {
+                let bytes = 2 * data.len() + items * limits::REQUEST_ITEM_BYTES;
+                self.received.0.lock().bytes.grow(bytes)
+            }
+        };
+        if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
+    }
+
+    fn take_json(&mut self, bytes: usize) -> Result<(), Status> {
+        if self.taken > limits::AWS_REQUEST_BYTES_MAX {
+            let most = limits::AWS_REQUEST_BYTES_MAX;
+            let message = format!("a request can have at most {most} bytes");
+            return Err(errors::invalid_message("MESSAGE_TOO_LARGE", &message));
+        }
+        let fits = self.received.0.lock().bytes.grow(bytes * limits::AWS_BYTES_PER_BYTE);
+        if fits { Ok(()) } else { Err(errors::overloaded("request bytes")) }
+    }
+
+    /// The whole body has arrived.
+    fn end(&mut self) -> Result<(), Status> {
+        if let Terms::Reserved { calls, .. } = mem::replace(&mut self.terms, Terms::Plain) {
+            let at_work = calls.take(1).ok_or_else(|| errors::overloaded("calls in flight"))?;
+            self.received.0.lock().at_work = Some(at_work);
+        }
+        Ok(())
+    }
+
+    /// Whether the place is lost, so that nothing more must be read.
+    fn is_over(&mut self, cx: &mut Context<'_>) -> Result<bool, Status> {
+        let (lost, calls) = match &mut self.terms {
+            Terms::Plain => return Ok(false),
+            Terms::Open(lost) => (lost, None),
+            Terms::Reserved { lost, calls, .. } => (lost, Some(calls)),
+        };
+        match (lost.as_mut().poll(cx).is_ready(), calls) {
+            (true, Some(calls)) => {
+                calls.refuse();
+                Err(errors::overloaded("calls in flight"))
+            }
+            (is_lost, _) => Ok(is_lost),
+        }
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let taken = match self.is_over(cx) {
+            Err(refusal) => Err(refusal),
+            Ok(true) => Ok(None),
+            Ok(false) => match ready!(Pin::new(&mut self.inner).poll_frame(cx)) {
+                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                Some(Ok(frame)) if frame.is_data() => self.take(&frame).map(|()| Some(frame)),
+                // Trailers would be taken for metadata, which was checked before.
+                Some(Ok(_)) | None => self.end().map(|()| None),
+            },
+        };
+        if let Err(refusal) = &taken {
+            self.received.0.lock().refusal = Some(refusal.clone());
+            read_rest(mem::replace(&mut self.inner, tonic::body::Body::empty()));
+        }
+        Poll::Ready(taken.transpose())
+    }
+
+    fn is_end_stream(&self) -> bool {
+        // A reader that knows this stops polling, and would never reach the end of the body.
+        matches!(self.terms, Terms::Plain) && self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.size_hint()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use http::HeaderMap;
+    use http_body_util::{BodyExt as _, Full, StreamBody};
+    use strongroom_net::Places;
+    use tokio::sync::mpsc;
+    use tokio_stream::{StreamExt as _, wrappers::ReceiverStream};
+
+    use super::*;
+
+    const SEAL: &str = "/strongroom.v1.Seal/SubmitShare";
+    const REFLECTION: &str = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
+
+    /// One message of `bytes` bytes, with its prefix.
+    fn message(bytes: u32) -> Bytes {
+        let mut message = vec![0];
+        message.extend(bytes.to_be_bytes());
+        message.resize(5 + bytes as usize, 7);
+        message.into()
+    }
+
+    fn request(message: Bytes, received: &Arc<Received>) -> RequestBody {
+        let body = tonic::body::Body::new(Full::new(message));
+        RequestBody::new(body, SEAL, Terms::Plain, Arc::clone(received))
+    }
+
+    #[tokio::test]
+    async fn bytes_are_held_until_the_call_ended_and_no_more_than_the_budget() {
+        let bounds = CallBounds::default();
+        let budget = bounds.request_bytes(Class::Reserved);
+        let half = u32::try_from(limits::RESERVED_BYTES_MAX / 4).unwrap();
+        let first = Received::new(budget);
+        let read = request(message(half), &first).collect().await.unwrap().to_bytes();
+        assert_eq!(read.len(), message(half).len());
+        assert!(first.refusal().is_none());
+        let second = Received::new(budget);
+        assert!(request(message(half), &second).collect().await.is_err(), "the first one lives");
+        assert_eq!(second.refusal().unwrap().code(), tonic::Code::ResourceExhausted);
+        drop((first, second));
+        assert!(request(message(half), &Received::new(budget)).collect().await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn trailers_are_no_metadata() {
+        let forged = HeaderMap::from_iter([(
+            http::HeaderName::from_static("strongroom-forwarded-for"),
+            http::HeaderValue::from_static("192.0.2.1"),
+        )]);
+        let frames = [Frame::data(message(3)), Frame::trailers(forged)];
+        let body = StreamBody::new(tokio_stream::iter(frames.map(Ok::<_, Status>)));
+        let received = Received::new(CallBounds::default().request_bytes(Class::Reserved));
+        let body = RequestBody::new(tonic::body::Body::new(body), SEAL, Terms::Plain, received);
+        let read = body.collect().await.unwrap();
+        assert!(read.trailers().is_none());
+        assert_eq!(read.to_bytes(), message(3));
+    }
+
+    #[tokio::test]
+    async fn a_stream_that_anyone_may_open_holds_no_bytes_and_ends_with_its_place() {
+        let bounds = CallBounds::default();
+        let budget = bounds.request_bytes(Class::Open);
+        let places = Places::new(8);
+        let open = |received: Arc<Received>| {
+            let place = places.take(None, Instant::now()).unwrap();
+            let (send, frames) = mpsc::channel::<Result<Frame<Bytes>, Status>>(8);
+            let body = tonic::body::Body::new(StreamBody::new(ReceiverStream::new(frames)));
+            let terms = Terms::Open(Box::pin(place.ended()));
+            (RequestBody::new(body, REFLECTION, terms, received), send, place)
+        };
+        let (mut body, send, place) = open(Received::new(budget));
+        for _ in 0..3 {
+            send.send(Ok(Frame::data(message(3000)))).await.unwrap();
+            assert!(body.frame().await.unwrap().is_ok());
+            assert_eq!(bounds.held().request_bytes, 0);
+        }
+        drop(place);
+        assert!(body.frame().await.is_none(), "its caller is still there");
+
+        let (mut body, send, _place) = open(Received::new(budget));
+        let begun = message(8000);
+        for (part, fits) in [(&begun[..3000], true), (&begun[3000..6000], false)] {
+            let part = Bytes::copy_from_slice(part);
+            send.send(Ok(Frame::data(part))).await.unwrap();
+            assert_eq!(body.frame().await.unwrap().is_ok(), fits);
+        }
+    }
+    #[tokio::test]
+    async fn callers_that_send_no_end_keep_no_operator_out() {
+        let bounds = CallBounds::default();
+        let reserved = |body| {
+            let mut counted = bounds.begin(Class::Reserved, None, Instant::now()).unwrap();
+            let terms = Terms::new(Class::Reserved, &mut counted, &bounds);
+            let received = Received::new(bounds.request_bytes(Class::Reserved));
+            (RequestBody::new(body, SEAL, terms, Arc::clone(&received)), received)
+        };
+        let whole = |bytes| reserved(tonic::body::Body::new(Full::new(message(bytes))));
+        let endless = || {
+            let begun = Ok::<_, Status>(Frame::data(message(4000)));
+            let frames = tokio_stream::once(begun).chain(tokio_stream::pending());
+            reserved(tonic::body::Body::new(StreamBody::new(frames)))
+        };
+        let mut waiting = Vec::new();
+        for _ in 0..limits::RESERVED_CALLS_MAX {
+            let (mut body, received) = endless();
+            body.frame().await.unwrap().unwrap();
+            waiting.push((body, received));
+        }
+        let (body, received) = whole(4000);
+        body.collect().await.unwrap();
+        assert!(waiting[0].0.frame().await.unwrap().is_err(), "the oldest gives way");
+        let held = bounds.held().calls;
+        drop(received);
+        assert_eq!(bounds.held().calls, held - 1, "it was at work until then");
+
+        let (body, received) = whole(5000);
+        assert!(body.collect().await.is_err());
+        assert_eq!(received.refusal().unwrap().code(), tonic::Code::InvalidArgument);
+    }
+}

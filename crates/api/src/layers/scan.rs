@@ -1,0 +1,343 @@
+//! Checks requests before they are decoded, byte by byte as they arrive: each must be one whole
+//! message, with no more items than its method accepts.
+//!
+//! It knows protobuf's wire format well enough to find the end of each field. It also knows the
+//! prefix of a gRPC message: one byte that says whether it is compressed, then four bytes of
+//! length, big endian. It does not look inside values, except for messages that [`shapes`] names.
+
+use strongroom_base::limits;
+use strongroom_node::commit::errors;
+use tonic::Status;
+
+use super::shapes::{self, FIELDS_MAX, Field, Shape};
+
+/// Length of a message's prefix.
+const PREFIX_BYTES: u8 = 5;
+
+/// How many messages may come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expected {
+    /// One message.
+    One,
+    /// Any number of them.
+    Many,
+}
+
+/// Follows the bytes of one request.
+#[derive(Debug)]
+pub(super) struct Scan {
+    expected: Expected,
+    shape: Option<&'static Shape>,
+    place: Place,
+    /// Complete messages so far.
+    whole: usize,
+    /// Bytes received of the present message, without its prefix.
+    at: usize,
+    /// The present message and the incomplete messages within it, outermost first.
+    open: Vec<Open>,
+}
+
+/// What the next byte belongs to.
+#[derive(Debug)]
+enum Place {
+    Prefix {
+        read: u8,
+        length: u32,
+    },
+    Tag(Varint),
+    /// In a number that is a field's value.
+    Number(Varint),
+    /// In the length of this field.
+    Length(u64, Varint),
+    /// In a value that has so many bytes left.
+    Value(usize),
+    /// In a message that the decoder refuses because of its prefix.
+    Refused,
+}
+
+#[derive(Debug)]
+struct Open {
+    shape: &'static Shape,
+    /// Where it ends, as [`Scan::at`] counts.
+    end: usize,
+    /// Items of each of the shape's fields so far.
+    counts: [usize; FIELDS_MAX],
+}
+
+/// An incomplete number.
+#[derive(Debug, Default)]
+struct Varint {
+    value: u64,
+    shift: u32,
+}
+
+impl Varint {
+    /// The number, if `byte` was its last.
+    fn push(&mut self, byte: u8) -> Result<Option<u64>, Status> {
+        if self.shift == 63 && byte > 1 {
+            return Err(malformed());
+        }
+        self.value |= u64::from(byte & 0x7f) << self.shift;
+        self.shift += 7;
+        Ok((byte < 0x80).then_some(self.value))
+    }
+}
+
+fn malformed() -> Status {
+    errors::invalid_message("MALFORMED_MESSAGE", "the request must be exactly one complete message")
+}
+
+const PREFIX: Place = Place::Prefix { read: 0, length: 0 };
+
+impl Scan {
+    /// Of a request to `path`.
+    pub(super) fn new(path: &str, expected: Expected) -> Self {
+        let shape = shapes::of(path);
+        Self { expected, shape, place: PREFIX, whole: 0, at: 0, open: Vec::new() }
+    }
+
+    /// Bytes of an incomplete message, without its prefix.
+    pub(super) fn unfinished(&self) -> usize {
+        self.at
+    }
+
+    /// Checks the next bytes; returns how many items of repeated fields begin there.
+    ///
+    /// # Errors
+    ///
+    /// The refusal: too many items, a second message, or bytes that are no message.
+    pub(super) fn feed(&mut self, mut data: &[u8]) -> Result<usize, Status> {
+        let mut items = 0;
+        while let Some((&byte, rest)) = data.split_first() {
+            if let Place::Value(left) = &mut self.place {
+                let skipped = data.len().min(*left);
+                *left -= skipped;
+                let over = *left == 0;
+                self.at += skipped;
+                data = &data[skipped..];
+                if over {
+                    self.field_ended();
+                }
+                continue;
+            }
+            data = rest;
+            match &mut self.place {
+                Place::Prefix { read, length } => {
+                    if *read == 0 && self.whole > 0 && self.expected == Expected::One {
+                        return Err(malformed());
+                    }
+                    // No service takes compressed messages.
+                    let compressed = *read == 0 && byte != 0;
+                    *length = (*length << 8) | u32::from(byte);
+                    *read += 1;
+                    if compressed {
+                        self.place = Place::Refused;
+                    } else if *read == PREFIX_BYTES {
+                        let length = *length as usize;
+                        self.begin(length);
+                    }
+                    continue;
+                }
+                Place::Refused => return Ok(items),
+                Place::Tag(_) | Place::Number(_) | Place::Length(..) | Place::Value(_) => {}
+            }
+            items += self.number(byte)?;
+        }
+        Ok(items)
+    }
+
+    /// A byte of a tag, a length, or a number.
+    fn number(&mut self, byte: u8) -> Result<usize, Status> {
+        // A tag, length or number must not cross the end of its message.
+        if self.room() == 0 {
+            return Err(malformed());
+        }
+        self.at += 1;
+        match &mut self.place {
+            Place::Tag(tag) => {
+                let Some(tag) = tag.push(byte)? else { return Ok(0) };
+                let (field, wire_type) = (tag >> 3, tag & 7);
+                self.place = match wire_type {
+                    0 => Place::Number(Varint::default()),
+                    1 if self.room() >= 8 => Place::Value(8),
+                    2 => Place::Length(field, Varint::default()),
+                    5 if self.room() >= 4 => Place::Value(4),
+                    // Groups, which proto3 doesn't have, and unknown wire types.
+                    _ => return Err(malformed()),
+                };
+            }
+            Place::Number(number) => {
+                if number.push(byte)?.is_some() {
+                    self.field_ended();
+                }
+            }
+            Place::Length(field, length) => {
+                let field = *field;
+                let Some(length) = length.push(byte)? else { return Ok(0) };
+                let length = usize::try_from(length).map_err(|_| malformed())?;
+                if length > self.room() {
+                    return Err(malformed());
+                }
+                return self.value(field, length);
+            }
+            Place::Prefix { .. } | Place::Value(_) | Place::Refused => {}
+        }
+        Ok(0)
+    }
+
+    /// Bytes left in the innermost message.
+    fn room(&self) -> usize {
+        self.open.last().map_or(0, |open| open.end - self.at)
+    }
+
+    /// A message of `length` begins.
+    fn begin(&mut self, length: usize) {
+        self.at = 0;
+        match self.shape {
+            // The decoder refuses it because of its size.
+            _ if length > limits::CLIENT_MESSAGE_BYTES_MAX => self.place = Place::Refused,
+            Some(shape) => {
+                self.open.push(Open { shape, end: length, counts: [0; FIELDS_MAX] });
+                self.field_ended();
+            }
+            None if length == 0 => self.message_ended(),
+            None => self.place = Place::Value(length),
+        }
+    }
+
+    /// A value of `length` begins, the next one of `field`.
+    fn value(&mut self, field: u64, length: usize) -> Result<usize, Status> {
+        let end = self.at + length;
+        let Some(open) = self.open.last_mut() else { return Err(malformed()) };
+        let fields: &'static [Field] = &open.shape.fields;
+        let Some(index) = fields.iter().position(|known| known.number == field) else {
+            self.skip(length);
+            return Ok(0);
+        };
+        let field = &fields[index];
+        open.counts[index] += 1;
+        if open.counts[index] > field.most {
+            return Err(errors::invalid_argument(&field.name, "holds too many items"));
+        }
+        if field.inner.fields.is_empty() {
+            self.skip(length);
+        } else {
+            self.open.push(Open { shape: &field.inner, end, counts: [0; FIELDS_MAX] });
+            self.field_ended();
+        }
+        Ok(1)
+    }
+
+    fn skip(&mut self, length: usize) {
+        if length == 0 {
+            self.field_ended();
+        } else {
+            self.place = Place::Value(length);
+        }
+    }
+
+    /// A field has ended. Another one follows, or the end of one or more messages.
+    fn field_ended(&mut self) {
+        while self.open.last().is_some_and(|open| open.end == self.at) {
+            self.open.pop();
+        }
+        if self.open.is_empty() {
+            self.message_ended();
+        } else {
+            self.place = Place::Tag(Varint::default());
+        }
+    }
+
+    fn message_ended(&mut self) {
+        self.whole += 1;
+        self.at = 0;
+        self.place = PREFIX;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+    use prost::Message;
+    use strongroom_wire::v1::{DecryptBatchRequest, DecryptRequest, GenerateRandomRequest};
+
+    use super::*;
+
+    const BATCH: &str = "/strongroom.v1.Crypto/DecryptBatch";
+    const RANDOM: &str = "/strongroom.v1.Crypto/GenerateRandom";
+
+    fn framed(body: &[u8]) -> Vec<u8> {
+        let mut bytes = vec![0];
+        bytes.extend(u32::try_from(body.len()).unwrap().to_be_bytes());
+        bytes.extend(body);
+        bytes
+    }
+
+    /// Feeds `bytes` in parts of a few bytes.
+    fn scan(path: &str, bytes: &[u8]) -> Result<usize, Status> {
+        let mut scan = Scan::new(path, Expected::One);
+        bytes.chunks(7).map(|part| scan.feed(part)).sum()
+    }
+
+    fn batch(items: usize, pairs: usize) -> Vec<u8> {
+        let pairs = (0..pairs).map(|number| (number.to_string(), String::new()));
+        let item = DecryptRequest { encryption_context: pairs.collect(), ..Default::default() };
+        framed(&DecryptBatchRequest { items: vec![item; items] }.encode_to_vec())
+    }
+
+    #[test]
+    fn empty_items_are_refused_before_they_are_decoded() {
+        let mut scan = Scan::new(BATCH, Expected::One);
+        let million = framed(&[0x0a, 0].repeat(1_000_000));
+        assert_eq!(scan.feed(&million).unwrap_err().code(), tonic::Code::InvalidArgument);
+        assert_eq!(scan.at, 2 * (limits::BATCH_ITEMS_MAX + 2), "no more was looked at");
+    }
+
+    #[test]
+    fn one_more_than_is_allowed_is_left_to_the_service_and_two_are_not() {
+        let (items, pairs) = (limits::BATCH_ITEMS_MAX, limits::CONTEXT_PAIRS_MAX);
+        assert_eq!(scan(BATCH, &batch(items + 1, 0)).unwrap(), items + 1);
+        assert_eq!(scan(BATCH, &batch(2, pairs + 1)).unwrap(), 2 * (pairs + 2));
+        assert!(scan(BATCH, &batch(items + 2, 0)).is_err());
+        assert!(scan(BATCH, &batch(2, pairs + 2)).is_err());
+    }
+
+    #[test]
+    fn a_second_message_is_refused_where_one_is_expected() {
+        let one = framed(&GenerateRandomRequest { number_of_bytes: 8 }.encode_to_vec());
+        let two = [one.as_slice(), &one].concat();
+        assert!(scan(RANDOM, &one).is_ok());
+        assert!(scan(RANDOM, &two).is_err());
+        let mut many = Scan::new(RANDOM, Expected::Many);
+        assert!(many.feed(&two).is_ok());
+        assert_eq!(many.unfinished(), 0);
+        many.feed(&one[..6]).unwrap();
+        assert_eq!(many.unfinished(), 1);
+    }
+
+    proptest! {
+        /// Everything that the decoder accepts is counted correctly, and no input causes a panic.
+        #[test]
+        fn what_can_be_decoded_is_counted_as_it_is(
+            (items, pairs) in (0_usize..5, 0_usize..5),
+            edits in vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
+        ) {
+            let mut bytes = batch(items, pairs);
+            for (at, byte) in edits {
+                let at = at.index(bytes.len());
+                bytes[at] = byte;
+            }
+            let counted = scan(BATCH, &bytes);
+            let length = u32::from_be_bytes(bytes[1..5].try_into().unwrap()) as usize;
+            let whole = bytes[0] == 0 && length == bytes.len() - 5;
+            // The decoder accepts groups and skips them. The scan refuses them.
+            if let (true, Ok(counted), Ok(decoded)) =
+                (whole, counted, DecryptBatchRequest::decode(&bytes[5..]))
+            {
+                let pairs = decoded.items.iter().map(|item| item.encryption_context.len());
+                // Pairs with the same key become one when decoded.
+                prop_assert!(counted >= decoded.items.len() + pairs.sum::<usize>());
+            }
+        }
+    }
+}

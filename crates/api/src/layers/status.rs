@@ -1,0 +1,44 @@
+//! Translates statuses that the transport library creates into the product's own.
+//!
+//! | from the library | becomes |
+//! |---|---|
+//! | `OUT_OF_RANGE`: the message is larger than the bound | `INVALID_ARGUMENT`, `MESSAGE_TOO_LARGE` |
+//! | `INTERNAL`: the message can't be decoded | `INVALID_ARGUMENT`, `MALFORMED_MESSAGE` |
+//! | `CANCELLED`: its own timeout | `DEADLINE_EXCEEDED`, `DEADLINE_EXCEEDED` |
+//! | `UNIMPLEMENTED`: no such method or compression | the same code, `UNIMPLEMENTED` |
+//!
+//! The product's own statuses are recognised by their details, which the library's never have.
+
+use http::{HeaderMap, Response};
+use tonic::{Code, Status, body::Body};
+
+use strongroom_node::commit::errors;
+
+/// Translates the status of `response`, if its headers have one; returns its code (`Ok` if the
+/// status comes only after the body).
+pub(super) fn translate(response: &mut Response<Body>) -> Code {
+    let headers = response.headers();
+    let Some(code) = code_of(headers) else { return Code::Ok };
+    if code == Code::Ok || headers.contains_key("grpc-status-details-bin") {
+        return code;
+    }
+    let replacement = match code {
+        Code::OutOfRange => errors::invalid_message("MESSAGE_TOO_LARGE", &message_of(headers)),
+        Code::Internal => errors::invalid_message("MALFORMED_MESSAGE", &message_of(headers)),
+        Code::Cancelled | Code::DeadlineExceeded => errors::deadline_exceeded(),
+        Code::Unimplemented => errors::unimplemented(&message_of(headers)),
+        _ => return code,
+    };
+    let code = replacement.code();
+    *response = replacement.into_http();
+    code
+}
+
+fn code_of(headers: &HeaderMap) -> Option<Code> {
+    headers.get("grpc-status").map(|value| Code::from_bytes(value.as_bytes()))
+}
+
+/// The library's message, which contains sizes and field names but no content.
+fn message_of(headers: &HeaderMap) -> String {
+    Status::from_header_map(headers).map(|status| status.message().to_owned()).unwrap_or_default()
+}

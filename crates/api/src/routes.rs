@@ -1,0 +1,123 @@
+//! Finds the service of a call.
+
+use std::{
+    convert::Infallible,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use futures::future::{BoxFuture, Either};
+use http::{Request, Response};
+use strongroom_base::limits;
+use strongroom_node::core::Core;
+use strongroom_wire::{
+    FILE_DESCRIPTOR_SET,
+    v1::{
+        access_server::AccessServer, audit_server::AuditServer, backup_server::BackupServer,
+        certificates_server::CertificatesServer, cluster_server::ClusterServer,
+        crypto_server::CryptoServer, keys_server::KeysServer, objects_server::ObjectsServer,
+        policies_server::PoliciesServer, seal_server::SealServer,
+    },
+};
+use tonic::{body::Body, service::Routes};
+use tonic_health::pb::health_server::{Health, HealthServer};
+use tower::Service;
+
+use crate::services::{
+    AccessService, AuditService, BackupService, CertificatesService, ClusterService, CryptoService,
+    KeysService, ObjectsService, PoliciesService, SealService,
+};
+
+/// Beginning of the path of each use of a key.
+const USES: &str = "/strongroom.v1.Crypto/";
+/// Largest message of the services that accept no data.
+const SMALL_MESSAGE_BYTES_MAX: usize = 64 * 1024;
+/// Largest message of the services `Keys`, `Objects` and `Policies`: the longest description and tags of a key take
+/// 90 KiB, the longest policy with its white space 128 KiB.
+const KEYS_MESSAGE_BYTES_MAX: usize = 256 * 1024;
+
+type Uses = CryptoServer<CryptoService>;
+
+/// The public services. Nearly all calls are uses of keys, so these skip the library's router, which
+/// wraps each request and answer several times.
+#[derive(Clone)]
+pub struct PublicRoutes {
+    uses: Uses,
+    others: Routes,
+}
+
+impl PublicRoutes {
+    /// The services of `core`, with reflection and this health service.
+    pub fn new(core: &Arc<Core>, health_service: HealthServer<impl Health>) -> Self {
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1()
+            .expect("the descriptors were made by our own build");
+        let small = SMALL_MESSAGE_BYTES_MAX;
+        let uses = CryptoServer::new(CryptoService::new(Arc::clone(core)))
+            .max_decoding_message_size(limits::CLIENT_MESSAGE_BYTES_MAX);
+        let others = Routes::new(health_service)
+            .add_service(reflection)
+            .add_service(
+                KeysServer::new(KeysService::new(Arc::clone(core)))
+                    .max_decoding_message_size(KEYS_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                AccessServer::new(AccessService::new(Arc::clone(core)))
+                    .max_decoding_message_size(small),
+            )
+            .add_service(
+                PoliciesServer::new(PoliciesService::new(Arc::clone(core)))
+                    .max_decoding_message_size(KEYS_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                ObjectsServer::new(ObjectsService(Arc::clone(core)))
+                    .max_decoding_message_size(KEYS_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                SealServer::new(SealService::new(Arc::clone(core)))
+                    .max_decoding_message_size(small),
+            )
+            .add_service(
+                ClusterServer::new(ClusterService::new(Arc::clone(core)))
+                    .max_decoding_message_size(small),
+            )
+            .add_service(
+                BackupServer::new(BackupService::new(Arc::clone(core)))
+                    .max_decoding_message_size(limits::CLIENT_MESSAGE_BYTES_MAX),
+            )
+            .add_service(
+                CertificatesServer::new(CertificatesService::new(Arc::clone(core)))
+                    .max_decoding_message_size(small),
+            )
+            .add_service(
+                AuditServer::new(AuditService::new(Arc::clone(core)))
+                    .max_decoding_message_size(small),
+            )
+            .prepare();
+        Self { uses, others }
+    }
+}
+
+impl Service<Request<Body>> for PublicRoutes {
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<
+        BoxFuture<'static, Result<Response<Body>, Infallible>>,
+        <Routes as Service<Request<Body>>>::Future,
+    >;
+
+    /// Both are always ready.
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if request.uri().path().starts_with(USES) {
+            Either::Left(self.uses.call(request))
+        } else {
+            Either::Right(self.others.call(request))
+        }
+    }
+}

@@ -1,0 +1,359 @@
+//! Service `strongroom.v1.Access`: the fixed roles, and credentials.
+
+mod web_identity;
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::{TokenId, limits};
+use strongroom_model::{
+    self as model, AccessKeyView, AssumeRole, CreateToken, GetSessionToken, NewSession,
+    PrincipalReference, RevokeToken, RowTable, SessionName, TokenView,
+};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    seal::emergency,
+};
+use strongroom_oidc::KeyCache;
+use strongroom_wire::v1::{self, access_server::Access};
+use tonic::{Request, Response, Status};
+
+use super::{
+    convert::{number, page, page_of_ids},
+    markers::Listing,
+};
+
+/// Service `strongroom.v1.Access`.
+#[derive(Clone)]
+pub(crate) struct AccessService {
+    core: Arc<Core>,
+    /// Keys of identity providers.
+    keys: Arc<KeyCache>,
+}
+
+impl AccessService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core, keys: Arc::default() }
+    }
+
+    /// The caller of a change of access keys and sessions, once every member knows them.
+    fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = Caller::of(request)?;
+        versions::require_sessions(&self.core.replica)?;
+        Ok(caller)
+    }
+}
+
+fn metadata(view: &TokenView) -> v1::TokenMetadata {
+    v1::TokenMetadata {
+        token_id: view.id.to_string(),
+        principal_id: view.principal.to_string(),
+        principal_name: view.principal_name.clone(),
+        role: role_number(view.role),
+        created_ms: view.created.0,
+        expires_ms: view.expires.map_or(0, |expires| expires.0),
+        valid: view.valid,
+    }
+}
+
+fn role_number(role: model::Role) -> i32 {
+    i32::try_from(role.number()).unwrap_or_default()
+}
+
+/// Older programs can't read rows with the role `policy`.
+fn require_known(core: &Core, role: u32) -> Result<(), Status> {
+    if role == model::Role::Policy.number() {
+        versions::require_policies(&core.replica)
+    } else {
+        Ok(())
+    }
+}
+
+fn refused(refusal: model::Refusal) -> Status {
+    errors::refused(&refusal)
+}
+
+fn session_name(text: &str) -> Result<SessionName, Status> {
+    SessionName::new("session_name", text).map_err(refused)
+}
+
+/// A new session, for its caller.
+fn begun(session: NewSession) -> v1::AssumeRoleResponse {
+    let record = session.key.session.as_deref().unwrap_or_default();
+    v1::AssumeRoleResponse {
+        token: session.key.expose_text().expose().to_owned(),
+        access_key_id: session.key.id.to_string(),
+        secret_access_key: session.key.secret.expose().to_owned(),
+        session_token: data_encoding::BASE64URL_NOPAD.encode(record),
+        expires_ms: session.expires.0,
+        arn: session.arn,
+    }
+}
+
+fn principal(text: &str) -> Result<PrincipalReference, Status> {
+    PrincipalReference::parse("principal", text).map_err(refused)
+}
+
+fn token_id(field: &'static str, text: &str) -> Result<TokenId, Status> {
+    text.parse().map_err(|_| errors::invalid_argument(field, "must be the UUID of a token"))
+}
+
+#[tonic::async_trait]
+impl Access for AccessService {
+    async fn create_token(
+        &self,
+        request: Request<v1::CreateTokenRequest>,
+    ) -> Result<Response<v1::CreateTokenResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let asked =
+            CreateToken::new(&request.principal_name, number(request.role), request.ttl_seconds)
+                .map_err(refused)?;
+        require_known(&self.core, number(request.role))?;
+        let created = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_token(basis, by, &asked, entropy)
+        })
+        .await?;
+        Ok(Response::new(v1::CreateTokenResponse {
+            token: created.token.expose_text().expose().to_owned(),
+            metadata: Some(metadata(&created.view)),
+        }))
+    }
+
+    async fn list_tokens(
+        &self,
+        request: Request<v1::ListTokensRequest>,
+    ) -> Result<Response<v1::ListTokensResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let limit = page(request.limit, limits::KEYS_PAGE_DEFAULT, limits::TOKENS_PAGE_MAX)?;
+        let listing = Listing::new(Operation::ListTokens, &());
+        let after = listing.position(&self.core, &request.marker)?;
+        let (tokens, next) = look(&self.core, &caller, Operation::ListTokens, None, |basis, by| {
+            let table = RowTable::TokenIds;
+            let mut ids = page_of_ids(&self.core, table, after.as_deref(), limit + 1)?;
+            let next = (ids.len() > limit).then(|| ids[limit - 1].clone());
+            ids.truncate(limit);
+            let mut tokens = Vec::with_capacity(ids.len());
+            if let Err(refusal) = model::allows(basis, by, Operation::ListTokens, None)? {
+                return Ok(Err(refusal));
+            }
+            for id in ids.iter().filter_map(|id| TokenId::from_slice(id).ok()) {
+                match model::view_token(basis, by, id)? {
+                    Ok(Some(view)) => tokens.push(metadata(&view)),
+                    Ok(None) => {}
+                    Err(refusal) => return Ok(Err(refusal)),
+                }
+            }
+            Ok(Ok((tokens, next)))
+        })
+        .await?;
+        let next_marker = listing.next(&self.core, next.as_deref())?;
+        Ok(Response::new(v1::ListTokensResponse { tokens, next_marker }))
+    }
+
+    async fn renew_token(
+        &self,
+        request: Request<v1::RenewTokenRequest>,
+    ) -> Result<Response<v1::RenewTokenResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        versions::require_approvals(&self.core.replica)?;
+        let new = emergency::new_token(request.into_inner().new_token)?;
+        let view = commit(&self.core, &caller, Effect::Change, |basis, by, entropy| {
+            model::renew_token(basis, by, &new, entropy)
+        })
+        .await?;
+        Ok(Response::new(v1::RenewTokenResponse { metadata: Some(metadata(&view)) }))
+    }
+
+    async fn revoke_token(
+        &self,
+        request: Request<v1::RevokeTokenRequest>,
+    ) -> Result<Response<v1::RevokeTokenResponse>, Status> {
+        use v1::revoke_token_request::Target;
+        let caller = Caller::of(&request)?;
+        let asked = match request.into_inner().target {
+            Some(Target::TokenId(id)) => RevokeToken::One(token_id("token_id", &id)?),
+            Some(Target::Role(role)) => {
+                RevokeToken::Role(model::role_field(number(role)).map_err(refused)?)
+            }
+            None => return Err(errors::invalid_argument("target", "is required")),
+        };
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::revoke_token(basis, by, asked)
+        })
+        .await?;
+        Ok(Response::new(v1::RevokeTokenResponse {}))
+    }
+
+    async fn attach_role(
+        &self,
+        request: Request<v1::AttachRoleRequest>,
+    ) -> Result<Response<v1::AttachRoleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let principal = principal(&request.principal)?;
+        let role = model::role_field(number(request.role)).map_err(refused)?;
+        require_known(&self.core, role.number())?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::attach_role(basis, by, &principal, role)
+        })
+        .await?;
+        Ok(Response::new(v1::AttachRoleResponse {}))
+    }
+
+    async fn detach_role(
+        &self,
+        request: Request<v1::DetachRoleRequest>,
+    ) -> Result<Response<v1::DetachRoleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let principal = principal(&request.principal)?;
+        let role = model::role_field(number(request.role)).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::detach_role(basis, by, &principal, role)
+        })
+        .await?;
+        Ok(Response::new(v1::DetachRoleResponse {}))
+    }
+
+    async fn who_am_i(
+        &self,
+        request: Request<v1::WhoAmIRequest>,
+    ) -> Result<Response<v1::WhoAmIResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let response = look(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
+            Ok(Ok(v1::WhoAmIResponse {
+                principal_id: by.principal_id().to_string(),
+                principal_name: by.principal.name.clone(),
+                role: role_number(by.role),
+                token_id: by.token().map_or(String::new(), |(_, id)| id.to_string()),
+                expires_ms: by.expires.map_or(0, |expires| expires.0),
+                arn: by.arn(basis.cluster),
+                session_name: by.session().map_or(String::new(), |session| session.name.clone()),
+                access_key_id: by.access_key().map_or(String::new(), |id| id.to_string()),
+            }))
+        })
+        .await?;
+        Ok(Response::new(response))
+    }
+
+    async fn create_access_key(
+        &self,
+        request: Request<v1::CreateAccessKeyRequest>,
+    ) -> Result<Response<v1::CreateAccessKeyResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let user = principal(&request.into_inner().principal)?;
+        let key = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_access_key(basis, by, &user, entropy)
+        })
+        .await?;
+        Ok(Response::new(v1::CreateAccessKeyResponse {
+            access_key_id: key.id.to_string(),
+            secret_access_key: key.secret.expose().to_owned(),
+            token: key.expose_text().expose().to_owned(),
+        }))
+    }
+
+    async fn list_access_keys(
+        &self,
+        request: Request<v1::ListAccessKeysRequest>,
+    ) -> Result<Response<v1::ListAccessKeysResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let user = principal(&request.into_inner().principal)?;
+        let keys = look(&self.core, &caller, Operation::ListAccessKeys, None, |basis, by| {
+            model::list_access_keys(basis, by, &user)
+        })
+        .await?;
+        let metadata = |view: AccessKeyView| v1::AccessKeyMetadata {
+            access_key_id: view.id.to_string(),
+            active: view.active,
+            created_ms: view.created.0,
+            last_used_ms: view.last_used.map_or(0, |used| used.0),
+        };
+        let access_keys = keys.into_iter().map(metadata).collect();
+        Ok(Response::new(v1::ListAccessKeysResponse { access_keys }))
+    }
+
+    async fn update_access_key(
+        &self,
+        request: Request<v1::UpdateAccessKeyRequest>,
+    ) -> Result<Response<v1::UpdateAccessKeyResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let v1::UpdateAccessKeyRequest { access_key_id, active } = request.into_inner();
+        let id = model::access_key_field("access_key_id", &access_key_id).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_access_key_active(basis, by, id, active)
+        })
+        .await?;
+        Ok(Response::new(v1::UpdateAccessKeyResponse {}))
+    }
+
+    async fn delete_access_key(
+        &self,
+        request: Request<v1::DeleteAccessKeyRequest>,
+    ) -> Result<Response<v1::DeleteAccessKeyResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let id = model::access_key_field("access_key_id", &request.into_inner().access_key_id)
+            .map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_access_key(basis, by, id)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteAccessKeyResponse {}))
+    }
+
+    async fn assume_role(
+        &self,
+        request: Request<v1::AssumeRoleRequest>,
+    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let name = session_name(&request.session_name)?;
+        let asked = AssumeRole::new(
+            &request.role,
+            name,
+            request.duration_seconds,
+            request.external_id,
+            request.policy,
+        )
+        .map_err(refused)?;
+        // The session lasts from the present on.
+        let session = commit(&self.core, &caller, Effect::Schedule, |basis, by, entropy| {
+            model::assume_role(basis, by, &asked, entropy)
+        })
+        .await?;
+        Ok(Response::new(begun(session)))
+    }
+
+    async fn assume_role_with_web_identity(
+        &self,
+        request: Request<v1::AssumeRoleWithWebIdentityRequest>,
+    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let session = web_identity::assume_role(&self.core, &self.keys, caller, request).await?;
+        Ok(Response::new(begun(session)))
+    }
+
+    async fn get_session_token(
+        &self,
+        request: Request<v1::GetSessionTokenRequest>,
+    ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let asked = GetSessionToken::new(request.into_inner().duration_seconds).map_err(refused)?;
+        let session = commit(&self.core, &caller, Effect::Schedule, |basis, by, entropy| {
+            model::get_session_token(basis, by, asked, entropy)
+        })
+        .await?;
+        Ok(Response::new(begun(session)))
+    }
+}

@@ -1,0 +1,128 @@
+//! `AssumeRoleWithWebIdentity`: tokens of identity providers.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use strongroom_audit::Operation;
+use strongroom_model::{
+    self as model, AssumeRole, IdentityProvider, NewSession, Refusal, WebIdentity,
+};
+use strongroom_node::{
+    cluster::clock,
+    commit::{
+        attempt::{Effect, commit},
+        caller::{Caller, Credentials},
+        errors, own_acts,
+    },
+    core::Core,
+};
+use strongroom_oidc::{Expected, KeyCache, KeySet, Source, TokenError, issuer_of};
+use strongroom_wire::v1;
+use tonic::{Code, Status};
+
+use super::{refused, session_name};
+
+/// An unknown provider may have been created on another node just now.
+const LAG: Duration = Duration::from_secs(2);
+
+fn invalid(message: &str) -> Status {
+    errors::invalid_message("INVALID_IDENTITY_TOKEN", message)
+}
+
+/// Begins a session for the holder of a token.
+pub(super) async fn assume_role(
+    core: &Core,
+    keys: &KeyCache,
+    caller: Caller,
+    request: v1::AssumeRoleWithWebIdentityRequest,
+) -> Result<NewSession, Status> {
+    let asked = AssumeRole::new(
+        &request.role,
+        session_name(&request.session_name)?,
+        request.duration_seconds,
+        String::new(),
+        request.policy,
+    )
+    .map_err(refused)?;
+    let token = request.web_identity_token.trim();
+    if token.is_empty() {
+        return Err(errors::invalid_argument("web_identity_token", "is required"));
+    }
+    let issuer = issuer_of(token).ok_or_else(|| invalid(&TokenError::Malformed.to_string()))?;
+    let unknown = || invalid("the cluster does not know the identity provider of the token");
+    let name = model::provider_name("iss", &issuer).map_err(|_| unknown())?;
+    let settings = provider(core, &caller, &name).await?.ok_or_else(unknown)?;
+    let identity = verify(keys, &caller, token, &settings).await?;
+    let identity = Arc::new(WebIdentity {
+        provider: name,
+        settings,
+        subject: identity.subject,
+        claims: identity.claims,
+        role: model::role_reference("role", &request.role).map_err(refused)?,
+    });
+    let caller = caller.with(Credentials::WebIdentity(identity));
+    let begun = commit(core, &caller, Effect::Schedule, |basis, by, entropy| {
+        model::assume_role(basis, by, &asked, entropy)
+    });
+    begun.await.map_err(|status| match status.code() {
+        // Whether the role exists does not matter to those who can't assume it.
+        Code::Unauthenticated | Code::PermissionDenied => refused(Refusal::NotAuthorised {
+            operation: Operation::AssumeRoleWithWebIdentity,
+            message: "not authorized to perform sts:AssumeRoleWithWebIdentity".into(),
+        }),
+        _ => status,
+    })
+}
+
+/// The settings of a provider, as this node knows them.
+async fn provider(
+    core: &Core,
+    caller: &Caller,
+    name: &str,
+) -> Result<Option<IdentityProvider>, Status> {
+    let find = || {
+        let secrets =
+            core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        let found =
+            own_acts::decide_on(core, &secrets, |basis| model::find_identity_provider(basis, name));
+        found.map_err(|error| errors::internal(&error))
+    };
+    if let Some(found) = find()? {
+        return Ok(Some(found));
+    }
+    let until = caller.deadline().0.min(Instant::now() + LAG);
+    core.replica.reads.wait(until).await.map_err(|_| errors::no_quorum())?;
+    find()
+}
+
+/// Verifies a token with the keys of its provider.
+async fn verify(
+    keys: &KeyCache,
+    caller: &Caller,
+    token: &str,
+    provider: &IdentityProvider,
+) -> Result<strongroom_oidc::Identity, Status> {
+    let expected = Expected {
+        issuer: &provider.issuer,
+        audiences: &provider.audiences,
+        now: clock::wall_now(),
+    };
+    let verified = if provider.keys.is_empty() {
+        let source = Source { issuer: &provider.issuer, ca: &provider.ca };
+        let asked = keys.verify(source, token, &expected, Instant::now());
+        let answer = tokio::time::timeout_at(caller.deadline().0.into(), asked).await;
+        answer.map_err(|_| errors::deadline_exceeded())?.map_err(|error| unavailable(&error))?
+    } else {
+        let keys = KeySet::parse(provider.keys.as_bytes());
+        keys.map_err(|error| errors::internal(&error))?.verify(token, &expected)
+    };
+    verified.map_err(|error| invalid(&error.to_string()))
+}
+
+fn unavailable(error: &strongroom_oidc::FetchError) -> Status {
+    tracing::warn!(error = error as &dyn std::error::Error, "no keys of an identity provider");
+    let message = format!("the keys of the identity provider are not available: {error}");
+    errors::unavailable("IDENTITY_PROVIDER_UNAVAILABLE", message)
+}

@@ -1,0 +1,249 @@
+//! Service `strongroom.v1.Audit`: reads of the audit log.
+
+mod event;
+mod proof;
+mod search;
+
+use std::{
+    sync::{Arc, Mutex, PoisonError},
+    time::{Duration, Instant},
+};
+
+use strongroom_audit::Operation;
+use strongroom_base::{AuditSequence, limits};
+use strongroom_model as model;
+use strongroom_node::{
+    commit::{
+        attempt::{look, search_turn},
+        caller::Caller,
+        errors,
+        turns::Patience,
+    },
+    core::Core,
+    monitoring::metrics::Bound,
+    seal::lifecycle::Phase,
+};
+use strongroom_state::Order;
+use strongroom_wire::v1::{self, audit_server::Audit};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use self::search::{Filter, Search};
+use super::{convert::page, usage::audited};
+
+/// A tail without new events is authorised again this often.
+const TAIL_IDLE: Duration = Duration::from_secs(5);
+/// One page of a tail takes at most this long.
+const TAIL_PAGE: Duration = Duration::from_secs(10);
+/// Pages that wait for a slow reader of a tail, and one place for its end.
+const TAIL_PAGES: usize = 2;
+/// A tail whose reader takes nothing for this long ends.
+const TAIL_STALL: Duration = Duration::from_secs(30);
+/// Events of one page of a tail.
+const TAIL_EVENTS: usize = 200;
+
+/// Service `strongroom.v1.Audit`.
+#[derive(Clone)]
+pub(crate) struct AuditService {
+    core: Arc<Core>,
+    tails: Arc<Semaphore>,
+}
+
+impl AuditService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core, tails: Arc::new(Semaphore::new(limits::TAILS_MAX)) }
+    }
+}
+
+/// A page of events, and where the next one begins.
+struct Page {
+    events: Vec<v1::Event>,
+    next: Option<AuditSequence>,
+    /// Size of the audit log that was searched.
+    size: AuditSequence,
+}
+
+async fn find(
+    core: &Arc<Core>,
+    caller: &Caller,
+    operation: Operation,
+    filter: &Arc<Filter>,
+    search: Search,
+) -> Result<Page, Status> {
+    audited(core, caller).await?;
+    let turn = search_turn(core, caller).await?;
+    // First check the caller's rights and resolve the names in the filter. Then read the leaves,
+    // which are many, on a separate thread.
+    let (found, generation) = look(core, caller, operation, None, |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, operation, None)? {
+            return Ok(Err(refusal));
+        }
+        let Some(secrets) = core.seal.lifecycle.secrets() else {
+            return Ok(Err(model::Refusal::Unauthenticated));
+        };
+        search::Resolved::new(basis, filter).map(|found| Ok((found, secrets.generation)))
+    })
+    .await?;
+    let (searching, filter) = (Arc::clone(core), Arc::clone(filter));
+    let deadline = caller.deadline().0;
+    let page = turn
+        .begin(move || {
+            let patience = Patience::new(&searching.seal.lifecycle, generation, deadline);
+            search::run(&searching, &found, &filter, search, &patience)
+        })
+        .await
+        .map_err(|_| errors::fault("a search of the audit log failed unexpectedly"))?
+        // Errors of the search are faults of this node; the caller learns only that there was one.
+        .map_err(|error| errors::internal(&error))?;
+    if !core.seal.lifecycle.may_release(generation) {
+        return Err(errors::sealed(core.seal.lifecycle.phase().name()));
+    }
+    Ok(page)
+}
+
+#[tonic::async_trait]
+impl Audit for AuditService {
+    async fn list_events(
+        &self,
+        request: Request<v1::ListEventsRequest>,
+    ) -> Result<Response<v1::ListEventsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let limit = page(request.limit, limits::EVENTS_PAGE_DEFAULT, limits::EVENTS_PAGE_MAX)?;
+        let filter = Arc::new(Filter::new(request.filter.unwrap_or_default())?);
+        let order = if request.ascending { Order::Ascending } else { Order::Descending };
+        let at = match request.page_token.as_str() {
+            "" => None,
+            token => Some(search::cursor(token, order).ok_or_else(|| {
+                errors::invalid_argument("page_token", "must be the next_page_token of a page")
+            })?),
+        };
+        let search = Search { order, at, limit };
+        let found = find(&self.core, &caller, Operation::ListEvents, &filter, search).await?;
+        Ok(Response::new(v1::ListEventsResponse {
+            next_page_token: found.next.map(|at| search::token(at, order)).unwrap_or_default(),
+            events: found.events,
+        }))
+    }
+
+    async fn get_event_proof(
+        &self,
+        request: Request<v1::GetEventProofRequest>,
+    ) -> Result<Response<v1::GetEventProofResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        proof::prove(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    type TailEventsStream = ReceiverStream<Result<v1::TailEventsResponse, Status>>;
+
+    async fn tail_events(
+        &self,
+        request: Request<v1::TailEventsRequest>,
+    ) -> Result<Response<Self::TailEventsStream>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let mut filter = Filter::new(request.filter.unwrap_or_default())?;
+        filter.forget_times();
+        let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
+        // A caller without rights is refused at once, and takes no place.
+        let from = begin(&self.core, &caller, from).await?;
+        let permit = Arc::clone(&self.tails).try_acquire_owned().map_err(|_| {
+            self.core.monitoring.metrics.hit(Bound::EventStreams);
+            errors::overloaded("streams of events")
+        })?;
+        let (pages, stream) = mpsc::channel(TAIL_PAGES);
+        let (core, filter) = (Arc::clone(&self.core), Arc::new(filter));
+        tokio::spawn(Tail { core, caller, filter, pages, _permit: permit }.run(from));
+        Ok(Response::new(ReceiverStream::new(stream)))
+    }
+}
+
+/// Where a tail begins: at `from`, or at the end of the audit log.
+async fn begin(
+    core: &Core,
+    caller: &Caller,
+    from: Option<AuditSequence>,
+) -> Result<AuditSequence, Status> {
+    let size = Mutex::new(0);
+    look(core, caller, Operation::TailEvents, None, |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, Operation::TailEvents, None)? {
+            return Ok(Err(refusal));
+        }
+        *size.lock().unwrap_or_else(PoisonError::into_inner) = *core.replica.audit_size.borrow();
+        Ok(Ok(()))
+    })
+    .await?;
+    let end = AuditSequence(size.into_inner().unwrap_or_else(PoisonError::into_inner));
+    Ok(from.unwrap_or(end))
+}
+
+/// A stream of events to one caller.
+struct Tail {
+    core: Arc<Core>,
+    caller: Caller,
+    filter: Arc<Filter>,
+    pages: mpsc::Sender<Result<v1::TailEventsResponse, Status>>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Tail {
+    async fn run(self, next: AuditSequence) {
+        let mut phases = self.core.seal.lifecycle.watch();
+        let mut draining = self.core.draining.subscribe();
+        let ended = tokio::select! {
+            ended = self.follow(next) => ended,
+            // Whatever the stream waits for, it sends nothing more once the node is sealed.
+            _ = phases.wait_for(|phase| !phase.has_secrets()) => {
+                Some(errors::sealed(Phase::Sealed.name()))
+            }
+            _ = draining.wait_for(|draining| *draining) => {
+                Some(errors::unavailable("SHUTTING_DOWN", "this node is shutting down"))
+            }
+        };
+        if let Some(status) = ended {
+            // If the reader takes nothing, there is no room for the error: the stream just ends.
+            let _ = self.pages.try_send(Err(status));
+        }
+    }
+
+    /// Sends pages until the reader is gone (`None`), or returns why there are no more.
+    async fn follow(&self, mut next: AuditSequence) -> Option<Status> {
+        let mut size = self.core.replica.audit_size.subscribe();
+        loop {
+            // Wait for room first, so that the events are as recent as the check of the rights to
+            // them.
+            let room = match tokio::time::timeout(TAIL_STALL, self.pages.reserve()).await {
+                Ok(Ok(room)) => room,
+                Ok(Err(_)) => return None,
+                Err(_) => {
+                    self.core.monitoring.metrics.hit(Bound::EventStall);
+                    return Some(errors::overloaded("events that are not read"));
+                }
+            };
+            let search = Search { order: Order::Ascending, at: Some(next), limit: TAIL_EVENTS };
+            let caller = self.caller.until(Instant::now() + TAIL_PAGE);
+            let found =
+                find(&self.core, &caller, Operation::TailEvents, &self.filter, search).await;
+            let found = match found {
+                Ok(found) => found,
+                Err(status) => {
+                    drop(room);
+                    return Some(status);
+                }
+            };
+            let more = found.next.is_some();
+            next = found.next.unwrap_or(found.size).max(next);
+            room.send(Ok(v1::TailEventsResponse { events: found.events, next_sequence: next.0 }));
+            if more {
+                continue;
+            }
+            tokio::select! {
+                _ = tokio::time::timeout(TAIL_IDLE, size.wait_for(|size| *size > next.0)) => {}
+                () = self.pages.closed() => return None,
+            }
+        }
+    }
+}

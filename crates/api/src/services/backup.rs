@@ -1,0 +1,151 @@
+//! Service `strongroom.v1.Backup`: creates and restores backups, and has their schedule.
+
+mod schedule;
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_model::{self as model, Cluster, facts};
+use strongroom_wire::v1::{self, backup_server::Backup};
+use tokio::sync::Semaphore;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use strongroom_node::{
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    jobs::backup,
+    seal::unseal,
+};
+
+/// Service `strongroom.v1.Backup`.
+#[derive(Clone)]
+pub(crate) struct BackupService {
+    core: Arc<Core>,
+    places: Arc<Semaphore>,
+}
+
+impl BackupService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core, places: Arc::new(Semaphore::new(limits::BACKUPS_MAX)) }
+    }
+
+    /// Older programs understand neither the records of operators' backups nor the schedule.
+    fn require_version(&self) -> Result<(), Status> {
+        let records = unseal::records(&self.core.replica.state).map_err(|error| match error {
+            unseal::RecordsError::NotFormed => errors::precondition(
+                "UNINITIALISED",
+                "the cluster is not initialised, so there is nothing to back up",
+            ),
+            error => errors::internal(&error),
+        })?;
+        if records.cluster.version >= Cluster::VERSION_WITH_BACKUPS {
+            return Ok(());
+        }
+        Err(errors::precondition(
+            "MEMBER_TOO_OLD",
+            "a member runs an older program: run the same version on all members, and unseal a \
+             majority once. Until then, an administrator's token can create backups on unsealed \
+             nodes",
+        ))
+    }
+
+    /// Records the backup. An operator needs no unsealed node for it.
+    async fn authorise(&self, caller: &Caller) -> Result<(), Status> {
+        let (core, node) = (&self.core, facts::node(self.core.node));
+        if caller.operator().is_none() {
+            if caller.credentials.is_none() {
+                return Err(errors::denied(
+                    "this call needs an operator's certificate from the cluster's CA, or an \
+                     administrator's token",
+                ));
+            }
+            return commit(core, caller, Effect::Change, |basis, by, _| {
+                model::record_act(basis, by, Operation::CreateBackup, &[node])
+            })
+            .await;
+        }
+        self.require_version()?;
+        core.seal.ceremony.record(core, Operation::CreateBackup, None, &[node]).await;
+        Ok(())
+    }
+}
+
+#[tonic::async_trait]
+impl Backup for BackupService {
+    type CreateBackupStream = ReceiverStream<Result<v1::CreateBackupResponse, Status>>;
+
+    async fn create_backup(
+        &self,
+        request: Request<v1::CreateBackupRequest>,
+    ) -> Result<Response<Self::CreateBackupStream>, Status> {
+        let caller = Caller::of(&request)?;
+        // Strangers take no place.
+        self.authorise(&caller).await?;
+        let place = Arc::clone(&self.places).try_acquire_owned();
+        let place = place.map_err(|_| errors::overloaded("backups"))?;
+        // Operators can also save what is left when no majority is running, and what a sealed node has.
+        let by_operator = caller.operator().is_some();
+        let complete = !(by_operator && request.get_ref().allow_incomplete);
+        let wanted = backup::Wanted { complete, signed: !by_operator };
+        Ok(Response::new(backup::create(Arc::clone(&self.core), Some(place), wanted)))
+    }
+
+    async fn restore_backup(
+        &self,
+        request: Request<v1::RestoreBackupRequest>,
+    ) -> Result<Response<v1::RestoreBackupResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        if caller.operator().is_none() {
+            let message = "a restore needs an operator's certificate of the cluster's CA";
+            return Err(errors::denied(message));
+        }
+        backup::restore(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn set_backup_schedule(
+        &self,
+        request: Request<v1::SetBackupScheduleRequest>,
+    ) -> Result<Response<v1::SetBackupScheduleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let wanted = schedule::wanted(request.into_inner())?;
+        // Nobody learns by this what the configuration allows.
+        require_right(&self.core, &caller, Operation::SetBackupSchedule, None).await?;
+        schedule::require_place(&self.core, &wanted)?;
+        self.require_version()?;
+        commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {
+            model::set_backup_schedule(basis, by, &wanted)
+        })
+        .await?;
+        Ok(Response::new(v1::SetBackupScheduleResponse {}))
+    }
+
+    async fn get_backup_schedule(
+        &self,
+        request: Request<v1::GetBackupScheduleRequest>,
+    ) -> Result<Response<v1::GetBackupScheduleResponse>, Status> {
+        let (caller, operation) = (Caller::of(&request)?, Operation::GetBackupSchedule);
+        let view = look(&self.core, &caller, operation, None, model::view_backup_schedule);
+        Ok(Response::new(schedule::shown(view.await?.as_ref())))
+    }
+
+    async fn remove_backup_schedule(
+        &self,
+        request: Request<v1::RemoveBackupScheduleRequest>,
+    ) -> Result<Response<v1::RemoveBackupScheduleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        self.require_version()?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::remove_backup_schedule(basis, by)
+        })
+        .await?;
+        Ok(Response::new(v1::RemoveBackupScheduleResponse {}))
+    }
+}

@@ -1,0 +1,189 @@
+//! Service `strongroom.v1.Certificates`: the cluster's own CA, and certificates of new nodes.
+
+use std::sync::Arc;
+
+use sha2::{Digest as _, Sha256};
+use strongroom_audit::Operation;
+use strongroom_base::NodeId;
+use strongroom_crypto::{Entropy as _, SecretBytes};
+use strongroom_files::{pem, read};
+use strongroom_model::{self as model, InviteNode};
+use strongroom_net::{Authority, SigningRequest};
+use strongroom_wire::v1::{self, certificates_server::Certificates};
+use tonic::{Request, Response, Status};
+use zeroize::Zeroizing;
+
+use strongroom_node::{
+    cluster::{certificates, members},
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    entropy::OsEntropy,
+};
+
+/// What the text of an invitation's secret begins with.
+const SECRET_PREFIX: &str = "sri_";
+/// Largest file of CA certificates that is read.
+const CA_BYTES_MAX: usize = 1024 * 1024;
+
+/// Service `strongroom.v1.Certificates`.
+#[derive(Clone)]
+pub(crate) struct CertificatesService {
+    core: Arc<Core>,
+}
+
+impl CertificatesService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+
+    /// Checks a CA: it issues for this cluster, and this node trusts it.
+    fn check(&self, certificate: &[u8], key: &[u8]) -> Result<(), Status> {
+        let invalid = |problem: &str| errors::invalid_argument("certificate", problem);
+        let ca = Authority::open(certificate, key).map_err(|error| {
+            let message = format!("can't be used: {error}");
+            errors::invalid_argument("certificate", &message)
+        })?;
+        if ca.cluster() != self.core.config.cluster.id {
+            return Err(invalid("belongs to the CA of another cluster"));
+        }
+        let trusted = read::file(&self.core.config.tls.ca, CA_BYTES_MAX)
+            .ok()
+            .and_then(|file| pem::certificates(&file).ok())
+            .unwrap_or_default();
+        if !trusted.iter().any(|trusted| trusted == certificate) {
+            return Err(invalid(
+                "is not in the file `tls.ca` of this node: add it there on every node first",
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn node_id(id: u64) -> Result<NodeId, Status> {
+    NodeId::new(id).map_err(|error| errors::invalid_argument("node_id", &error.to_string()))
+}
+
+#[tonic::async_trait]
+impl Certificates for CertificatesService {
+    async fn set_certificate_authority(
+        &self,
+        request: Request<v1::SetCertificateAuthorityRequest>,
+    ) -> Result<Response<v1::SetCertificateAuthorityResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let v1::SetCertificateAuthorityRequest { certificate, private_key } = request.into_inner();
+        // Wiped however this ends.
+        let private_key = Zeroizing::new(private_key);
+        require_right(&self.core, &caller, Operation::SetCertificateAuthority, None).await?;
+        let refused =
+            |field, error: pem::PemError| errors::invalid_argument(field, &error.to_string());
+        let mut found = pem::certificates(certificate.as_bytes())
+            .map_err(|error| refused("certificate", error))?;
+        let certificate = found.swap_remove(0);
+        let key = pem::private_key(private_key.as_bytes())
+            .map_err(|error| refused("private_key", error))?;
+        self.check(&certificate, &key)?;
+        members::require_version(&self.core.replica)?;
+        let key = SecretBytes::take_from(key.to_vec());
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_certificate_authority(basis, by, &certificate, &key)
+        })
+        .await?;
+        Ok(Response::new(v1::SetCertificateAuthorityResponse {}))
+    }
+
+    async fn get_certificate_authority(
+        &self,
+        request: Request<v1::GetCertificateAuthorityRequest>,
+    ) -> Result<Response<v1::GetCertificateAuthorityResponse>, Status> {
+        let (caller, operation) = (Caller::of(&request)?, Operation::GetCertificateAuthority);
+        let found = look(&self.core, &caller, operation, None, |basis, by| {
+            let found = model::view_certificate_authority(basis, by)?;
+            Ok(found.map(|found| found.map(|ca| ca.certificate.clone())))
+        });
+        let Some(certificate) = found.await? else {
+            return Ok(Response::new(v1::GetCertificateAuthorityResponse::default()));
+        };
+        Ok(Response::new(v1::GetCertificateAuthorityResponse {
+            expires_ms: strongroom_net::not_after(&certificate).0,
+            certificate: pem::certificate_text(&certificate),
+        }))
+    }
+
+    async fn remove_certificate_authority(
+        &self,
+        request: Request<v1::RemoveCertificateAuthorityRequest>,
+    ) -> Result<Response<v1::RemoveCertificateAuthorityResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        members::require_version(&self.core.replica)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::remove_certificate_authority(basis, by)
+        })
+        .await?;
+        Ok(Response::new(v1::RemoveCertificateAuthorityResponse {}))
+    }
+
+    async fn invite_node(
+        &self,
+        request: Request<v1::InviteNodeRequest>,
+    ) -> Result<Response<v1::InviteNodeResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let node = node_id(request.get_ref().node_id)?;
+        let core = &self.core;
+        members::require_version(&core.replica)?;
+        let mut random = Zeroizing::new([0; 32]);
+        OsEntropy.fill(&mut *random);
+        let secret = Zeroizing::new(format!(
+            "{SECRET_PREFIX}{}",
+            data_encoding::BASE32_NOPAD.encode(&*random).to_ascii_lowercase()
+        ));
+        let present = core.cluster.raft.status().members;
+        let invited = InviteNode {
+            node,
+            has_joined: present.iter().any(|member| member.member.node == node),
+            secret_sha256: Sha256::digest(secret.as_bytes()).into(),
+        };
+        let (expires, ca) = commit(core, &caller, Effect::Change, |basis, by, _| {
+            let wanted = members::wanted(core).map_err(|error| model::ReadError {
+                table: model::RowTable::Invitations,
+                source: Box::new(error),
+            })?;
+            model::invite_node(basis, by, (&wanted.members, wanted.revision), &invited)
+        })
+        .await?;
+        let join = present.iter().filter(|member| member.voter);
+        Ok(Response::new(v1::InviteNodeResponse {
+            secret: secret.to_string(),
+            expires_ms: expires.0,
+            ca: pem::certificate_text(&ca),
+            join: join.map(|member| member.member.address.clone()).collect(),
+            cluster_id: core.config.cluster.id.to_string(),
+            account: core.config.cluster.account.to_string(),
+            region: core.config.cluster.region.clone(),
+            partition: core.config.cluster.partition.clone(),
+        }))
+    }
+
+    async fn issue_node_certificate(
+        &self,
+        request: Request<v1::IssueNodeCertificateRequest>,
+    ) -> Result<Response<v1::IssueNodeCertificateResponse>, Status> {
+        let v1::IssueNodeCertificateRequest { node_id: id, secret, signing_request } =
+            request.into_inner();
+        let (node, secret) = (node_id(id)?, Zeroizing::new(secret));
+        let request = SigningRequest::parse(&signing_request).map_err(|_| {
+            errors::invalid_argument(
+                "signing_request",
+                "must be a PKCS #10 request in DER with host names and addresses only",
+            )
+        })?;
+        let certificate =
+            certificates::issue(&self.core, node, &request, Some(secret.as_bytes())).await?;
+        Ok(Response::new(v1::IssueNodeCertificateResponse { certificate }))
+    }
+}

@@ -1,0 +1,404 @@
+//! Service `strongroom.v1.Cluster`: members, leader, barrier.
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_barrier::DropEpochError;
+use strongroom_base::{BarrierEpoch, NodeId, Revision};
+use strongroom_crypto::Nonces;
+use strongroom_format::store::EpochKind;
+use strongroom_model::{self as model, Basis, Limit, MemberChange, Refusal, RotatedKeyring, facts};
+use strongroom_node::{
+    cluster::{clock, leadership, members},
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    entropy::OsEntropy,
+    jobs::erasure,
+    monitoring::{readiness, status},
+    seal::{
+        lifecycle::{Phase, Secrets},
+        unseal,
+    },
+};
+use strongroom_raft::RaftError;
+use strongroom_wire::v1::{self, cluster_server::Cluster};
+use tonic::{Request, Response, Status};
+
+use super::{overview, seal_status};
+
+/// Service `strongroom.v1.Cluster`.
+#[derive(Clone)]
+pub(crate) struct ClusterService {
+    core: Arc<Core>,
+}
+
+impl ClusterService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+
+    /// The secrets under which a decision on `basis` was taken. `None` if the keyring changed
+    /// since; then the decision will be superseded anyway.
+    fn secrets_of(&self, basis: &Basis<'_>) -> Result<Arc<Secrets>, Refusal> {
+        self.core
+            .seal
+            .lifecycle
+            .secrets()
+            .filter(|secrets| secrets.keyring_revision() == basis.keyring)
+            .ok_or(Refusal::Unauthenticated)
+    }
+
+    fn rotate(&self, basis: &Basis<'_>, revision: Revision) -> Result<RotatedKeyring, Refusal> {
+        let secrets = self.secrets_of(basis)?;
+        let rotated = secrets.keyring().rotate(&mut OsEntropy);
+        let rotated = rotated.map_err(|_| Refusal::LimitExceeded(Limit::BarrierEpochs))?;
+        Ok(RotatedKeyring {
+            wrapped: secrets.unsealed.wrap(&rotated, revision, Nonces::draw(&mut OsEntropy)),
+            barrier: rotated.barrier_epoch(),
+            audit: rotated.audit_epoch(),
+        })
+    }
+
+    fn drop_epoch(
+        &self,
+        basis: &Basis<'_>,
+        kind: EpochKind,
+        epoch: BarrierEpoch,
+        revision: Revision,
+    ) -> Result<Vec<u8>, Refusal> {
+        let secrets = self.secrets_of(basis)?;
+        let rest = match kind {
+            EpochKind::Audit => secrets.keyring().drop_audit_epoch(epoch),
+            _ => secrets.keyring().drop_barrier_epoch(epoch),
+        };
+        let rest = rest.map_err(|error| match error {
+            DropEpochError::Newest(_) => Refusal::EpochInUse { epoch: epoch.0 },
+            _ => Refusal::EpochNotFound { epoch: epoch.0 },
+        })?;
+        Ok(secrets.unsealed.wrap(&rest, revision, Nonces::draw(&mut OsEntropy)))
+    }
+
+    async fn change_members(&self, caller: &Caller, change: MemberChange) -> Result<(), Status> {
+        let core = &self.core;
+        members::require_version(&core.replica)?;
+        let voters = members::voters(&core.cluster);
+        commit(core, caller, Effect::Change, |basis, by, _| {
+            let table = model::RowTable::Keys;
+            let unreadable =
+                |error: unseal::RecordsError| model::ReadError { table, source: Box::new(error) };
+            let present = members::wanted(core).map_err(unreadable)?;
+            let sign =
+                |list: &[u8]| Ok(self.secrets_of(basis)?.keyring().sign_members(list).to_vec());
+            let present = (&present.members, present.revision);
+            model::change_members(basis, by, present, change, &voters, sign)
+        })
+        .await
+    }
+
+    async fn record(
+        &self,
+        caller: &Caller,
+        operation: Operation,
+        what: &[strongroom_audit::Fact],
+    ) -> Result<(), Status> {
+        commit(&self.core, caller, Effect::Change, |basis, by, _| {
+            model::record_act(basis, by, operation, what)
+        })
+        .await
+    }
+}
+
+fn member_id(field: &'static str, id: u64) -> Result<NodeId, Status> {
+    NodeId::new(id).map_err(|error| errors::invalid_argument(field, &error.to_string()))
+}
+
+fn epoch_kind(kind: i32) -> Result<EpochKind, Status> {
+    match kind {
+        1 => Ok(EpochKind::Barrier),
+        2 => Ok(EpochKind::Audit),
+        _ => Err(errors::invalid_argument("kind", "must be BARRIER or AUDIT")),
+    }
+}
+
+fn node_state(phase: Phase) -> i32 {
+    phase as i32
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterService {
+    async fn list_members(
+        &self,
+        request: Request<v1::ListMembersRequest>,
+    ) -> Result<Response<v1::ListMembersResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let core = &self.core;
+        let response = look(core, &caller, Operation::ListMembers, None, |basis, by| {
+            if let Err(refusal) = model::allows(basis, by, Operation::ListMembers, None)? {
+                return Ok(Err(refusal));
+            }
+            let raft = core.cluster.raft.status();
+            let next_node_id =
+                members::wanted(core).map_or(0, |wanted| wanted.members.next_node_id());
+            let members = status::members(core).into_iter().map(|member| v1::Member {
+                node_id: member.node.value(),
+                name: member.name,
+                peer_address: member.address,
+                voter: member.voter,
+                leader: raft.leader == Some(member.node),
+                state: member.phase.map_or(0, node_state),
+                applied_index: member.applied.0,
+                heard_ms_ago: member.heard_ms_ago,
+                clock_offset_ms: member.clock_offset_ms,
+                change: member.change.into(),
+                version: member.version,
+                client_address: member.client_address,
+                certificate_not_after_ms: member.certificate_not_after.0,
+            });
+            Ok(Ok(v1::ListMembersResponse {
+                members: members.collect(),
+                term: raft.term.0,
+                leader_id: raft.leader.map_or(0, NodeId::value),
+                next_node_id,
+            }))
+        })
+        .await?;
+        Ok(Response::new(response))
+    }
+
+    async fn get_overview(
+        &self,
+        request: Request<v1::GetOverviewRequest>,
+    ) -> Result<Response<v1::GetOverviewResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        overview::overview(&self.core, &caller).await.map(Response::new)
+    }
+
+    async fn add_member(
+        &self,
+        request: Request<v1::AddMemberRequest>,
+    ) -> Result<Response<v1::AddMemberResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let v1::AddMemberRequest { node_id, replaces } = request.into_inner();
+        let new = member_id("node_id", node_id)?;
+        let change = match replaces {
+            0 => MemberChange::Add(new),
+            old => MemberChange::Replace { new, old: member_id("replaces", old)? },
+        };
+        self.change_members(&caller, change).await?;
+        Ok(Response::new(v1::AddMemberResponse {}))
+    }
+
+    async fn remove_member(
+        &self,
+        request: Request<v1::RemoveMemberRequest>,
+    ) -> Result<Response<v1::RemoveMemberResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let v1::RemoveMemberRequest { node_id, accept_loss_of_quorum } = request.into_inner();
+        let node = member_id("node_id", node_id)?;
+        if !accept_loss_of_quorum
+            && let Some(risk) = members::risk_of_removal(&self.core, node).await
+        {
+            return Err(errors::precondition("QUORUM_AT_RISK", risk));
+        }
+        let without_majority = accept_loss_of_quorum;
+        self.change_members(&caller, MemberChange::Remove { node, without_majority }).await?;
+        Ok(Response::new(v1::RemoveMemberResponse {}))
+    }
+
+    async fn node_status(
+        &self,
+        _: Request<v1::NodeStatusRequest>,
+    ) -> Result<Response<v1::NodeStatusResponse>, Status> {
+        let core = &self.core;
+        let raft = core.cluster.raft.status();
+        let point = core.replica.hash_points.newest();
+        let (audit_size, audit_root) = status::audit(&core.replica);
+        Ok(Response::new(v1::NodeStatusResponse {
+            seal: Some(seal_status(core)),
+            role: raft.role.name().to_owned(),
+            term: raft.term.0,
+            leader_id: raft.leader.map_or(0, NodeId::value),
+            last_log_index: raft.last_log.map_or(0, |index| index.0),
+            committed_index: raft.committed.map_or(0, |index| index.0),
+            applied_index: core.cluster.raft.applied().0,
+            snapshot_index: raft.snapshot.map_or(0, |index| index.0),
+            state_hash: point.map(|(_, hash)| hash.to_string()).unwrap_or_default(),
+            state_hash_index: point.map_or(0, |(index, _)| index.0),
+            audit_size,
+            audit_root,
+            cluster_time_ms: core.replica.cluster_time().0,
+            disk_free_bytes: core.replica.disk.free_bytes(),
+            uptime_seconds: core.started.elapsed().as_secs(),
+            next_task_due_ms: core.monitoring.samples.first_due().0,
+            erasure_pending: core.monitoring.samples.is_erasure_pending(),
+            tasks_due: core.monitoring.samples.tasks_due(),
+            tasks_done: core.monitoring.metrics.tasks.total(),
+            tasks_per_minute: core.monitoring.samples.tasks_per_minute(),
+            rows_to_rewrite: core.monitoring.samples.rows_to_rewrite(),
+            not_ready: readiness::why_not_ready(core).unwrap_or_default().to_owned(),
+            uses_refused: readiness::why_no_uses(core).unwrap_or_default().to_owned(),
+            clock_ms: clock::wall_now().0,
+            cluster_time_ahead_ms: core.cluster.ahead.ms(),
+        }))
+    }
+
+    async fn rotate_barrier(
+        &self,
+        request: Request<v1::RotateBarrierRequest>,
+    ) -> Result<Response<v1::RotateBarrierResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let (barrier, audit) = commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::rotate_barrier(basis, by, |revision| self.rotate(basis, revision))
+        })
+        .await?;
+        Ok(Response::new(v1::RotateBarrierResponse {
+            barrier_epoch: barrier.0,
+            audit_epoch: audit.0,
+        }))
+    }
+
+    async fn drop_epoch(
+        &self,
+        request: Request<v1::DropEpochRequest>,
+    ) -> Result<Response<v1::DropEpochResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let kind = epoch_kind(request.kind)?;
+        let epoch = BarrierEpoch(request.epoch);
+        if epoch.0 == 0 {
+            return Err(errors::invalid_argument("epoch", "must be 1 or more"));
+        }
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            let table = model::RowTable::Keys;
+            let left = strongroom_state::rows_under(&self.core.replica.state.latest(), kind, epoch)
+                .map_err(|error| model::ReadError { table, source: Box::new(error) })?;
+            model::drop_epoch(basis, by, kind, epoch, left, |revision| {
+                self.drop_epoch(basis, kind, epoch, revision)
+            })
+        })
+        .await?;
+        Ok(Response::new(v1::DropEpochResponse {}))
+    }
+
+    async fn list_epochs(
+        &self,
+        request: Request<v1::ListEpochsRequest>,
+    ) -> Result<Response<v1::ListEpochsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let core = &self.core;
+        let epochs = look(core, &caller, Operation::ListEpochs, None, |basis, by| {
+            if let Err(refusal) = model::allows(basis, by, Operation::ListEpochs, None)? {
+                return Ok(Err(refusal));
+            }
+            let Some(secrets) = core.seal.lifecycle.secrets() else {
+                return Ok(Err(Refusal::Unauthenticated));
+            };
+            let table = model::RowTable::Keys;
+            let count = |kind, epoch| {
+                strongroom_state::rows_under(&core.replica.state.latest(), kind, epoch)
+                    .map_err(|error| model::ReadError { table, source: Box::new(error) })
+            };
+            let mut epochs = Vec::new();
+            for epoch in secrets.keyring().barrier_epochs() {
+                let count = count(EpochKind::Barrier, epoch)?;
+                let kind = v1::EpochKind::Barrier.into();
+                epochs.push(v1::Epoch { kind, epoch: epoch.0, count });
+            }
+            for epoch in secrets.keyring().audit_epochs() {
+                let count = count(EpochKind::Audit, epoch)?;
+                epochs.push(v1::Epoch { kind: v1::EpochKind::Audit.into(), epoch: epoch.0, count });
+            }
+            Ok(Ok(epochs))
+        })
+        .await?;
+        Ok(Response::new(v1::ListEpochsResponse { epochs }))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<v1::TransferLeaderRequest>,
+    ) -> Result<Response<v1::TransferLeaderResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = request.into_inner().node_id;
+        let core = &self.core;
+        let to = match asked {
+            0 => leadership::successor(&core.cluster, false),
+            asked => NodeId::new(asked).ok(),
+        };
+        let to = to.ok_or_else(|| {
+            errors::invalid_argument("node_id", "must be the id of another voter that is reachable")
+        })?;
+        if core.cluster.raft.status().leader != Some(core.node) {
+            return Err(errors::precondition(
+                "NOT_LEADER",
+                "this node is not the leader; send the request to the leader",
+            ));
+        }
+        self.record(&caller, Operation::TransferLeader, &[facts::node(to)]).await?;
+        let transfer = core.cluster.raft.transfer_leader(to);
+        match tokio::time::timeout_at(caller.deadline().0.into(), transfer).await {
+            Ok(Ok(())) => {}
+            Ok(Err(RaftError::NotVoter { .. })) => {
+                return Err(errors::invalid_argument("node_id", "must be the id of another voter"));
+            }
+            Ok(Err(error)) => {
+                return Err(errors::unavailable("NOT_TRANSFERRED", error.to_string()));
+            }
+            Err(_) => {
+                let message = "the successor did not become leader before the deadline";
+                return Err(errors::unavailable("NOT_TRANSFERRED", message));
+            }
+        }
+        Ok(Response::new(v1::TransferLeaderResponse { leader_id: to.value() }))
+    }
+
+    async fn take_snapshot(
+        &self,
+        request: Request<v1::TakeSnapshotRequest>,
+    ) -> Result<Response<v1::TakeSnapshotResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        self.record(&caller, Operation::TakeSnapshot, &[]).await?;
+        // The snapshot is taken even if the caller's deadline passes first.
+        let taken = tokio::time::timeout_at(
+            caller.deadline().0.into(),
+            self.core.cluster.raft.snapshot_now(),
+        );
+        let index = match taken.await {
+            Ok(Ok(index)) => index,
+            Ok(Err(error)) => return Err(errors::unavailable("NO_SNAPSHOT", error.to_string())),
+            Err(_) => {
+                return Err(errors::unavailable(
+                    "NO_SNAPSHOT",
+                    "the snapshot was not finished in time",
+                ));
+            }
+        };
+        Ok(Response::new(v1::TakeSnapshotResponse { snapshot_index: index.0 }))
+    }
+
+    async fn erase_deleted(
+        &self,
+        request: Request<v1::EraseDeletedRequest>,
+    ) -> Result<Response<v1::EraseDeletedResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        self.record(&caller, Operation::EraseDeleted, &[]).await?;
+        // The erasure continues even if the caller's deadline passes first.
+        let core = Arc::clone(&self.core);
+        let erasing = tokio::spawn(async move { erasure::erase(&core).await });
+        let message = match tokio::time::timeout_at(caller.deadline().0.into(), erasing).await {
+            Ok(Ok(Ok(index))) => {
+                return Ok(Response::new(v1::EraseDeletedResponse { erased_index: index.0 }));
+            }
+            Ok(Ok(Err(error))) => error.to_string(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "the erasure was not finished in time; the node continues it".to_owned(),
+        };
+        Err(errors::unavailable("NOT_ERASED", message))
+    }
+}

@@ -1,0 +1,178 @@
+//! Small conversions that several services share.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use strongroom_base::{MaterialId, UnixMillis, limits};
+use strongroom_crypto::Context;
+use strongroom_model::{
+    self as model, Algorithm, KeyReference, KeySpec, KeyUsage, KeyView, ReadError, RowTable,
+};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use strongroom_node::{commit::errors, core::Core};
+
+/// A key named in a required field; an alias is allowed.
+pub(super) fn key(field: &'static str, text: &str) -> Result<KeyReference, Status> {
+    KeyReference::parse(field, text).map_err(|refusal| errors::refused(&refusal))
+}
+
+/// A key to be managed, named in a required field; an alias is not allowed.
+pub(super) fn managed_key(field: &'static str, text: &str) -> Result<KeyReference, Status> {
+    KeyReference::parse_key(field, text).map_err(|refusal| errors::refused(&refusal))
+}
+
+/// A key named in an optional field.
+pub(super) fn optional_key(
+    field: &'static str,
+    text: &str,
+) -> Result<Option<KeyReference>, Status> {
+    KeyReference::parse_optional(field, text).map_err(|refusal| errors::refused(&refusal))
+}
+
+/// An encryption context.
+pub(super) fn context(
+    field: &'static str,
+    pairs: BTreeMap<String, String>,
+) -> Result<Arc<Context>, Status> {
+    model::context_field(field, pairs).map_err(|refusal| errors::refused(&refusal))
+}
+
+/// The number of an enumeration's value; a negative number is no value.
+pub(super) fn number(value: i32) -> u32 {
+    u32::try_from(value).unwrap_or(u32::MAX)
+}
+
+/// Tags in a request.
+pub(super) fn tags(tags: Vec<v1::Tag>) -> Result<model::Tags, Status> {
+    let tags = tags.into_iter().map(|tag| (tag.tag_key, tag.tag_value));
+    model::Tags::new("tags", tags).map_err(|refusal| errors::refused(&refusal))
+}
+
+/// Items of a batch call, each read by `read`, after their number was checked.
+pub(super) fn bounded_items<T, R>(
+    items: Vec<T>,
+    read: impl Fn(T) -> Result<R, Status>,
+) -> Result<Vec<R>, Status> {
+    if items.len() > limits::BATCH_ITEMS_MAX {
+        let problem = format!("must hold at most {} items", limits::BATCH_ITEMS_MAX);
+        return Err(errors::invalid_argument("items", &problem));
+    }
+    items.into_iter().map(read).collect()
+}
+
+/// The size of a page: `asked`, or the default if it is 0.
+pub(super) fn page(asked: u32, default: usize, max: usize) -> Result<usize, Status> {
+    match usize::try_from(asked) {
+        Ok(0) => Ok(default),
+        Ok(asked) if asked <= max => Ok(asked),
+        _ => Err(errors::invalid_argument("limit", &format!("must be from 1 to {max}"))),
+    }
+}
+
+/// Algorithms of a key, with one list for each kind.
+#[derive(Default)]
+pub(super) struct Algorithms {
+    pub(super) encryption: Vec<i32>,
+    pub(super) signing: Vec<i32>,
+    pub(super) mac: Vec<i32>,
+    pub(super) key_agreement: Vec<i32>,
+    pub(super) encapsulation: Vec<i32>,
+}
+
+impl Algorithms {
+    /// The algorithms of a key of this spec and usage.
+    pub(super) fn of(spec: KeySpec, usage: KeyUsage) -> Self {
+        let mut all = Self::default();
+        for algorithm in model::algorithms(spec, usage) {
+            let (list, number) = match algorithm {
+                Algorithm::Encryption(algorithm) => (&mut all.encryption, algorithm.number()),
+                Algorithm::Signing(algorithm) => (&mut all.signing, algorithm.number()),
+                Algorithm::Mac(algorithm) => (&mut all.mac, algorithm.number()),
+                Algorithm::KeyAgreement(algorithm) => (&mut all.key_agreement, algorithm.number()),
+                Algorithm::Encapsulation(algorithm) => (&mut all.encapsulation, algorithm.number()),
+            };
+            list.push(value(number));
+        }
+        all
+    }
+}
+
+/// The number of one of our enumeration's values on the wire.
+pub(super) fn value(number: u32) -> i32 {
+    i32::try_from(number).unwrap_or_default()
+}
+
+/// A key, as callers see it.
+pub(super) fn key_metadata(view: &KeyView) -> v1::KeyMetadata {
+    let algorithms = Algorithms::of(view.spec, view.usage);
+    let regions = view.multi_region.as_ref().map(|regions| {
+        let key = |(region, arn): &(String, String)| v1::MultiRegionKey {
+            arn: arn.clone(),
+            region: region.clone(),
+        };
+        let kind = match regions.is_primary {
+            true => v1::MultiRegionKeyType::Primary,
+            false => v1::MultiRegionKeyType::Replica,
+        };
+        v1::MultiRegionConfiguration {
+            multi_region_key_type: kind.into(),
+            primary_key: Some(key(&regions.primary)),
+            replica_keys: regions.replicas.iter().map(key).collect(),
+        }
+    });
+    v1::KeyMetadata {
+        multi_region: regions.is_some(),
+        multi_region_configuration: regions,
+        key_id: view.id.to_string(),
+        arn: view.arn.clone(),
+        account_id: view.account.to_string(),
+        created_ms: view.created.0,
+        key_state: value(view.state.number()),
+        key_spec: value(view.spec.number()),
+        key_usage: value(view.usage.number()),
+        description: view.description.clone(),
+        origin: view.origin.name().to_owned(),
+        current_version: view.current_version.0,
+        current_key_material_id: material_id(view.current_material),
+        enabled: view.state == model::KeyState::Enabled,
+        deletion_date_ms: view.deletion.map_or(0, |due| due.0),
+        key_manager: view.manager.name().to_owned(),
+        encryption_algorithms: algorithms.encryption,
+        signing_algorithms: algorithms.signing,
+        mac_algorithms: algorithms.mac,
+        key_agreement_algorithms: algorithms.key_agreement,
+        encapsulation_algorithms: algorithms.encapsulation,
+        expiration_model: match (view.origin, view.current_material) {
+            (model::Origin::External, Some(_)) => expiration_model(view.valid_to).into(),
+            _ => v1::ExpirationModel::Unspecified.into(),
+        },
+        valid_to_ms: view.valid_to.map_or(0, |end| end.0),
+    }
+}
+
+/// Identity of key material, if there is any.
+pub(super) fn material_id(material: Option<MaterialId>) -> String {
+    material.map(|material| material.to_string()).unwrap_or_default()
+}
+
+/// The expiration model of imported material that expires at `valid_to`.
+pub(super) fn expiration_model(valid_to: Option<UnixMillis>) -> v1::ExpirationModel {
+    match valid_to {
+        Some(_) => v1::ExpirationModel::KeyMaterialExpires,
+        None => v1::ExpirationModel::KeyMaterialDoesNotExpire,
+    }
+}
+
+/// Ids of the rows of `table` after `after`, ascending. Decrypts no row.
+pub(super) fn page_of_ids(
+    core: &Core,
+    table: RowTable,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Result<Vec<Vec<u8>>, ReadError> {
+    let rows =
+        strongroom_state::rows_page(&core.replica.state.latest(), table.number(), after, limit);
+    let rows = rows.map_err(|error| ReadError { table, source: Box::new(error) })?;
+    Ok(rows.into_iter().map(|(id, _)| id).collect())
+}

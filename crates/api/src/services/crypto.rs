@@ -1,0 +1,118 @@
+//! Service `strongroom.v1.Crypto`: uses of keys, with a file for each kind.
+
+mod data_keys;
+mod encryption;
+mod macs;
+mod secrets;
+mod signatures;
+
+use std::sync::Arc;
+
+use strongroom_model::{Authenticated, Basis, Decided, ReadError, Refusal};
+use strongroom_node::{
+    commit::{
+        attempt::{Effect, commit, commit_aside},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    entropy::CallEntropy,
+};
+use strongroom_wire::v1::{self, crypto_server::Crypto};
+use tonic::{Request, Response, Status};
+
+use super::convert::value;
+
+/// Service `strongroom.v1.Crypto`.
+#[derive(Clone)]
+pub(crate) struct CryptoService {
+    core: Arc<Core>,
+}
+
+impl CryptoService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+}
+
+/// Forwards each call to the function of the same name.
+macro_rules! calls {
+    ($($module:ident::$name:ident($request:ident) -> $answer:ident;)+) => {
+        #[tonic::async_trait]
+        impl Crypto for CryptoService {
+            $(
+                async fn $name(
+                    &self,
+                    request: Request<v1::$request>,
+                ) -> Result<Response<v1::$answer>, Status> {
+                    let caller = Caller::of(&request)?;
+                    $module::$name(&self.core, caller, request.into_inner()).await.map(Response::new)
+                }
+            )+
+        }
+    };
+}
+
+calls! {
+    data_keys::generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
+    data_keys::generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
+        -> GenerateDataKeyWithoutPlaintextResponse;
+    data_keys::generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
+    data_keys::generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
+    data_keys::generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
+        -> GenerateDataKeyPairWithoutPlaintextResponse;
+    data_keys::generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
+    encryption::encrypt(EncryptRequest) -> EncryptResponse;
+    encryption::encrypt_batch(EncryptBatchRequest) -> EncryptBatchResponse;
+    encryption::decrypt(DecryptRequest) -> DecryptResponse;
+    encryption::decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
+    encryption::re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
+    signatures::sign(SignRequest) -> SignResponse;
+    signatures::sign_batch(SignBatchRequest) -> SignBatchResponse;
+    signatures::verify(VerifyRequest) -> VerifyResponse;
+    signatures::verify_batch(VerifyBatchRequest) -> VerifyBatchResponse;
+    macs::generate_mac(GenerateMacRequest) -> GenerateMacResponse;
+    macs::generate_mac_batch(GenerateMacBatchRequest) -> GenerateMacBatchResponse;
+    macs::verify_mac(VerifyMacRequest) -> VerifyMacResponse;
+    secrets::derive_shared_secret(DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
+    secrets::encapsulate(EncapsulateRequest) -> EncapsulateResponse;
+    secrets::decapsulate(DecapsulateRequest) -> DecapsulateResponse;
+}
+
+fn refused(refusal: Refusal) -> Status {
+    errors::refused(&refusal)
+}
+
+/// Copies the secret into the message. The transport keeps its own copy until it is sent, which no
+/// type of ours can wipe.
+fn released(secret: &[u8]) -> Vec<u8> {
+    secret.to_vec()
+}
+
+/// Why an item of a batch was refused.
+pub(super) fn item_error(refusal: &Refusal) -> v1::ItemError {
+    v1::ItemError {
+        code: errors::code_of(refusal.class()).into(),
+        reason: refusal.reason().text().to_owned(),
+        message: refusal.to_string(),
+    }
+}
+
+/// Has a use decided and committed; on a separate thread if `slow` says that it computes for long.
+async fn use_key<R: Send + 'static>(
+    core: &Arc<Core>,
+    caller: Caller,
+    slow: bool,
+    decide: impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>
+    + Send
+    + Sync
+    + 'static,
+) -> Result<R, Status> {
+    if slow {
+        commit_aside(core, caller, Effect::Use, decide).await
+    } else {
+        commit(core, &caller, Effect::Use, decide).await
+    }
+}

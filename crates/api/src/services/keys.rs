@@ -1,0 +1,498 @@
+//! Service `strongroom.v1.Keys`: keys and their life.
+
+mod access;
+mod create;
+mod imports;
+mod life;
+mod list;
+mod names;
+mod regions;
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_model::{self as model, CreateKey, Description, NewKeyPolicy, ServiceName, TagKeys};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_wire::v1::{self, keys_server::Keys};
+use tonic::{Request, Response, Status};
+
+use super::convert::{Algorithms, key, key_metadata, managed_key, number, tags, value};
+
+/// Service `strongroom.v1.Keys`.
+#[derive(Clone)]
+pub(crate) struct KeysService {
+    core: Arc<Core>,
+}
+
+impl KeysService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+}
+
+#[tonic::async_trait]
+impl Keys for KeysService {
+    async fn create_key(
+        &self,
+        request: Request<v1::CreateKeyRequest>,
+    ) -> Result<Response<v1::CreateKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let policy = match request.policy.is_empty() {
+            true => None,
+            false => {
+                versions::require_policies(&self.core.replica)?;
+                let bypass = request.bypass_policy_lockout_safety_check;
+                Some(NewKeyPolicy::new(request.policy, bypass))
+            }
+        };
+        let policy = policy.transpose().map_err(|refusal| errors::refused(&refusal))?;
+        let asked = CreateKey::new(
+            request.description,
+            number(request.key_spec),
+            number(request.key_usage),
+            request.client_token,
+        )
+        .and_then(|asked| asked.from_origin(&request.origin))
+        .and_then(|asked| asked.in_regions(request.multi_region))
+        .map_err(|refusal| errors::refused(&refusal))?
+        .with_tags(tags(request.tags)?);
+        if request.multi_region {
+            versions::require_multi_region(&self.core.replica)?;
+        }
+        let asked = match policy {
+            Some(policy) => asked.with_policy(policy),
+            None => asked,
+        };
+        let view = create::create_key(&self.core, caller, asked).await?;
+        Ok(Response::new(v1::CreateKeyResponse { key_metadata: Some(key_metadata(&view)) }))
+    }
+
+    async fn describe_key(
+        &self,
+        request: Request<v1::DescribeKeyRequest>,
+    ) -> Result<Response<v1::DescribeKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = key("key_id", &request.into_inner().key_id)?;
+        let view = look(&self.core, &caller, Operation::DescribeKey, Some(&asked), |basis, by| {
+            model::describe_key(basis, by, &asked)
+        })
+        .await?;
+        Ok(Response::new(v1::DescribeKeyResponse { key_metadata: Some(key_metadata(&view)) }))
+    }
+
+    async fn get_public_key(
+        &self,
+        request: Request<v1::GetPublicKeyRequest>,
+    ) -> Result<Response<v1::GetPublicKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = key("key_id", &request.into_inner().key_id)?;
+        let view = look(&self.core, &caller, Operation::GetPublicKey, Some(&asked), |basis, by| {
+            model::get_public_key(basis, by, &asked)
+        })
+        .await?;
+        let algorithms = Algorithms::of(view.spec, view.usage);
+        Ok(Response::new(v1::GetPublicKeyResponse {
+            key_id: view.arn,
+            public_key: view.public_key,
+            key_spec: value(view.spec.number()),
+            key_usage: value(view.usage.number()),
+            encryption_algorithms: algorithms.encryption,
+            signing_algorithms: algorithms.signing,
+            key_agreement_algorithms: algorithms.key_agreement,
+            encapsulation_algorithms: algorithms.encapsulation,
+        }))
+    }
+
+    async fn list_keys(
+        &self,
+        request: Request<v1::ListKeysRequest>,
+    ) -> Result<Response<v1::ListKeysResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        list::list_keys(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn enable_key(
+        &self,
+        request: Request<v1::EnableKeyRequest>,
+    ) -> Result<Response<v1::EnableKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = managed_key("key_id", &request.into_inner().key_id)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::enable_key(basis, by, &asked)
+        })
+        .await?;
+        Ok(Response::new(v1::EnableKeyResponse {}))
+    }
+
+    async fn disable_key(
+        &self,
+        request: Request<v1::DisableKeyRequest>,
+    ) -> Result<Response<v1::DisableKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = managed_key("key_id", &request.into_inner().key_id)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::disable_key(basis, by, &asked)
+        })
+        .await?;
+        Ok(Response::new(v1::DisableKeyResponse {}))
+    }
+
+    async fn schedule_key_deletion(
+        &self,
+        request: Request<v1::ScheduleKeyDeletionRequest>,
+    ) -> Result<Response<v1::ScheduleKeyDeletionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::schedule_key_deletion(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn cancel_key_deletion(
+        &self,
+        request: Request<v1::CancelKeyDeletionRequest>,
+    ) -> Result<Response<v1::CancelKeyDeletionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::cancel_key_deletion(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn get_key_last_usage(
+        &self,
+        request: Request<v1::GetKeyLastUsageRequest>,
+    ) -> Result<Response<v1::GetKeyLastUsageResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::get_key_last_usage(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn enable_key_rotation(
+        &self,
+        request: Request<v1::EnableKeyRotationRequest>,
+    ) -> Result<Response<v1::EnableKeyRotationResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::enable_key_rotation(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn disable_key_rotation(
+        &self,
+        request: Request<v1::DisableKeyRotationRequest>,
+    ) -> Result<Response<v1::DisableKeyRotationResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::disable_key_rotation(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn get_key_rotation_status(
+        &self,
+        request: Request<v1::GetKeyRotationStatusRequest>,
+    ) -> Result<Response<v1::GetKeyRotationStatusResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::get_key_rotation_status(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn rotate_key_on_demand(
+        &self,
+        request: Request<v1::RotateKeyOnDemandRequest>,
+    ) -> Result<Response<v1::RotateKeyOnDemandResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::rotate_key_on_demand(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn list_key_rotations(
+        &self,
+        request: Request<v1::ListKeyRotationsRequest>,
+    ) -> Result<Response<v1::ListKeyRotationsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        life::list_key_rotations(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_parameters_for_import(
+        &self,
+        request: Request<v1::GetParametersForImportRequest>,
+    ) -> Result<Response<v1::GetParametersForImportResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        imports::get_parameters_for_import(&self.core, caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn import_key_material(
+        &self,
+        request: Request<v1::ImportKeyMaterialRequest>,
+    ) -> Result<Response<v1::ImportKeyMaterialResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        imports::import_key_material(&self.core, caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn delete_imported_key_material(
+        &self,
+        request: Request<v1::DeleteImportedKeyMaterialRequest>,
+    ) -> Result<Response<v1::DeleteImportedKeyMaterialResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        imports::delete_imported_key_material(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn update_key_description(
+        &self,
+        request: Request<v1::UpdateKeyDescriptionRequest>,
+    ) -> Result<Response<v1::UpdateKeyDescriptionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let asked = managed_key("key_id", &request.key_id)?;
+        let description =
+            Description::new(request.description).map_err(|refusal| errors::refused(&refusal))?;
+        commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::update_key_description(basis, by, &asked, &description)
+        })
+        .await?;
+        Ok(Response::new(v1::UpdateKeyDescriptionResponse {}))
+    }
+
+    async fn get_service_key(
+        &self,
+        request: Request<v1::GetServiceKeyRequest>,
+    ) -> Result<Response<v1::GetServiceKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let service = ServiceName::new("service", &request.into_inner().service)
+            .map_err(|refusal| errors::refused(&refusal))?;
+        let view = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::service_key(basis, by, &service, entropy)
+        })
+        .await?;
+        Ok(Response::new(v1::GetServiceKeyResponse {
+            key_metadata: Some(key_metadata(&view)),
+            alias_name: service.alias().as_str().to_owned(),
+        }))
+    }
+
+    async fn create_alias(
+        &self,
+        request: Request<v1::CreateAliasRequest>,
+    ) -> Result<Response<v1::CreateAliasResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let name = names::alias_name(&request.alias_name)?;
+        let target = managed_key("target_key_id", &request.target_key_id)?;
+        commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::create_alias(basis, by, &name, &target)
+        })
+        .await?;
+        Ok(Response::new(v1::CreateAliasResponse {}))
+    }
+
+    async fn update_alias(
+        &self,
+        request: Request<v1::UpdateAliasRequest>,
+    ) -> Result<Response<v1::UpdateAliasResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let name = names::alias_name(&request.alias_name)?;
+        let target = managed_key("target_key_id", &request.target_key_id)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::update_alias(basis, by, &name, &target)
+        })
+        .await?;
+        Ok(Response::new(v1::UpdateAliasResponse {}))
+    }
+
+    async fn delete_alias(
+        &self,
+        request: Request<v1::DeleteAliasRequest>,
+    ) -> Result<Response<v1::DeleteAliasResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let name = names::alias_name(&request.into_inner().alias_name)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_alias(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteAliasResponse {}))
+    }
+
+    async fn list_aliases(
+        &self,
+        request: Request<v1::ListAliasesRequest>,
+    ) -> Result<Response<v1::ListAliasesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        names::list_aliases(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn tag_resource(
+        &self,
+        request: Request<v1::TagResourceRequest>,
+    ) -> Result<Response<v1::TagResourceResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let asked = managed_key("key_id", &request.key_id)?;
+        let tags = tags(request.tags)?;
+        if tags.is_empty() {
+            return Err(errors::invalid_argument("tags", "is required"));
+        }
+        commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::tag_resource(basis, by, &asked, &tags)
+        })
+        .await?;
+        Ok(Response::new(v1::TagResourceResponse {}))
+    }
+
+    async fn untag_resource(
+        &self,
+        request: Request<v1::UntagResourceRequest>,
+    ) -> Result<Response<v1::UntagResourceResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let asked = managed_key("key_id", &request.key_id)?;
+        let keys = TagKeys::new("tag_keys", request.tag_keys)
+            .map_err(|refusal| errors::refused(&refusal))?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::untag_resource(basis, by, &asked, &keys)
+        })
+        .await?;
+        Ok(Response::new(v1::UntagResourceResponse {}))
+    }
+
+    async fn list_resource_tags(
+        &self,
+        request: Request<v1::ListResourceTagsRequest>,
+    ) -> Result<Response<v1::ListResourceTagsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        names::list_resource_tags(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn get_key_policy(
+        &self,
+        request: Request<v1::GetKeyPolicyRequest>,
+    ) -> Result<Response<v1::GetKeyPolicyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::get_key_policy(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_key_policies(
+        &self,
+        request: Request<v1::ListKeyPoliciesRequest>,
+    ) -> Result<Response<v1::ListKeyPoliciesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::list_key_policies(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn put_key_policy(
+        &self,
+        request: Request<v1::PutKeyPolicyRequest>,
+    ) -> Result<Response<v1::PutKeyPolicyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::put_key_policy(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn create_grant(
+        &self,
+        request: Request<v1::CreateGrantRequest>,
+    ) -> Result<Response<v1::CreateGrantResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::create_grant(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_grants(
+        &self,
+        request: Request<v1::ListGrantsRequest>,
+    ) -> Result<Response<v1::ListGrantsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::list_grants(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_retirable_grants(
+        &self,
+        request: Request<v1::ListRetirableGrantsRequest>,
+    ) -> Result<Response<v1::ListRetirableGrantsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::list_retirable_grants(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn retire_grant(
+        &self,
+        request: Request<v1::RetireGrantRequest>,
+    ) -> Result<Response<v1::RetireGrantResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::retire_grant(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn revoke_grant(
+        &self,
+        request: Request<v1::RevokeGrantRequest>,
+    ) -> Result<Response<v1::RevokeGrantResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        access::revoke_grant(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn replicate_key(
+        &self,
+        request: Request<v1::ReplicateKeyRequest>,
+    ) -> Result<Response<v1::ReplicateKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        regions::replicate_key(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn update_primary_region(
+        &self,
+        request: Request<v1::UpdatePrimaryRegionRequest>,
+    ) -> Result<Response<v1::UpdatePrimaryRegionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        regions::update_primary_region(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn forget_region(
+        &self,
+        request: Request<v1::ForgetRegionRequest>,
+    ) -> Result<Response<v1::ForgetRegionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        regions::forget_region(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn prepare_key_transfer(
+        &self,
+        request: Request<v1::PrepareKeyTransferRequest>,
+    ) -> Result<Response<v1::PrepareKeyTransferResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        regions::prepare_key_transfer(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
+    async fn synchronize_multi_region_key(
+        &self,
+        request: Request<v1::SynchronizeMultiRegionKeyRequest>,
+    ) -> Result<Response<v1::SynchronizeMultiRegionKeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        regions::synchronize_multi_region_key(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+}

@@ -1,0 +1,275 @@
+//! Policies of keys, and grants.
+
+use std::collections::BTreeMap;
+
+use strongroom_audit::Operation;
+use strongroom_base::{GrantId, KeyId, limits};
+use strongroom_model::{self as model, GrantView, NewKeyPolicy, RowTable};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_policy::Constraint;
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::services::{
+    convert::{context, managed_key, page, page_of_ids},
+    markers::Listing,
+};
+
+/// Keys with grants that are looked at for one page of retirable grants.
+const KEYS_SCAN_MAX: usize = 1000;
+
+fn refused(refusal: model::Refusal) -> Status {
+    errors::refused(&refusal)
+}
+
+/// Answers `GetKeyPolicy`.
+pub(super) async fn get_key_policy(
+    core: &Core,
+    caller: &Caller,
+    request: v1::GetKeyPolicyRequest,
+) -> Result<v1::GetKeyPolicyResponse, Status> {
+    let key = managed_key("key_id", &request.key_id)?;
+    let policy = look(core, caller, Operation::GetKeyPolicy, Some(&key), |basis, by| {
+        model::get_key_policy(basis, by, &key)
+    });
+    Ok(v1::GetKeyPolicyResponse { policy: policy.await? })
+}
+
+/// Answers `ListKeyPolicies`.
+pub(super) async fn list_key_policies(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListKeyPoliciesRequest,
+) -> Result<v1::ListKeyPoliciesResponse, Status> {
+    const OPERATION: Operation = Operation::ListKeyPolicies;
+    let key = managed_key("key_id", &request.key_id)?;
+    look(core, caller, OPERATION, Some(&key), |basis, by| {
+        model::list_key_policies(basis, by, &key)
+    })
+    .await?;
+    Ok(v1::ListKeyPoliciesResponse { policy_names: vec!["default".to_owned()], truncated: false })
+}
+
+/// Answers `PutKeyPolicy`.
+pub(super) async fn put_key_policy(
+    core: &Core,
+    caller: &Caller,
+    request: v1::PutKeyPolicyRequest,
+) -> Result<v1::PutKeyPolicyResponse, Status> {
+    versions::require_policies(&core.replica)?;
+    let key = managed_key("key_id", &request.key_id)?;
+    let bypass = request.bypass_policy_lockout_safety_check;
+    let policy = NewKeyPolicy::new(request.policy, bypass).map_err(refused)?;
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::put_key_policy(basis, by, &key, &policy)
+    })
+    .await?;
+    Ok(v1::PutKeyPolicyResponse { advice: policy.advice(&core.config.cluster.account) })
+}
+
+/// Answers `CreateGrant`.
+pub(super) async fn create_grant(
+    core: &Core,
+    caller: &Caller,
+    request: v1::CreateGrantRequest,
+) -> Result<v1::CreateGrantResponse, Status> {
+    versions::require_policies(&core.replica)?;
+    let key = managed_key("key_id", &request.key_id)?;
+    let mut asked = model::CreateGrant::new(
+        key,
+        request.name,
+        request.grantee_principal,
+        request.retiring_principal,
+        request.operations,
+    )
+    .map_err(refused)?
+    .dry_run(request.dry_run);
+    let constraints = request.constraints.unwrap_or_default();
+    let (equals, subset) =
+        (constraints.encryption_context_equals, constraints.encryption_context_subset);
+    match (equals.is_empty(), subset.is_empty()) {
+        (true, true) => {}
+        (false, true) => asked = asked.constrained(true, &*context("constraints", equals)?),
+        (true, false) => asked = asked.constrained(false, &*context("constraints", subset)?),
+        (false, false) => {
+            let problem =
+                "can have encryption_context_equals or encryption_context_subset, not both";
+            return Err(errors::invalid_argument("constraints", problem));
+        }
+    }
+    let created = commit(core, caller, Effect::Create, |basis, by, entropy| {
+        model::create_grant(basis, by, &asked, entropy)
+    })
+    .await?;
+    Ok(v1::CreateGrantResponse { grant_id: created.id.to_string(), grant_token: created.token })
+}
+
+fn grant_id(text: &str) -> Result<GrantId, Status> {
+    text.parse().map_err(|_| errors::invalid_argument("grant_id", "must be the UUID of a grant"))
+}
+
+/// Answers `RevokeGrant`.
+pub(super) async fn revoke_grant(
+    core: &Core,
+    caller: &Caller,
+    request: v1::RevokeGrantRequest,
+) -> Result<v1::RevokeGrantResponse, Status> {
+    let (key, id) = (managed_key("key_id", &request.key_id)?, grant_id(&request.grant_id)?);
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::revoke_grant(basis, by, &key, id, request.dry_run)
+    })
+    .await?;
+    Ok(v1::RevokeGrantResponse {})
+}
+
+/// Answers `RetireGrant`.
+pub(super) async fn retire_grant(
+    core: &Core,
+    caller: &Caller,
+    request: v1::RetireGrantRequest,
+) -> Result<v1::RetireGrantResponse, Status> {
+    let (key, id) = if request.grant_token.is_empty() {
+        (managed_key("key_id", &request.key_id)?, grant_id(&request.grant_id)?)
+    } else if request.key_id.is_empty() && request.grant_id.is_empty() {
+        model::parse_grant_token(&request.grant_token).map_err(refused)?
+    } else {
+        let problem = "can't be combined with key_id and grant_id";
+        return Err(errors::invalid_argument("grant_token", problem));
+    };
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::retire_grant(basis, by, &key, id, request.dry_run)
+    })
+    .await?;
+    Ok(v1::RetireGrantResponse {})
+}
+
+fn entry(view: GrantView) -> v1::GrantListEntry {
+    let pairs = |pairs: &[(Box<str>, Box<str>)]| -> BTreeMap<String, String> {
+        pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+    };
+    let constraints = view.grant.constraint.as_ref().map(|constraint| match constraint {
+        Constraint::Equals(equals) => {
+            v1::GrantConstraints { encryption_context_equals: pairs(equals), ..Default::default() }
+        }
+        Constraint::Subset(subset) => {
+            v1::GrantConstraints { encryption_context_subset: pairs(subset), ..Default::default() }
+        }
+    });
+    v1::GrantListEntry {
+        key_arn: view.key_arn,
+        grant_id: view.grant.id.to_string(),
+        name: view.grant.name,
+        grantee_principal: view.grantee,
+        retiring_principal: view.grant.retiring.unwrap_or_default(),
+        operations: view.grant.operations.into_iter().collect(),
+        constraints,
+        created_ms: view.grant.created.0,
+        issuing_principal_id: view.grant.created_by.to_string(),
+    }
+}
+
+fn size(limit: u32) -> Result<usize, Status> {
+    page(limit, limits::GRANTS_PAGE_DEFAULT, limits::GRANTS_PAGE_MAX)
+}
+
+/// Answers `ListGrants`.
+pub(super) async fn list_grants(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListGrantsRequest,
+) -> Result<v1::ListGrantsResponse, Status> {
+    const OPERATION: Operation = Operation::ListGrants;
+    let (limit, key) = (size(request.limit)?, managed_key("key_id", &request.key_id)?);
+    let wanted = match request.grant_id.as_str() {
+        "" => None,
+        id => Some(grant_id(id)?),
+    };
+    let grantee = Some(request.grantee_principal.as_str()).filter(|name| !name.is_empty());
+    let filter = v1::ListGrantsRequest { limit: 0, marker: String::new(), ..request.clone() };
+    let listing = Listing::new(OPERATION, &filter);
+    let after = listing.position(core, &request.marker)?;
+    let after = after.and_then(|id| GrantId::from_slice(&id).ok());
+    let mut grants = look(core, caller, OPERATION, Some(&key), |basis, by| {
+        model::list_grants(basis, by, &key, grantee)
+    })
+    .await?;
+    grants.retain(|view| {
+        after.is_none_or(|after| view.grant.id > after)
+            && wanted.is_none_or(|wanted| view.grant.id == wanted)
+    });
+    let more = grants.len() > limit;
+    grants.truncate(limit);
+    let last = grants.last().filter(|_| more).map(|view| view.grant.id);
+    Ok(v1::ListGrantsResponse {
+        next_marker: listing.next(core, last.as_ref().map(|id| id.as_bytes().as_slice()))?,
+        truncated: more,
+        grants: grants.into_iter().map(entry).collect(),
+    })
+}
+
+/// Answers `ListRetirableGrants`. A position is a key, and a grant of it.
+pub(super) async fn list_retirable_grants(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListRetirableGrantsRequest,
+) -> Result<v1::ListRetirableGrantsResponse, Status> {
+    const OPERATION: Operation = Operation::ListRetirableGrants;
+    let (limit, retiring) = (size(request.limit)?, request.retiring_principal.as_str());
+    if retiring.is_empty() {
+        return Err(errors::invalid_argument("retiring_principal", "is required"));
+    }
+    let filter = v1::ListRetirableGrantsRequest {
+        retiring_principal: retiring.to_owned(),
+        ..Default::default()
+    };
+    let listing = Listing::new(OPERATION, &filter);
+    let position = listing.position(core, &request.marker)?;
+    let begin = position.as_deref().and_then(|place| place.split_at_checked(16));
+    let (grants, next) = look(core, caller, OPERATION, None, |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
+            return Ok(Err(refusal));
+        }
+        // The key of the position may have more grants.
+        let first = begin.map(|(key, _)| key.to_vec());
+        let after = begin.map(|(key, _)| key);
+        let others = page_of_ids(core, RowTable::KeyGrants, after, KEYS_SCAN_MAX)?;
+        let scanned = others.len();
+        let (mut found, mut last) = (Vec::new(), None);
+        for row in first.into_iter().chain(others) {
+            let Ok(key) = KeyId::from_slice(&row) else { continue };
+            let grants = match model::retirable_grants(basis, by, retiring, key)? {
+                Ok(grants) => grants,
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            for view in grants {
+                let place = [key.as_bytes().as_slice(), view.grant.id.as_bytes()].concat();
+                if position.as_ref().is_some_and(|position| place <= *position) {
+                    continue;
+                }
+                if found.len() == limit {
+                    return Ok(Ok((found, last)));
+                }
+                found.push(view);
+                last = Some(place);
+            }
+            if scanned == KEYS_SCAN_MAX {
+                last = Some([key.as_bytes().as_slice(), &[0xff; 16]].concat());
+            }
+        }
+        Ok(Ok((found, last.filter(|_| scanned == KEYS_SCAN_MAX))))
+    })
+    .await?;
+    Ok(v1::ListRetirableGrantsResponse {
+        truncated: next.is_some(),
+        next_marker: listing.next(core, next.as_deref())?,
+        grants: grants.into_iter().map(entry).collect(),
+    })
+}

@@ -1,0 +1,162 @@
+//! Lists of aliases and tags.
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_model::{
+    self as model, AliasView, Authenticated, Basis, KeyReference, RowId, RowTable, Viewed,
+};
+use strongroom_node::{
+    commit::{attempt::look, caller::Caller, errors},
+    core::Core,
+};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::services::{
+    convert::{managed_key, page, page_of_ids},
+    markers::Listing,
+};
+
+/// Elements of a page, and the position after which the next one begins.
+type Page<T> = (Vec<T>, Option<Vec<u8>>);
+
+/// Answers `ListAliases`: the aliases of one key by name, or all aliases by row id, which is an
+/// HMAC of the name.
+pub(super) async fn list_aliases(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListAliasesRequest,
+) -> Result<v1::ListAliasesResponse, Status> {
+    let limit = page(request.limit, limits::ALIASES_PAGE_DEFAULT, limits::ALIASES_PAGE_MAX)?;
+    let key = match request.key_id.as_str() {
+        "" => None,
+        text => Some(managed_key("key_id", text)?),
+    };
+    let filter = v1::ListAliasesRequest { key_id: request.key_id, ..Default::default() };
+    let listing = Listing::new(Operation::ListAliases, &filter);
+    let after = listing.position(core, &request.marker)?;
+    let (aliases, next) =
+        look(core, caller, Operation::ListAliases, key.as_ref(), |basis, by| match &key {
+            Some(key) => aliases_of_key(basis, by, key, after.as_deref(), limit),
+            None => all_aliases(core, basis, by, after.as_deref(), limit),
+        })
+        .await?;
+    Ok(v1::ListAliasesResponse {
+        next_marker: listing.next(core, next.as_deref())?,
+        truncated: next.is_some(),
+        aliases: aliases.into_iter().map(alias).collect(),
+    })
+}
+
+fn aliases_of_key(
+    basis: &Basis<'_>,
+    by: &Authenticated,
+    key: &KeyReference,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Viewed<Page<AliasView>> {
+    let all = model::aliases_of_key(basis, by, key)?;
+    Ok(all.map(|all| cut(all, |alias| alias.name.as_bytes(), after, limit)))
+}
+
+fn all_aliases(
+    core: &Core,
+    basis: &Basis<'_>,
+    by: &Authenticated,
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Viewed<Page<AliasView>> {
+    if let Err(refusal) = model::allows(basis, by, Operation::ListAliases, None)? {
+        return Ok(Err(refusal));
+    }
+    let mut rows = page_of_ids(core, RowTable::Aliases, after, limit + 1)?;
+    let more = rows.len() > limit;
+    rows.truncate(limit);
+    let mut aliases = Vec::with_capacity(rows.len());
+    for row in rows.iter().filter_map(|row| RowId::from_slice(row).ok()) {
+        match model::view_alias(basis, by, row)? {
+            Ok(alias) => aliases.extend(alias),
+            Err(refusal) => return Ok(Err(refusal)),
+        }
+    }
+    let next = if more { rows.pop() } else { None };
+    Ok(Ok((aliases, next)))
+}
+
+/// Answers `ListResourceTags`.
+pub(super) async fn list_resource_tags(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListResourceTagsRequest,
+) -> Result<v1::ListResourceTagsResponse, Status> {
+    let limit = page(request.limit, limits::TAGS_PAGE_MAX, limits::TAGS_PAGE_MAX)?;
+    let key = managed_key("key_id", &request.key_id)?;
+    let filter = v1::ListResourceTagsRequest { key_id: request.key_id, ..Default::default() };
+    let listing = Listing::new(Operation::ListResourceTags, &filter);
+    let after = listing.position(core, &request.marker)?;
+    let (tags, next) = look(core, caller, Operation::ListResourceTags, Some(&key), |basis, by| {
+        let tags = model::list_resource_tags(basis, by, &key)?;
+        Ok(tags.map(|tags| {
+            let tags = tags.0.into_iter();
+            let tags = tags.map(|(tag_key, tag_value)| v1::Tag { tag_key, tag_value }).collect();
+            cut(tags, |tag: &v1::Tag| tag.tag_key.as_bytes(), after.as_deref(), limit)
+        }))
+    })
+    .await?;
+    Ok(v1::ListResourceTagsResponse {
+        next_marker: listing.next(core, next.as_deref())?,
+        truncated: next.is_some(),
+        tags,
+    })
+}
+
+/// The page of `all`, in ascending order of their `place`, that begins after
+/// `after`.
+fn cut<T>(
+    mut all: Vec<T>,
+    place: impl Fn(&T) -> &[u8],
+    after: Option<&[u8]>,
+    limit: usize,
+) -> Page<T> {
+    if let Some(after) = after {
+        all.retain(|one| place(one) > after);
+    }
+    let more = all.len() > limit;
+    all.truncate(limit);
+    let next = all.last().filter(|_| more).map(|last| place(last).to_vec());
+    (all, next)
+}
+
+fn alias(view: AliasView) -> v1::AliasListEntry {
+    v1::AliasListEntry {
+        alias_name: view.name,
+        alias_arn: view.arn,
+        target_key_id: view.key.to_string(),
+        created_ms: view.created.0,
+        last_updated_ms: view.updated.0,
+    }
+}
+
+/// An alias that a caller creates, changes or deletes.
+pub(super) fn alias_name(text: &str) -> Result<model::AliasName, Status> {
+    model::AliasName::of_caller("alias_name", text).map_err(|refusal| errors::refused(&refusal))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn place<'a>(text: &'a &'static str) -> &'a [u8] {
+        text.as_bytes()
+    }
+
+    #[test]
+    fn a_page_ends_with_a_place_to_go_on_only_where_there_is_more() {
+        let all = || vec!["a", "b", "c"];
+        assert_eq!(cut(all(), place, None, 3), (all(), None));
+        assert_eq!(cut(all(), place, None, 2), (vec!["a", "b"], Some(b"b".to_vec())));
+        assert_eq!(cut(all(), place, Some(b"b"), 2), (vec!["c"], None));
+        // The last element of the previous page may be gone.
+        assert_eq!(cut(all(), place, Some(b"aa"), 1), (vec!["b"], Some(b"b".to_vec())));
+    }
+}

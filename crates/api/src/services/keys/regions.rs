@@ -1,0 +1,173 @@
+//! Multi-Region keys.
+
+use std::time::Instant;
+
+use strongroom_audit::Operation;
+use strongroom_base::{KeyId, RequestId};
+use strongroom_crypto::TransferKey;
+use strongroom_edge::statuses;
+use strongroom_model::{self as model, Description, NewKeyPolicy, OfRegion, ReceivedKey, Replica};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    entropy::{OsEntropy, random_id},
+    jobs::regions,
+};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::services::convert::{key_metadata, managed_key, tags};
+
+fn refused(refusal: model::Refusal) -> Status {
+    errors::refused(&refusal)
+}
+
+/// What a new replica has for itself.
+fn replica(request: v1::NewReplica) -> Result<Replica, Status> {
+    let v1::NewReplica { policy, description, tags: given } = request;
+    let policy = match policy.is_empty() {
+        true => None,
+        // Whoever has the key replicated may be nobody here.
+        false => Some(NewKeyPolicy::new(policy, true).map_err(refused)?),
+    };
+    let description = Description::new(description).map_err(refused)?;
+    Ok(Replica { description, tags: tags(given)?, policy })
+}
+
+/// Answers `ReplicateKey`.
+pub(super) async fn replicate_key(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ReplicateKeyRequest,
+) -> Result<v1::ReplicateKeyResponse, Status> {
+    versions::require_multi_region(&core.replica)?;
+    let region = request.replica_region;
+    let key = managed_key("key_id", &request.key_id)?;
+    let is_configured = regions::find(core, &region).is_ok();
+    let asked = OfRegion::new(key, "replica_region", region.clone(), is_configured);
+    let asked = asked.map_err(refused)?;
+    let new = v1::NewReplica {
+        policy: request.policy,
+        description: request.description,
+        tags: request.tags,
+    };
+    // What is wrong here is wrong there, too.
+    replica(new.clone())?;
+    let replicate = async || {
+        commit(core, caller, Effect::Create, |basis, by, _| model::replicate_key(basis, by, &asked))
+            .await
+    };
+    let mut view = replicate().await;
+    if let Err(refusal) = &view
+        && statuses::info(refusal).reason == "REPLICA_EXISTS"
+        && let Some(key) = regions::key_in(&request.key_id)
+        && region != core.config.cluster.region
+    {
+        // It may have been deleted, or put back to an old backup. It learns what it lacks.
+        regions::tell(core, key, &region, None).await.map_err(|error| error.status())?;
+        view = replicate().await;
+    }
+    let view = view?;
+    let told = regions::tell(core, view.id, &region, Some(&new)).await;
+    Ok(v1::ReplicateKeyResponse {
+        replica_key_metadata: told.map_err(|error| error.status())?,
+        replica_policy: new.policy,
+        replica_tags: new.tags,
+    })
+}
+
+/// Answers `UpdatePrimaryRegion`.
+pub(super) async fn update_primary_region(
+    core: &Core,
+    caller: &Caller,
+    request: v1::UpdatePrimaryRegionRequest,
+) -> Result<v1::UpdatePrimaryRegionResponse, Status> {
+    versions::require_multi_region(&core.replica)?;
+    let (key, region) = (managed_key("key_id", &request.key_id)?, request.primary_region);
+    let asked = OfRegion::new(key, "primary_region", region.clone(), true).map_err(refused)?;
+    let key = commit(core, caller, Effect::Schedule, |basis, by, _| {
+        model::update_primary_region(basis, by, &asked)
+    })
+    .await?;
+    if region != core.config.cluster.region
+        && let Err(error) = regions::tell(core, key, &region, None).await
+    {
+        tracing::warn!(%error, %key, region, "the new primary region will be told later");
+    }
+    Ok(v1::UpdatePrimaryRegionResponse {})
+}
+
+/// Answers `ForgetRegion`.
+pub(super) async fn forget_region(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ForgetRegionRequest,
+) -> Result<v1::ForgetRegionResponse, Status> {
+    versions::require_multi_region(&core.replica)?;
+    let key = managed_key("key_id", &request.key_id)?;
+    let asked = OfRegion::new(key, "region", request.region, true).map_err(refused)?;
+    let view = commit(core, caller, Effect::Change, |basis, by, _| {
+        model::forget_region(basis, by, &asked)
+    })
+    .await?;
+    Ok(v1::ForgetRegionResponse { key_metadata: Some(key_metadata(&view)) })
+}
+
+/// Answers `PrepareKeyTransfer`.
+pub(super) async fn prepare_key_transfer(
+    core: &Core,
+    caller: &Caller,
+    request: v1::PrepareKeyTransferRequest,
+) -> Result<v1::PrepareKeyTransferResponse, Status> {
+    const OPERATION: Operation = Operation::SynchronizeMultiRegionKey;
+    versions::require_multi_region(&core.replica)?;
+    let key: Option<KeyId> = request.key_id.parse().ok().filter(KeyId::is_multi_region);
+    let key = key.ok_or_else(|| {
+        errors::invalid_argument("key_id", "must be the id of a multi-Region key")
+    })?;
+    let known =
+        look(core, caller, OPERATION, None, |basis, by| model::known_versions(basis, by, key))
+            .await?;
+    let (id, transfer) =
+        (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));
+    let public_key = transfer.public_key().to_vec();
+    core.jobs.transfers.keep(id, transfer, Instant::now());
+    Ok(v1::PrepareKeyTransferResponse {
+        transfer_id: id.to_string(),
+        public_key,
+        known_versions: known.versions,
+        last_material_id: known.last_material.map_or(Vec::new(), |id| id.0.to_vec()),
+        known_generation: known.generation,
+        is_primary: known.is_primary,
+    })
+}
+
+/// Answers `SynchronizeMultiRegionKey`.
+pub(super) async fn synchronize_multi_region_key(
+    core: &Core,
+    caller: &Caller,
+    request: v1::SynchronizeMultiRegionKeyRequest,
+) -> Result<v1::SynchronizeMultiRegionKeyResponse, Status> {
+    versions::require_multi_region(&core.replica)?;
+    let id: Option<RequestId> = request.transfer_id.parse().ok();
+    let transfer = id.and_then(|id| core.jobs.transfers.take(id, Instant::now()));
+    let transfer = transfer.ok_or_else(|| {
+        errors::invalid_argument(
+            "transfer_id",
+            "is unknown, was used or has expired: prepare another transfer",
+        )
+    })?;
+    let replica = request.replica.map(replica).transpose()?;
+    let received = ReceivedKey::open(&transfer, &request.about, &request.material, replica);
+    let received = received.map_err(refused)?;
+    let view = commit(core, caller, Effect::Create, |basis, by, _| {
+        model::synchronize_multi_region_key(basis, by, &received)
+    })
+    .await?;
+    Ok(v1::SynchronizeMultiRegionKeyResponse { key_metadata: Some(key_metadata(&view)) })
+}

@@ -1,0 +1,130 @@
+//! `GetOverview`: what the cluster has and did lately.
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_model::{self as model, ReadError, RowId, RowTable, TypedRow};
+use strongroom_node::{
+    cluster::clock,
+    commit::{attempt::search, caller::Caller},
+    core::Core,
+    monitoring::latencies::{MINUTE_MS, MINUTES},
+    replica::{key_index, rows},
+    seal::lifecycle::Secrets,
+};
+use strongroom_state::{TablesError, TablesReader};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::services::convert::value;
+
+/// Deletions that come later are not shown.
+const AHEAD_MS: u64 = 30 * 86_400_000;
+/// Most deletions in an answer.
+const DELETIONS_MAX: usize = 100;
+/// Rows of the schedule that are read for them: most can be rotations.
+const TASKS_READ_MAX: usize = 5_000;
+/// Rows read at a time.
+const TASKS_PAGE: usize = 500;
+
+/// Answers `GetOverview`.
+pub(super) async fn overview(
+    core: &Arc<Core>,
+    caller: &Caller,
+) -> Result<v1::GetOverviewResponse, Status> {
+    let looking = Arc::clone(core);
+    search(core, caller, Operation::GetOverview, move |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, Operation::GetOverview, None)? {
+            return Ok(Err(refusal));
+        }
+        let Some(secrets) = looking.seal.lifecycle.secrets() else {
+            return Ok(Err(model::Refusal::Unauthenticated));
+        };
+        let now = basis.cluster_time;
+        let unreadable =
+            |error: TablesError| ReadError { table: RowTable::Schedule, source: Box::new(error) };
+        let counts = looking.replica.key_index.counts();
+        let numbers = counts.iter().flat_map(|counts| key_index::STATES.iter().zip(counts));
+        let keys = numbers
+            .filter(|(_, count)| **count > 0)
+            .map(|(state, count)| v1::KeyCount { key_state: value(state.number()), count: *count });
+        Ok(Ok(v1::GetOverviewResponse {
+            cluster_time_ms: now.0,
+            keys_counted: counts.is_some(),
+            keys: keys.collect(),
+            minutes: minutes(&looking, now).map_err(unreadable)?,
+            deletions: deletions(&looking, &secrets, now).map_err(unreadable)?,
+        }))
+    })
+    .await
+}
+
+/// The last hour.
+fn minutes(core: &Core, now: UnixMillis) -> Result<Vec<v1::Minute>, TablesError> {
+    let view = core.replica.state.latest();
+    let reader = view.reader();
+    core.monitoring.metrics.latencies.look_at_clock(clock::wall_now());
+    let present = now.0 / MINUTE_MS;
+    let first = (present + 1).saturating_sub(MINUTES);
+    let begin = |minute: u64, from| {
+        strongroom_state::first_leaf_not_before(&reader, UnixMillis(minute * MINUTE_MS), from)
+    };
+    let mut seen = begin(first, AuditSequence(0))?;
+    let mut minutes = Vec::new();
+    for minute in first..=present {
+        let next = begin(minute + 1, seen)?;
+        let uses = core.monitoring.metrics.latencies.of_minute(minute);
+        minutes.push(v1::Minute {
+            from_ms: minute * MINUTE_MS,
+            records: next.0 - seen.0,
+            uses: uses.count,
+            median_us: uses.median_us,
+            p99_us: uses.p99_us,
+        });
+        seen = next;
+    }
+    Ok(minutes)
+}
+
+/// What will be deleted soon. The rows of the schedule begin with their dates.
+fn deletions(
+    core: &Core,
+    secrets: &Secrets,
+    now: UnixMillis,
+) -> Result<Vec<v1::ComingDeletion>, TablesError> {
+    let (state, until) = (core.replica.state.latest(), now.plus_ms(AHEAD_MS));
+    let (mut found, mut after) = (Vec::new(), None::<Vec<u8>>);
+    for _ in 0..TASKS_READ_MAX / TASKS_PAGE {
+        let page = page(&state, after.as_deref())?;
+        let is_last = page.len() < TASKS_PAGE;
+        for (id, stored) in page {
+            let is_over = RowId::due_of(&id).is_some_and(|due| due > until);
+            if is_over || found.len() == DELETIONS_MAX {
+                return Ok(found);
+            }
+            if let Ok(TypedRow::Scheduled(scheduled)) =
+                rows::open(secrets, RowTable::Schedule, &id, &stored).map(|it| it.row)
+                && let Some(due) = scheduled.deletes_at()
+            {
+                found.push(v1::ComingDeletion {
+                    key_id: scheduled.key.to_string(),
+                    due_ms: due.0,
+                    material_only: scheduled.task == model::Task::DeleteExpired,
+                });
+            }
+            after = Some(id);
+        }
+        if is_last {
+            break;
+        }
+    }
+    Ok(found)
+}
+
+fn page(
+    state: &impl TablesReader,
+    after: Option<&[u8]>,
+) -> Result<Vec<(Vec<u8>, strongroom_state::StoredRow)>, TablesError> {
+    strongroom_state::rows_page(state, RowTable::Schedule.number(), after, TASKS_PAGE)
+}

@@ -1,0 +1,584 @@
+//! Service `strongroom.v1.Policies`: policies, users, groups and roles.
+
+mod approvals;
+mod lists;
+mod providers;
+mod simulate;
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_model::{
+    self as model, CheckedDocument, GroupName, GroupView, PolicyHolder, PolicyName, PolicyView,
+    PrincipalName, PrincipalReference, Refusal, RoleSettings, RoleView, TagKeys, UserView,
+};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_policy::Kind;
+use strongroom_wire::v1::{self, policies_server::Policies};
+use tonic::{Request, Response, Status};
+
+use super::{
+    convert::{tags, value},
+    markers::Listing,
+};
+
+/// Service `strongroom.v1.Policies`.
+#[derive(Clone)]
+pub(crate) struct PoliciesService {
+    core: Arc<Core>,
+}
+
+impl PoliciesService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+
+    /// The caller of a change, once every member knows policies.
+    fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = Caller::of(request)?;
+        versions::require_policies(&self.core.replica)?;
+        Ok(caller)
+    }
+
+    /// The caller of a change of what came later: roles, and the creation of users.
+    fn changes_roles<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = Caller::of(request)?;
+        versions::require_sessions(&self.core.replica)?;
+        Ok(caller)
+    }
+}
+
+fn refused(refusal: Refusal) -> Status {
+    errors::refused(&refusal)
+}
+
+fn principal(text: &str) -> Result<PrincipalReference, Status> {
+    PrincipalReference::parse("principal", text).map_err(refused)
+}
+
+fn policy_name(text: &str) -> Result<PolicyName, Status> {
+    PolicyName::new("policy_name", text).map_err(refused)
+}
+
+fn group_name(text: &str) -> Result<GroupName, Status> {
+    GroupName::new("group_name", text).map_err(refused)
+}
+
+fn policy(view: PolicyView) -> v1::Policy {
+    v1::Policy {
+        policy_name: view.name,
+        document: view.document,
+        description: view.description.to_owned(),
+        created_ms: view.created.map_or(0, |created| created.0),
+        updated_ms: view.updated.map_or(0, |updated| updated.0),
+        attachments: view.users.unwrap_or_default(),
+    }
+}
+
+fn group(view: GroupView) -> v1::Group {
+    v1::Group {
+        group_name: view.name,
+        policy_names: view.policies,
+        members: view.members,
+        created_ms: view.created.0,
+    }
+}
+
+fn user(view: UserView) -> v1::User {
+    let tag = |(tag_key, tag_value)| v1::Tag { tag_key, tag_value };
+    v1::User {
+        principal_id: view.id.to_string(),
+        principal_name: view.name,
+        arn: view.arn,
+        created_ms: view.created.0,
+        roles: view.roles.iter().map(|role| value(role.number())).collect(),
+        policy_names: view.rules.policies.into_iter().collect(),
+        group_names: view.rules.groups.into_iter().collect(),
+        permissions_boundary: view.rules.boundary.unwrap_or_default(),
+        tags: view.tags.into_iter().map(tag).collect(),
+        certificate_login: view.certificate_login,
+    }
+}
+
+fn role(view: RoleView) -> v1::IamRole {
+    v1::IamRole {
+        principal: Some(user(view.principal)),
+        trust_policy: view.trust_policy,
+        max_session_seconds: view.session_seconds_max,
+        description: view.description,
+    }
+}
+
+fn role_named(text: &str) -> Result<PrincipalReference, Status> {
+    model::role_reference("role", text).map_err(refused)
+}
+
+fn new_name(field: &'static str, text: &str) -> Result<PrincipalName, Status> {
+    PrincipalName::new(field, text).map_err(refused)
+}
+
+/// Who gets a policy, or has it.
+fn holder(principal_name: Option<String>, group: Option<String>) -> Result<PolicyHolder, Status> {
+    match (principal_name, group) {
+        (Some(name), _) => principal(&name).map(PolicyHolder::User),
+        (None, Some(name)) => group_name(&name).map(PolicyHolder::Group),
+        (None, None) => Err(errors::invalid_argument("holder", "is required")),
+    }
+}
+
+#[tonic::async_trait]
+impl Policies for PoliciesService {
+    async fn put_policy(
+        &self,
+        request: Request<v1::PutPolicyRequest>,
+    ) -> Result<Response<v1::PutPolicyResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let name = PolicyName::of_caller("policy_name", &request.policy_name).map_err(refused)?;
+        let document = CheckedDocument::new(Kind::Managed, request.document).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::put_policy(basis, by, &name, &document)
+        })
+        .await?;
+        Ok(Response::new(v1::PutPolicyResponse {
+            advice: document.advice(&self.core.config.cluster.account),
+        }))
+    }
+
+    async fn get_policy(
+        &self,
+        request: Request<v1::GetPolicyRequest>,
+    ) -> Result<Response<v1::GetPolicyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let name = policy_name(&request.into_inner().policy_name)?;
+        let view = look(&self.core, &caller, Operation::GetPolicy, None, |basis, by| {
+            model::get_policy(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::GetPolicyResponse { policy: Some(policy(view)) }))
+    }
+
+    async fn list_policies(
+        &self,
+        request: Request<v1::ListPoliciesRequest>,
+    ) -> Result<Response<v1::ListPoliciesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        lists::policies(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_policy(
+        &self,
+        request: Request<v1::DeletePolicyRequest>,
+    ) -> Result<Response<v1::DeletePolicyResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let name = request.into_inner().policy_name;
+        let name = PolicyName::of_caller("policy_name", &name).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_policy(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::DeletePolicyResponse {}))
+    }
+
+    async fn attach_policy(
+        &self,
+        request: Request<v1::AttachPolicyRequest>,
+    ) -> Result<Response<v1::AttachPolicyResponse>, Status> {
+        use v1::attach_policy_request::Holder;
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let name = policy_name(&request.policy_name)?;
+        versions::require_policy(&self.core, &name)?;
+        let holder = match request.holder {
+            Some(Holder::Principal(principal)) => holder(Some(principal), None)?,
+            Some(Holder::GroupName(group)) => holder(None, Some(group))?,
+            None => holder(None, None)?,
+        };
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::attach_policy(basis, by, &name, &holder, true)
+        })
+        .await?;
+        Ok(Response::new(v1::AttachPolicyResponse {}))
+    }
+
+    async fn detach_policy(
+        &self,
+        request: Request<v1::DetachPolicyRequest>,
+    ) -> Result<Response<v1::DetachPolicyResponse>, Status> {
+        use v1::detach_policy_request::Holder;
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let name = policy_name(&request.policy_name)?;
+        let holder = match request.holder {
+            Some(Holder::Principal(principal)) => holder(Some(principal), None)?,
+            Some(Holder::GroupName(group)) => holder(None, Some(group))?,
+            None => holder(None, None)?,
+        };
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::attach_policy(basis, by, &name, &holder, false)
+        })
+        .await?;
+        Ok(Response::new(v1::DetachPolicyResponse {}))
+    }
+
+    async fn set_permissions_boundary(
+        &self,
+        request: Request<v1::SetPermissionsBoundaryRequest>,
+    ) -> Result<Response<v1::SetPermissionsBoundaryResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let of = principal(&request.principal)?;
+        let boundary = match request.policy_name.as_str() {
+            "" => None,
+            name => Some(policy_name(name)?),
+        };
+        boundary.iter().try_for_each(|name| versions::require_policy(&self.core, name))?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_permissions_boundary(basis, by, &of, boundary.as_ref())
+        })
+        .await?;
+        Ok(Response::new(v1::SetPermissionsBoundaryResponse {}))
+    }
+
+    async fn create_group(
+        &self,
+        request: Request<v1::CreateGroupRequest>,
+    ) -> Result<Response<v1::CreateGroupResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let name = group_name(&request.into_inner().group_name)?;
+        commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::create_group(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::CreateGroupResponse {}))
+    }
+
+    async fn get_group(
+        &self,
+        request: Request<v1::GetGroupRequest>,
+    ) -> Result<Response<v1::GetGroupResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let name = group_name(&request.into_inner().group_name)?;
+        let view = look(&self.core, &caller, Operation::GetGroup, None, |basis, by| {
+            model::get_group(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::GetGroupResponse { group: Some(group(view)) }))
+    }
+
+    async fn list_groups(
+        &self,
+        request: Request<v1::ListGroupsRequest>,
+    ) -> Result<Response<v1::ListGroupsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        lists::groups(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_group(
+        &self,
+        request: Request<v1::DeleteGroupRequest>,
+    ) -> Result<Response<v1::DeleteGroupResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let name = group_name(&request.into_inner().group_name)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_group(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteGroupResponse {}))
+    }
+
+    async fn add_user_to_group(
+        &self,
+        request: Request<v1::AddUserToGroupRequest>,
+    ) -> Result<Response<v1::AddUserToGroupResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let (group, user) = (group_name(&request.group_name)?, principal(&request.principal)?);
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::change_membership(basis, by, &group, &user, true)
+        })
+        .await?;
+        Ok(Response::new(v1::AddUserToGroupResponse {}))
+    }
+
+    async fn remove_user_from_group(
+        &self,
+        request: Request<v1::RemoveUserFromGroupRequest>,
+    ) -> Result<Response<v1::RemoveUserFromGroupResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let (group, user) = (group_name(&request.group_name)?, principal(&request.principal)?);
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::change_membership(basis, by, &group, &user, false)
+        })
+        .await?;
+        Ok(Response::new(v1::RemoveUserFromGroupResponse {}))
+    }
+
+    async fn get_user(
+        &self,
+        request: Request<v1::GetUserRequest>,
+    ) -> Result<Response<v1::GetUserResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = principal(&request.into_inner().principal)?;
+        let view = look(&self.core, &caller, Operation::GetUser, None, |basis, by| {
+            model::get_user(basis, by, &asked)
+        })
+        .await?;
+        Ok(Response::new(v1::GetUserResponse { user: Some(user(view)) }))
+    }
+
+    async fn list_users(
+        &self,
+        request: Request<v1::ListUsersRequest>,
+    ) -> Result<Response<v1::ListUsersResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        lists::users(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn tag_user(
+        &self,
+        request: Request<v1::TagUserRequest>,
+    ) -> Result<Response<v1::TagUserResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let (of, tags) = (principal(&request.principal)?, tags(request.tags)?);
+        if tags.is_empty() {
+            return Err(errors::invalid_argument("tags", "is required"));
+        }
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::tag_user(basis, by, &of, &tags)
+        })
+        .await?;
+        Ok(Response::new(v1::TagUserResponse {}))
+    }
+
+    async fn untag_user(
+        &self,
+        request: Request<v1::UntagUserRequest>,
+    ) -> Result<Response<v1::UntagUserResponse>, Status> {
+        let caller = self.changes(&request)?;
+        let request = request.into_inner();
+        let of = principal(&request.principal)?;
+        let keys = TagKeys::new("tag_keys", request.tag_keys).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::untag_user(basis, by, &of, &keys)
+        })
+        .await?;
+        Ok(Response::new(v1::UntagUserResponse {}))
+    }
+
+    async fn create_user(
+        &self,
+        request: Request<v1::CreateUserRequest>,
+    ) -> Result<Response<v1::CreateUserResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let name = new_name("principal_name", &request.into_inner().principal_name)?;
+        let id = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_user(basis, by, &name, entropy)
+        })
+        .await?;
+        Ok(Response::new(v1::CreateUserResponse { principal_id: id.to_string() }))
+    }
+
+    async fn delete_user(
+        &self,
+        request: Request<v1::DeleteUserRequest>,
+    ) -> Result<Response<v1::DeleteUserResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let user = principal(&request.into_inner().principal)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_user(basis, by, &user)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteUserResponse {}))
+    }
+
+    async fn set_certificate_login(
+        &self,
+        request: Request<v1::SetCertificateLoginRequest>,
+    ) -> Result<Response<v1::SetCertificateLoginResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let v1::SetCertificateLoginRequest { principal: user, allowed } = request.into_inner();
+        let user = principal(&user)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_certificate_login(basis, by, &user, allowed)
+        })
+        .await?;
+        Ok(Response::new(v1::SetCertificateLoginResponse {}))
+    }
+
+    async fn create_role(
+        &self,
+        request: Request<v1::CreateRoleRequest>,
+    ) -> Result<Response<v1::CreateRoleResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let request = request.into_inner();
+        let name = new_name("role_name", &request.role_name)?;
+        if request.trust_policy.is_empty() {
+            return Err(errors::invalid_argument("trust_policy", "is required"));
+        }
+        let seconds = Some(request.max_session_seconds).filter(|seconds| *seconds != 0);
+        let settings =
+            RoleSettings::new(Some(request.trust_policy), seconds, Some(request.description))
+                .map_err(refused)?;
+        let id = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_role(basis, by, &name, &settings, entropy)
+        })
+        .await?;
+        let (principal_id, advice) =
+            (id.to_string(), settings.advice(&self.core.config.cluster.account));
+        Ok(Response::new(v1::CreateRoleResponse { principal_id, advice }))
+    }
+
+    async fn get_role(
+        &self,
+        request: Request<v1::GetRoleRequest>,
+    ) -> Result<Response<v1::GetRoleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let asked = role_named(&request.into_inner().role)?;
+        let view = look(&self.core, &caller, Operation::GetRole, None, |basis, by| {
+            model::get_role(basis, by, &asked)
+        })
+        .await?;
+        Ok(Response::new(v1::GetRoleResponse { role: Some(role(view)) }))
+    }
+
+    async fn list_roles(
+        &self,
+        request: Request<v1::ListRolesRequest>,
+    ) -> Result<Response<v1::ListRolesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        lists::roles(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn update_role(
+        &self,
+        request: Request<v1::UpdateRoleRequest>,
+    ) -> Result<Response<v1::UpdateRoleResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let request = request.into_inner();
+        let of = role_named(&request.role)?;
+        let settings = RoleSettings::new(
+            request.trust_policy,
+            request.max_session_seconds,
+            request.description,
+        )
+        .map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::update_role(basis, by, &of, &settings)
+        })
+        .await?;
+        Ok(Response::new(v1::UpdateRoleResponse {
+            advice: settings.advice(&self.core.config.cluster.account),
+        }))
+    }
+
+    async fn delete_role(
+        &self,
+        request: Request<v1::DeleteRoleRequest>,
+    ) -> Result<Response<v1::DeleteRoleResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let of = role_named(&request.into_inner().role)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_role(basis, by, &of)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteRoleResponse {}))
+    }
+
+    async fn revoke_sessions(
+        &self,
+        request: Request<v1::RevokeSessionsRequest>,
+    ) -> Result<Response<v1::RevokeSessionsResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let of = role_named(&request.into_inner().role)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::revoke_sessions(basis, by, &of)
+        })
+        .await?;
+        Ok(Response::new(v1::RevokeSessionsResponse {}))
+    }
+
+    async fn put_identity_provider(
+        &self,
+        request: Request<v1::PutIdentityProviderRequest>,
+    ) -> Result<Response<v1::PutIdentityProviderResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let provider = request.into_inner().provider;
+        providers::put(&self.core, &caller, provider).await.map(Response::new)
+    }
+
+    async fn list_identity_providers(
+        &self,
+        request: Request<v1::ListIdentityProvidersRequest>,
+    ) -> Result<Response<v1::ListIdentityProvidersResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        providers::list(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn delete_identity_provider(
+        &self,
+        request: Request<v1::DeleteIdentityProviderRequest>,
+    ) -> Result<Response<v1::DeleteIdentityProviderResponse>, Status> {
+        let caller = self.changes_roles(&request)?;
+        let name = model::provider_name("url", &request.into_inner().url).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_identity_provider(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteIdentityProviderResponse {}))
+    }
+
+    async fn simulate_principal_policy(
+        &self,
+        request: Request<v1::SimulatePrincipalPolicyRequest>,
+    ) -> Result<Response<v1::SimulatePrincipalPolicyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        simulate::simulate(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn set_approval_rule(
+        &self,
+        request: Request<v1::SetApprovalRuleRequest>,
+    ) -> Result<Response<v1::SetApprovalRuleResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        approvals::set_rule(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn list_pending_changes(
+        &self,
+        request: Request<v1::ListPendingChangesRequest>,
+    ) -> Result<Response<v1::ListPendingChangesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        approvals::list(&self.core, &caller).await.map(Response::new)
+    }
+
+    async fn approve_change(
+        &self,
+        request: Request<v1::ApproveChangeRequest>,
+    ) -> Result<Response<v1::ApproveChangeResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        approvals::approve(&self.core, &caller, &request.into_inner().change_id).await?;
+        Ok(Response::new(v1::ApproveChangeResponse {}))
+    }
+
+    async fn reject_change(
+        &self,
+        request: Request<v1::RejectChangeRequest>,
+    ) -> Result<Response<v1::RejectChangeResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        approvals::reject(&self.core, &caller, &request.into_inner().change_id).await?;
+        Ok(Response::new(v1::RejectChangeResponse {}))
+    }
+}

@@ -1,0 +1,75 @@
+//! Changes that need a second person.
+
+use strongroom_audit::Operation;
+use strongroom_base::ChangeId;
+use strongroom_model::{self as model, Approvals, PendingChange};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, look},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use super::refused;
+
+/// Answers `SetApprovalRule`.
+pub(super) async fn set_rule(
+    core: &Core,
+    caller: &Caller,
+    request: v1::SetApprovalRuleRequest,
+) -> Result<v1::SetApprovalRuleResponse, Status> {
+    versions::require_approvals(&core.replica)?;
+    let rule = model::approval_rule(request.required, request.valid_hours).map_err(refused)?;
+    commit(core, caller, Effect::Change, |basis, by, _| model::set_approval_rule(basis, by, rule))
+        .await?;
+    Ok(v1::SetApprovalRuleResponse {})
+}
+
+/// Answers `ListPendingChanges`.
+pub(super) async fn list(
+    core: &Core,
+    caller: &Caller,
+) -> Result<v1::ListPendingChangesResponse, Status> {
+    let Approvals { rule, changes } =
+        look(core, caller, Operation::ListPendingChanges, None, model::pending_changes).await?;
+    Ok(v1::ListPendingChangesResponse {
+        required: rule.is_some(),
+        valid_hours: rule.map_or(0, |rule| rule.valid_hours),
+        changes: changes.into_iter().map(shown).collect(),
+    })
+}
+
+fn shown((id, change): (ChangeId, PendingChange)) -> v1::PendingChange {
+    let part = |(name, value)| v1::ChangePart { name, value };
+    v1::PendingChange {
+        change_id: id.to_string(),
+        operation: change.operation.name().to_owned(),
+        parts: change.parts.into_iter().map(part).collect(),
+        requested_by: change.caller,
+        created_ms: change.created.0,
+        expires_ms: change.expires.0,
+        approved_by: change.approver.map(|approver| approver.arn).unwrap_or_default(),
+    }
+}
+
+/// Answers `ApproveChange`.
+pub(super) async fn approve(core: &Core, caller: &Caller, id: &str) -> Result<(), Status> {
+    let id = change_id(id)?;
+    commit(core, caller, Effect::Change, |basis, by, _| model::approve_change(basis, by, id)).await
+}
+
+/// Answers `RejectChange`.
+pub(super) async fn reject(core: &Core, caller: &Caller, id: &str) -> Result<(), Status> {
+    let id = change_id(id)?;
+    commit(core, caller, Effect::Change, |basis, by, _| model::reject_change(basis, by, id)).await
+}
+
+fn change_id(text: &str) -> Result<ChangeId, Status> {
+    let problem = "must be the UUID of a change: see `strongroom approval list`";
+    text.trim().parse().map_err(|_| errors::invalid_argument("change_id", problem))
+}

@@ -1,0 +1,119 @@
+//! Identity providers.
+
+use std::{collections::BTreeSet, error::Error as _};
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_files::pem;
+use strongroom_model::{self as model, IdentityProvider, RowTable};
+use strongroom_node::{
+    commit::{
+        attempt::{Effect, commit, look, require_right},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_oidc::{KeySet, Source, fetch};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use super::{
+    Listing,
+    lists::{rows, size},
+    refused,
+};
+
+/// Answers `PutIdentityProvider`.
+pub(super) async fn put(
+    core: &Core,
+    caller: &Caller,
+    provider: Option<v1::IdentityProvider>,
+) -> Result<v1::PutIdentityProviderResponse, Status> {
+    let provider = provider.ok_or_else(|| errors::invalid_argument("provider", "is required"))?;
+    let v1::IdentityProvider { url, audiences, keys, ca, .. } = provider;
+    let name = model::provider_name("url", &url).map_err(refused)?;
+    let audiences = read_audiences(audiences)?;
+    let max = limits::PROVIDER_KEYS_BYTES_MAX;
+    for (field, text) in [("keys", &keys), ("ca", &ca)] {
+        if text.len() > max {
+            let problem = format!("must be at most {max} bytes long");
+            return Err(errors::invalid_argument(field, &problem));
+        }
+    }
+    if KeySet::has_secret(keys.as_bytes()) {
+        return Err(errors::invalid_argument("keys", "must have public keys only"));
+    }
+    if !keys.is_empty() {
+        KeySet::parse(keys.as_bytes()).map_err(|_| {
+            errors::invalid_argument("keys", "must be a JSON Web Key Set with a public key")
+        })?;
+    }
+    if !ca.trim().is_empty() {
+        let problem = |error: pem::PemError| errors::invalid_argument("ca", &error.to_string());
+        pem::certificates(ca.as_bytes()).map_err(problem)?;
+    }
+    let operation = Operation::PutIdentityProvider;
+    let mut problem = String::new();
+    if keys.is_empty() {
+        // Only for those who may do this at all: the node calls the URL.
+        require_right(core, caller, operation, None).await?;
+        if let Err(error) = fetch(Source { issuer: &url, ca: &ca }).await {
+            problem = error.to_string();
+            let mut cause = error.source();
+            while let Some(next) = cause {
+                problem = format!("{problem}: {next}");
+                cause = next.source();
+            }
+        }
+    }
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::put_identity_provider(basis, by, (&name, &url), &audiences, (&keys, &ca))
+    })
+    .await?;
+    Ok(v1::PutIdentityProviderResponse { problem })
+}
+
+fn read_audiences(audiences: Vec<String>) -> Result<BTreeSet<String>, Status> {
+    let (count, max) = (limits::AUDIENCES_OF_PROVIDER_MAX, limits::AUDIENCE_BYTES_MAX);
+    let fits = |text: &String| (1..=max).contains(&text.len());
+    if !(1..=count).contains(&audiences.len()) || !audiences.iter().all(fits) {
+        let problem = format!("must be 1 to {count} texts of at most {max} bytes");
+        return Err(errors::invalid_argument("audiences", &problem));
+    }
+    Ok(audiences.into_iter().collect())
+}
+
+/// Answers `ListIdentityProviders`.
+pub(super) async fn list(
+    core: &Core,
+    caller: &Caller,
+    request: v1::ListIdentityProvidersRequest,
+) -> Result<v1::ListIdentityProvidersResponse, Status> {
+    const OPERATION: Operation = Operation::ListIdentityProviders;
+    let limit = size(request.limit)?;
+    let listing = Listing::new(OPERATION, &());
+    let after = listing.position(core, &request.marker)?;
+    let (providers, next) = look(core, caller, OPERATION, None, |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
+            return Ok(Err(refusal));
+        }
+        let view = |row| model::view_identity_provider(basis, by, row);
+        rows(core, RowTable::IdentityProviders, after.as_deref(), limit, view)
+    })
+    .await?;
+    Ok(v1::ListIdentityProvidersResponse {
+        providers: providers.into_iter().map(shown).collect(),
+        next_marker: listing.next(core, next.as_deref())?,
+    })
+}
+
+fn shown(provider: IdentityProvider) -> v1::IdentityProvider {
+    v1::IdentityProvider {
+        url: provider.issuer,
+        audiences: provider.audiences.into_iter().collect(),
+        keys: provider.keys,
+        ca: provider.ca,
+        created_ms: provider.created.0,
+    }
+}

@@ -1,0 +1,457 @@
+//! Service `strongroom.v1.Seal`: init, shares, unseal, seal.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use strongroom_audit::{Operation, Reason};
+use strongroom_barrier::{self as barrier, Share, ShareRefusal, Step};
+use strongroom_base::limits;
+use strongroom_model::{self as model, facts};
+use strongroom_wire::v1::{self, seal_server::Seal};
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::{Request, Response, Status};
+use zeroize::{Zeroize as _, Zeroizing};
+
+use strongroom_node::{
+    cluster::form,
+    commit::{
+        attempt::{Effect, commit},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    monitoring::metrics::Bound,
+    seal::{
+        ceremony::NotAccepted,
+        emergency, init,
+        lifecycle::{Phase, Secrets, ShareRound},
+        rekey, unseal,
+    },
+};
+
+/// Between two checks of a state that is being rebuilt.
+const CATCH_UP_LOOK: Duration = Duration::from_millis(50);
+/// How long to wait for a quorum to report the newest seal before a share is checked.
+const SEAL_CONFIRMED: Duration = Duration::from_secs(1);
+
+/// Service `strongroom.v1.Seal`.
+#[derive(Clone)]
+pub(crate) struct SealService {
+    core: Arc<Core>,
+    entries_under_way: Arc<Semaphore>,
+}
+
+/// Why complete shares did not unseal this node.
+enum StaysSealed {
+    /// The keyring's record does not open.
+    Keyring(barrier::UnsealError),
+    /// The keyring is not that of the cluster's record.
+    Foreign,
+    /// The records changed meanwhile, and the change can't be applied.
+    Records(unseal::RecordsError),
+}
+
+impl SealService {
+    /// Serves `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core, entries_under_way: Arc::new(Semaphore::new(limits::SHARE_ENTRIES_MAX)) }
+    }
+
+    /// An operator's certificate, or an administrator's token that is recorded
+    /// as used for `operation`.
+    async fn require_operator(&self, caller: &Caller, operation: Operation) -> Result<(), Status> {
+        if caller.operator().is_some() {
+            return Ok(());
+        }
+        if caller.credentials.is_none() {
+            return Err(errors::denied(
+                "this call needs an operator's certificate from the cluster's CA, or an \
+                 administrator's token",
+            ));
+        }
+        commit(&self.core, caller, Effect::Change, |basis, by, _| {
+            model::record_act(basis, by, operation, &[])
+        })
+        .await
+    }
+
+    /// Lets a share in, unless too many come.
+    fn entry(&self, caller: &Caller) -> Result<SemaphorePermit<'_>, Status> {
+        let within_rate = self.core.seal.share_entries.take(caller.source_address, Instant::now());
+        within_rate.then(|| self.entries_under_way.try_acquire().ok()).flatten().ok_or_else(|| {
+            self.core.monitoring.metrics.hit(Bound::ShareEntries);
+            errors::share_rate()
+        })
+    }
+
+    async fn refuse_share(&self, operation: Operation, refusal: &ShareRefusal) -> Status {
+        let reason = reason_of(refusal);
+        self.core.monitoring.metrics.share_refused(reason);
+        tracing::warn!(reason = reason.text(), "a share was refused");
+        self.core.seal.ceremony.record(&self.core, operation, Some(reason), &[]).await;
+        errors::share_refused(reason.text(), refusal.to_string())
+    }
+
+    /// Each share is genuine, but the keyring stays closed: the record is damaged, or newer than
+    /// this program. The shares are kept except for the last one, which can be entered again after
+    /// the repair.
+    async fn unseal_failed(&self, error: &barrier::UnsealError) -> Status {
+        let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
+        tracing::error!(
+            %error,
+            cause,
+            "enough shares were entered, but they do not unseal this node"
+        );
+        self.core.monitoring.metrics.share_refused(Reason::UnsealFailed);
+        let failed = Some(Reason::UnsealFailed);
+        self.core.seal.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
+        errors::precondition(
+            Reason::UnsealFailed.text(),
+            format!(
+                "the shares are correct, but {error} on this node ({cause}). Its keyring record \
+                 is damaged or newer than this program. Check the node's log, and run the version \
+                 that the other nodes run, or replace the node. Then enter this share again; the \
+                 other shares are kept"
+            ),
+        )
+    }
+
+    /// The shares open the keyring, but the rest of the state names another one. With it, this node
+    /// could prove nothing to the others. The shares are forgotten.
+    async fn state_forged(&self) -> Status {
+        tracing::error!(
+            "the record of the cluster and its keyring do not belong together: somebody changed \
+             the stored state, or the backup that it comes from"
+        );
+        self.core.monitoring.metrics.share_refused(Reason::UnsealFailed);
+        let failed = Some(Reason::UnsealFailed);
+        self.core.seal.ceremony.record(&self.core, Operation::SubmitShare, failed, &[]).await;
+        errors::precondition(
+            "BACKUP_FORGED",
+            "the shares are correct, but the state of this cluster was forged: its record names \
+             another signing key than its keyring has. Somebody changed the backup that it was \
+             restored from, and signed it anew. Do not use this cluster. Restore another backup, \
+             and find out who can write to the place of your backups",
+        )
+    }
+
+    /// The plain records, as soon as this node's state has them. After a start, the state may still
+    /// be rebuilt from the log.
+    async fn records(&self, caller: &Caller) -> Result<unseal::Records, Status> {
+        loop {
+            match unseal::records(&self.core.replica.state) {
+                Ok(records) => return Ok(records),
+                Err(unseal::RecordsError::NotFormed) if Instant::now() < caller.deadline().0 => {
+                    tokio::time::sleep(CATCH_UP_LOOK).await;
+                }
+                Err(unseal::RecordsError::NotFormed) => {
+                    return Err(errors::unavailable(
+                        "CATCHING_UP",
+                        "this node is still rebuilding its state, which needs a majority of the \
+                         members; start them, then try again",
+                    ));
+                }
+                Err(error) => return Err(errors::internal(&error)),
+            }
+        }
+    }
+
+    /// Waits until this node knows the seal that a quorum acknowledged last. From then on, it
+    /// refuses shares that a repeated `init` made invalid. If no quorum reports in time, the seal
+    /// that this node knows is used, because shares are also accepted without a quorum.
+    async fn hear_of_seal(&self, caller: &Caller) {
+        let deadline = caller.deadline().0.min(Instant::now() + SEAL_CONFIRMED);
+        if let Err(error) = self.core.replica.reads.wait(deadline).await {
+            tracing::debug!(
+                %error,
+                "can't look for a newer init; the share is checked against the one that this node \
+                 knows"
+            );
+        }
+    }
+
+    /// Accepts a share, or returns why not.
+    async fn enter(&self, caller: &Caller, share: &str) -> Result<(), Status> {
+        let malformed = Share::parse(share).err();
+        if malformed.is_none() && !self.core.seal.lifecycle.phase().has_secrets() {
+            self.hear_of_seal(caller).await;
+        }
+        let phase = self.core.seal.lifecycle.phase();
+        if phase == Phase::Uninitialised {
+            form::require_new(&self.core)?;
+            return Err(errors::precondition(
+                "UNINITIALISED",
+                "the cluster is not initialised: run `strongroom init` first",
+            ));
+        }
+        // An unneeded share succeeds, so that the operator sees the state of the node. A malformed
+        // one is refused in any case.
+        match malformed {
+            Some(error) => Err(self.refuse_share(Operation::SubmitShare, &error.into()).await),
+            None if phase.has_secrets() => Ok(()),
+            None => self.take_share(share, self.records(caller).await?).await,
+        }
+    }
+
+    async fn take_share(&self, share: &str, records: unseal::Records) -> Result<(), Status> {
+        let core = &self.core;
+        let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
+        let (step, round) = match core.seal.lifecycle.submit(&config, share) {
+            Ok(taken) => taken,
+            Err(refusal) => return Err(self.refuse_share(Operation::SubmitShare, &refusal).await),
+        };
+        let threshold = config.scheme().threshold();
+        let given = match &step {
+            Step::NeedShares { missing } => threshold - missing,
+            Step::Combine(_) => threshold,
+        };
+        // Complete shares are used before anything is waited for. So a concurrent seal finds either
+        // the shares or the secrets that they opened.
+        let opened = match step {
+            Step::NeedShares { .. } => Ok(()),
+            Step::Combine(shares) => {
+                let opened = self.open(&config, records, round, shares, share);
+                core.seal.lifecycle.used(round);
+                opened
+            }
+        };
+        let index = Share::parse(share).map_or(0, |share| share.index());
+        let step_facts = [
+            facts::share_index(index),
+            facts::progress(given),
+            facts::threshold(threshold),
+            facts::seal_epoch(config.seal_epoch()),
+        ];
+        core.seal.ceremony.record(core, Operation::SubmitShare, None, &step_facts).await;
+        tracing::info!(given, threshold, "a share was accepted");
+        match opened {
+            Ok(()) => Ok(()),
+            Err(StaysSealed::Keyring(error)) => Err(self.unseal_failed(&error).await),
+            Err(StaysSealed::Foreign) => Err(self.state_forged().await),
+            Err(StaysSealed::Records(error)) => Err(errors::internal(&error)),
+        }
+    }
+
+    /// Opens the keyring with complete shares, the last of which is `last`.
+    fn open(
+        &self,
+        config: &barrier::SealConfig,
+        records: unseal::Records,
+        round: ShareRound,
+        shares: Vec<Share>,
+        last: &str,
+    ) -> Result<(), StaysSealed> {
+        let lifecycle = &self.core.seal.lifecycle;
+        let (revision, record) = (records.revisions.keyring, &records.keyring);
+        let unsealed = match barrier::unseal(&shares, config, revision, record) {
+            Ok(unsealed) => unsealed,
+            Err(error) => {
+                if let Ok(last) = Share::parse(last) {
+                    lifecycle.put_back(round, config, shares, last.index());
+                }
+                return Err(StaysSealed::Keyring(error));
+            }
+        };
+        let cluster = records.cluster;
+        if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
+            return Err(StaysSealed::Foreign);
+        }
+        if !lifecycle.unsealed(round, |generation| Secrets { unsealed, cluster, generation }) {
+            tracing::info!("the node was sealed or unsealed before its last share was used");
+        }
+        // Another keyring may have been applied since the records were read.
+        unseal::reopen(lifecycle, &self.core.replica.state).map_err(|error| {
+            lifecycle.seal();
+            StaysSealed::Records(error)
+        })
+    }
+
+    /// Waits until the secrets that were taken away are wiped.
+    async fn require_wiped(&self) -> Result<(), Status> {
+        if unseal::wiped(&self.core).await {
+            return Ok(());
+        }
+        Err(errors::precondition(
+            "STILL_BORROWED",
+            "this node is sealed and answers no calls, but a call in progress still holds \
+             secrets. They are wiped when it ends. Check the node's log; if you suspect an \
+             attack, end the process",
+        ))
+    }
+}
+
+fn reason_of(refusal: &ShareRefusal) -> Reason {
+    match refusal {
+        ShareRefusal::Mistyped => Reason::ShareMistyped,
+        ShareRefusal::NotAShare | ShareRefusal::Inconsistent => Reason::ShareMalformed,
+        ShareRefusal::UnsupportedFormat { .. } => Reason::ShareUnsupportedFormat,
+        ShareRefusal::ForeignCluster(_) => Reason::ShareForeignCluster,
+        ShareRefusal::OldEpoch { .. } => Reason::ShareOldEpoch,
+        ShareRefusal::Repeated { .. } => Reason::ShareRepeated,
+        _ => Reason::ShareUnknown,
+    }
+}
+
+/// The state of this node's seal.
+#[must_use]
+pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
+    let (phase, progress) = core.seal.lifecycle.progress();
+    let records = unseal::records(&core.replica.state).ok();
+    let seal = records.as_ref().map(|records| &records.seal);
+    v1::SealStatusResponse {
+        state: match phase {
+            Phase::Uninitialised => v1::NodeState::Uninitialised,
+            Phase::Sealed => v1::NodeState::Sealed,
+            Phase::Verifying => v1::NodeState::Verifying,
+            Phase::Unsealed => v1::NodeState::Unsealed,
+        }
+        .into(),
+        shares: seal.map_or(0, |seal| seal.shares.into()),
+        threshold: seal.map_or(0, |seal| seal.threshold.into()),
+        progress: progress.into(),
+        seal_epoch: seal.map_or(0, |seal| seal.seal_epoch.0),
+        cluster_id: records.map(|records| records.cluster.id.to_string()).unwrap_or_default(),
+        node_id: core.node.value(),
+        node_name: core.config.node_name(),
+        version: strongroom_node::VERSION.to_owned(),
+    }
+}
+
+#[tonic::async_trait]
+impl Seal for SealService {
+    async fn init(
+        &self,
+        request: Request<v1::InitRequest>,
+    ) -> Result<Response<v1::InitResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        if caller.operator().is_none() {
+            return Err(errors::denied("init needs an operator's certificate of the cluster's CA"));
+        }
+        init::init(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn submit_share(
+        &self,
+        request: Request<v1::SubmitShareRequest>,
+    ) -> Result<Response<v1::SubmitShareResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        // Wiped however this call ends.
+        let share = Zeroizing::new(request.into_inner().share);
+        let _entry = self.entry(&caller)?;
+        self.enter(&caller, &share).await?;
+        let status = Some(seal_status(&self.core));
+        Ok(Response::new(v1::SubmitShareResponse { status }))
+    }
+
+    async fn reset_unseal(
+        &self,
+        request: Request<v1::ResetUnsealRequest>,
+    ) -> Result<Response<v1::ResetUnsealResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        self.require_operator(&caller, Operation::ResetUnseal).await?;
+        let sealed = unseal::reset(&self.core);
+        self.core.seal.ceremony.record(&self.core, Operation::ResetUnseal, None, &[]).await;
+        if sealed {
+            tracing::warn!(
+                "sealed again before this node served; the shares entered so far are forgotten"
+            );
+            self.require_wiped().await?;
+        }
+        let status = Some(seal_status(&self.core));
+        Ok(Response::new(v1::ResetUnsealResponse { status }))
+    }
+
+    async fn seal_node(
+        &self,
+        request: Request<v1::SealNodeRequest>,
+    ) -> Result<Response<v1::SealNodeResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        self.require_operator(&caller, Operation::Seal).await?;
+        drop(caller);
+        let sealed = unseal::seal(&self.core);
+        if sealed {
+            // Recorded before the wait, because the caller may give up during it.
+            self.core.seal.ceremony.record(&self.core, Operation::Seal, None, &[]).await;
+        }
+        self.require_wiped().await?;
+        if sealed {
+            tracing::warn!("sealed; all secrets are wiped from this node's memory");
+        }
+        Ok(Response::new(v1::SealNodeResponse {}))
+    }
+
+    async fn begin_emergency_access(
+        &self,
+        request: Request<v1::BeginEmergencyAccessRequest>,
+    ) -> Result<Response<v1::BeginEmergencyAccessResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        if caller.operator().is_none() {
+            return Err(errors::denied(
+                "emergency access needs an operator's certificate of the cluster's CA",
+            ));
+        }
+        emergency::begin(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn submit_emergency_share(
+        &self,
+        request: Request<v1::SubmitEmergencyShareRequest>,
+    ) -> Result<Response<v1::SubmitEmergencyShareResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let mut request = request.into_inner();
+        let _entry = self.entry(&caller)?;
+        let submitted = emergency::submit(&self.core, &caller, &request).await;
+        request.share.zeroize();
+        match submitted {
+            Ok(response) => Ok(Response::new(response)),
+            Err(NotAccepted::Call(status)) => Err(status),
+            Err(NotAccepted::Share(refusal)) => {
+                Err(self.refuse_share(Operation::SubmitEmergencyShare, &refusal).await)
+            }
+        }
+    }
+
+    async fn begin_rekey(
+        &self,
+        request: Request<v1::BeginRekeyRequest>,
+    ) -> Result<Response<v1::BeginRekeyResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        if caller.operator().is_none() {
+            return Err(errors::denied(
+                "a rekey needs an operator's certificate of the cluster's CA",
+            ));
+        }
+        let mut request = request.into_inner();
+        let begun = rekey::begin(&self.core, &caller, &request).await;
+        request.rekey_token.zeroize();
+        begun.map(Response::new)
+    }
+
+    async fn submit_rekey_share(
+        &self,
+        request: Request<v1::SubmitRekeyShareRequest>,
+    ) -> Result<Response<v1::SubmitRekeyShareResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        let mut request = request.into_inner();
+        let _entry = self.entry(&caller)?;
+        let submitted = rekey::submit(&self.core, &caller, &request).await;
+        request.share.zeroize();
+        match submitted {
+            Ok(response) => Ok(Response::new(response)),
+            Err(NotAccepted::Call(status)) => Err(status),
+            Err(NotAccepted::Share(refusal)) => {
+                Err(self.refuse_share(Operation::SubmitRekeyShare, &refusal).await)
+            }
+        }
+    }
+
+    async fn seal_status(
+        &self,
+        _: Request<v1::SealStatusRequest>,
+    ) -> Result<Response<v1::SealStatusResponse>, Status> {
+        Ok(Response::new(seal_status(&self.core)))
+    }
+}

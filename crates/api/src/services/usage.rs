@@ -1,0 +1,84 @@
+//! When keys were used, from counts of the replicated state and from the audit log.
+//!
+//! Advisory, as of this node's applied state.
+
+use strongroom_audit::{Leaf, LeafIndexes};
+use strongroom_base::{KeyId, KeyVersion};
+use strongroom_model::{ReadError, RowTable};
+use strongroom_state::{TablesError, VersionUses};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use strongroom_node::{
+    commit::{caller::Caller, errors},
+    core::Core,
+};
+
+fn read_error(error: TablesError) -> ReadError {
+    ReadError { table: RowTable::Keys, source: Box::new(error) }
+}
+
+/// Waits until this node's audit log was checked: before that, it may be wrong.
+///
+/// # Errors
+///
+/// `UNAVAILABLE` if that takes longer than the caller waits.
+pub(super) async fn audited(core: &Core, caller: &Caller) -> Result<(), Status> {
+    let checked =
+        tokio::time::timeout_at(caller.deadline().0.into(), core.seal.verification.audited());
+    checked.await.map_err(|_| {
+        errors::unavailable("AUDIT_LOG_UNCHECKED", "this node is still checking its audit log")
+    })
+}
+
+/// The last successful use of a key; `None` if there was none.
+///
+/// The count only says which leaf to read. The answer comes from that leaf, which the hash of the
+/// audit log covers. If the leaf does not name the key and the version, there is no answer.
+///
+/// # Errors
+///
+/// [`ReadError`] if the state can't be read.
+pub(super) fn last_usage(core: &Core, key: KeyId) -> Result<Option<v1::KeyLastUsage>, ReadError> {
+    let view = core.replica.state.latest();
+    let reader = view.reader();
+    let Some(last) = strongroom_state::last_use(&reader, &key).map_err(read_error)? else {
+        return Ok(None);
+    };
+    let Some(stored) = strongroom_state::leaf(&reader, last.last).map_err(read_error)? else {
+        return Ok(None);
+    };
+    let uses = LeafIndexes::parse(&stored.leaf).ok().map(|indexes| indexes.uses());
+    let is_use =
+        uses.into_iter().flatten().any(|used| used.key == key && used.version == last.version);
+    Ok(is_use.then(|| v1::KeyLastUsage {
+        // A newer program may have written it.
+        operation: Leaf::decode(&stored.leaf)
+            .map(|leaf| leaf.operation.name().to_owned())
+            .unwrap_or_default(),
+        timestamp_ms: stored.stamp.0,
+        key_version: last.version.0,
+        event_sequence: last.last.0,
+    }))
+}
+
+/// Uses of the versions of a key, starting at `first`.
+///
+/// # Errors
+///
+/// [`ReadError`] if the state can't be read.
+pub(super) fn of_versions(
+    core: &Core,
+    key: KeyId,
+    first: KeyVersion,
+    limit: usize,
+) -> Result<Vec<(VersionUses, u64)>, ReadError> {
+    let view = core.replica.state.latest();
+    let reader = view.reader();
+    let uses = strongroom_state::uses_of_key(&reader, &key, first, limit).map_err(read_error)?;
+    let when = |uses: VersionUses| {
+        let stored = strongroom_state::leaf(&reader, uses.last).map_err(read_error)?;
+        Ok((uses, stored.map_or(0, |stored| stored.stamp.0)))
+    };
+    uses.into_iter().map(when).collect()
+}

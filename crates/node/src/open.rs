@@ -1,0 +1,285 @@
+//! Opens what a node stores, and assembles its parts.
+
+use std::{sync::Arc, time::Instant};
+
+use anyhow::{Context as _, ensure};
+use bytes::Bytes;
+use strongroom_base::{BootId, NodeId};
+use strongroom_crypto::BatchSignature;
+use strongroom_format::store::PlainName;
+use strongroom_model::{Cluster, Partition, Region};
+use strongroom_net::CertStore;
+use strongroom_raft::{Authority, FatalReason, MemberLists, RaftConfig, RaftNode};
+use strongroom_state::{Proposers, VerifyBatch};
+use strongroom_storage::{
+    AfterSync, CeremonyBacklog, DataDir, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
+};
+use tokio::sync::watch;
+
+use crate::{
+    cluster::{ClusterParts, ahead::Ahead, certificates::Renewed, reports::Reports},
+    commit::{
+        CommitParts,
+        admission::Admission,
+        callers::Rates,
+        ledger::BatchAuthority,
+        proposer::{Confirmer, Proposer},
+        signatures::{MemberListSignatures, Signatures, SnapshotSignatures},
+    },
+    config::Config,
+    core::Core,
+    entropy::{random_id, random_u64},
+    fatal::{self, Fatal},
+    jobs::JobParts,
+    monitoring::{MonitoringParts, metrics::Metrics, samples::Samples},
+    replica::{
+        ReplicaParts, disk::Disk, observer::Observer, outcomes::Outcomes, read_index::ReadIndex,
+    },
+    seal::{SealParts, lifecycle::Lifecycle, verify::Quorum},
+};
+
+/// A node's parts, assembled.
+pub struct Parts {
+    /// What they share.
+    pub core: Arc<Core>,
+    /// Signs the ledger's batches.
+    pub authority: Arc<KeyringAuthority>,
+}
+
+/// Signs with the keyring, while there is one.
+pub struct KeyringAuthority {
+    lifecycle: Arc<Lifecycle>,
+    signatures: Arc<Signatures>,
+}
+
+impl KeyringAuthority {
+    fn new(lifecycle: &Arc<Lifecycle>, signatures: &Arc<Signatures>) -> Arc<Self> {
+        let (lifecycle, signatures) = (Arc::clone(lifecycle), Arc::clone(signatures));
+        Arc::new(Self { lifecycle, signatures })
+    }
+}
+
+impl BatchAuthority for KeyringAuthority {
+    fn sign(&self, batch: &Bytes) -> Option<BatchSignature> {
+        let secrets = self.lifecycle.secrets()?;
+        Some(self.signatures.sign(&secrets, batch))
+    }
+}
+
+/// Loads the certificates, and checks that they are this node's.
+pub fn certificates(config: &Config) -> anyhow::Result<Arc<CertStore>> {
+    let store = CertStore::load(config.tls.paths()).context("the certificates of [tls]")?;
+    let identity = store.identity();
+    identity.require_cluster(config.cluster.id).context("the certificate of [tls]")?;
+    identity.require_node(config.node.id).context("the certificate of [tls]")?;
+    Ok(store)
+}
+
+fn raft_config(config: &Config, data: &DataDir) -> RaftConfig {
+    let mut raft = RaftConfig::new(config.cluster.id, config.node.id, data.incarnation());
+    raft.addresses =
+        config.cluster.members.iter().map(|member| (member.id, member.address.clone())).collect();
+    raft.heartbeat_ms = config.raft.heartbeat_ms;
+    raft.election_min_ms = config.raft.election_min_ms;
+    raft.election_max_ms = config.raft.election_max_ms;
+    raft.snapshot_every = config.raft.snapshot_every;
+    raft.keep_after_snapshot = config.raft.keep_after_snapshot;
+    raft.flush_lag_max_ms = config.raft.flush_lag_max_ms;
+    // Until its peers have reported what they remember of this node (`recall`).
+    raft.silent = true;
+    raft
+}
+
+/// Opens the data directory, for the next boot of this node.
+fn data_directory(config: &Config) -> anyhow::Result<(Arc<DataDir>, BootId)> {
+    let data = DataDir::open(&config.data_dir, config.cluster.id, config.node.id, random_id())
+        .with_context(|| format!("the data directory {}", config.data_dir.display()))?;
+    let boot = data.next_boot(random_u64())?;
+    Ok((Arc::new(data), boot))
+}
+
+/// Opens log and state.
+async fn databases(data: Arc<DataDir>, metrics: &Metrics) -> anyhow::Result<(RaftLog, StateDb)> {
+    let synced = metrics.log_sync_seconds.clone();
+    let after_sync: AfterSync = Arc::new(move |took| synced.observe(took.as_secs_f64()));
+    let options = LogOptions { after_sync: Some(after_sync), ..LogOptions::default() };
+    let open = move || {
+        let log = RaftLog::open(&data, options, fatal::hook())?;
+        let state = StateDb::open(&data, StateOptions::default(), fatal::hook())?;
+        state.check_against(&log)?;
+        Ok::<_, StorageError>((log, state))
+    };
+    Ok(tokio::task::spawn_blocking(open).await??)
+}
+
+/// A node does not start if its configuration names another account, region or partition than the
+/// cluster was formed with.
+fn check_identity(config: &Config, state: &StateDb) -> anyhow::Result<bool> {
+    let Some(record) = strongroom_state::plain(&state.latest(), PlainName::Cluster)? else {
+        return Ok(false);
+    };
+    let cluster = Cluster::decode(&record.value).context("the cluster's record")?;
+    let region = Region::new(config.cluster.region.clone()).context("cluster.region")?;
+    let partition =
+        Partition::new(config.cluster.partition.clone()).context("cluster.partition")?;
+    cluster.agrees_with(config.cluster.id, &config.cluster.account, &region, &partition)?;
+    ensure!(
+        cluster.version <= Cluster::VERSION_KNOWN,
+        "the cluster has version {}, but this program supports only versions up to {}: use a \
+         newer program",
+        cluster.version,
+        Cluster::VERSION_KNOWN
+    );
+    Ok(true)
+}
+
+/// The node's phase by its own state: sealed, if its cluster is formed.
+fn lifecycle(config: &Config, state: &StateDb) -> anyhow::Result<Arc<Lifecycle>> {
+    let lifecycle = Lifecycle::default();
+    if check_identity(config, state)? {
+        lifecycle.formed();
+    }
+    Ok(Arc::new(lifecycle))
+}
+
+/// Verifies which batches and snapshots may change this node's state.
+fn authority(
+    signatures: &Arc<Signatures>,
+    lifecycle: &Arc<Lifecycle>,
+    state: &StateDb,
+    members: MemberLists,
+) -> Authority {
+    Authority {
+        proposers: Proposers::Members(Arc::clone(signatures) as Arc<dyn VerifyBatch>),
+        snapshots: Arc::new(SnapshotSignatures::new(Arc::clone(lifecycle), state.clone())),
+        members,
+    }
+}
+
+/// The list of members, as far as this node knows it.
+fn member_lists(state: &StateDb, config: &Config) -> anyhow::Result<MemberLists> {
+    let joins = !config.cluster.join.is_empty();
+    let members = MemberLists::new(MemberListSignatures { state: state.clone(), joins });
+    if let Some(record) = strongroom_state::plain(&state.latest(), PlainName::Members)? {
+        members.learn(&record.value);
+    }
+    Ok(members)
+}
+
+/// Starts the shared reads.
+fn shared_reads(
+    node: NodeId,
+    raft: &RaftNode,
+    admission: &Arc<Admission>,
+    lifecycle: &Arc<Lifecycle>,
+) -> ReadIndex {
+    let (admission, lifecycle) = (Arc::clone(admission), Arc::clone(lifecycle));
+    let confirmer = Confirmer::new(node, raft.clone(), raft.peers(), admission, lifecycle);
+    ReadIndex::start(Arc::new(confirmer))
+}
+
+/// A member of a formed cluster is sealed from its start, also while its state is still being rebuilt from
+/// its log.
+fn note_formed(raft: &RaftNode, lifecycle: &Lifecycle) {
+    if raft.is_initialised() {
+        lifecycle.formed();
+    }
+}
+
+/// Opens everything and starts Raft.
+pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Result<Parts> {
+    let (data, boot) = data_directory(&config)?;
+    let disk = Arc::new(Disk::new(&config.data_dir, config.limits.disk_reserve_bytes)?);
+    let backlog = CeremonyBacklog::open(&data)?;
+    let metrics = Arc::new(Metrics::new(crate::VERSION));
+    let (log, state) = databases(Arc::clone(&data), &metrics).await?;
+
+    let lifecycle = lifecycle(&config, &state)?;
+    let audit_size = watch::Sender::new(strongroom_state::audit_size(&state.latest())?);
+    let (outcomes, members) =
+        (Arc::new(Outcomes::new(config.node.id, boot)), member_lists(&state, &config)?);
+    let signatures = Arc::new(Signatures::default());
+    let observer = Arc::new(Observer {
+        log: log.clone(),
+        signatures: Arc::clone(&signatures),
+        data: Arc::clone(&data),
+        state: state.clone(),
+        lifecycle: Arc::clone(&lifecycle),
+        members: members.clone(),
+        rows: Arc::default(),
+        key_index: Arc::default(),
+        outcomes: Arc::clone(&outcomes),
+        hash_points: Arc::default(),
+        verification: Arc::clone(lifecycle.verification()),
+        audit_size: audit_size.clone(),
+        applied_time: Arc::new(strongroom_state::cluster_time(&state.latest())?.0.into()),
+        metrics: Arc::clone(&metrics),
+    });
+    observer.cluster_changed();
+    let observed = Arc::clone(&observer);
+    let raft = RaftNode::start(
+        raft_config(&config, &data),
+        log.clone(),
+        state.clone(),
+        Arc::clone(&certificates),
+        observer,
+        authority(&signatures, &lifecycle, &state, members.clone()),
+        Arc::new(|reason: &FatalReason| Fatal.hung_disk(&reason.to_string())),
+    )
+    .await
+    .context("raft")?;
+    note_formed(&raft, &lifecycle);
+
+    let (peers, reports) = (raft.peers(), Arc::new(Reports::introducing(&config)));
+    let authority = KeyringAuthority::new(&lifecycle, &signatures);
+    let hash_points = Arc::clone(&observed.hash_points);
+    let admission = Arc::new(Admission::new(
+        Quorum { node: config.node.id, raft: raft.clone(), hash_points },
+        state.clone(),
+        Arc::clone(&lifecycle),
+        Arc::clone(&reports),
+        Arc::clone(&metrics),
+        signatures,
+    ));
+    let proposer = Arc::new(Proposer::new(
+        config.node.id,
+        raft.clone(),
+        peers.clone(),
+        Arc::clone(&admission),
+        Arc::clone(&lifecycle),
+        outcomes,
+        Arc::clone(&metrics),
+    ));
+    let replica = ReplicaParts {
+        data,
+        log,
+        state,
+        disk,
+        reads: shared_reads(config.node.id, &raft, &admission, &lifecycle),
+        hash_points: Arc::clone(&observed.hash_points),
+        rows: Arc::clone(&observed.rows),
+        key_index: Arc::clone(&observed.key_index),
+        audit_size,
+        applied_time: Arc::clone(&observed.applied_time),
+    };
+    let (ahead, renewed) = (Ahead::default(), Renewed::default());
+    let core = Arc::new(Core {
+        node: config.node.id,
+        boot,
+        started: Instant::now(),
+        draining: watch::Sender::new(false),
+        fatal: Fatal,
+        replica,
+        cluster: ClusterParts { raft, peers, certificates, members, reports, ahead, renewed },
+        seal: SealParts::new(lifecycle, backlog),
+        commit: CommitParts::new(proposer, admission, rates(&config)?),
+        jobs: JobParts::default(),
+        monitoring: MonitoringParts { metrics, samples: Samples::default() },
+        config,
+    });
+    Ok(Parts { core, authority })
+}
+
+fn rates(config: &Config) -> anyhow::Result<Rates> {
+    Rates::parse(&config.limits.rates).map_err(anyhow::Error::msg)
+}

@@ -1,0 +1,293 @@
+//! Requests of AWS clients: verifies their signatures, and makes calls of them.
+//!
+//! [`AwsLayer`] stands between the bounds on calls and the services. A request passes in this order: hash of the
+//! body, form and time of the signature, its access key, and only then the body itself. What is left is a call like
+//! any other, with credentials that are verified again when it is decided.
+
+mod kms;
+mod sts;
+mod xks;
+
+use std::{
+    convert::Infallible,
+    sync::{Arc, LazyLock},
+    task::{Context, Poll},
+};
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures::future::{BoxFuture, Either};
+use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
+use http_body_util::{BodyExt as _, Full};
+use strongroom_aws::{Fault, Messages, Scope, SignatureError, Signed, XKS_SERVICE};
+use strongroom_crypto::{AccessKeyId, AccessKeySecret};
+use strongroom_edge::aws::{self, Original, STS, XKS};
+use strongroom_model::{AccessKeyProof, Rejection};
+use strongroom_wire::FILE_DESCRIPTOR_SET;
+use tonic::{Status, body::Body};
+use tower::{Layer, Service, ServiceExt as _};
+
+use strongroom_node::{
+    cluster::clock,
+    commit::{
+        attempt::known,
+        caller::{CallInfo, Caller, Credentials},
+        errors,
+    },
+    core::Core,
+};
+
+/// Bytes before each gRPC message: whether it is compressed, and its length.
+const PREFIX_BYTES: usize = 5;
+/// Beginning of the paths that are meant here.
+const PATHS: &str = "/aws.";
+
+/// What answers the calls of a node.
+pub(crate) trait Services:
+    Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>
+    + Clone
+    + Send
+    + Sync
+    + 'static
+{
+}
+
+impl<S> Services for S where
+    S: Service<
+            Request<Body>,
+            Response = Response<Body>,
+            Error = Infallible,
+            Future: Send + 'static,
+        > + Clone
+        + Send
+        + Sync
+        + 'static
+{
+}
+
+static MESSAGES: LazyLock<Messages> = LazyLock::new(|| Messages::new(FILE_DESCRIPTOR_SET));
+
+/// A request that was signed, of which only the secret is unknown.
+struct SignedRequest {
+    id: AccessKeyId,
+    session: Option<Vec<u8>>,
+    signed: Signed,
+}
+
+impl AccessKeyProof for SignedRequest {
+    fn id(&self) -> AccessKeyId {
+        self.id
+    }
+
+    fn session(&self) -> Option<&[u8]> {
+        self.session.as_deref()
+    }
+
+    fn is_by(&self, secret: &AccessKeySecret) -> bool {
+        self.signed.is_by(secret.expose())
+    }
+}
+
+/// Puts [`AwsService`] around the services of a node.
+#[derive(Clone)]
+pub struct AwsLayer(Arc<Core>);
+
+impl AwsLayer {
+    /// For callers of `core`.
+    pub fn new(core: Arc<Core>) -> Self {
+        Self(core)
+    }
+}
+
+impl<S> Layer<S> for AwsLayer {
+    type Service = AwsService<S>;
+
+    fn layer(&self, inner: S) -> AwsService<S> {
+        AwsService { inner, core: Arc::clone(&self.0) }
+    }
+}
+
+/// Answers requests of AWS clients with the help of the services.
+#[derive(Clone)]
+pub struct AwsService<S> {
+    inner: S,
+    core: Arc<Core>,
+}
+
+impl<S> Service<Request<Body>> for AwsService<S>
+where
+    S: Services,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if !request.uri().path().starts_with(PATHS) {
+            return Either::Left(self.inner.call(request));
+        }
+        let (services, core) = (self.inner.clone(), Arc::clone(&self.core));
+        Either::Right(Box::pin(async move {
+            Ok(Arrived::answer(core, services, request).await.unwrap_or_else(Status::into_http))
+        }))
+    }
+}
+
+/// A request that has arrived as a whole.
+struct Arrived<S> {
+    core: Arc<Core>,
+    services: S,
+    parts: http::request::Parts,
+    body: Bytes,
+    original: Original,
+}
+
+impl<S> Arrived<S>
+where
+    S: Services,
+{
+    async fn answer(
+        core: Arc<Core>,
+        services: S,
+        request: Request<Body>,
+    ) -> Result<Response<Body>, Status> {
+        let (parts, body) = request.into_parts();
+        // Only the edge makes such paths, from requests that have none.
+        let original = parts.extensions.get::<Original>().cloned();
+        let original = original.ok_or_else(|| errors::unimplemented(""))?;
+        let body = body.collect().await?.to_bytes();
+        let arrived = Self { core, services, parts, body, original };
+        match arrived.parts.uri.path() {
+            STS => sts::answer(arrived).await,
+            path if path.starts_with(XKS) => xks::answer(arrived).await,
+            _ => kms::answer(arrived).await,
+        }
+    }
+
+    /// Finds out who signed the request, for `service`.
+    async fn signer(&self, service: &str) -> Result<Arc<Credentials>, Status> {
+        let credentials = Arc::new(Credentials::Signed(Arc::new(
+            self.signed(service).map_err(|error| aws::fault(&error))?,
+        )));
+        match known(&self.core, &self.caller(&credentials)?).await? {
+            Ok(_) => Ok(credentials),
+            Err(rejection) => Err(aws::fault(&rejected(rejection))),
+        }
+    }
+
+    /// The id that logs and the audit log have, too.
+    fn request_id(&self) -> String {
+        let info = self.parts.extensions.get::<CallInfo>();
+        info.map_or(String::new(), |info| info.request_id.to_string())
+    }
+
+    /// Who signed the request, for a decision.
+    fn caller(&self, credentials: &Arc<Credentials>) -> Result<Caller, Status> {
+        Caller::of(&tonic::Request::from_http(self.call_of("", &[], credentials)))
+    }
+
+    fn signed(&self, service: &str) -> Result<SignedRequest, Fault> {
+        let mut headers: Vec<(&str, &str)> = Vec::with_capacity(self.parts.headers.len() + 1);
+        headers.push(("host", &self.original.host));
+        let sent = self.parts.headers.iter().filter(|(name, _)| *name != http::header::HOST);
+        headers
+            .extend(sent.filter_map(|(name, value)| Some((name.as_str(), value.to_str().ok()?))));
+        let length = self.body.len().to_string();
+        if !self.parts.headers.contains_key(http::header::CONTENT_LENGTH) {
+            headers.push(("content-length", &length));
+        }
+        let request = strongroom_aws::Request {
+            method: self.original.method.as_str(),
+            path: self.original.uri.path(),
+            query: self.original.uri.query().unwrap_or_default(),
+            headers: &headers,
+            body_sha256: <sha2::Sha256 as sha2::Digest>::digest(&self.body).into(),
+        };
+        // AWS KMS names the region from which it calls.
+        let region = Some(self.core.config.cluster.region.as_str());
+        let scope = Scope { region: region.filter(|_| service != XKS_SERVICE), service };
+        let signed =
+            Signed::read(&request, scope, clock::wall_now().0 / 1000).map_err(Fault::from)?;
+        let unknown = || rejected(Rejection::Unknown);
+        let id = AccessKeyId::parse(&signed.access_key_id).map_err(|_| unknown())?;
+        let session = signed.session_token.as_ref().map(|token| {
+            data_encoding::BASE64URL_NOPAD.decode(token.as_bytes()).map_err(|_| unknown())
+        });
+        Ok(SignedRequest { id, session: session.transpose()?, signed })
+    }
+
+    /// A call of `path` on behalf of who signed the request.
+    fn call_of(&self, path: &str, message: &[u8], credentials: &Arc<Credentials>) -> Request<Body> {
+        let mut request = self.anonymous(path, message);
+        request.extensions_mut().insert(Arc::clone(credentials));
+        request
+    }
+
+    /// A call of `path` by nobody.
+    fn anonymous(&self, path: &str, message: &[u8]) -> Request<Body> {
+        let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message.len());
+        framed.put_u8(0);
+        framed.put_u32(message.len().try_into().unwrap_or(u32::MAX));
+        framed.put_slice(message);
+        let mut request = Request::new(Body::new(Full::new(framed.freeze())));
+        *request.method_mut() = http::Method::POST;
+        *request.uri_mut() = path.parse().unwrap_or_default();
+        *request.extensions_mut() = self.parts.extensions.clone();
+        let forwarded =
+            self.parts.headers.iter().filter(|(name, _)| {
+                name.as_str().starts_with(strongroom_edge::metadata::FORWARDED)
+            });
+        let headers = request.headers_mut();
+        headers.extend(forwarded.map(|(name, value)| (name.clone(), value.clone())));
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
+        request
+    }
+
+    /// Has a service answer; returns its message.
+    async fn call(&self, request: Request<Body>) -> Result<Bytes, Status> {
+        let response = match self.services.clone().oneshot(request).await {
+            Ok(response) => response,
+            Err(never) => match never {},
+        };
+        let refusal = |headers: &HeaderMap| {
+            Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok)
+        };
+        if let Some(status) = refusal(response.headers()) {
+            return Err(status);
+        }
+        let answer = response.into_body().collect().await?;
+        if let Some(status) = answer.trailers().and_then(refusal) {
+            return Err(status);
+        }
+        let mut bytes = answer.to_bytes();
+        if bytes.len() < PREFIX_BYTES {
+            return Err(errors::fault("a service answered without a message"));
+        }
+        Ok(bytes.split_off(PREFIX_BYTES))
+    }
+}
+
+/// The answer to credentials that are not valid, in the words of AWS.
+fn rejected(rejection: Rejection) -> Fault {
+    match rejection {
+        Rejection::WrongSecret => SignatureError::mismatch().into(),
+        Rejection::Expired => Fault::new(
+            "ExpiredTokenException",
+            "The security token included in the request is expired",
+        ),
+        _ => Fault::new(
+            "UnrecognizedClientException",
+            "The security token included in the request is invalid.",
+        ),
+    }
+}
+
+fn answered(content: &'static str, body: impl Into<Bytes>) -> Response<Body> {
+    let mut response = Response::new(Body::new(Full::new(body.into())));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content));
+    response.headers_mut().insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
+    response
+}

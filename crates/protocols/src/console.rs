@@ -1,0 +1,217 @@
+//! The console on the address for callers: recognises browsers, and bounds what they hold.
+//!
+//! The pages make calls of their own, which pass the same bounds as those of other clients.
+
+use std::{
+    convert::Infallible,
+    path::PathBuf,
+    sync::Arc,
+    task::{Context, Poll},
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use futures::future::{BoxFuture, Either};
+use http::{Request, Response, StatusCode};
+use http_body::Body as _;
+use http_body_util::{BodyExt as _, Full, Limited};
+use strongroom_console::{Console, SignInProvider, Site, SiteNode};
+use strongroom_crypto::TokenSecret;
+use strongroom_net::{ConnectInfo, Places};
+use strongroom_secmem::SecretText;
+use strongroom_wire::v1::NodeState;
+use tokio::sync::Semaphore;
+use tonic::body::Body;
+use tower::{Layer, Service};
+use zeroize::Zeroizing;
+
+use strongroom_api::layers::CallLayer;
+use strongroom_node::{
+    config::ConsoleConfig, core::Core, entropy::OsEntropy, seal::lifecycle::Phase,
+};
+
+/// Requests of browsers that are being answered.
+const REQUESTS_MAX: usize = 64;
+/// Requests that have not arrived completely. Each can hold a form of 256 KiB, and gives way to a new one: so nobody can
+/// lock others out with forms that never end.
+const ARRIVING_MAX: usize = 256;
+/// Largest form.
+const FORM_BYTES_MAX: usize = 256 * 1024;
+/// A request ends after this time, whatever it waits for.
+const TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Largest file with a secret or a CA.
+const FILE_BYTES_MAX: usize = 64 * 1024;
+
+/// The identity provider of the configuration, with its files.
+///
+/// # Errors
+///
+/// Which file can't be read.
+pub fn provider(config: &ConsoleConfig) -> anyhow::Result<Option<SignInProvider>> {
+    let Some(provider) = &config.identity_provider else { return Ok(None) };
+    let read = |path: &Option<PathBuf>| match path {
+        None => Ok(Zeroizing::default()),
+        Some(path) => strongroom_files::read::text(path, FILE_BYTES_MAX)
+            .with_context(|| format!("can't read {} (console.identity_provider)", path.display())),
+    };
+    let secret = strongroom_files::text::word(&read(&provider.client_secret)?).to_string();
+    Ok(Some(SignInProvider {
+        name: provider.name.clone(),
+        issuer: provider.url.clone(),
+        ca: read(&provider.ca)?.to_string(),
+        client_id: provider.client_id.clone(),
+        client_secret: SecretText::take_from(secret),
+        role: provider.role.clone(),
+    }))
+}
+
+/// What the console asks about its node.
+pub struct ConsoleSite(pub Arc<Core>);
+
+fn state(phase: Phase) -> NodeState {
+    NodeState::try_from(phase as i32).unwrap_or_default()
+}
+
+impl Site for ConsoleSite {
+    fn new_token(&self) -> SecretText {
+        TokenSecret::generate(&mut OsEntropy).expose_text()
+    }
+
+    fn nodes(&self) -> Vec<SiteNode> {
+        let core = &self.0;
+        let own = SiteNode {
+            id: core.node.value(),
+            name: core.config.node_name(),
+            address: core.config.client_address(),
+            state: state(core.seal.lifecycle.phase()),
+            is_this: true,
+        };
+        let others = core.cluster.peers.nodes().into_iter().filter(|node| *node != core.node);
+        let others = others.map(|node| {
+            let report = core.cluster.reports.of(node);
+            let configured = core.config.cluster.members.iter().find(|member| member.id == node);
+            let phase = report.as_ref().filter(|it| it.is_fresh()).map(|it| it.phase);
+            let name = report.as_ref().map(|it| it.name.clone());
+            let name = name.or(configured.map(|it| it.name.clone())).unwrap_or_default();
+            SiteNode {
+                id: node.value(),
+                name: if name.is_empty() { format!("node-{node}") } else { name },
+                address: report.map(|it| it.client_address).unwrap_or_default(),
+                state: phase.map_or(NodeState::Unspecified, state),
+                is_this: false,
+            }
+        });
+        let mut nodes: Vec<_> = others.chain([own]).collect();
+        nodes.sort_by_key(|node| node.id);
+        nodes
+    }
+}
+
+/// Puts [`ConsoleService`] around what answers programs.
+#[derive(Clone)]
+pub struct ConsoleLayer {
+    console: Option<Console>,
+    calls: CallLayer,
+    places: Arc<Semaphore>,
+    arriving: Arc<Places>,
+}
+
+impl ConsoleLayer {
+    /// Without a console, browsers get what programs get.
+    pub fn new(console: Option<Console>, calls: CallLayer) -> Self {
+        Self {
+            console,
+            calls,
+            places: Arc::new(Semaphore::new(REQUESTS_MAX)),
+            arriving: Arc::new(Places::passing(ARRIVING_MAX)),
+        }
+    }
+
+    async fn answer(self, console: Console, request: Request<Body>) -> Response<Body> {
+        let connection = request.extensions().get::<ConnectInfo>().cloned();
+        let request = match self.arrived(request, connection.clone()).await {
+            Ok(request) => request,
+            Err(status) => return refused(status),
+        };
+        let Ok(_place) = self.places.try_acquire() else {
+            return refused(StatusCode::SERVICE_UNAVAILABLE);
+        };
+        let answer = match tokio::time::timeout(TIME_MAX, console.answer(request)).await {
+            Ok(answer) => answer,
+            Err(_) => refused(StatusCode::GATEWAY_TIMEOUT),
+        };
+        let held = self.calls.hold(answer, connection).await;
+        held.unwrap_or_else(|| refused(StatusCode::SERVICE_UNAVAILABLE))
+    }
+
+    /// The request with its whole body.
+    async fn arrived(
+        &self,
+        request: Request<Body>,
+        connection: Option<ConnectInfo>,
+    ) -> Result<Request<Body>, StatusCode> {
+        if request.body().is_end_stream() {
+            return Ok(request);
+        }
+        let place = self.arriving.take(connection, Instant::now());
+        let place = place.ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
+        let (parts, body) = request.into_parts();
+        let body = Limited::new(body, FORM_BYTES_MAX).collect();
+        let body = tokio::select! {
+            body = body => body.map_err(|_| StatusCode::PAYLOAD_TOO_LARGE)?,
+            () = place.ended() => return Err(StatusCode::SERVICE_UNAVAILABLE),
+            () = tokio::time::sleep(TIME_MAX) => return Err(StatusCode::REQUEST_TIMEOUT),
+        };
+        Ok(Request::from_parts(parts, Body::new(Full::new(body.to_bytes()))))
+    }
+}
+
+fn refused(status: StatusCode) -> Response<Body> {
+    let text = match status {
+        StatusCode::PAYLOAD_TOO_LARGE => "The form is too large: at most 256 KiB fit.",
+        _ => "This node has too much to do. Try again in a moment.",
+    };
+    let mut response = Response::new(Body::new(Full::from(text)));
+    *response.status_mut() = status;
+    response
+}
+
+impl<S> Layer<S> for ConsoleLayer {
+    type Service = ConsoleService<S>;
+
+    fn layer(&self, inner: S) -> ConsoleService<S> {
+        ConsoleService { inner, layer: self.clone() }
+    }
+}
+
+/// Answers browsers, and leaves all others to the inner service.
+#[derive(Clone)]
+pub struct ConsoleService<S> {
+    inner: S,
+    layer: ConsoleLayer,
+}
+
+impl<S> Service<Request<Body>> for ConsoleService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    type Response = Response<Body>;
+    type Error = Infallible;
+    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
+
+    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        self.inner.poll_ready(cx)
+    }
+
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        match &self.layer.console {
+            Some(console) if Console::is_meant(&request) => {
+                let (layer, console) = (self.layer.clone(), console.clone());
+                Either::Right(Box::pin(async move { Ok(layer.answer(console, request).await) }))
+            }
+            _ => Either::Left(self.inner.call(request)),
+        }
+    }
+}

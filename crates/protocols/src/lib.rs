@@ -1,0 +1,8 @@
+//! Adapters for callers that don't speak gRPC: clients of AWS, and browsers.
+//!
+//! An adapter has no business logic. It turns a request into calls of the services in `api`.
+
+#![allow(clippy::disallowed_methods, reason = "a server reads clocks and draws entropy")]
+
+pub mod aws;
+pub mod console;

@@ -1,0 +1,129 @@
+//! The monitor listener: `/metrics`, `/livez`, `/readyz`, `/status`.
+//!
+//! Plain HTTP for probes and scrapers; answers in every state of the node and
+//! names no key, principal or token.
+
+mod fill;
+
+use std::sync::Arc;
+
+use axum::{
+    Json, Router,
+    extract::State,
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use serde_json::{Value, json};
+use strongroom_node::{
+    cluster::clock,
+    core::Core,
+    monitoring::{readiness, status},
+    seal::{lifecycle::Phase, unseal},
+};
+
+use crate::Running;
+
+/// The routes.
+pub(crate) fn router(node: Arc<Running>) -> Router {
+    Router::new()
+        .route("/metrics", get(exposition))
+        .route("/livez", get(|| async { "ok\n" }))
+        .route("/readyz", get(ready))
+        .route("/status", get(state))
+        .with_state(node)
+}
+
+async fn exposition(State(node): State<Arc<Running>>) -> Response {
+    match node.core.monitoring.metrics.text(|metrics, gauges| fill::fill(&node, metrics, gauges)) {
+        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
+            .into_response(),
+        Err(error) => {
+            tracing::error!(%error, "metrics can't be encoded");
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
+    }
+}
+
+async fn ready(State(node): State<Arc<Running>>) -> Response {
+    let reason = readiness::why_not_ready(&node.core);
+    let code = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let answer = json!({ "ready": reason.is_none(), "reason": reason, "uses": uses(&node.core) });
+    (code, Json(answer)).into_response()
+}
+
+/// Whether uses of keys are answered. A node can refuse them and still be ready for other calls.
+fn uses(core: &Core) -> Value {
+    let reason = readiness::why_no_uses(core);
+    json!({ "answered": reason.is_none(), "reason": reason })
+}
+
+async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
+    let core = &node.core;
+    let raft = core.cluster.raft.status();
+    let records = unseal::records(&core.replica.state).ok();
+    let seal = records.as_ref().map(|records| &records.seal);
+    let (size, root) = status::audit(&core.replica);
+    let point = core.replica.hash_points.newest();
+    let members: Vec<Value> = status::members(core)
+        .into_iter()
+        .map(|member| {
+            json!({
+                "node_id": member.node.value(),
+                "name": member.name,
+                "peer_address": member.address,
+                "voter": member.voter,
+                "leader": raft.leader == Some(member.node),
+                "state": member.phase.map(Phase::name),
+                "applied_index": member.applied.0,
+                "heard_ms_ago": member.heard_ms_ago,
+                "clock_offset_ms": member.clock_offset_ms,
+            })
+        })
+        .collect();
+    Json(json!({
+        "version": strongroom_node::VERSION,
+        "node": { "id": core.node.value(), "name": core.config.node_name() },
+        "cluster_id": core.config.cluster.id.to_string(),
+        "ready": readiness::why_not_ready(core).is_none(),
+        "uses": uses(core),
+        "seal": {
+            "state": core.seal.lifecycle.phase().name(),
+            "shares": seal.map_or(0, |seal| seal.shares),
+            "threshold": seal.map_or(0, |seal| seal.threshold),
+            "progress": core.seal.lifecycle.shares_given(),
+            "seal_epoch": seal.map_or(0, |seal| seal.seal_epoch.0),
+        },
+        "raft": {
+            "role": raft.role.name(),
+            "term": raft.term.0,
+            "leader_id": raft.leader.map_or(0, strongroom_base::NodeId::value),
+            "last_log_index": raft.last_log.map_or(0, |index| index.0),
+            "committed_index": raft.committed.map_or(0, |index| index.0),
+            "applied_index": core.cluster.raft.applied().0,
+            "snapshot_index": raft.snapshot.map_or(0, |index| index.0),
+            "purged_index": raft.purged.map_or(0, |index| index.0),
+            "since_quorum_ack_ms": raft.since_quorum_ack.map(|since| since.as_millis()),
+        },
+        "audit": { "size": size, "root": root },
+        "state_hash": {
+            "index": point.map_or(0, |(index, _)| index.0),
+            "hash": point.map(|(_, hash)| hash.to_string()).unwrap_or_default(),
+        },
+        "state_verified": core.seal.verification.is_complete(),
+        "schedule": {
+            "next_due_ms": core.monitoring.samples.first_due().0,
+            "tasks_due": core.monitoring.samples.tasks_due(),
+            "tasks_done": core.monitoring.metrics.tasks.total(),
+            "tasks_per_minute": core.monitoring.samples.tasks_per_minute(),
+        },
+        "rewrite": { "rows_left": core.monitoring.samples.rows_to_rewrite() },
+        "erasure": { "pending": core.monitoring.samples.is_erasure_pending() },
+        "cluster_time_ms": core.replica.cluster_time().0,
+        "cluster_time_ahead_ms": core.cluster.ahead.ms(),
+        "clock_ms": clock::wall_now().0,
+        "disk_free_bytes": core.replica.disk.free_bytes(),
+        "uptime_seconds": core.started.elapsed().as_secs(),
+        "members": members,
+    }))
+}

@@ -1,0 +1,101 @@
+//! Parts that have to run as long as the node does: its listeners, its ledger.
+//!
+//! If a task panics or ends for another reason, the other tasks continue. The node would look alive
+//! to callers of its other listeners. So each of these parts is watched, and the process ends if
+//! the part ends before it was told to.
+
+use std::{convert::Infallible, error::Error};
+
+use strongroom_node::fatal;
+use tokio::task::JoinError;
+use tokio_util::sync::CancellationToken;
+
+use super::Running;
+
+impl Running {
+    /// Runs a task until the node ends. Ends the process if the task ends before.
+    pub(super) fn spawn_part(
+        &self,
+        part: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        let until = self.peers_serving.clone();
+        let end = until.clone();
+        self.watch_part(part, until, async move {
+            end.run_until_cancelled(task).await;
+            Ok::<_, Infallible>(())
+        });
+    }
+
+    /// Runs a task that ends by itself once `until` is cancelled. Ends the process if the task ends
+    /// before.
+    pub(super) fn watch_part<E: Error + Send + 'static>(
+        &self,
+        part: &'static str,
+        until: CancellationToken,
+        task: impl Future<Output = Result<(), E>> + Send + 'static,
+    ) {
+        let running = self.tasks.spawn(task);
+        let fatal = self.core.fatal;
+        self.tasks.spawn(async move {
+            let ended = running.await;
+            if let Some(reason) = unexpected(ended, &until) {
+                fatal.part_ended(part, &reason);
+            }
+        });
+    }
+}
+
+/// Why a task ended before `until` was cancelled; `None` if it was cancelled, or the runtime ends.
+fn unexpected<E: Error + 'static>(
+    ended: Result<Result<(), E>, JoinError>,
+    until: &CancellationToken,
+) -> Option<String> {
+    if until.is_cancelled() {
+        return None;
+    }
+    match ended {
+        Ok(Ok(())) => Some("it had nothing left to do".to_owned()),
+        Ok(Err(error)) => Some(fatal::chain(&error)),
+        Err(error) if error.is_cancelled() => None,
+        Err(panicked) => Some(panicked.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use super::*;
+
+    type Ended = Result<(), io::Error>;
+
+    async fn panics() -> Ended {
+        panic!("out of bounds")
+    }
+
+    async fn reason(task: impl Future<Output = Ended> + Send + 'static) -> Option<String> {
+        unexpected(tokio::spawn(task).await, &CancellationToken::new())
+    }
+
+    #[tokio::test]
+    async fn a_part_that_ends_fails_or_panics_before_it_was_told_to_has_a_reason() {
+        assert!(reason(async { Ok(()) }).await.is_some());
+        let failed = reason(async { Err(io::Error::other("no descriptors")) }).await;
+        assert_eq!(failed.as_deref(), Some("no descriptors"));
+        let panicked = reason(panics()).await.unwrap();
+        assert!(panicked.contains("out of bounds"), "{panicked}");
+    }
+
+    #[tokio::test]
+    async fn the_end_of_the_node_or_of_its_runtime_is_no_failure_of_a_part() {
+        let until = CancellationToken::new();
+        until.cancel();
+        let failed: Ended = Err(io::Error::other("connection reset"));
+        assert_eq!(unexpected(Ok(failed), &until), None);
+
+        let aborted = tokio::spawn(std::future::pending::<Ended>());
+        aborted.abort();
+        assert_eq!(unexpected(aborted.await, &CancellationToken::new()), None);
+    }
+}

@@ -1,0 +1,243 @@
+//! What this node answers its peers, apart from Raft itself.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use strongroom_base::{LogIndex, NodeId};
+use strongroom_crypto::{BatchSignature, Question};
+use strongroom_model::Cluster;
+use strongroom_net::{ConnectInfo, SigningRequest};
+use strongroom_raft::PeerOrigin;
+use strongroom_wire::peer::{self, node_server::Node};
+use tonic::{Request, Response, Status};
+
+use strongroom_node::{
+    cluster::{certificates, clock, form, members},
+    commit::admission::Admitted,
+    core::Core,
+    replica::read_index::ReadPoint,
+    seal::rekey,
+};
+
+/// The longest time that a peer waits for this node's own `apply`.
+const WAIT_APPLIED: std::time::Duration = std::time::Duration::from_secs(1);
+
+/// Service `strongroom.peer.v1.Node`.
+#[derive(Clone)]
+pub(crate) struct PeerService {
+    core: Arc<Core>,
+}
+
+impl PeerService {
+    /// Answers for `core`.
+    #[must_use]
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core }
+    }
+
+    /// Answers the batches that come over links, too.
+    pub(crate) fn admit_from_links(&self) {
+        // The links are a part of the core.
+        let core = Arc::downgrade(&self.core);
+        self.core.cluster.peers.links().admit_batches(move |from, request| {
+            let service = core.upgrade().map(Self::new);
+            Box::pin(async move {
+                let Some(service) = service else { return peer::ProposeResponse::default() };
+                service.admit(from, request).await
+            })
+        });
+    }
+
+    /// Proposes the batch of a member.
+    async fn admit(&self, from: NodeId, request: peer::ProposeRequest) -> peer::ProposeResponse {
+        use peer::{not_proposed::Cause, propose_response::Result as Answer};
+        let peer::ProposeRequest { batch, signature } = request;
+        let signed: Option<BatchSignature> = signature.as_ref().try_into().ok();
+        match self.core.commit.admission.admit(from, batch, signature).await {
+            Admitted::Applied { index, outcome } => {
+                let mac = signed.map(|signed| self.prove(Question::Batch(&signed), &outcome));
+                let (log_index, mac) = (index.0, mac.unwrap_or_default());
+                let applied = peer::Applied { log_index, outcome, mac };
+                peer::ProposeResponse { result: Some(Answer::Applied(applied)) }
+            }
+            Admitted::NotLeader { leader } => not_proposed(Cause::NotLeader, leader),
+            Admitted::NoQuorum => not_proposed(Cause::NoQuorum, None),
+            Admitted::Refused => not_proposed(Cause::Refused, None),
+            Admitted::Sealed => not_proposed(Cause::Sealed, None),
+            Admitted::Unknown => {
+                peer::ProposeResponse { result: Some(Answer::Unknown(peer::Unknown {})) }
+            }
+        }
+    }
+
+    /// The MAC that proves to another unsealed member that the answer comes from an unsealed one;
+    /// empty while sealed.
+    fn prove(&self, question: Question<'_>, answer: &[u8]) -> Bytes {
+        self.core.seal.lifecycle.secrets().map_or_else(Bytes::new, |secrets| {
+            Bytes::copy_from_slice(&secrets.keyring().answer_mac(question, answer))
+        })
+    }
+}
+
+/// The node that asks: always the one in the certificate of its connection.
+fn from<T>(request: &Request<T>) -> Result<NodeId, Status> {
+    request
+        .extensions()
+        .get::<ConnectInfo>()
+        .and_then(|connection| connection.identity.as_ref())
+        .and_then(|identity| identity.require_any_node().ok())
+        .ok_or_else(|| Status::permission_denied("the certificate does not belong to a node"))
+}
+
+fn not_proposed(cause: peer::not_proposed::Cause, leader: Option<NodeId>) -> peer::ProposeResponse {
+    let leader_id = leader.map_or(0, NodeId::value);
+    let not = peer::NotProposed { cause: cause.into(), leader_id };
+    peer::ProposeResponse { result: Some(peer::propose_response::Result::NotProposed(not)) }
+}
+
+#[tonic::async_trait]
+impl Node for PeerService {
+    async fn propose(
+        &self,
+        request: Request<peer::ProposeRequest>,
+    ) -> Result<Response<peer::ProposeResponse>, Status> {
+        Ok(Response::new(self.admit(from(&request)?, request.into_inner()).await))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<peer::ReadIndexRequest>,
+    ) -> Result<Response<peer::ReadIndexResponse>, Status> {
+        let nonce = request.get_ref().nonce.as_ref().try_into();
+        let nonce = nonce.map_err(|_| Status::invalid_argument("a nonce must have 16 bytes"))?;
+        let leader_id = self.core.cluster.raft.status().leader.map_or(0, NodeId::value);
+        let Ok(index) = self.core.cluster.raft.read_index().await else {
+            let refused = peer::ReadIndexResponse { leader_id, ..Default::default() };
+            return Ok(Response::new(refused));
+        };
+        let point = ReadPoint { index, stamp: self.core.commit.admission.cluster_time() };
+        Ok(Response::new(peer::ReadIndexResponse {
+            confirmed: true,
+            log_index: point.index.0,
+            leader_id,
+            stamp_ms: point.stamp.0,
+            mac: self.prove(Question::Read(&nonce), &point.to_bytes()),
+        }))
+    }
+
+    async fn prepare_root_key(
+        &self,
+        _: Request<peer::PrepareRootKeyRequest>,
+    ) -> Result<Response<peer::PrepareRootKeyResponse>, Status> {
+        rekey::prepare(&self.core).map(Response::new)
+    }
+
+    async fn take_root_key(
+        &self,
+        request: Request<peer::TakeRootKeyRequest>,
+    ) -> Result<Response<peer::TakeRootKeyResponse>, Status> {
+        rekey::expect(&self.core, request.get_ref())?;
+        Ok(Response::new(peer::TakeRootKeyResponse {}))
+    }
+
+    async fn report(
+        &self,
+        request: Request<peer::ReportRequest>,
+    ) -> Result<Response<peer::ReportResponse>, Status> {
+        let core = &self.core;
+        core.cluster.peers.tell(from(&request)?, &request.get_ref().address);
+        let own = core.config.peer_address().map(|address| (core.node, address.to_owned()));
+        let members = core.cluster.peers.addresses().into_iter().chain(own);
+        let address = |(node, address): (NodeId, String)| peer::PeerAddress {
+            node_id: node.value(),
+            address,
+        };
+        Ok(Response::new(peer::ReportResponse {
+            state: core.seal.lifecycle.phase() as u32,
+            incarnation: Bytes::copy_from_slice(core.replica.data.incarnation().as_bytes()),
+            clock_ms: clock::wall_now().0,
+            applied_index: core.cluster.raft.applied().0,
+            initialised: core.cluster.raft.is_initialised(),
+            verified: core.seal.verification.is_complete(),
+            disk_low: core.replica.disk.is_low(),
+            version: strongroom_node::VERSION.to_owned(),
+            cluster_version_max: Cluster::VERSION_KNOWN,
+            name: core.config.node_name(),
+            members: members.map(address).collect(),
+            client_address: core.config.client_address(),
+            certificate_not_after_ms: core.cluster.certificates.not_after().0,
+            voters: members::voters(&core.cluster).into_iter().map(NodeId::value).collect(),
+        }))
+    }
+
+    async fn renew_certificate(
+        &self,
+        request: Request<peer::RenewCertificateRequest>,
+    ) -> Result<Response<peer::RenewCertificateResponse>, Status> {
+        let node = from(&request)?;
+        let request = SigningRequest::parse(&request.get_ref().signing_request)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let certificate = certificates::issue(&self.core, node, &request, None).await?;
+        Ok(Response::new(peer::RenewCertificateResponse { certificate }))
+    }
+
+    async fn form(
+        &self,
+        request: Request<peer::FormRequest>,
+    ) -> Result<Response<peer::FormResponse>, Status> {
+        form::serve(&self.core, request.get_ref()).await?;
+        Ok(Response::new(peer::FormResponse {}))
+    }
+
+    async fn recall(
+        &self,
+        request: Request<peer::RecallRequest>,
+    ) -> Result<Response<peer::RecallResponse>, Status> {
+        let origin = request.extensions().get::<PeerOrigin>().copied();
+        let origin = origin.ok_or_else(|| Status::internal("a call that was not checked"))?;
+        let Some(position) = self.core.cluster.raft.remembered(&origin) else {
+            return Ok(Response::new(peer::RecallResponse {
+                nothing: true,
+                ..peer::RecallResponse::default()
+            }));
+        };
+        let (last_term, last_index) =
+            position.last.map_or((0, 0), |(term, index)| (term.0, index.0));
+        Ok(Response::new(peer::RecallResponse {
+            nothing: false,
+            term: position.term.0,
+            acknowledged: position.last.is_some(),
+            last_term,
+            last_index,
+            leader_id: position.leader.map_or(0, NodeId::value),
+        }))
+    }
+
+    async fn append_hash_point(
+        &self,
+        request: Request<peer::AppendHashPointRequest>,
+    ) -> Result<Response<peer::AppendHashPointResponse>, Status> {
+        let from = from(&request)?;
+        let nonce = request.into_inner().nonce;
+        let log_index = match self.core.commit.admission.hash_point(from, nonce).await {
+            Admitted::Applied { index, .. } => index.0,
+            _ => 0,
+        };
+        Ok(Response::new(peer::AppendHashPointResponse { log_index }))
+    }
+
+    async fn state_hash(
+        &self,
+        request: Request<peer::StateHashRequest>,
+    ) -> Result<Response<peer::StateHashResponse>, Status> {
+        let index = LogIndex(request.into_inner().log_index);
+        // If it is not applied in time, the answer is empty, and the peer asks again.
+        let _ =
+            tokio::time::timeout(WAIT_APPLIED, self.core.cluster.raft.wait_applied(index)).await;
+        let hash = self.core.replica.hash_points.at(index);
+        Ok(Response::new(peer::StateHashResponse {
+            hash: hash.map_or_else(Bytes::new, |hash| Bytes::copy_from_slice(&hash.0)),
+            scrubbed: self.core.seal.verification.is_scrubbed(),
+        }))
+    }
+}

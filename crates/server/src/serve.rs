@@ -1,0 +1,217 @@
+//! The listeners.
+
+use std::{
+    io::Write as _,
+    net::SocketAddr,
+    path::Path,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use serde::Serialize;
+use strongroom_api::routes::PublicRoutes;
+use strongroom_base::limits;
+use strongroom_console::Console;
+use strongroom_edge::aws::AwsEdge;
+use strongroom_net::{AcceptorLimits, Incoming, Listener, listen};
+use strongroom_node::{
+    config::Config,
+    monitoring::{lag::Lag, readiness},
+};
+use strongroom_protocols::{
+    aws::AwsLayer,
+    console::{self, ConsoleLayer, ConsoleSite},
+};
+use strongroom_wire::peer::node_server::NodeServer;
+use tokio::net::TcpListener;
+use tonic::{
+    service::interceptor::InterceptedService,
+    transport::{Server, server::Router},
+};
+use tonic_health::{ServingStatus, server::HealthReporter};
+use tower::ServiceBuilder;
+
+use super::{Running, connections};
+use crate::{monitor, peer_service::PeerService};
+
+/// A connection that is silent for this long gets a keep-alive ping.
+pub(super) const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
+/// A connection that does not answer the ping within this time is closed.
+pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum number of streams that a peer may reset before they are accepted (CVE-2023-44487).
+pub(super) const PENDING_RESETS_MAX: usize = 64;
+/// Maximum number of streams that this end resets because of errors of the other, over the life of
+/// a connection (CVE-2025-8671). It is high enough that a connection of several weeks never reaches
+/// it, because late data for a cancelled request counts, too.
+pub(super) const LOCAL_RESETS_MAX: usize = 1024;
+/// Services whose health says whether callers should use this node; the first is the node as a
+/// whole.
+const HEALTH_SERVICES: [&str; 2] = ["", "strongroom.v1.Keys"];
+/// The service whose health says whether uses of keys are answered.
+const HEALTH_OF_USES: &str = "strongroom.v1.Crypto";
+/// Between two checks whether the node serves.
+const HEALTH_LOOK: Duration = Duration::from_millis(200);
+
+/// Addresses that a node listens on.
+#[derive(Clone, Debug, Serialize)]
+pub(crate) struct Endpoints {
+    /// gRPC for callers, and HTTP for clients of AWS.
+    pub(crate) client: SocketAddr,
+    /// gRPC between members.
+    pub(crate) peer: SocketAddr,
+    /// HTTP.
+    pub(crate) monitor: SocketAddr,
+    /// The process.
+    pub(crate) pid: u32,
+}
+
+impl Endpoints {
+    /// Writes `endpoints.json` into the data directory atomically.
+    pub(super) fn write(&self, data_dir: &Path) -> anyhow::Result<()> {
+        let mut file = data_dir.join("endpoints.json").into_os_string();
+        let path = std::path::PathBuf::from(file.clone());
+        file.push(".new");
+        let new = std::path::PathBuf::from(file);
+        let mut out = std::fs::File::create(&new)?;
+        out.write_all(&serde_json::to_vec(self)?)?;
+        out.sync_all()?;
+        Ok(std::fs::rename(new, path)?)
+    }
+}
+
+/// Listeners, bound but not serving yet.
+pub(super) struct Listeners {
+    client: TcpListener,
+    peer: TcpListener,
+    monitor: TcpListener,
+}
+
+/// Binds all listeners.
+pub(super) async fn bind(config: &Config) -> anyhow::Result<Listeners> {
+    let bind = async |name: &str, address: SocketAddr| {
+        listen(address).await.with_context(|| format!("can't listen on {address} (listen.{name})"))
+    };
+    Ok(Listeners {
+        client: bind("client", config.listen.client).await?,
+        peer: bind("peer", config.listen.peer).await?,
+        monitor: bind("monitor", config.listen.monitor).await?,
+    })
+}
+
+impl Listeners {
+    pub(super) fn endpoints(&self) -> std::io::Result<Endpoints> {
+        Ok(Endpoints {
+            client: self.client.local_addr()?,
+            peer: self.peer.local_addr()?,
+            monitor: self.monitor.local_addr()?,
+            pid: std::process::id(),
+        })
+    }
+}
+
+/// Serves on all listeners until the node ends.
+pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
+    let incoming = |tcp, listener, stats| {
+        let certificates = Arc::clone(&node.core.cluster.certificates);
+        Incoming::new(tcp, listener, certificates, AcceptorLimits::of(listener), stats)
+    };
+    let client = incoming(listeners.client, Listener::Client, Arc::clone(&node.client_stats));
+    let peer = incoming(listeners.peer, Listener::Peer, Arc::clone(&node.peer_stats));
+
+    let until = node.serving.clone();
+    let routes = routes(node);
+    let service = ServiceBuilder::new()
+        .layer(ConsoleLayer::new(console(node, &routes), node.calls.clone()))
+        .layer(AwsEdge)
+        .layer(node.calls.clone())
+        .layer(AwsLayer::new(Arc::clone(&node.core)))
+        .service(routes);
+    let serving = connections::accept(client, service, node.tasks.clone(), until.clone());
+    node.watch_part("the client listener", until, serving);
+
+    let until = node.peers_serving.clone();
+    let ended = until.clone().cancelled_owned();
+    let peer = node.core.cluster.raft.without_links(peer);
+    let serving = between_peers(node).serve_with_incoming_shutdown(peer, ended);
+    node.watch_part("the peer listener", until, serving);
+
+    let until = node.peers_serving.clone();
+    let ended = until.clone().cancelled_owned();
+    let server = axum::serve(listeners.monitor, monitor::router(Arc::clone(node)));
+    let serving = server.with_graceful_shutdown(ended).into_future();
+    node.watch_part("the monitor listener", until, serving);
+}
+
+/// The public services, with health and reflection.
+fn routes(node: &Arc<Running>) -> PublicRoutes {
+    let (health, health_service) = tonic_health::server::health_reporter();
+    node.spawn(tell_health(Arc::downgrade(node), health));
+    PublicRoutes::new(&node.core, health_service)
+}
+
+/// The console, if this node has one. Its calls pass the same bounds as those of other clients.
+fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
+    let core = &node.core;
+    if !core.config.console.enabled {
+        return None;
+    }
+    let calls = ServiceBuilder::new().layer(node.calls.clone()).service(routes.clone());
+    // It was read when the node started.
+    let provider = console::provider(&core.config.console).unwrap_or_default();
+    let console = Console::new(ConsoleSite(Arc::clone(core)), calls, provider);
+    let (signed_in, mut phases) = (console.clone(), core.seal.lifecycle.watch());
+    node.spawn(async move {
+        while phases.changed().await.is_ok() {
+            if !phases.borrow_and_update().has_secrets() {
+                signed_in.sign_all_out();
+            }
+        }
+    });
+    Some(console)
+}
+
+/// Keeps gRPC health up to date.
+async fn tell_health(node: Weak<Running>, health: HealthReporter) {
+    let Some(mut phases) = node.upgrade().map(|node| node.core.seal.lifecycle.watch()) else {
+        return;
+    };
+    let (mut told, mut lag) = (None, Lag::default());
+    loop {
+        phases.mark_unchanged();
+        let serves = node.upgrade().map(|node| readiness::serves(&node.core, &mut lag));
+        let Some(serves) = serves else { return };
+        if told.replace(serves) != Some(serves) {
+            let state = |serves| {
+                if serves { ServingStatus::Serving } else { ServingStatus::NotServing }
+            };
+            health.set_service_status(HEALTH_OF_USES, state(serves.uses)).await;
+            for service in HEALTH_SERVICES {
+                health.set_service_status(service, state(serves.calls)).await;
+            }
+        }
+        // A change of phase is reported at once; everything else is polled.
+        if let Ok(Err(_)) = tokio::time::timeout(HEALTH_LOOK, phases.changed()).await {
+            return;
+        }
+    }
+}
+
+/// The service that members use among themselves.
+fn between_peers(node: &Arc<Running>) -> Router {
+    let core = &node.core;
+    let service = PeerService::new(Arc::clone(core));
+    service.admit_from_links();
+    let service = NodeServer::new(service)
+        .max_decoding_message_size(limits::PEER_MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(limits::PEER_MESSAGE_BYTES_MAX);
+    Server::builder()
+        .http2_keepalive_interval(Some(KEEP_ALIVE_EVERY))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .http2_max_header_list_size(limits::HEADER_LIST_BYTES_MAX)
+        .http2_max_pending_accept_reset_streams(Some(PENDING_RESETS_MAX))
+        .http2_max_local_error_reset_streams(Some(LOCAL_RESETS_MAX))
+        .tcp_nodelay(true)
+        .add_service(core.cluster.raft.peer_service())
+        .add_service(InterceptedService::new(service, core.cluster.raft.peer_guard()))
+}

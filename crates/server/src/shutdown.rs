@@ -1,0 +1,67 @@
+//! The orderly shutdown: refuse new calls, answer those in progress, hand leadership over, close
+//! the databases. Each step has its share of a bounded time.
+
+use std::{sync::Arc, time::Duration};
+
+use strongroom_node::{cluster::leadership, fatal::EXIT_CLEAN, seal::unseal};
+use strongroom_raft::RaftRole;
+use tokio::time::Instant;
+
+use super::Running;
+
+/// Between two checks of the calls in progress.
+const LOOK: Duration = Duration::from_millis(10);
+
+/// Ends a node.
+pub(super) async fn run(node: Arc<Running>) {
+    let core = Arc::clone(&node.core);
+    let patience = Duration::from_millis(core.config.limits.shutdown_ms);
+    let end = Instant::now() + patience;
+    // The last resort: the process ends even if something hangs.
+    tokio::spawn(async move {
+        tokio::time::sleep_until(end + Duration::from_secs(1)).await;
+        tracing::error!("the shutdown took too long; exiting immediately");
+        strongroom_secmem::exit_now(EXIT_CLEAN);
+    });
+    tracing::info!("shutting down");
+    core.draining.send_replace(true);
+    hand_over(&node, end).await;
+    node.serving.cancel();
+    let drained = Instant::now() + patience / 3;
+    while node.calls.held().calls > 0 && Instant::now() < drained {
+        tokio::time::sleep(LOOK).await;
+    }
+    unseal::seal(&core);
+    unseal::wiped(&core).await;
+    node.peers_serving.cancel();
+    let _ = tokio::time::timeout(patience / 4, core.cluster.raft.shutdown()).await;
+    node.tasks.close();
+    if tokio::time::timeout(patience / 8, node.tasks.wait()).await.is_err() {
+        tracing::debug!("some connections did not close in time");
+    }
+    let (log, state) = (core.replica.log.clone(), core.replica.state.clone());
+    let closing = tokio::task::spawn_blocking(move || {
+        if let Err(error) = state.flush() {
+            tracing::error!(
+                %error,
+                "the state was not flushed; the next start rebuilds it from the Raft log"
+            );
+        }
+        log.close_within(patience / 4)
+    });
+    let closed = tokio::time::timeout_at(end, closing).await;
+    tracing::info!(clean = matches!(closed, Ok(Ok(true))), "ended");
+}
+
+async fn hand_over(node: &Running, end: Instant) {
+    let core = &node.core;
+    if core.cluster.raft.status().role != RaftRole::Leader {
+        return;
+    }
+    let Some(to) = leadership::successor(&core.cluster, false) else { return };
+    match tokio::time::timeout_at(end, core.cluster.raft.transfer_leader(to)).await {
+        Ok(Ok(())) => tracing::info!(%to, "leadership handed over"),
+        Ok(Err(error)) => tracing::warn!(%to, %error, "leadership was not handed over"),
+        Err(_) => tracing::warn!(%to, "leadership was not handed over in time"),
+    }
+}
