@@ -14,17 +14,18 @@ use std::{
     task::{Context, Poll},
 };
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
-use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE};
+use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
+use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_aws::{Fault, Messages, Scope, SignatureError, Signed, XKS_SERVICE};
 use strongroom_crypto::{AccessKeyId, AccessKeySecret};
 use strongroom_edge::aws::{self, Original, STS, XKS};
 use strongroom_model::{AccessKeyProof, Rejection};
 use strongroom_wire::FILE_DESCRIPTOR_SET;
 use tonic::{Status, body::Body};
-use tower::{Layer, Service, ServiceExt as _};
+use tower::{Layer, Service};
 
 use strongroom_node::{
     cluster::clock,
@@ -36,33 +37,8 @@ use strongroom_node::{
     core::Core,
 };
 
-/// Bytes before each gRPC message: whether it is compressed, and its length.
-const PREFIX_BYTES: usize = 5;
 /// Beginning of the paths that are meant here.
 const PATHS: &str = "/aws.";
-
-/// What answers the calls of a node.
-pub(crate) trait Services:
-    Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future: Send + 'static>
-    + Clone
-    + Send
-    + Sync
-    + 'static
-{
-}
-
-impl<S> Services for S where
-    S: Service<
-            Request<Body>,
-            Response = Response<Body>,
-            Error = Infallible,
-            Future: Send + 'static,
-        > + Clone
-        + Send
-        + Sync
-        + 'static
-{
-}
 
 static MESSAGES: LazyLock<Messages> = LazyLock::new(|| Messages::new(FILE_DESCRIPTOR_SET));
 
@@ -89,12 +65,19 @@ impl AccessKeyProof for SignedRequest {
 
 /// Puts [`AwsService`] around the services of a node.
 #[derive(Clone)]
-pub struct AwsLayer(Arc<Core>);
+pub struct AwsLayer(Arc<Adapter>);
+
+/// What all requests of AWS clients share.
+struct Adapter {
+    core: Arc<Core>,
+    calls: Calls,
+}
 
 impl AwsLayer {
-    /// For callers of `core`.
-    pub fn new(core: Arc<Core>) -> Self {
-        Self(core)
+    /// For callers of `core`. Their requests have passed the limits before this layer.
+    #[must_use]
+    pub fn new(core: Arc<Core>, routes: PublicRoutes) -> Self {
+        Self(Arc::new(Adapter { core, calls: Calls::within_limits(routes) }))
     }
 }
 
@@ -102,20 +85,20 @@ impl<S> Layer<S> for AwsLayer {
     type Service = AwsService<S>;
 
     fn layer(&self, inner: S) -> AwsService<S> {
-        AwsService { inner, core: Arc::clone(&self.0) }
+        AwsService { inner, adapter: Arc::clone(&self.0) }
     }
 }
 
-/// Answers requests of AWS clients with the help of the services.
+/// Answers requests of AWS clients, and leaves all others to the inner service.
 #[derive(Clone)]
 pub struct AwsService<S> {
     inner: S,
-    core: Arc<Core>,
+    adapter: Arc<Adapter>,
 }
 
 impl<S> Service<Request<Body>> for AwsService<S>
 where
-    S: Services,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     type Response = Response<Body>;
     type Error = Infallible;
@@ -126,32 +109,37 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if !request.uri().path().starts_with(PATHS) {
-            return Either::Left(self.inner.call(request));
+        if request.uri().path().starts_with(PATHS) {
+            Either::Right(self.adapter.respond(request))
+        } else {
+            Either::Left(self.inner.call(request))
         }
-        let (services, core) = (self.inner.clone(), Arc::clone(&self.core));
-        Either::Right(Box::pin(async move {
-            Ok(Arrived::answer(core, services, request).await.unwrap_or_else(Status::into_http))
-        }))
+    }
+}
+
+impl Adapter {
+    fn respond(
+        &self,
+        request: Request<Body>,
+    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
+        let answer = Arrived::answer(Arc::clone(&self.core), self.calls.clone(), request);
+        Box::pin(async move { Ok(answer.await.unwrap_or_else(Status::into_http)) })
     }
 }
 
 /// A request that has arrived as a whole.
-struct Arrived<S> {
+struct Arrived {
     core: Arc<Core>,
-    services: S,
+    calls: Calls,
     parts: http::request::Parts,
     body: Bytes,
     original: Original,
 }
 
-impl<S> Arrived<S>
-where
-    S: Services,
-{
+impl Arrived {
     async fn answer(
         core: Arc<Core>,
-        services: S,
+        calls: Calls,
         request: Request<Body>,
     ) -> Result<Response<Body>, Status> {
         let (parts, body) = request.into_parts();
@@ -159,7 +147,7 @@ where
         let original = parts.extensions.get::<Original>().cloned();
         let original = original.ok_or_else(|| errors::unimplemented(""))?;
         let body = body.collect().await?.to_bytes();
-        let arrived = Self { core, services, parts, body, original };
+        let arrived = Self { core, calls, parts, body, original };
         match arrived.parts.uri.path() {
             STS => sts::answer(arrived).await,
             path if path.starts_with(XKS) => xks::answer(arrived).await,
@@ -221,52 +209,9 @@ where
 
     /// A call of `path` on behalf of who signed the request.
     fn call_of(&self, path: &str, message: &[u8], credentials: &Arc<Credentials>) -> Request<Body> {
-        let mut request = self.anonymous(path, message);
+        let mut request = Calls::request(&self.parts, path, message);
         request.extensions_mut().insert(Arc::clone(credentials));
         request
-    }
-
-    /// A call of `path` by nobody.
-    fn anonymous(&self, path: &str, message: &[u8]) -> Request<Body> {
-        let mut framed = BytesMut::with_capacity(PREFIX_BYTES + message.len());
-        framed.put_u8(0);
-        framed.put_u32(message.len().try_into().unwrap_or(u32::MAX));
-        framed.put_slice(message);
-        let mut request = Request::new(Body::new(Full::new(framed.freeze())));
-        *request.method_mut() = http::Method::POST;
-        *request.uri_mut() = path.parse().unwrap_or_default();
-        *request.extensions_mut() = self.parts.extensions.clone();
-        let forwarded =
-            self.parts.headers.iter().filter(|(name, _)| {
-                name.as_str().starts_with(strongroom_edge::metadata::FORWARDED)
-            });
-        let headers = request.headers_mut();
-        headers.extend(forwarded.map(|(name, value)| (name.clone(), value.clone())));
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-        request
-    }
-
-    /// Has a service answer; returns its message.
-    async fn call(&self, request: Request<Body>) -> Result<Bytes, Status> {
-        let response = match self.services.clone().oneshot(request).await {
-            Ok(response) => response,
-            Err(never) => match never {},
-        };
-        let refusal = |headers: &HeaderMap| {
-            Status::from_header_map(headers).filter(|status| status.code() != tonic::Code::Ok)
-        };
-        if let Some(status) = refusal(response.headers()) {
-            return Err(status);
-        }
-        let answer = response.into_body().collect().await?;
-        if let Some(status) = answer.trailers().and_then(refusal) {
-            return Err(status);
-        }
-        let mut bytes = answer.to_bytes();
-        if bytes.len() < PREFIX_BYTES {
-            return Err(errors::fault("a service answered without a message"));
-        }
-        Ok(bytes.split_off(PREFIX_BYTES))
     }
 }
 

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context as _;
 use serde::Serialize;
-use strongroom_api::routes::PublicRoutes;
+use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
 use strongroom_console::Console;
 use strongroom_edge::aws::AwsEdge;
@@ -125,7 +125,7 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
         .layer(ConsoleLayer::new(console(node, &routes), node.calls.clone()))
         .layer(AwsEdge)
         .layer(node.calls.clone())
-        .layer(AwsLayer::new(Arc::clone(&node.core)))
+        .layer(AwsLayer::new(Arc::clone(&node.core), routes.clone()))
         .service(routes);
     let serving = connections::accept(client, service, node.tasks.clone(), until.clone());
     node.watch_part("the client listener", until, serving);
@@ -156,7 +156,7 @@ fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
     if !core.config.console.enabled {
         return None;
     }
-    let calls = ServiceBuilder::new().layer(node.calls.clone()).service(routes.clone());
+    let calls = Calls::through_limits(routes.clone(), &node.calls);
     // It was read when the node started.
     let provider = console::provider(&core.config.console).unwrap_or_default();
     let console = Console::new(ConsoleSite(Arc::clone(core)), calls, provider);

@@ -10,12 +10,12 @@ use strongroom_edge::{
 use strongroom_node::{commit::errors, core::Core};
 use tonic::{Code, Status, body::Body};
 
-use super::{Arrived, MESSAGES, Services, answered};
+use super::{Arrived, MESSAGES, answered};
 
 const SERVICE: &str = "kms";
 const JSON: &str = "application/x-amz-json-1.1";
 
-pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<Body>, Status> {
+pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let signer = arrived.signer(SERVICE).await?;
     let fault = |error| aws::fault(&error);
     let name = arrived.parts.uri.path().strip_prefix(KMS).unwrap_or_default();
@@ -28,7 +28,7 @@ pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<
     };
     let call = arrived.call_of(&path, &message, &signer);
     let refused = |status| refused(&arrived.core, operation, &request, status);
-    let message = arrived.call(call).await.map_err(refused)?;
+    let message = arrived.calls.unary(call).await.map_err(refused)?;
     let answer = MESSAGES.answer(operation, &message);
     Ok(answered(JSON, answer.map_err(|error| errors::internal(&error))?))
 }

@@ -2,18 +2,19 @@
 
 use http::Response;
 use prost::Message;
+use strongroom_api::calls::Calls;
 use strongroom_aws::{Assumption, StsFault, StsRequest, sts_answer};
 use strongroom_edge::aws;
 use strongroom_node::commit::errors;
 use strongroom_wire::v1;
 use tonic::{Status, body::Body};
 
-use super::{Arrived, Services, answered};
+use super::{Arrived, answered};
 
 const SERVICE: &str = "sts";
 const XML: &str = "text/xml";
 
-pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<Body>, Status> {
+pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let wrong = |error: StsFault| aws::fault(&error.into());
     let query = arrived.original.uri.query().unwrap_or_default();
     let form = match arrived.body.is_empty() {
@@ -26,7 +27,7 @@ pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<
         let signer = arrived.signer(SERVICE).await?;
         let ask = async |method: &str, message: &[u8]| {
             let path = format!("/strongroom.v1.Access/{method}");
-            arrived.call(arrived.call_of(&path, message, &signer)).await
+            arrived.calls.unary(arrived.call_of(&path, message, &signer)).await
         };
         match StsRequest::read(&form).map_err(wrong)? {
             StsRequest::AssumeRole(wanted) => {
@@ -76,7 +77,10 @@ pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<
             policy: wanted.policy,
         };
         let path = "/strongroom.v1.Access/AssumeRoleWithWebIdentity";
-        let answer = arrived.call(arrived.anonymous(path, &request.encode_to_vec())).await?;
+        let answer = arrived
+            .calls
+            .unary(Calls::request(&arrived.parts, path, &request.encode_to_vec()))
+            .await?;
         begun("AssumeRoleWithWebIdentity", &decoded(&answer)?, &id)
     }
 }

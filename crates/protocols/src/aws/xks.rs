@@ -24,12 +24,12 @@ use strongroom_node::{
 use strongroom_wire::v1::{self, KeySpec, KeyState, KeyUsage};
 use tonic::{Status, body::Body};
 
-use super::{Arrived, Services, answered};
+use super::{Arrived, answered};
 
 const JSON: &str = "application/json";
 const PRODUCT: &str = "Strongroom";
 
-pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<Body>, Status> {
+pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let fault = |error: Fault| aws::fault(&error);
     let signer = arrived.signer(XKS_SERVICE).await?;
     let path = arrived.original.uri.path();
@@ -48,7 +48,7 @@ pub(super) async fn answer<S: Services>(arrived: Arrived<S>) -> Result<Response<
         XksBody::Empty => {
             let request = v1::DescribeKeyRequest { key_id: key.to_owned() }.encode_to_vec();
             let call = arrived.call_of("/strongroom.v1.Keys/DescribeKey", &request, &signer);
-            let answer = v1::DescribeKeyResponse::decode(arrived.call(call).await?);
+            let answer = v1::DescribeKeyResponse::decode(arrived.calls.unary(call).await?);
             let answer = answer.map_err(|error| errors::internal(&error))?;
             Ok(answered(JSON, metadata(&answer.key_metadata.unwrap_or_default()).to_string()))
         }
