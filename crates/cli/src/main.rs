@@ -1,67 +1,16 @@
-//! `strongroom`: server, development server, and all commands for operators, administrators and
-//! scripts.
-//!
-//! This crate decides how requests are entered and results are shown; the service decides what they
-//! mean. Results go to standard output, everything else to standard error. No secret is ever read
-//! from the command line, where every user of the machine could see it: secrets come from files,
-//! the environment, standard input or a prompt without echo.
-//!
-//! Exit codes: 0 done; 1 refused, failed or misused; 2 only from `status`: a node is not unsealed.
-//! `server` and `front` have their own, listed in their help.
-
-#![allow(clippy::disallowed_methods, reason = "a command line: it reads clocks and draws ids")]
-#![allow(clippy::print_stderr, reason = "warnings and prompts of a command line")]
-
-mod args;
-mod boot;
-mod bytes;
-mod commands;
-mod connect;
-mod context;
-mod descriptors;
-mod failure;
-mod files;
-#[cfg(test)]
-mod interface;
-mod key_socket;
-mod names;
-mod output;
-mod parts;
-mod profile;
-mod progress;
-mod public_key;
-mod settings;
-mod times;
-mod views;
+//! The program `strongroom`. The crate `commands` has its command line, `server` its servers.
 
 use std::process::ExitCode;
 
-use crate::{args::Cli, failure::Failure, settings::Environment};
+use strongroom_secmem::{WipingAllocator, harden_process};
 
+/// Wipes what foreign code frees while it handles secrets.
 #[global_allocator]
-static ALLOCATOR: strongroom_node::WipingAllocator<mimalloc::MiMalloc> =
-    strongroom_node::WipingAllocator(mimalloc::MiMalloc);
+static ALLOCATOR: WipingAllocator<mimalloc::MiMalloc> = WipingAllocator(mimalloc::MiMalloc);
 
 fn main() -> ExitCode {
     // Before any secret is read: shares and tokens pass through the other commands, too. The server
     // itself reports what the system refuses.
-    strongroom_node::harden_process();
-    let cli = match Cli::read() {
-        Ok(cli) => cli,
-        Err(error) => return misused(&error),
-    };
-    let environment = Environment::process();
-    let format = settings::format_before_profile(&cli.global, &environment);
-    match commands::run(cli, &environment) {
-        Ok(code) => ExitCode::from(code),
-        Err(error) => Failure::from(error).report(format),
-    }
-}
-
-/// Shows help, version or what is wrong with the arguments. Misuse exits with 1, not with clap's 2,
-/// because 2 has another meaning for `status`.
-fn misused(error: &clap::Error) -> ExitCode {
-    // If the terminal is gone, the message can't be shown.
-    let _ = error.print();
-    if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS }
+    harden_process();
+    strongroom_commands::main(strongroom_server::commands::run)
 }

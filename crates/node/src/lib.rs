@@ -35,11 +35,6 @@ pub mod replica;
 pub mod seal;
 
 pub use replica::recover;
-/// Certificates for trials and small installations.
-pub use strongroom_net as tls;
-/// For the binary: the global allocator, which wipes what foreign code frees while it handles
-/// secrets, and the function that `main` calls first.
-pub use strongroom_secmem::{WipingAllocator, harden_process};
 
 /// Version of the program. A program with planted bugs has this in its version.
 pub const VERSION: &str = if cfg!(strongroom_planted) {

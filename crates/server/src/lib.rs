@@ -1,7 +1,9 @@
-//! The life of a node: opens what it stores, starts Raft, serves, drains.
+//! The life of a node: opens what it stores, starts Raft, serves, drains. Also the
+//! [`commands`] that run a node, a front or a gateway.
 
 #![allow(clippy::disallowed_methods, reason = "a server reads clocks and draws entropy")]
 
+pub mod commands;
 mod connections;
 mod monitor;
 mod parts;
@@ -48,7 +50,7 @@ pub(crate) struct Running {
 
 /// Runs a node until it is told to stop. Returns the exit code.
 #[must_use]
-pub fn run_blocking(config: Config) -> i32 {
+fn run_blocking(config: Config) -> i32 {
     let level = with_all_crates_of_a_node(&config.log.level);
     logging::install(logging::Lines { level: &level, ..config.log.lines() }, std::io::stderr);
     if let Some(warning) = strongroom_base::planted_warning() {
@@ -107,7 +109,7 @@ fn with_all_crates_of_a_node(filter: &str) -> String {
 /// # Errors
 ///
 /// What would prevent the node from starting.
-pub fn check(config: &Config) -> anyhow::Result<()> {
+fn check(config: &Config) -> anyhow::Result<()> {
     if let Some(problem) = config.log.problem() {
         bail!("log.level {problem}");
     }

@@ -8,7 +8,7 @@ use strongroom_client::proto::{
     GetCertificateAuthorityRequest, RemoveCertificateAuthorityRequest,
     SetCertificateAuthorityRequest,
 };
-use strongroom_node::tls::DevelopmentCa;
+use strongroom_net::DevelopmentCa;
 
 use crate::{
     connect::{self, Session, on_one},

@@ -17,10 +17,12 @@ use crate::{
 const PEM_BYTES_MAX: usize = 1024 * 1024;
 
 /// What a command needs to call a cluster.
-pub(crate) struct Session {
+pub struct Session {
     pub(crate) settings: Settings,
-    pub(crate) client: Client,
-    pub(crate) output: Output,
+    /// Calls the cluster.
+    pub client: Client,
+    /// Shows the results.
+    pub output: Output,
 }
 
 impl Session {
@@ -35,7 +37,7 @@ impl Session {
 }
 
 /// Runs a command against the cluster that the settings name.
-pub(crate) fn with_session<'a, F>(
+pub fn with_session<'a, F>(
     global: &GlobalArgs,
     environment: &Environment,
     command: impl FnOnce(Session) -> F + 'a,
@@ -80,9 +82,7 @@ pub(crate) async fn on_one<T, F: Future<Output = Result<T, Error>>>(
 }
 
 /// Runs a command that calls no cluster.
-pub(crate) fn without_session(
-    command: impl Future<Output = anyhow::Result<u8>>,
-) -> anyhow::Result<u8> {
+pub fn without_session(command: impl Future<Output = anyhow::Result<u8>>) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let done = runtime.block_on(command);
     runtime.shutdown_background();
@@ -133,11 +133,16 @@ fn with_file(error: ConfigError, settings: &Settings) -> anyhow::Error {
 }
 
 /// Reads certificate and key.
-pub(crate) fn identity(cert: &Path, key: &Path) -> anyhow::Result<ClientIdentity> {
+pub fn identity(cert: &Path, key: &Path) -> anyhow::Result<ClientIdentity> {
     Ok(ClientIdentity { certificate_pem: read_pem(cert)?, key_pem: files::read_secret(key)? })
 }
 
-pub(crate) fn read_pem(path: &Path) -> anyhow::Result<Vec<u8>> {
+/// Reads a file with certificates.
+///
+/// # Errors
+///
+/// If it can't be read, or is too large.
+pub fn read_pem(path: &Path) -> anyhow::Result<Vec<u8>> {
     let bytes = files::read_bounded(files::open(path)?, PEM_BYTES_MAX)
         .with_context(|| format!("can't read {}", path.display()))?;
     Ok(bytes.to_vec())

@@ -11,7 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-pub(crate) use strongroom_files::{Existing, Privacy, Target};
+pub use strongroom_files::{Existing, Privacy, Target};
 use strongroom_files::{WriteError, environment, pem, read, text};
 use zeroize::Zeroizing;
 
@@ -73,7 +73,7 @@ pub(crate) fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<Vec<u8>>> {
 }
 
 /// The same for a secret that is text; what surrounds it is dropped.
-pub(crate) fn read_secret_text(path: &Path) -> anyhow::Result<Zeroizing<String>> {
+pub fn read_secret_text(path: &Path) -> anyhow::Result<Zeroizing<String>> {
     secret_text(&read_secret(path)?).with_context(|| format!("in {}", path.display()))
 }
 
@@ -109,12 +109,12 @@ pub(crate) fn meant(path: &Path) -> PathBuf {
 
 /// Begins a result file, so that a file that can't be written is refused before the cluster is
 /// called.
-pub(crate) fn target(path: &Path, privacy: Privacy, existing: Existing) -> anyhow::Result<Target> {
+pub fn target(path: &Path, privacy: Privacy, existing: Existing) -> anyhow::Result<Target> {
     Target::open(path, privacy, existing).map_err(told)
 }
 
 /// Writes a file: it is complete under its name, or absent. Pipes and devices are written directly.
-pub(crate) fn write(
+pub fn write(
     path: &Path,
     bytes: &[u8],
     privacy: Privacy,
@@ -124,7 +124,7 @@ pub(crate) fn write(
 }
 
 /// Converts the error to this command line's message.
-pub(crate) fn told(error: WriteError) -> anyhow::Error {
+pub fn told(error: WriteError) -> anyhow::Error {
     match error {
         WriteError::Exists { path } => {
             anyhow::anyhow!("{} exists already; use --force to replace it", path.display())
@@ -134,7 +134,7 @@ pub(crate) fn told(error: WriteError) -> anyhow::Error {
 }
 
 /// Creates a directory and its parents; new ones get mode 0700.
-pub(crate) fn private_directory(path: &Path) -> anyhow::Result<()> {
+pub fn private_directory(path: &Path) -> anyhow::Result<()> {
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)

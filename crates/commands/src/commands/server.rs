@@ -1,13 +1,13 @@
-//! `strongroom server`.
+//! The arguments of `strongroom server`. The crate `server` runs the command.
+
+#![expect(missing_docs, reason = "the comment of a type of arguments would become its help")]
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::Args;
-use serde::Serialize;
-use strongroom_node::config::{Config, Sources};
+use strongroom_edge::configuration::Sources;
 
-use crate::{commands::DONE, files, output::Output, settings::Environment};
+use crate::{files, settings::Environment};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -27,13 +27,13 @@ Examples:
   strongroom server --config /etc/strongroom/strongroom.toml
   strongroom server --config node-1.toml --check-config
   strongroom server --config node-1.toml --set raft.heartbeat_ms=200")]
-pub(crate) struct ServerArgs {
+pub struct ServerArgs {
     /// Configuration file, TOML [env: STRONGROOM_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Check the configuration and the certificates, then exit
     #[arg(long)]
-    check_config: bool,
+    pub check_config: bool,
     /// Directory in which the node stores its data
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
@@ -61,7 +61,9 @@ pub(crate) struct ServerArgs {
 }
 
 impl ServerArgs {
-    fn sources(&self, environment: &Environment) -> Sources {
+    /// Where the configuration comes from.
+    #[must_use]
+    pub fn sources(&self, environment: &Environment) -> Sources {
         let flags = [
             ("data_dir", &self.data_dir),
             ("node.id", &self.node_id),
@@ -77,52 +79,6 @@ impl ServerArgs {
         let flag = self.config.as_deref().map(files::meant);
         Sources { file: flag.or_else(|| environment.path("STRONGROOM_CONFIG")), overrides }
     }
-}
-
-pub(crate) fn run(
-    args: &ServerArgs,
-    environment: &Environment,
-    output: Output,
-) -> anyhow::Result<u8> {
-    let sources = args.sources(environment);
-    let config = Config::load(&sources).with_context(|| match &sources.file {
-        Some(path) => format!("the configuration {} can't be used", path.display()),
-        None => "the configuration can't be used (no file is given with --config)".to_owned(),
-    })?;
-    if args.check_config {
-        strongroom_server::check(&config).context("the node could not start")?;
-        return checked(&config, output);
-    }
-    let code = strongroom_server::run_blocking(config);
-    Ok(u8::try_from(code).unwrap_or(1))
-}
-
-fn checked(config: &Config, output: Output) -> anyhow::Result<u8> {
-    #[derive(Serialize)]
-    struct Checked {
-        valid: bool,
-        node_id: u64,
-        cluster_id: String,
-        members: usize,
-    }
-    let checked = Checked {
-        valid: true,
-        node_id: config.node.id.value(),
-        cluster_id: config.cluster.id.to_string(),
-        members: config.cluster.members.len(),
-    };
-    if output.is_json() {
-        output.json(&checked)?;
-    } else {
-        let Checked { node_id, cluster_id, members, .. } = &checked;
-        output.say(match members {
-            0 => format!("The configuration is valid: node {node_id} joins cluster {cluster_id}."),
-            _ => format!(
-                "The configuration is valid: node {node_id} of {members} in cluster {cluster_id}."
-            ),
-        })?;
-    }
-    Ok(DONE)
 }
 
 #[cfg(test)]

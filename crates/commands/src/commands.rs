@@ -11,26 +11,26 @@ pub(crate) mod cluster;
 pub(crate) mod credential;
 pub(crate) mod crypto;
 pub(crate) mod data_key_pair;
-pub(crate) mod dev;
+pub mod dev;
 pub(crate) mod dry_run;
 pub(crate) mod emergency_access;
 pub(crate) mod file;
-pub(crate) mod front;
+pub mod front;
 pub(crate) mod grant;
 pub(crate) mod group;
 pub(crate) mod identity_provider;
-pub(crate) mod init;
+pub mod init;
 pub(crate) mod invitation;
 pub(crate) mod join;
 pub(crate) mod key;
 pub(crate) mod luks;
 pub(crate) mod members;
 pub(crate) mod policy;
-pub(crate) mod recover;
+pub mod recover;
 pub(crate) mod rekey;
 pub(crate) mod role;
-pub(crate) mod s3;
-pub(crate) mod server;
+pub mod s3;
+pub mod server;
 pub(crate) mod sign;
 pub(crate) mod status;
 pub(crate) mod tls;
@@ -43,33 +43,48 @@ use std::{fs, path::Path};
 use anyhow::Context as _;
 
 use crate::{
-    args::{self, Cli, Command},
+    args::{self, Cli, Command, GlobalArgs},
     connect::{with_session, without_session},
-    descriptors,
     output::Output,
     settings::{self, Environment},
 };
 
 /// Done.
-pub(crate) const DONE: u8 = 0;
+pub const DONE: u8 = 0;
+
+/// A command that needs the code of a server, which this crate does not import.
+pub enum ServerCommand {
+    /// `strongroom server`
+    Node(server::ServerArgs),
+    /// `strongroom front`
+    Front(front::FrontArgs),
+    /// `strongroom s3`
+    Gateway(s3::S3Args),
+    /// `strongroom dev`
+    Dev(dev::DevArgs),
+    /// `strongroom recover`
+    Recover(recover::RecoverArgs),
+}
+
+/// Runs such a command; returns the exit code.
+pub type RunServer = fn(ServerCommand, &GlobalArgs, &Environment, Output) -> anyhow::Result<u8>;
 
 /// Runs the command; returns the exit code.
 #[expect(clippy::too_many_lines, reason = "a list")]
-pub(crate) fn run(cli: Cli, environment: &Environment) -> anyhow::Result<u8> {
+pub(crate) fn run(
+    cli: Cli,
+    environment: &Environment,
+    run_server: RunServer,
+) -> anyhow::Result<u8> {
     let global = &cli.global;
     // Commands that call no cluster read no profile.
     let local = || Output::new(settings::format_before_profile(global, environment));
-    if matches!(
-        cli.command,
-        Command::Server(_) | Command::Front(_) | Command::S3(_) | Command::Dev(_)
-    ) {
-        descriptors::allow_all();
-    }
+    let serve = |command| run_server(command, global, environment, local());
     match cli.command {
-        Command::Server(args) => server::run(&args, environment, local()),
-        Command::Front(args) => front::run(&args, environment, local()),
-        Command::S3(args) => s3::run(args, global, environment, local()),
-        Command::Dev(args) => dev::run(&args, local()),
+        Command::Server(args) => serve(ServerCommand::Node(args)),
+        Command::Front(args) => serve(ServerCommand::Front(args)),
+        Command::S3(args) => serve(ServerCommand::Gateway(args)),
+        Command::Dev(args) => serve(ServerCommand::Dev(args)),
         Command::Tls(command) => tls::run(&command, local()),
         Command::Completions { shell } => completions(shell),
         Command::ManPages { dir } => man_pages(&dir),
@@ -178,7 +193,7 @@ pub(crate) fn run(cli: Cli, environment: &Environment) -> anyhow::Result<u8> {
                 backup::run(command, session, environment)
             }),
         },
-        Command::Recover(args) => recover::run(&args, environment, local()),
+        Command::Recover(args) => serve(ServerCommand::Recover(args)),
         Command::Join(args) => {
             let addresses = settings::given_addresses(global, environment);
             without_session(join::run(&args, &addresses, local()))

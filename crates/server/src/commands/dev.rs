@@ -12,7 +12,6 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use clap::Args;
 use serde::Serialize;
 use strongroom_client::{
     Client, Config, Node, Token,
@@ -21,8 +20,11 @@ use strongroom_client::{
 use strongroom_node::config::Sources;
 use zeroize::Zeroizing;
 
-use crate::{
-    commands::init::{self, Formed},
+use strongroom_commands::{
+    commands::{
+        dev::DevArgs,
+        init::{self, Formed},
+    },
     connect,
     files::{self, Existing, Privacy},
     output::Output,
@@ -42,36 +44,6 @@ const START_MAX: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// Timeout of each call.
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-#[derive(Args)]
-#[command(after_help = "\
-The share is stored beside the data: anyone who can read the directory can read every key. Use this
-only for trials and tests.
-
-Examples:
-  strongroom dev
-  strongroom dev --s3                          with an S3 gateway that encrypts
-  strongroom dev --dir ~/.strongroom-dev       keeps the keys for the next start")]
-pub(crate) struct DevArgs {
-    /// Keep everything in this directory [default: a temporary one, removed at the end]
-    #[arg(long, value_name = "DIR")]
-    dir: Option<PathBuf>,
-    /// Address for callers; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7400")]
-    listen: SocketAddr,
-    /// Address for metrics and health; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
-    monitor: SocketAddr,
-    /// Also run an S3 gateway, which keeps its objects in the directory
-    #[arg(long)]
-    s3: bool,
-    /// Address of the S3 gateway; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480", requires = "s3")]
-    s3_listen: SocketAddr,
-    /// Log filter of the node
-    #[arg(long, value_name = "FILTER", default_value = "warn")]
-    log_level: String,
-}
 
 pub(crate) fn run(args: &DevArgs, output: Output) -> anyhow::Result<u8> {
     // Removed when dropped, at the end.
@@ -116,7 +88,7 @@ impl Server {
         thread::Builder::new()
             .name("node".to_owned())
             .spawn(move || {
-                let code = strongroom_server::run_blocking(config);
+                let code = crate::run_blocking(config);
                 // The receiver is gone if preparing failed.
                 let _ = sender.send(code);
             })

@@ -8,10 +8,10 @@ use strongroom_client::{
         attach_policy_request::Holder,
     },
 };
+use strongroom_commands::files::{self, Existing, Privacy};
 use zeroize::Zeroizing;
 
 use super::home::Home;
-use crate::files::{self, Existing, Privacy};
 
 /// The user that has the key, and its policy.
 pub(super) const NAME: &str = "aws";

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::{ClusterId, NodeId, limits};
-use strongroom_node::tls::{DevelopmentCa, IssuedFiles, Names, Validity};
+use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
 
 use crate::{
     commands::DONE,

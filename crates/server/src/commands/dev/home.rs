@@ -10,9 +10,9 @@ use std::{
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use strongroom_client::{ClusterId, NodeId};
-use strongroom_node::tls::{DevelopmentCa, Names, Validity};
+use strongroom_net::{DevelopmentCa, Names, Validity};
 
-use crate::files::{self, Existing, Privacy};
+use strongroom_commands::files::{self, Existing, Privacy};
 
 /// The directory, and the paths in it.
 pub(crate) struct Home(PathBuf);

@@ -1,85 +1,20 @@
 //! `strongroom s3`: the gateway, and work on its store.
 
-use std::path::PathBuf;
-
 use anyhow::{Context as _, ensure};
-use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_s3::{
-    Maintenance,
-    config::{Config, Sources},
-};
+use strongroom_s3::{Maintenance, config::Config};
 
-use crate::{
+use strongroom_commands::{
     args::GlobalArgs,
-    commands::DONE,
+    commands::{
+        DONE,
+        s3::{S3Args, S3Command},
+    },
     connect::{Session, with_session, without_session},
-    files,
     output::{Output, printable},
     progress::waiting,
     settings::Environment,
 };
-
-#[derive(Args)]
-#[command(after_help = "\
-Without a command, it runs the gateway. --set overrides the environment
-(STRONGROOM_S3__SECTION__KEY), which overrides the file.
-
-Signals: after TERM or INT, the gateway finishes requests in progress and ends. HUP reloads its
-certificate.
-
-Examples:
-  strongroom s3 --config /etc/strongroom-s3/strongroom-s3.toml
-  strongroom s3 --config s3.toml --check-config
-  strongroom s3 --config s3.toml rewrap invoices")]
-pub(crate) struct S3Args {
-    /// Configuration file of the gateway, TOML [env: STRONGROOM_S3_CONFIG]
-    #[arg(long, value_name = "FILE", global = true)]
-    config: Option<PathBuf>,
-    /// Any configuration key, as section.key=value. May be repeated
-    #[arg(long, value_name = "KEY=VALUE", value_parser = crate::context::pair, global = true)]
-    set: Vec<(String, String)>,
-    /// Check the configuration and the files that it names, then exit
-    #[arg(long)]
-    check_config: bool,
-    #[command(subcommand)]
-    command: Option<S3Command>,
-}
-
-#[derive(Subcommand)]
-enum S3Command {
-    /// Wrap the data keys of a bucket anew, with your own credentials; reads no content
-    Rewrap {
-        /// Name of the bucket
-        #[arg(value_parser = bucket)]
-        bucket: String,
-        /// Move objects with SSE-KMS and DSSE-KMS to this key [default: each keeps its key]
-        #[arg(long, value_name = "KEY")]
-        key_id: Option<String>,
-    },
-    /// Delete what interrupted writes left in the store more than a day ago
-    Sweep {
-        /// Only count it
-        #[arg(long)]
-        dry_run: bool,
-    },
-    /// Remove the policy of a bucket that locks everybody out
-    RemovePolicy {
-        /// Name of the bucket
-        #[arg(value_parser = bucket)]
-        bucket: String,
-    },
-}
-
-/// Also as the command line of AWS writes it.
-fn bucket(text: &str) -> Result<String, &'static str> {
-    let name = text.trim().trim_start_matches("s3://").trim_end_matches('/');
-    if name.contains('/') {
-        Err("name a whole bucket, without a prefix")
-    } else {
-        Ok(name.to_owned())
-    }
-}
 
 pub(crate) fn run(
     args: S3Args,
@@ -87,12 +22,7 @@ pub(crate) fn run(
     environment: &Environment,
     output: Output,
 ) -> anyhow::Result<u8> {
-    let file = args
-        .config
-        .as_deref()
-        .map(files::meant)
-        .or_else(|| environment.path("STRONGROOM_S3_CONFIG"));
-    let sources = Sources { file, overrides: args.set };
+    let sources = args.sources(environment);
     let config = Config::load(&sources).with_context(|| match &sources.file {
         Some(path) => format!("the configuration {} can't be used", path.display()),
         None => "no configuration is given with --config (to try the gateway, run `strongroom dev --s3`)".to_owned(),

@@ -18,11 +18,7 @@ const QUIET: Duration = Duration::from_millis(500);
 
 /// Awaits `work`. If it takes longer than half a second, shows a spinner with `message` on standard
 /// error, if that is a terminal.
-pub(crate) async fn waiting<T>(
-    output: Output,
-    message: &'static str,
-    work: impl Future<Output = T>,
-) -> T {
+pub async fn waiting<T>(output: Output, message: &'static str, work: impl Future<Output = T>) -> T {
     let mut work = std::pin::pin!(work);
     if output.is_json() || !io::stderr().is_terminal() {
         return work.await;

@@ -54,7 +54,7 @@ pub(crate) fn span_seconds(text: &str) -> Result<u64, String> {
 }
 
 /// A time of the service as RFC 3339 in UTC, to the second; `-` for never.
-pub(crate) fn time_text(unix_ms: u64) -> String {
+pub fn time_text(unix_ms: u64) -> String {
     let timestamp = i64::try_from(unix_ms).ok().filter(|&ms| ms > 0);
     match timestamp.map(Timestamp::from_millisecond) {
         Some(Ok(timestamp)) => timestamp.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),

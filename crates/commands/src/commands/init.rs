@@ -78,11 +78,15 @@ pub(crate) struct InitArgs {
 }
 
 /// The result of `init`. The secrets are wiped when dropped.
-pub(crate) struct Formed {
-    pub(crate) shares: Vec<Zeroizing<String>>,
-    pub(crate) administrator_token: Zeroizing<String>,
-    pub(crate) cluster_id: String,
-    pub(crate) seal_epoch: u64,
+pub struct Formed {
+    /// The shares of the root key.
+    pub shares: Vec<Zeroizing<String>>,
+    /// The first administrator's token.
+    pub administrator_token: Zeroizing<String>,
+    /// UUID of the cluster.
+    pub cluster_id: String,
+    /// Number of the root key.
+    pub seal_epoch: u64,
 }
 
 impl From<InitResponse> for Formed {
@@ -172,7 +176,7 @@ pub(crate) fn check_threshold(shares: u32, threshold: u32) -> anyhow::Result<()>
 /// # Errors
 ///
 /// The last node's refusal, or the first that may have taken effect.
-pub(crate) async fn form(
+pub async fn form(
     client: &Client,
     timeout: Duration,
     request: InitRequest,
@@ -209,7 +213,7 @@ pub(crate) async fn form(
 }
 
 /// Reads the init token, or generates one and stores it before it is used. `rekey` has such a token, too.
-pub(crate) fn init_token(path: &Path) -> anyhow::Result<Zeroizing<[u8; TOKEN_BYTES]>> {
+pub fn init_token(path: &Path) -> anyhow::Result<Zeroizing<[u8; TOKEN_BYTES]>> {
     let mut token = Zeroizing::new([0; TOKEN_BYTES]);
     if path.exists() {
         let text = files::read_secret_text(path)?;

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 /// How results and errors are shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Format {
+pub enum Format {
     /// Aligned columns
     #[default]
     Table,
@@ -21,7 +21,7 @@ pub(crate) enum Format {
 
 /// Standard output.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Output {
+pub struct Output {
     pub(crate) format: Format,
     terminal: bool,
     colours: bool,
@@ -52,7 +52,8 @@ impl Output {
         self.terminal
     }
 
-    pub(crate) fn is_json(self) -> bool {
+    /// Whether results are written as JSON.
+    pub fn is_json(self) -> bool {
         self.format == Format::Json
     }
 
@@ -113,7 +114,7 @@ impl Output {
     }
 
     /// Writes one JSON document.
-    pub(crate) fn json(self, value: &impl Serialize) -> anyhow::Result<()> {
+    pub fn json(self, value: &impl Serialize) -> anyhow::Result<()> {
         let mut text = Zeroizing::new(Vec::new());
         serde_json::to_writer_pretty(&mut *text, value).context("can't write JSON")?;
         text.push(b'\n');
@@ -128,7 +129,7 @@ impl Output {
     }
 
     /// Writes a line for people; nothing if the output is for programs.
-    pub(crate) fn say(self, text: impl AsRef<str>) -> anyhow::Result<()> {
+    pub fn say(self, text: impl AsRef<str>) -> anyhow::Result<()> {
         if self.is_json() {
             return Ok(());
         }
@@ -161,7 +162,7 @@ pub(crate) fn write_all(bytes: &[u8]) -> anyhow::Result<()> {
 
 /// The text on one line and without control characters. So text from another caller (a description,
 /// a context) can't control this terminal or forge a line.
-pub(crate) fn printable(text: &str) -> String {
+pub fn printable(text: &str) -> String {
     let harmless = |c: char| match c {
         '\n' | '\t' => ' ',
         c if c.is_control() => char::REPLACEMENT_CHARACTER,

@@ -44,13 +44,13 @@ pub(crate) struct Cli {
 /// environment variable, which beats the profile, which beats the default.
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection")]
-pub(crate) struct GlobalArgs {
+pub struct GlobalArgs {
     /// Nodes or fronts, separated by commas [env: STRONGROOM_ADDRESS]
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
-    pub(crate) address: Vec<String>,
+    pub address: Vec<String>,
     /// CA certificate to verify nodes with, PEM [env: STRONGROOM_CA]
     #[arg(long, global = true, value_name = "FILE")]
-    pub(crate) ca: Option<PathBuf>,
+    pub ca: Option<PathBuf>,
     /// Client or operator certificate, PEM [env: STRONGROOM_CERT]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
@@ -68,7 +68,7 @@ pub(crate) struct GlobalArgs {
     pub(crate) timeout: Option<f64>,
     /// How results and errors are shown [default: table] [env: STRONGROOM_OUTPUT]
     #[arg(long, short, global = true, value_name = "FORMAT", help_heading = "Output")]
-    pub(crate) output: Option<Format>,
+    pub output: Option<Format>,
 }
 
 #[derive(Subcommand)]

@@ -6,44 +6,19 @@ use std::{
 };
 
 use anyhow::Context as _;
-use clap::Args;
 use serde::Serialize;
 use strongroom_node::{
-    config::{Config, Sources},
+    config::Config,
     recover::{Findings, Stopped},
 };
 
-use crate::{
-    commands::DONE,
+use strongroom_commands::{
+    commands::{DONE, recover::RecoverArgs},
     files::{self, Privacy},
     output::Output,
     settings::Environment,
     times,
 };
-
-#[derive(Args)]
-#[command(after_help = "\
-Only for a cluster whose majority is lost for ever. If enough nodes can be started again, start them:
-nothing is lost then.
-
-Without --write, the command only shows what this node has, and what may be lost. Run it on every node
-that is left, and use the one whose last entry has the highest term, and then the highest index.
-
-Examples:
-  strongroom recover --config /etc/strongroom/strongroom.toml
-  strongroom recover --config /etc/strongroom/strongroom.toml --write /backup/recovered.srb
-  strongroom backup restore /backup/recovered.srb --allow-unsigned")]
-pub(crate) struct RecoverArgs {
-    /// Configuration file of the stopped node [env: STRONGROOM_CONFIG]
-    #[arg(long, value_name = "FILE")]
-    config: Option<PathBuf>,
-    /// Write everything that the node has to this backup
-    #[arg(long, value_name = "BACKUP")]
-    write: Option<PathBuf>,
-    /// Replace an existing file
-    #[arg(long, requires = "write")]
-    force: bool,
-}
 
 #[derive(Serialize)]
 struct Report {
@@ -60,10 +35,8 @@ pub(crate) fn run(
     environment: &Environment,
     output: Output,
 ) -> anyhow::Result<u8> {
-    let file = args.config.as_deref().map(files::meant);
-    let file = file.or_else(|| environment.path("STRONGROOM_CONFIG"));
-    let config = Config::load(&Sources { file, overrides: Vec::new() })
-        .context("the configuration can't be used")?;
+    let config =
+        Config::load(&args.sources(environment)).context("the configuration can't be used")?;
     let stopped = Stopped::open(&config).context("the node's data can't be used")?;
     let findings = stopped.findings()?;
     let written = match &args.write {

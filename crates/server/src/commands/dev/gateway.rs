@@ -10,6 +10,7 @@ use strongroom_client::{
         attach_policy_request::Holder,
     },
 };
+use strongroom_commands::files::{self, Existing, Privacy};
 use strongroom_s3::{
     Server,
     config::{Config, Sources},
@@ -17,7 +18,6 @@ use strongroom_s3::{
 use zeroize::Zeroizing;
 
 use super::{aws, home::Home, keep};
-use crate::files::{self, Existing, Privacy};
 
 const USER: &str = "s3-gateway";
 const TOKEN_FILE: &str = "s3-token.txt";

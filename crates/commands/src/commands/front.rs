@@ -1,13 +1,13 @@
-//! `strongroom front`.
+//! The arguments of `strongroom front`. The crate `server` runs the command.
+
+#![expect(missing_docs, reason = "the comment of a type of arguments would become its help")]
 
 use std::path::PathBuf;
 
-use anyhow::Context as _;
 use clap::Args;
-use serde::Serialize;
-use strongroom_front::config::{Config, Sources};
+use strongroom_edge::configuration::Sources;
 
-use crate::{commands::DONE, files, output::Output, settings::Environment};
+use crate::{files, settings::Environment};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -24,13 +24,13 @@ Examples:
   strongroom front --config /etc/strongroom-front/strongroom-front.toml
   strongroom front --config front-1.toml --check-config
   strongroom front --config front-1.toml --nodes kms-1:7400,kms-2:7400,kms-3:7400")]
-pub(crate) struct FrontArgs {
+pub struct FrontArgs {
     /// Configuration file, TOML [env: STRONGROOM_FRONT_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// Check the configuration and the certificates, then exit
     #[arg(long)]
-    check_config: bool,
+    pub check_config: bool,
     /// Client addresses of the nodes, separated by commas
     #[arg(long, value_name = "HOST:PORT,…")]
     nodes: Option<String>,
@@ -52,7 +52,9 @@ pub(crate) struct FrontArgs {
 }
 
 impl FrontArgs {
-    fn sources(&self, environment: &Environment) -> Sources {
+    /// Where the configuration comes from.
+    #[must_use]
+    pub fn sources(&self, environment: &Environment) -> Sources {
         let flags = [
             ("nodes", &self.nodes),
             ("listen.client", &self.listen_client),
@@ -66,47 +68,6 @@ impl FrontArgs {
         let flag = self.config.as_deref().map(files::meant);
         Sources { file: flag.or_else(|| environment.path("STRONGROOM_FRONT_CONFIG")), overrides }
     }
-}
-
-pub(crate) fn run(
-    args: &FrontArgs,
-    environment: &Environment,
-    output: Output,
-) -> anyhow::Result<u8> {
-    let sources = args.sources(environment);
-    let config = Config::load(&sources).with_context(|| match &sources.file {
-        Some(path) => format!("the configuration {} can't be used", path.display()),
-        None => "the configuration can't be used (no file is given with --config)".to_owned(),
-    })?;
-    if args.check_config {
-        strongroom_front::check(&config).context("the front could not start")?;
-        return checked(&config, output);
-    }
-    let code = strongroom_front::run_blocking(config);
-    Ok(u8::try_from(code).unwrap_or(1))
-}
-
-fn checked(config: &Config, output: Output) -> anyhow::Result<u8> {
-    #[derive(Serialize)]
-    struct Checked {
-        valid: bool,
-        cluster_id: String,
-        nodes: usize,
-    }
-    let checked = Checked {
-        valid: true,
-        cluster_id: config.cluster.id.to_string(),
-        nodes: config.nodes.len(),
-    };
-    if output.is_json() {
-        output.json(&checked)?;
-    } else {
-        output.say(format!(
-            "The configuration is valid: a front for {} node addresses of cluster {}.",
-            checked.nodes, checked.cluster_id
-        ))?;
-    }
-    Ok(DONE)
 }
 
 #[cfg(test)]

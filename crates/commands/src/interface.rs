@@ -1,5 +1,7 @@
 //! Compares the command line, profiles, exit codes and environment variables with their records.
 
+use std::collections::BTreeSet;
+
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use strongroom_interface::{Item, compare, hold, source};
 
@@ -132,12 +134,15 @@ fn environment_variables_are_as_recorded() {
         });
         name || general.contains(&text) || crate::settings::OBJECT_STORE.contains(&text)
     };
-    for (part, folder) in
-        [("command", "."), ("node", "../node"), ("front", "../front"), ("gateway", "../s3")]
-    {
-        let found =
-            |folder: &str| source::texts(&format!("{}/{folder}", env!("CARGO_MANIFEST_DIR")), fits);
-        let shared = if part == "command" { Default::default() } else { found("../edge") };
-        hold("environment", part, found(folder).union(&shared).map(Item::new));
+    let parts: [(&str, &[&str]); 4] = [
+        ("command", &["commands"]),
+        ("node", &["node", "api", "protocols", "server", "edge"]),
+        ("front", &["front", "edge"]),
+        ("gateway", &["s3", "edge"]),
+    ];
+    for (part, crates) in parts {
+        let folders = crates.iter().map(|name| format!("{}/../{name}", env!("CARGO_MANIFEST_DIR")));
+        let found: BTreeSet<_> = folders.flat_map(|folder| source::texts(&folder, fits)).collect();
+        hold("environment", part, found.iter().map(Item::new));
     }
 }

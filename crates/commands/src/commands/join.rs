@@ -10,7 +10,7 @@ use clap::Args;
 use serde::Serialize;
 use strongroom_client::{Client, Config, NodeId, proto::IssueNodeCertificateRequest};
 use strongroom_files::pem;
-use strongroom_node::tls::CertificateKey;
+use strongroom_net::CertificateKey;
 
 use crate::{
     commands::{

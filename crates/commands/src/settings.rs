@@ -43,7 +43,7 @@ pub(crate) const OBJECT_STORE: [&str; 7] = [
 ];
 
 /// The environment variables that this program reads.
-pub(crate) struct Environment {
+pub struct Environment {
     texts: HashMap<String, Zeroizing<String>>,
     /// Values that are not UTF-8.
     others: HashMap<String, OsString>,
@@ -86,7 +86,7 @@ impl Environment {
     }
 
     /// The path in a variable.
-    pub(crate) fn path(&self, name: &str) -> Option<PathBuf> {
+    pub fn path(&self, name: &str) -> Option<PathBuf> {
         self.var(name).map(PathBuf::from).or_else(|| self.others.get(name).map(PathBuf::from))
     }
 

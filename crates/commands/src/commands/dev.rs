@@ -1,0 +1,37 @@
+//! The arguments of `strongroom dev`. The crate `server` runs the command.
+
+#![expect(missing_docs, reason = "the comment of a type of arguments would become its help")]
+
+use std::{net::SocketAddr, path::PathBuf};
+
+use clap::Args;
+
+#[derive(Args)]
+#[command(after_help = "\
+The share is stored beside the data: anyone who can read the directory can read every key. Use this
+only for trials and tests.
+
+Examples:
+  strongroom dev
+  strongroom dev --s3                          with an S3 gateway that encrypts
+  strongroom dev --dir ~/.strongroom-dev       keeps the keys for the next start")]
+pub struct DevArgs {
+    /// Keep everything in this directory [default: a temporary one, removed at the end]
+    #[arg(long, value_name = "DIR")]
+    pub dir: Option<PathBuf>,
+    /// Address for callers; port 0 picks a free port
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7400")]
+    pub listen: SocketAddr,
+    /// Address for metrics and health; port 0 picks a free port
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
+    pub monitor: SocketAddr,
+    /// Also run an S3 gateway, which keeps its objects in the directory
+    #[arg(long)]
+    pub s3: bool,
+    /// Address of the S3 gateway; port 0 picks a free port
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480", requires = "s3")]
+    pub s3_listen: SocketAddr,
+    /// Log filter of the node
+    #[arg(long, value_name = "FILTER", default_value = "warn")]
+    pub log_level: String,
+}

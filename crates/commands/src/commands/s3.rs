@@ -1,0 +1,81 @@
+//! The arguments of `strongroom s3`. The crate `server` runs the command.
+
+#![expect(missing_docs, reason = "the comment of a type of arguments would become its help")]
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use strongroom_edge::configuration::Sources;
+
+use crate::{files, settings::Environment};
+
+#[derive(Args)]
+#[command(after_help = "\
+Without a command, it runs the gateway. --set overrides the environment
+(STRONGROOM_S3__SECTION__KEY), which overrides the file.
+
+Signals: after TERM or INT, the gateway finishes requests in progress and ends. HUP reloads its
+certificate.
+
+Examples:
+  strongroom s3 --config /etc/strongroom-s3/strongroom-s3.toml
+  strongroom s3 --config s3.toml --check-config
+  strongroom s3 --config s3.toml rewrap invoices")]
+pub struct S3Args {
+    /// Configuration file of the gateway, TOML [env: STRONGROOM_S3_CONFIG]
+    #[arg(long, value_name = "FILE", global = true)]
+    config: Option<PathBuf>,
+    /// Any configuration key, as section.key=value. May be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = crate::context::pair, global = true)]
+    set: Vec<(String, String)>,
+    /// Check the configuration and the files that it names, then exit
+    #[arg(long)]
+    pub check_config: bool,
+    #[command(subcommand)]
+    pub command: Option<S3Command>,
+}
+
+impl S3Args {
+    /// Where the configuration comes from.
+    #[must_use]
+    pub fn sources(&self, environment: &Environment) -> Sources {
+        let flag = self.config.as_deref().map(files::meant);
+        let file = flag.or_else(|| environment.path("STRONGROOM_S3_CONFIG"));
+        Sources { file, overrides: self.set.clone() }
+    }
+}
+
+#[derive(Subcommand)]
+pub enum S3Command {
+    /// Wrap the data keys of a bucket anew, with your own credentials; reads no content
+    Rewrap {
+        /// Name of the bucket
+        #[arg(value_parser = bucket)]
+        bucket: String,
+        /// Move objects with SSE-KMS and DSSE-KMS to this key [default: each keeps its key]
+        #[arg(long, value_name = "KEY")]
+        key_id: Option<String>,
+    },
+    /// Delete what interrupted writes left in the store more than a day ago
+    Sweep {
+        /// Only count it
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Remove the policy of a bucket that locks everybody out
+    RemovePolicy {
+        /// Name of the bucket
+        #[arg(value_parser = bucket)]
+        bucket: String,
+    },
+}
+
+/// Also as the command line of AWS writes it.
+fn bucket(text: &str) -> Result<String, &'static str> {
+    let name = text.trim().trim_start_matches("s3://").trim_end_matches('/');
+    if name.contains('/') {
+        Err("name a whole bucket, without a prefix")
+    } else {
+        Ok(name.to_owned())
+    }
+}

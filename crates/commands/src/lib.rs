@@ -1,0 +1,61 @@
+//! The command line of `strongroom`: all commands for operators, administrators and scripts. It
+//! imports no server, and so builds without RocksDB.
+//!
+//! This crate decides how requests are entered and results are shown; the service decides what they
+//! mean. Results go to standard output, everything else to standard error. No secret is ever read
+//! from the command line, where every user of the machine could see it: secrets come from files,
+//! the environment, standard input or a prompt without echo.
+//!
+//! Exit codes: 0 done; 1 refused, failed or misused; 2 only from `status`: a node is not unsealed.
+//! `server` and `front` have their own, listed in their help.
+
+#![allow(clippy::disallowed_methods, reason = "a command line: it reads clocks and draws ids")]
+#![allow(clippy::print_stderr, reason = "warnings and prompts of a command line")]
+
+pub mod args;
+mod boot;
+mod bytes;
+pub mod commands;
+pub mod connect;
+mod context;
+mod failure;
+pub mod files;
+#[cfg(test)]
+mod interface;
+mod key_socket;
+mod names;
+pub mod output;
+mod parts;
+mod profile;
+pub mod progress;
+mod public_key;
+pub mod settings;
+pub mod times;
+mod views;
+
+use std::process::ExitCode;
+
+use crate::{args::Cli, commands::RunServer, failure::Failure, settings::Environment};
+
+/// Reads the arguments of the process, and runs the command.
+#[must_use]
+pub fn main(run_server: RunServer) -> ExitCode {
+    let cli = match Cli::read() {
+        Ok(cli) => cli,
+        Err(error) => return misused(&error),
+    };
+    let environment = Environment::process();
+    let format = settings::format_before_profile(&cli.global, &environment);
+    match commands::run(cli, &environment, run_server) {
+        Ok(code) => ExitCode::from(code),
+        Err(error) => Failure::from(error).report(format),
+    }
+}
+
+/// Shows help, version or what is wrong with the arguments. Misuse exits with 1, not with clap's 2,
+/// because 2 has another meaning for `status`.
+fn misused(error: &clap::Error) -> ExitCode {
+    // If the terminal is gone, the message can't be shown.
+    let _ = error.print();
+    if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS }
+}

@@ -1,0 +1,37 @@
+//! The commands that need the code of a server. The crate `commands` has their arguments.
+
+#![allow(clippy::print_stderr, reason = "warnings and advice of a command line")]
+
+mod descriptors;
+mod dev;
+mod front;
+mod recover;
+mod s3;
+mod server;
+
+use strongroom_commands::{
+    args::GlobalArgs, commands::ServerCommand, output::Output, settings::Environment,
+};
+
+/// Runs the command; returns the exit code.
+///
+/// # Errors
+///
+/// Why it failed, for the user.
+pub fn run(
+    command: ServerCommand,
+    global: &GlobalArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
+    if !matches!(command, ServerCommand::Recover(_)) {
+        descriptors::allow_all();
+    }
+    match command {
+        ServerCommand::Node(args) => server::run(&args, environment, output),
+        ServerCommand::Front(args) => front::run(&args, environment, output),
+        ServerCommand::Gateway(args) => s3::run(args, global, environment, output),
+        ServerCommand::Dev(args) => dev::run(&args, output),
+        ServerCommand::Recover(args) => recover::run(&args, environment, output),
+    }
+}

@@ -1,0 +1,52 @@
+//! `strongroom front`.
+
+use anyhow::Context as _;
+use serde::Serialize;
+use strongroom_front::config::Config;
+
+use strongroom_commands::{
+    commands::{DONE, front::FrontArgs},
+    output::Output,
+    settings::Environment,
+};
+
+pub(crate) fn run(
+    args: &FrontArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
+    let sources = args.sources(environment);
+    let config = Config::load(&sources).with_context(|| match &sources.file {
+        Some(path) => format!("the configuration {} can't be used", path.display()),
+        None => "the configuration can't be used (no file is given with --config)".to_owned(),
+    })?;
+    if args.check_config {
+        strongroom_front::check(&config).context("the front could not start")?;
+        return checked(&config, output);
+    }
+    let code = strongroom_front::run_blocking(config);
+    Ok(u8::try_from(code).unwrap_or(1))
+}
+
+fn checked(config: &Config, output: Output) -> anyhow::Result<u8> {
+    #[derive(Serialize)]
+    struct Checked {
+        valid: bool,
+        cluster_id: String,
+        nodes: usize,
+    }
+    let checked = Checked {
+        valid: true,
+        cluster_id: config.cluster.id.to_string(),
+        nodes: config.nodes.len(),
+    };
+    if output.is_json() {
+        output.json(&checked)?;
+    } else {
+        output.say(format!(
+            "The configuration is valid: a front for {} node addresses of cluster {}.",
+            checked.nodes, checked.cluster_id
+        ))?;
+    }
+    Ok(DONE)
+}

@@ -1,0 +1,57 @@
+//! `strongroom server`.
+
+use anyhow::Context as _;
+use serde::Serialize;
+use strongroom_node::config::Config;
+
+use strongroom_commands::{
+    commands::{DONE, server::ServerArgs},
+    output::Output,
+    settings::Environment,
+};
+
+pub(crate) fn run(
+    args: &ServerArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
+    let sources = args.sources(environment);
+    let config = Config::load(&sources).with_context(|| match &sources.file {
+        Some(path) => format!("the configuration {} can't be used", path.display()),
+        None => "the configuration can't be used (no file is given with --config)".to_owned(),
+    })?;
+    if args.check_config {
+        crate::check(&config).context("the node could not start")?;
+        return checked(&config, output);
+    }
+    let code = crate::run_blocking(config);
+    Ok(u8::try_from(code).unwrap_or(1))
+}
+
+fn checked(config: &Config, output: Output) -> anyhow::Result<u8> {
+    #[derive(Serialize)]
+    struct Checked {
+        valid: bool,
+        node_id: u64,
+        cluster_id: String,
+        members: usize,
+    }
+    let checked = Checked {
+        valid: true,
+        node_id: config.node.id.value(),
+        cluster_id: config.cluster.id.to_string(),
+        members: config.cluster.members.len(),
+    };
+    if output.is_json() {
+        output.json(&checked)?;
+    } else {
+        let Checked { node_id, cluster_id, members, .. } = &checked;
+        output.say(match members {
+            0 => format!("The configuration is valid: node {node_id} joins cluster {cluster_id}."),
+            _ => format!(
+                "The configuration is valid: node {node_id} of {members} in cluster {cluster_id}."
+            ),
+        })?;
+    }
+    Ok(DONE)
+}
