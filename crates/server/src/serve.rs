@@ -51,7 +51,7 @@ const HEALTH_SERVICES: [&str; 2] = ["", "strongroom.v1.Keys"];
 /// The service whose health says whether uses of keys are answered.
 const HEALTH_OF_USES: &str = "strongroom.v1.Crypto";
 /// Between two checks whether the node serves.
-const HEALTH_LOOK: Duration = Duration::from_millis(200);
+const HEALTH_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Addresses that a node listens on.
 #[derive(Clone, Debug, Serialize)]
@@ -133,7 +133,7 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     let until = node.peers_serving.clone();
     let ended = until.clone().cancelled_owned();
     let peer = node.core.cluster.raft.without_links(peer);
-    let serving = between_peers(node).serve_with_incoming_shutdown(peer, ended);
+    let serving = peer_router(node).serve_with_incoming_shutdown(peer, ended);
     node.watch_part("the peer listener", until, serving);
 
     let until = node.peers_serving.clone();
@@ -146,7 +146,7 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
 /// The public services, with health and reflection.
 fn routes(node: &Arc<Running>) -> PublicRoutes {
     let (health, health_service) = tonic_health::server::health_reporter();
-    node.spawn(tell_health(Arc::downgrade(node), health));
+    node.spawn(report_health(Arc::downgrade(node), health));
     PublicRoutes::new(&node.core, health_service)
 }
 
@@ -172,7 +172,7 @@ fn console(node: &Arc<Running>, routes: &PublicRoutes) -> Option<Console> {
 }
 
 /// Keeps gRPC health up to date.
-async fn tell_health(node: Weak<Running>, health: HealthReporter) {
+async fn report_health(node: Weak<Running>, health: HealthReporter) {
     let Some(mut phases) = node.upgrade().map(|node| node.core.seal.lifecycle.watch()) else {
         return;
     };
@@ -191,14 +191,14 @@ async fn tell_health(node: Weak<Running>, health: HealthReporter) {
             }
         }
         // A change of phase is reported at once; everything else is polled.
-        if let Ok(Err(_)) = tokio::time::timeout(HEALTH_LOOK, phases.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(HEALTH_POLL_INTERVAL, phases.changed()).await {
             return;
         }
     }
 }
 
 /// The service that members use among themselves.
-fn between_peers(node: &Arc<Running>) -> Router {
+fn peer_router(node: &Arc<Running>) -> Router {
     let core = &node.core;
     let service = PeerService::new(Arc::clone(core));
     service.admit_from_links();

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use super::Running;
 
 /// Between two checks of the calls in progress.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Ends a node.
 pub(super) async fn run(node: Arc<Running>) {
@@ -29,7 +29,7 @@ pub(super) async fn run(node: Arc<Running>) {
     node.serving.cancel();
     let drained = Instant::now() + patience / 3;
     while node.calls.held().calls > 0 && Instant::now() < drained {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     unseal::seal(&core);
     unseal::wiped(&core).await;

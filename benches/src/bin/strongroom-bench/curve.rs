@@ -14,7 +14,7 @@ use strongroom_benches::{
 };
 
 use crate::{
-    section_ten::Slices,
+    ratios::Slices,
     stand::{self, Stand},
 };
 

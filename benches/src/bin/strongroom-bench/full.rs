@@ -16,7 +16,7 @@ use crate::{
     keys::Keys,
     measured::Report,
     outages::Outages,
-    section_ten::{self, Slices},
+    ratios::{self, Slices},
 };
 
 /// Audit events beside the most keys, unless told otherwise.
@@ -85,7 +85,7 @@ impl Full {
         match part {
             Part::Ratios => {
                 let time = Duration::from_secs(self.seconds);
-                section_ten::measure(report, &self.slices, time).await
+                ratios::measure(report, &self.slices, time).await
             }
             Part::Curves => {
                 report.curves = Some(self.curve.run(&self.slices, &self.plots).await?);

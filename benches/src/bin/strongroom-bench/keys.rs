@@ -7,7 +7,7 @@ use strongroom_benches::{origin::Origin, stats::Estimate};
 
 use crate::{
     measured::{Goal, Measured, Report},
-    section_ten::Slices,
+    ratios::Slices,
     size::{self, IN_FLIGHT, Size, Wanted},
 };
 

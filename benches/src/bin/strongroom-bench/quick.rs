@@ -7,7 +7,7 @@ use strongroom_benches::origin::Origin;
 
 use crate::{
     measured::Report,
-    section_ten::{self, Slices},
+    ratios::{self, Slices},
 };
 
 #[derive(Args)]
@@ -22,7 +22,7 @@ pub(crate) struct Quick {
 impl Quick {
     pub(crate) async fn run(&self) -> anyhow::Result<Report> {
         let mut report = Report::new(Origin::find(&env::temp_dir()));
-        section_ten::measure(&mut report, &self.slices, Duration::from_secs(self.seconds)).await?;
+        ratios::measure(&mut report, &self.slices, Duration::from_secs(self.seconds)).await?;
         Ok(report)
     }
 }

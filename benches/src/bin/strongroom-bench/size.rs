@@ -16,9 +16,9 @@ use crate::{
     joining::join,
     pages::pages,
     progress,
+    ratios::{Slices, total},
     report::Figures,
     searches::{lists, mark, searches},
-    section_ten::{Slices, total},
     serving::{memory, restart_all, restart_one, sizes},
     stand::{self, Stand, servers},
 };

@@ -12,8 +12,8 @@ use strongroom_benches::{
 use strongroom_testkit::Cluster;
 
 use crate::{
+    ratios::{Slices, total},
     report::Figures,
-    section_ten::{Slices, total},
     stand::{self, Stand},
 };
 

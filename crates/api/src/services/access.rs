@@ -13,7 +13,7 @@ use strongroom_model::{
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -137,7 +137,7 @@ impl Access for AccessService {
         let limit = page(request.limit, limits::KEYS_PAGE_DEFAULT, limits::TOKENS_PAGE_MAX)?;
         let listing = Listing::new(Operation::ListTokens, &());
         let after = listing.position(&self.core, &request.marker)?;
-        let (tokens, next) = look(&self.core, &caller, Operation::ListTokens, None, |basis, by| {
+        let (tokens, next) = read(&self.core, &caller, Operation::ListTokens, None, |basis, by| {
             let table = RowTable::TokenIds;
             let mut ids = page_of_ids(&self.core, table, after.as_deref(), limit + 1)?;
             let next = (ids.len() > limit).then(|| ids[limit - 1].clone());
@@ -230,7 +230,7 @@ impl Access for AccessService {
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIResponse>, Status> {
         let caller = Caller::of(&request)?;
-        let response = look(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
+        let response = read(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
             Ok(Ok(v1::WhoAmIResponse {
                 principal_id: by.principal_id().to_string(),
                 principal_name: by.principal.name.clone(),
@@ -269,7 +269,7 @@ impl Access for AccessService {
     ) -> Result<Response<v1::ListAccessKeysResponse>, Status> {
         let caller = Caller::of(&request)?;
         let user = principal(&request.into_inner().principal)?;
-        let keys = look(&self.core, &caller, Operation::ListAccessKeys, None, |basis, by| {
+        let keys = read(&self.core, &caller, Operation::ListAccessKeys, None, |basis, by| {
             model::list_access_keys(basis, by, &user)
         })
         .await?;

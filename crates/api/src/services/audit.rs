@@ -14,7 +14,7 @@ use strongroom_base::{AuditSequence, limits};
 use strongroom_model as model;
 use strongroom_node::{
     commit::{
-        attempt::{look, search_turn},
+        attempt::{read, search_turn},
         caller::Caller,
         errors,
         turns::Patience,
@@ -77,7 +77,7 @@ async fn find(
     let turn = search_turn(core, caller).await?;
     // First check the caller's rights and resolve the names in the filter. Then read the leaves,
     // which are many, on a separate thread.
-    let (found, generation) = look(core, caller, operation, None, |basis, by| {
+    let (found, generation) = read(core, caller, operation, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, operation, None)? {
             return Ok(Err(refusal));
         }
@@ -168,7 +168,7 @@ async fn begin(
     from: Option<AuditSequence>,
 ) -> Result<AuditSequence, Status> {
     let size = Mutex::new(0);
-    look(core, caller, Operation::TailEvents, None, |basis, by| {
+    read(core, caller, Operation::TailEvents, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, Operation::TailEvents, None)? {
             return Ok(Err(refusal));
         }

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status};
 
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, look, require_right},
+        attempt::{Effect, commit, read, require_right},
         caller::Caller,
         errors,
     },
@@ -132,7 +132,7 @@ impl Backup for BackupService {
         request: Request<v1::GetBackupScheduleRequest>,
     ) -> Result<Response<v1::GetBackupScheduleResponse>, Status> {
         let (caller, operation) = (Caller::of(&request)?, Operation::GetBackupSchedule);
-        let view = look(&self.core, &caller, operation, None, model::view_backup_schedule);
+        let view = read(&self.core, &caller, operation, None, model::view_backup_schedule);
         Ok(Response::new(schedule::shown(view.await?.as_ref())))
     }
 

@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use strongroom_node::{
     cluster::{certificates, members},
     commit::{
-        attempt::{Effect, commit, look, require_right},
+        attempt::{Effect, commit, read, require_right},
         caller::Caller,
         errors,
     },
@@ -102,7 +102,7 @@ impl Certificates for CertificatesService {
         request: Request<v1::GetCertificateAuthorityRequest>,
     ) -> Result<Response<v1::GetCertificateAuthorityResponse>, Status> {
         let (caller, operation) = (Caller::of(&request)?, Operation::GetCertificateAuthority);
-        let found = look(&self.core, &caller, operation, None, |basis, by| {
+        let found = read(&self.core, &caller, operation, None, |basis, by| {
             let found = model::view_certificate_authority(basis, by)?;
             Ok(found.map(|found| found.map(|ca| ca.certificate.clone())))
         });

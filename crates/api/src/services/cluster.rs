@@ -11,7 +11,7 @@ use strongroom_model::{self as model, Basis, Limit, MemberChange, Refusal, Rotat
 use strongroom_node::{
     cluster::{clock, leadership, members},
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -138,7 +138,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<v1::ListMembersResponse>, Status> {
         let caller = Caller::of(&request)?;
         let core = &self.core;
-        let response = look(core, &caller, Operation::ListMembers, None, |basis, by| {
+        let response = read(core, &caller, Operation::ListMembers, None, |basis, by| {
             if let Err(refusal) = model::allows(basis, by, Operation::ListMembers, None)? {
                 return Ok(Err(refusal));
             }
@@ -292,7 +292,7 @@ impl Cluster for ClusterService {
     ) -> Result<Response<v1::ListEpochsResponse>, Status> {
         let caller = Caller::of(&request)?;
         let core = &self.core;
-        let epochs = look(core, &caller, Operation::ListEpochs, None, |basis, by| {
+        let epochs = read(core, &caller, Operation::ListEpochs, None, |basis, by| {
             if let Err(refusal) = model::allows(basis, by, Operation::ListEpochs, None)? {
                 return Ok(Err(refusal));
             }

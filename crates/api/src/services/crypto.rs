@@ -11,7 +11,7 @@ use std::sync::Arc;
 use strongroom_model::{Authenticated, Basis, Decided, ReadError, Refusal};
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, commit_aside},
+        attempt::{Effect, commit, commit_blocking},
         caller::Caller,
         errors,
     },
@@ -111,7 +111,7 @@ async fn use_key<R: Send + 'static>(
     + 'static,
 ) -> Result<R, Status> {
     if slow {
-        commit_aside(core, caller, Effect::Use, decide).await
+        commit_blocking(core, caller, Effect::Use, decide).await
     } else {
         commit(core, &caller, Effect::Use, decide).await
     }

@@ -15,7 +15,7 @@ use strongroom_model::{self as model, CreateKey, Description, NewKeyPolicy, Serv
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -84,7 +84,7 @@ impl Keys for KeysService {
     ) -> Result<Response<v1::DescribeKeyResponse>, Status> {
         let caller = Caller::of(&request)?;
         let asked = key("key_id", &request.into_inner().key_id)?;
-        let view = look(&self.core, &caller, Operation::DescribeKey, Some(&asked), |basis, by| {
+        let view = read(&self.core, &caller, Operation::DescribeKey, Some(&asked), |basis, by| {
             model::describe_key(basis, by, &asked)
         })
         .await?;
@@ -97,7 +97,7 @@ impl Keys for KeysService {
     ) -> Result<Response<v1::GetPublicKeyResponse>, Status> {
         let caller = Caller::of(&request)?;
         let asked = key("key_id", &request.into_inner().key_id)?;
-        let view = look(&self.core, &caller, Operation::GetPublicKey, Some(&asked), |basis, by| {
+        let view = read(&self.core, &caller, Operation::GetPublicKey, Some(&asked), |basis, by| {
             model::get_public_key(basis, by, &asked)
         })
         .await?;

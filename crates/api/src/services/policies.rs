@@ -15,7 +15,7 @@ use strongroom_model::{
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -161,7 +161,7 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::GetPolicyResponse>, Status> {
         let caller = Caller::of(&request)?;
         let name = policy_name(&request.into_inner().policy_name)?;
-        let view = look(&self.core, &caller, Operation::GetPolicy, None, |basis, by| {
+        let view = read(&self.core, &caller, Operation::GetPolicy, None, |basis, by| {
             model::get_policy(basis, by, &name)
         })
         .await?;
@@ -269,7 +269,7 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::GetGroupResponse>, Status> {
         let caller = Caller::of(&request)?;
         let name = group_name(&request.into_inner().group_name)?;
-        let view = look(&self.core, &caller, Operation::GetGroup, None, |basis, by| {
+        let view = read(&self.core, &caller, Operation::GetGroup, None, |basis, by| {
             model::get_group(basis, by, &name)
         })
         .await?;
@@ -331,7 +331,7 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::GetUserResponse>, Status> {
         let caller = Caller::of(&request)?;
         let asked = principal(&request.into_inner().principal)?;
-        let view = look(&self.core, &caller, Operation::GetUser, None, |basis, by| {
+        let view = read(&self.core, &caller, Operation::GetUser, None, |basis, by| {
             model::get_user(basis, by, &asked)
         })
         .await?;
@@ -447,7 +447,7 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::GetRoleResponse>, Status> {
         let caller = Caller::of(&request)?;
         let asked = role_named(&request.into_inner().role)?;
-        let view = look(&self.core, &caller, Operation::GetRole, None, |basis, by| {
+        let view = read(&self.core, &caller, Operation::GetRole, None, |basis, by| {
             model::get_role(basis, by, &asked)
         })
         .await?;

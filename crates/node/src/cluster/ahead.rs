@@ -58,7 +58,7 @@ impl Ahead {
 
 /// What to report.
 #[derive(Debug, PartialEq, Eq)]
-enum Tell {
+enum Report {
     Nothing,
     Ahead,
     Over,
@@ -66,18 +66,18 @@ enum Tell {
 
 /// Decides when a difference is reported.
 #[derive(Debug, Default)]
-struct Teller(Option<Instant>);
+struct Reporter(Option<Instant>);
 
-impl Teller {
-    fn look(&mut self, ahead_ms: u64, now: Instant) -> Tell {
+impl Reporter {
+    fn observe(&mut self, ahead_ms: u64, now: Instant) -> Report {
         let lately = self.0.is_some_and(|told| now.saturating_duration_since(told) < TOLD_EVERY);
         if ahead_ms > TOLD_MS && !lately {
             self.0 = Some(now);
-            Tell::Ahead
+            Report::Ahead
         } else if ahead_ms <= LEAD_BORNE_MS && self.0.take().is_some() {
-            Tell::Over
+            Report::Over
         } else {
-            Tell::Nothing
+            Report::Nothing
         }
     }
 }
@@ -87,7 +87,7 @@ pub async fn watch(core: Arc<Core>) {
     ask_for_the_clock(core.replica.cluster_time(), clock::wall_now());
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let (mut teller, mut ticked) = (Teller::default(), Instant::now());
+    let (mut reporter, mut ticked) = (Reporter::default(), Instant::now());
     loop {
         tick.tick().await;
         let leads = core.cluster.raft.status().role == RaftRole::Leader;
@@ -96,14 +96,14 @@ pub async fn watch(core: Arc<Core>) {
         let ahead_ms =
             core.cluster.median_clock().map_or(0, |clocks| time.0.saturating_sub(clocks.0));
         core.cluster.ahead.0.store(ahead_ms, Relaxed);
-        match teller.look(ahead_ms, Instant::now()) {
-            Tell::Nothing => {}
-            Tell::Ahead => tracing::warn!(
+        match reporter.observe(ahead_ms, Instant::now()) {
+            Report::Nothing => {}
+            Report::Ahead => tracing::warn!(
                 ahead_seconds = ahead_ms / 1000,
                 "cluster time is ahead of the members' clocks: they were ahead once, or are \
                  behind at present; see docs/operations.md, \"A clock that was ahead\""
             ),
-            Tell::Over => tracing::info!("cluster time follows the members' clocks again"),
+            Report::Over => tracing::info!("cluster time follows the members' clocks again"),
         }
         let serves = core.seal.lifecycle.serving().is_ok() && !core.is_draining();
         if leads && serves && ahead_ms > LEAD_BORNE_MS && ticked.elapsed() >= TICK {
@@ -136,15 +136,15 @@ mod tests {
 
     #[test]
     fn a_lead_is_told_at_once_then_once_a_day_and_so_is_its_end() {
-        let (begun, mut teller) = (Instant::now(), Teller::default());
+        let (begun, mut reporter) = (Instant::now(), Reporter::default());
         let after = |seconds| begun + Duration::from_secs(seconds);
-        assert_eq!(teller.look(TOLD_MS, begun), Tell::Nothing);
-        assert_eq!(teller.look(TOLD_MS + 1, begun), Tell::Ahead);
-        assert_eq!(teller.look(TOLD_MS + 1, after(3600)), Tell::Nothing);
-        assert_eq!(teller.look(TOLD_MS + 1, after(24 * 3600)), Tell::Ahead);
+        assert_eq!(reporter.observe(TOLD_MS, begun), Report::Nothing);
+        assert_eq!(reporter.observe(TOLD_MS + 1, begun), Report::Ahead);
+        assert_eq!(reporter.observe(TOLD_MS + 1, after(3600)), Report::Nothing);
+        assert_eq!(reporter.observe(TOLD_MS + 1, after(24 * 3600)), Report::Ahead);
         // The difference shrinks, but is still there.
-        assert_eq!(teller.look(LEAD_BORNE_MS + 1, after(90_000)), Tell::Nothing);
-        assert_eq!(teller.look(LEAD_BORNE_MS, after(90_001)), Tell::Over);
-        assert_eq!(teller.look(0, after(90_002)), Tell::Nothing);
+        assert_eq!(reporter.observe(LEAD_BORNE_MS + 1, after(90_000)), Report::Nothing);
+        assert_eq!(reporter.observe(LEAD_BORNE_MS, after(90_001)), Report::Over);
+        assert_eq!(reporter.observe(0, after(90_002)), Report::Nothing);
     }
 }

@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// Between two checks of a cluster that is being formed.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Before it answers, the forming member asks each other member, eight at most, for a report, and
 /// waits a second for each.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
@@ -48,7 +48,7 @@ pub(crate) async fn form(core: &Core, absent: bool, deadline: Instant) -> Result
         if Instant::now() > deadline {
             return Err(errors::no_quorum());
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@
 //! Decisions are made on the runtime's own threads, which Raft needs, too. Decisions that compute
 //! for long (those that make key pairs) run on separate threads, a few at a time.
 
-mod aside;
+mod blocking;
 mod credentials;
 mod unreadable_row;
 
@@ -30,7 +30,7 @@ use strongroom_model::{
 use strongroom_state::Verdict;
 use tonic::Status;
 
-pub use self::aside::{commit_aside, make_ahead, search, search_turn};
+pub use self::blocking::{commit_blocking, pregenerate_key, search, search_turn};
 pub use self::credentials::known;
 use self::{
     credentials::{authenticate, unauthenticated},
@@ -67,7 +67,7 @@ pub enum Effect {
 }
 
 /// What one round of deciding is based on.
-struct Ground<'a> {
+struct DecisionContext<'a> {
     core: &'a Core,
     secrets: Arc<Secrets>,
     cluster_time: UnixMillis,
@@ -75,7 +75,7 @@ struct Ground<'a> {
     deadline: Instant,
 }
 
-impl<'a> Ground<'a> {
+impl<'a> DecisionContext<'a> {
     fn new(core: &'a Core, caller: &Caller, cluster_time: UnixMillis) -> Result<Self, Status> {
         let secrets = match caller.info.is_use {
             true => core.seal.lifecycle.serving_uses(),
@@ -120,7 +120,7 @@ impl<'a> Ground<'a> {
 
 /// The result of one round of deciding.
 #[expect(clippy::large_enum_variant, reason = "nearly always the large one, never stored")]
-enum Round<R> {
+enum DecisionOutcome<R> {
     Decided {
         authenticated: Authenticated,
         decided: Decided<R>,
@@ -132,8 +132,8 @@ enum Round<R> {
 }
 
 /// The result of one read.
-enum Glance<R> {
-    Seen(R),
+enum ReadOutcome<R> {
+    Allowed(R),
     /// The caller has no right to it. The denial must be recorded.
     Denied,
     /// A row could not be read.
@@ -154,60 +154,60 @@ pub async fn commit<R: Send>(
     + Sync,
 ) -> Result<R, Status> {
     let entropy = if effect == Effect::Use { CallEntropy::Pooled } else { CallEntropy::Direct };
-    let think = |confirmed| {
-        let thought = Ground::new(core, caller, confirmed).and_then(|ground| {
-            let round = round(&ground, caller, &decide, entropy)?;
-            Ok((ground, round))
+    let decide_next = |confirmed| {
+        let decided = DecisionContext::new(core, caller, confirmed).and_then(|context| {
+            let outcome = decide_once(&context, caller, &decide, entropy)?;
+            Ok((context, outcome))
         });
-        future::ready(thought)
+        future::ready(decided)
     };
-    drive(core, caller, effect, think).await
+    commit_with_retry(core, caller, effect, decide_next).await
 }
 
-/// Has a call decided by `think`, which is given a known cluster time, and committed.
-async fn drive<'a, R, T>(
+/// Has a call decided by `decide_next`, which gets a known cluster time, and committed.
+async fn commit_with_retry<'a, R, T>(
     core: &'a Core,
     caller: &Caller,
     effect: Effect,
-    think: impl Fn(UnixMillis) -> T + Send + Sync,
+    decide_next: impl Fn(UnixMillis) -> T + Send + Sync,
 ) -> Result<R, Status>
 where
     R: Send,
-    T: Future<Output = Result<(Ground<'a>, Round<R>), Status>> + Send,
+    T: Future<Output = Result<(DecisionContext<'a>, DecisionOutcome<R>), Status>> + Send,
 {
     require_member(core)?;
     if matches!(effect, Effect::Use | Effect::Create) {
-        require_room(core)?;
+        require_disk_space(core)?;
     }
     // Expiries of new rows and ends of waiting periods count from the present. The applied cluster
     // time stands still while nothing is committed.
     let mut confirmed = match effect {
         Effect::Create | Effect::Schedule => {
             core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
-            present(core, caller).await?
+            current_time(core, caller).await?
         }
         Effect::Use | Effect::Change => UnixMillis::default(),
     };
     let mut unreadable = None;
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {
-        let (ground, round) = think(confirmed).await?;
-        let (authenticated, decided) = match round {
-            Round::Decided { authenticated, decided } => (authenticated, decided),
+        let (context, outcome) = decide_next(confirmed).await?;
+        let (authenticated, decided) = match outcome {
+            DecisionOutcome::Decided { authenticated, decided } => (authenticated, decided),
             // A waiting call must not borrow secrets: sealing takes them away.
-            Round::Unreadable(row) => {
-                drop(ground);
+            DecisionOutcome::Unreadable(row) => {
+                drop(context);
                 row.catch_up(core, caller).await?;
                 unreadable = Some(row);
                 continue;
             }
             // This node may lag: a token that it does not know may have been
             // issued, and acknowledged, elsewhere.
-            Round::Unknown if confirmed == UnixMillis::default() => {
-                drop(ground);
-                confirmed = confirm(core, caller).await?.max(UnixMillis(1));
+            DecisionOutcome::Unknown if confirmed == UnixMillis::default() => {
+                drop(context);
+                confirmed = read_index_time(core, caller).await?.max(UnixMillis(1));
                 continue;
             }
-            Round::Unknown => return Err(unauthenticated(core, caller)),
+            DecisionOutcome::Unknown => return Err(unauthenticated(core, caller)),
         };
         unreadable = None;
         let Decided { decision, result } = decided;
@@ -215,17 +215,17 @@ where
         if matches!(result, Err(Refusal::ApprovalRequired { .. }))
             && confirmed == UnixMillis::default()
         {
-            drop(ground);
-            confirmed = present(core, caller).await?;
+            drop(context);
+            confirmed = current_time(core, caller).await?;
             continue;
         }
         if let Err(refusal) = &result {
             core.commit.denials.refused(authenticated.counted_as(), refusal, Instant::now());
         }
-        let settled = settle(&ground, caller, &decision).await;
+        let settled = propose(&context, caller, &decision).await;
         // What follows may wait for long, and needs no secrets: sealing takes them away.
-        let generation = ground.secrets.generation;
-        drop(ground);
+        let generation = context.secrets.generation;
+        drop(context);
         match settled {
             Settled::Verdict { verdict: Verdict::Admitted, index } => {
                 return release(core, generation, caller, effect, index, result).await;
@@ -253,19 +253,19 @@ where
             }
         }
     }
-    Err(in_vain(&core.monitoring, unreadable.as_ref()))
+    Err(retries_exhausted(&core.monitoring, unreadable.as_ref()))
 }
 
 /// The present, for periods that begin now.
-async fn present(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
-    let now = confirm(core, caller).await?;
+async fn current_time(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
+    let now = read_index_time(core, caller).await?;
     // A cluster time that lags behind the clocks must not shorten a period.
     Ok(now.max(core.cluster.median_clock().unwrap_or_default()).max(UnixMillis(1)))
 }
 
 /// The error after the last permitted decision of a call failed. `unreadable` is set if the last
 /// failure was a row that could not be read.
-fn in_vain(monitoring: &MonitoringParts, unreadable: Option<&UnreadableRow>) -> Status {
+fn retries_exhausted(monitoring: &MonitoringParts, unreadable: Option<&UnreadableRow>) -> Status {
     monitoring.metrics.hit(Bound::Decisions);
     unreadable.map_or_else(errors::contention, UnreadableRow::fault)
 }
@@ -284,7 +284,7 @@ fn require_member(core: &Core) -> Result<(), Status> {
 
 /// Refuses what is not needed to revoke or to maintain the cluster, while this node's disk is
 /// nearly full, or while the disks of so many members are that no quorum would be left.
-fn require_room(core: &Core) -> Result<(), Status> {
+fn require_disk_space(core: &Core) -> Result<(), Status> {
     let refusal = match Room::of(core) {
         Room::Enough => return Ok(()),
         Room::OwnLow => errors::disk_reserve(core.replica.disk.free_bytes()),
@@ -300,7 +300,7 @@ fn require_room(core: &Core) -> Result<(), Status> {
 ///
 /// The refusal that was decided (a denial is committed before it is returned), or why no decision
 /// was possible.
-pub async fn look<R: Send>(
+pub async fn read<R: Send>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
@@ -308,73 +308,73 @@ pub async fn look<R: Send>(
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
 ) -> Result<R, Status> {
     core.monitoring.metrics.metadata_read(operation);
-    see(core, caller, operation, key, view).await
+    read_uncounted(core, caller, operation, key, view).await
 }
 
-async fn see<R: Send>(
+async fn read_uncounted<R: Send>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
 ) -> Result<R, Status> {
-    let glance = |stamp| future::ready(glance(core, caller, stamp, &view));
-    looked(core, caller, operation, key, glance).await
+    let once = |stamp| future::ready(read_once(core, caller, stamp, &view));
+    read_with_retry(core, caller, operation, key, once).await
 }
 
 /// Reads until every row that is needed can be read.
-async fn looked<R: Send, G: Future<Output = Result<Glance<R>, Status>> + Send>(
+async fn read_with_retry<R: Send, G: Future<Output = Result<ReadOutcome<R>, Status>> + Send>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
-    glance: impl Fn(UnixMillis) -> G + Send + Sync,
+    read_once: impl Fn(UnixMillis) -> G + Send + Sync,
 ) -> Result<R, Status> {
     // A read has no guards, even if it is part of a use.
     core.seal.lifecycle.wait_for_scrub(caller.deadline().0).await;
     // A node without a cluster would wait in vain.
     core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
     require_member(core)?;
-    let stamp = confirm(core, caller).await?;
+    let stamp = read_index_time(core, caller).await?;
     let mut unreadable = None;
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {
-        match glance(stamp).await? {
-            Glance::Seen(result) => return Ok(result),
-            Glance::Denied => return deny(core, caller, operation, key).await,
-            Glance::Unreadable(row) => {
+        match read_once(stamp).await? {
+            ReadOutcome::Allowed(result) => return Ok(result),
+            ReadOutcome::Denied => return deny(core, caller, operation, key).await,
+            ReadOutcome::Unreadable(row) => {
                 row.catch_up(core, caller).await?;
                 unreadable = Some(row);
             }
         }
     }
-    Err(in_vain(&core.monitoring, unreadable.as_ref()))
+    Err(retries_exhausted(&core.monitoring, unreadable.as_ref()))
 }
 
-fn glance<R>(
+fn read_once<R>(
     core: &Core,
     caller: &Caller,
     stamp: UnixMillis,
     view: &impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R>,
-) -> Result<Glance<R>, Status> {
-    let ground = Ground::new(core, caller, stamp)?;
-    let rows = ground.rows();
-    let basis = ground.basis(&rows);
+) -> Result<ReadOutcome<R>, Status> {
+    let context = DecisionContext::new(core, caller, stamp)?;
+    let rows = context.rows();
+    let basis = context.basis(&rows);
     let viewed = match authenticate(&basis, &rows, caller) {
         Ok(Ok(authenticated)) => {
-            counted(core, caller, &authenticated);
+            count_for_principal(core, caller, &authenticated);
             view(&basis, &authenticated)
         }
         Ok(Err(_)) => return Err(unauthenticated(core, caller)),
         Err(error) => Err(error),
     };
     match viewed {
-        Err(error) => Ok(Glance::Unreadable(UnreadableRow::new(&basis, error))),
+        Err(error) => Ok(ReadOutcome::Unreadable(UnreadableRow::new(&basis, error))),
         // A refusal also reveals what was read.
-        Ok(_) if !core.seal.lifecycle.may_release(ground.secrets.generation) => {
+        Ok(_) if !core.seal.lifecycle.may_release(context.secrets.generation) => {
             Err(errors::sealed(core.seal.lifecycle.phase().name()))
         }
-        Ok(Ok(result)) => Ok(Glance::Seen(result)),
-        Ok(Err(refusal)) if refusal.is_denial() => Ok(Glance::Denied),
+        Ok(Ok(result)) => Ok(ReadOutcome::Allowed(result)),
+        Ok(Err(refusal)) if refusal.is_denial() => Ok(ReadOutcome::Denied),
         Ok(Err(refusal)) => Err(errors::refused(&refusal)),
     }
 }
@@ -383,14 +383,17 @@ fn glance<R>(
 ///
 /// # Errors
 ///
-/// As [`look`].
+/// As [`read`].
 pub async fn require_right(
     core: &Core,
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
 ) -> Result<(), Status> {
-    see(core, caller, operation, key, |basis, by| model::allows(basis, by, operation, key)).await
+    read_uncounted(core, caller, operation, key, |basis, by| {
+        model::allows(basis, by, operation, key)
+    })
+    .await
 }
 
 /// Has the denial of a read committed, then returns it.
@@ -411,31 +414,32 @@ async fn deny<R>(
     Err(errors::contention())
 }
 
-fn round<R>(
-    ground: &Ground<'_>,
+fn decide_once<R>(
+    context: &DecisionContext<'_>,
     caller: &Caller,
     decide: &impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>,
     mut entropy: CallEntropy,
-) -> Result<Round<R>, Status> {
-    let rows = ground.rows();
-    let basis = ground.basis(&rows);
-    let unreadable = |error: ReadError| Ok(Round::Unreadable(UnreadableRow::new(&basis, error)));
+) -> Result<DecisionOutcome<R>, Status> {
+    let rows = context.rows();
+    let basis = context.basis(&rows);
+    let unreadable =
+        |error: ReadError| Ok(DecisionOutcome::Unreadable(UnreadableRow::new(&basis, error)));
     let authenticated = match authenticate(&basis, &rows, caller) {
         Ok(Ok(authenticated)) => authenticated,
-        Ok(Err(_)) => return Ok(Round::Unknown),
+        Ok(Err(_)) => return Ok(DecisionOutcome::Unknown),
         Err(error) => return unreadable(error),
     };
-    counted(ground.core, caller, &authenticated);
-    within_denials(ground.core, &authenticated)?;
+    count_for_principal(context.core, caller, &authenticated);
+    require_within_denial_limit(context.core, &authenticated)?;
     match decide(&basis, &authenticated, &mut entropy) {
-        Ok(decided) => Ok(Round::Decided { authenticated, decided }),
-        Err(_) if rows.abandoned() => Err(ground.abandoned()),
+        Ok(decided) => Ok(DecisionOutcome::Decided { authenticated, decided }),
+        Err(_) if rows.abandoned() => Err(context.abandoned()),
         Err(error) => unreadable(error),
     }
 }
 
 /// Has further calls with the same credentials count for the principal.
-fn counted(core: &Core, caller: &Caller, by: &Authenticated) {
+fn count_for_principal(core: &Core, caller: &Caller, by: &Authenticated) {
     if let Some(tag) = caller.info.credentials {
         core.commit.callers.accepted(tag, by.counted_as());
     }
@@ -445,7 +449,7 @@ fn counted(core: &Core, caller: &Caller, by: &Authenticated) {
 }
 
 /// Refuses a caller that was denied too often lately.
-fn within_denials(core: &Core, by: &Authenticated) -> Result<(), Status> {
+fn require_within_denial_limit(core: &Core, by: &Authenticated) -> Result<(), Status> {
     if core.commit.denials.may_be_denied(by.counted_as(), Instant::now()) {
         return Ok(());
     }
@@ -463,7 +467,7 @@ fn nothing_released(seal: &SealParts) -> Status {
 
 /// Waits for a ReadIndex. Returns the cluster time that the leader reported with it, as far as it
 /// is credible.
-async fn confirm(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
+async fn read_index_time(core: &Core, caller: &Caller) -> Result<UnixMillis, Status> {
     let point =
         core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
     let present = core.cluster.median_clock().unwrap_or_else(clock::wall_now);
@@ -483,10 +487,10 @@ async fn wait_applied(
     }
 }
 
-async fn settle(ground: &Ground<'_>, caller: &Caller, decision: &Decision) -> Settled {
-    let core = ground.core;
+async fn propose(context: &DecisionContext<'_>, caller: &Caller, decision: &Decision) -> Settled {
+    let core = context.core;
     let circumstances = record::circumstances(core, Some(caller));
-    let mut sealer = KeyringSealer::new(ground.secrets.keyring(), ground.secrets.cluster.history);
+    let mut sealer = KeyringSealer::new(context.secrets.keyring(), context.secrets.cluster.history);
     let encoded = model::encode_transaction(decision, &circumstances, pooled_id(), &mut sealer);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Settled::TooLarge };
     core.commit.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await

@@ -40,7 +40,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// One confirmation of a read takes at most this long.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// Between two checks whether a caller still waits.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// First and longest pause before a batch is sent again.
 const PAUSE: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(250));
 
@@ -119,8 +119,8 @@ impl Proposer {
         doubt: impl Fn(bool) -> bool + Send + Sync,
     ) -> Resolution {
         let mut expected = self.outcomes.expect(sequence, signature.is_some());
-        let mut look = tokio::time::interval(LOOK);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut poll = tokio::time::interval(POLL_INTERVAL);
+        poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut pause = PAUSE.0;
         let mut may_be_proposed = false;
         loop {
@@ -137,7 +137,7 @@ impl Proposer {
                             return Resolution::Applied(outcome);
                         }
                         tried = &mut attempt => break tried,
-                        _ = look.tick() => if !wanted() { return Resolution::Abandoned },
+                        _ = poll.tick() => if !wanted() { return Resolution::Abandoned },
                     }
                 }
             };

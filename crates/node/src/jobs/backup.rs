@@ -17,4 +17,4 @@ pub(crate) use contents::Contents;
 pub use create::{Wanted, create};
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
-pub use scheduled::{look as look_at_schedule, run as run_schedule};
+pub use scheduled::{run as run_schedule, sample as sample_schedule};

@@ -38,7 +38,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// use, for longer.
 const LONGEST: Duration = Duration::from_secs(900);
 /// Between two checks of a condition that an erasure waits for.
-const LOOK: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Why deleted material is still in the files.
 #[derive(Debug, thiserror::Error)]
@@ -229,7 +229,7 @@ async fn replace_snapshots(
                 step.send_replace(Step::Readers);
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -118,7 +118,7 @@ impl Samples {
         *self.backups.lock()
     }
 
-    fn look(&self, core: &Core) {
+    fn sample(&self, core: &Core) {
         core.monitoring.metrics.latencies.look_at_clock(clock::wall_now());
         for (part, bytes) in PARTS.iter().zip(&self.bytes) {
             match file_bytes(&core.replica.data.path().join(part)) {
@@ -152,7 +152,7 @@ impl Samples {
             self.erasure_pending.store(deleted > erased, Relaxed);
         }
         self.log_overloaded.store(core.replica.log.stats().overloaded, Relaxed);
-        if let Some(sample) = backup::look_at_schedule(core) {
+        if let Some(sample) = backup::sample_schedule(core) {
             *self.backups.lock() = sample;
         }
     }
@@ -164,9 +164,10 @@ pub async fn watch(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let looking = Arc::clone(&core);
-        let looked = tokio::task::spawn_blocking(move || looking.monitoring.samples.look(&looking));
-        if let Err(error) = looked.await {
+        let sampling = Arc::clone(&core);
+        let sampled =
+            tokio::task::spawn_blocking(move || sampling.monitoring.samples.sample(&sampling));
+        if let Err(error) = sampled.await {
             tracing::error!(%error, "reading file sizes and the state failed unexpectedly");
         }
     }

@@ -30,7 +30,7 @@ impl Disk {
             free_bytes: AtomicU64::new(0),
             low: AtomicBool::new(false),
         };
-        disk.look()?;
+        disk.measure()?;
         Ok(disk)
     }
 
@@ -50,13 +50,13 @@ impl Disk {
         let mut tick = tokio::time::interval(EVERY);
         loop {
             tick.tick().await;
-            if let Err(error) = self.look() {
+            if let Err(error) = self.measure() {
                 tracing::warn!(%error, "can't read the free space of the data disk");
             }
         }
     }
 
-    fn look(&self) -> std::io::Result<()> {
+    fn measure(&self) -> std::io::Result<()> {
         let stat = rustix::fs::statvfs(&self.path)?;
         let free = stat.f_bavail.saturating_mul(stat.f_frsize);
         self.free_bytes.store(free, Ordering::Relaxed);

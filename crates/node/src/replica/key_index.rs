@@ -63,11 +63,11 @@ struct Place {
 }
 
 impl Place {
-    /// Stores keys that were read again, then calls `look` with the whole zone, without holding the
+    /// Stores keys that were read again, then calls `visit` with the whole zone, without holding the
     /// lock. `None` if the zone was dropped.
-    fn update<R>(&self, read: Vec<Summary>, look: impl Fn(&[Entry]) -> R) -> Option<R> {
+    fn update<R>(&self, read: Vec<Summary>, visit: impl Fn(&[Entry]) -> R) -> Option<R> {
         let keys = self.zone.lock().update(read)?;
-        Some(look(&keys))
+        Some(visit(&keys))
     }
 }
 
@@ -146,16 +146,16 @@ impl KeyIndex {
             .map(|(ids, read)| Candidates { ids, read })
     }
 
-    /// Brings a zone up to date, then calls `look` with its keys; returns how many were read.
+    /// Brings a zone up to date, then calls `visit` with its keys; returns how many were read.
     fn ask<R>(
         &self,
         zone: usize,
         reader: &KeyReader<'_>,
-        look: impl Fn(&[Entry]) -> R,
+        visit: impl Fn(&[Entry]) -> R,
     ) -> Result<(R, usize), ReadError> {
         let place = &self.places[zone];
         let _turn = place.turn.lock();
-        let seen = self.bring_up_to_date(place, zone, reader, look);
+        let seen = self.bring_up_to_date(place, zone, reader, visit);
         if !reader.may_keep() {
             // The node was sealed meanwhile, maybe after the index was dropped.
             *place.zone.lock() = Zone::default();
@@ -169,14 +169,14 @@ impl KeyIndex {
         place: &Place,
         zone: usize,
         reader: &KeyReader<'_>,
-        look: impl Fn(&[Entry]) -> R,
+        visit: impl Fn(&[Entry]) -> R,
     ) -> Result<(R, usize), ReadError> {
         loop {
             let todo = place.zone.lock().begin();
             match todo {
                 Todo::ReadAll(fingerprint) => {
                     let read::Read { keys, work, is_saved } = reader.zone(zone, fingerprint)?;
-                    let seen = (look(&keys), work);
+                    let seen = (visit(&keys), work);
                     let room = self.known() + keys.len() <= limits::KEYS_INDEXED_MAX;
                     place.zone.lock().end(room.then_some(keys), is_saved);
                     return Ok(seen);
@@ -187,7 +187,7 @@ impl KeyIndex {
                     let read = read.inspect_err(|_| *place.zone.lock() = Zone::default())?;
                     let count = read.len();
                     // `None`: the zone was dropped meanwhile, and is read as a whole.
-                    let seen = place.update(read, &look);
+                    let seen = place.update(read, &visit);
                     if count > 0 && self.known() > limits::KEYS_INDEXED_MAX {
                         *place.zone.lock() = Zone::default();
                     }

@@ -55,7 +55,7 @@ const SINGLY: u32 = 16;
 /// See [`SINGLY`].
 const WINDOW: Duration = Duration::from_secs(60);
 /// Between two checks for windows that have ended.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The steps that wait.
 pub struct Ceremony {
@@ -179,7 +179,7 @@ impl Ceremony {
 /// Records, at the end of each window, how many refusals were only counted; for
 /// ever.
 pub async fn count_refusals(core: Arc<Core>) {
-    let mut tick = tokio::time::interval(LOOK);
+    let mut tick = tokio::time::interval(POLL_INTERVAL);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;

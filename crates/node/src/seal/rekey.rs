@@ -35,7 +35,7 @@ pub use self::in_force::{expect, prepare};
 /// How long shares can be entered in each stage.
 const VALID: Duration = Duration::from_secs(86_400);
 /// Between two looks whether that time is over.
-const LOOK: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What was begun on this node, if anything. Sealing the node forgets it.
 #[derive(Default)]
@@ -218,7 +218,7 @@ fn under_way(begun: &Begun) -> Status {
 
 async fn forget_in_time(core: Weak<Core>, id: ChangeId) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let Some(core) = core.upgrade() else { return };
         let mut begun = core.seal.rekeying.0.lock();
         if begun.as_ref().is_none_or(|begun| begun.id != id) {

@@ -136,9 +136,9 @@ async fn prepare(home: &Home, server: &Server, s3: Option<SocketAddr>) -> anyhow
         pause(until).await?;
     }
     unseal(home, &client, node, until).await?;
-    let key_id = furnish(home, &endpoints.client).await?;
+    let key_id = provision(home, &endpoints.client).await?;
     home.write_profiles(&endpoints.client)?;
-    let aws = AwsKey::furnish(home, &endpoints.client).await?;
+    let aws = AwsKey::provision(home, &endpoints.client).await?;
     let s3 = match s3 {
         Some(listen) => Some(gateway::start(home, &endpoints.client, listen).await?),
         None => None,
@@ -194,7 +194,7 @@ fn keep(path: &Path, secret: &str) -> anyhow::Result<()> {
 }
 
 /// Creates a first key, and a token that may use it.
-async fn furnish(home: &Home, address: &str) -> anyhow::Result<String> {
+async fn provision(home: &Home, address: &str) -> anyhow::Result<String> {
     let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
     let client = home.client(address, Some(token))?;
     let request = CreateKeyRequest {

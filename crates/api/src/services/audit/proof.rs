@@ -4,7 +4,7 @@ use strongroom_audit::{Operation, ProofError};
 use strongroom_base::AuditSequence;
 use strongroom_model as model;
 use strongroom_node::{
-    commit::{attempt::look, caller::Caller, errors},
+    commit::{attempt::read, caller::Caller, errors},
     core::Core,
 };
 use strongroom_state::TablesError;
@@ -20,7 +20,7 @@ pub(super) async fn prove(
     request: v1::GetEventProofRequest,
 ) -> Result<v1::GetEventProofResponse, Status> {
     audited(core, caller).await?;
-    look(core, caller, Operation::GetEventProof, None, |basis, by| {
+    read(core, caller, Operation::GetEventProof, None, |basis, by| {
         model::allows(basis, by, Operation::GetEventProof, None)
     })
     .await?;

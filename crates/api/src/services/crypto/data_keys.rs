@@ -8,7 +8,7 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, make_ahead, require_right},
+        attempt::{Effect, commit, pregenerate_key, require_right},
         caller::Caller,
         errors,
     },
@@ -124,7 +124,7 @@ async fn data_key_pair(
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    make_ahead(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
     // On a separate thread: even if no pair was wanted before, one may be by now.
     use_key(core, caller, true, move |basis, by, entropy| {
         model::generate_data_key_pair(basis, by, &asked, entropy)

@@ -8,7 +8,7 @@ use strongroom_model::{self as model, GrantView, NewKeyPolicy, RowTable};
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -37,7 +37,7 @@ pub(super) async fn get_key_policy(
     request: v1::GetKeyPolicyRequest,
 ) -> Result<v1::GetKeyPolicyResponse, Status> {
     let key = managed_key("key_id", &request.key_id)?;
-    let policy = look(core, caller, Operation::GetKeyPolicy, Some(&key), |basis, by| {
+    let policy = read(core, caller, Operation::GetKeyPolicy, Some(&key), |basis, by| {
         model::get_key_policy(basis, by, &key)
     });
     Ok(v1::GetKeyPolicyResponse { policy: policy.await? })
@@ -51,7 +51,7 @@ pub(super) async fn list_key_policies(
 ) -> Result<v1::ListKeyPoliciesResponse, Status> {
     const OPERATION: Operation = Operation::ListKeyPolicies;
     let key = managed_key("key_id", &request.key_id)?;
-    look(core, caller, OPERATION, Some(&key), |basis, by| {
+    read(core, caller, OPERATION, Some(&key), |basis, by| {
         model::list_key_policies(basis, by, &key)
     })
     .await?;
@@ -197,7 +197,7 @@ pub(super) async fn list_grants(
     let listing = Listing::new(OPERATION, &filter);
     let after = listing.position(core, &request.marker)?;
     let after = after.and_then(|id| GrantId::from_slice(&id).ok());
-    let mut grants = look(core, caller, OPERATION, Some(&key), |basis, by| {
+    let mut grants = read(core, caller, OPERATION, Some(&key), |basis, by| {
         model::list_grants(basis, by, &key, grantee)
     })
     .await?;
@@ -233,7 +233,7 @@ pub(super) async fn list_retirable_grants(
     let listing = Listing::new(OPERATION, &filter);
     let position = listing.position(core, &request.marker)?;
     let begin = position.as_deref().and_then(|place| place.split_at_checked(16));
-    let (grants, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (grants, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, commit_aside, make_ahead, require_right},
+        attempt::{Effect, commit, commit_blocking, pregenerate_key, require_right},
         caller::Caller,
     },
     core::Core,
@@ -35,9 +35,9 @@ pub(super) async fn create_key(
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    make_ahead(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
     // On a separate thread: even if no material was wanted before, it may be by now.
-    commit_aside(core, caller, Effect::Create, move |basis, by, entropy| {
+    commit_blocking(core, caller, Effect::Create, move |basis, by, entropy| {
         model::create_key(basis, by, &asked, entropy)
     })
     .await

@@ -9,7 +9,7 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, commit_aside, make_ahead, require_right},
+        attempt::{Effect, commit, commit_blocking, pregenerate_key, require_right},
         caller::Caller,
         errors, own_acts,
     },
@@ -40,9 +40,9 @@ pub(super) async fn get_parameters_for_import(
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    make_ahead(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
     // On a separate thread: even if no key was wanted before, one may be by now.
-    let new = commit_aside(core, caller, Effect::Create, move |basis, by, entropy| {
+    let new = commit_blocking(core, caller, Effect::Create, move |basis, by, entropy| {
         model::get_parameters_for_import(basis, by, &asked, entropy)
     })
     .await?;
@@ -73,7 +73,7 @@ pub(super) async fn import_key_material(
     // until the same material can't be sent again.
     let latest = Instant::now() + own_acts::PATIENCE;
     let caller = caller.until(caller.deadline().0.min(latest));
-    let imported = commit_aside(core, caller, Effect::Create, move |basis, by, _| {
+    let imported = commit_blocking(core, caller, Effect::Create, move |basis, by, _| {
         model::import_key_material(basis, by, &asked)
     })
     .await?;

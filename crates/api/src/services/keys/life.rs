@@ -6,7 +6,7 @@ use strongroom_edge::statuses;
 use strongroom_model::{self as model, EnableKeyRotation, ListKeyRotations, ScheduleKeyDeletion};
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -76,7 +76,7 @@ pub(super) async fn get_key_last_usage(
 ) -> Result<v1::GetKeyLastUsageResponse, Status> {
     let asked = key("key_id", &request.key_id)?;
     audited(core, caller).await?;
-    look(core, caller, Operation::GetKeyLastUsage, Some(&asked), |basis, by| {
+    read(core, caller, Operation::GetKeyLastUsage, Some(&asked), |basis, by| {
         let view = match model::key_for_last_usage(basis, by, &asked)? {
             Ok(view) => view,
             Err(refusal) => return Ok(Err(refusal)),
@@ -124,7 +124,7 @@ pub(super) async fn get_key_rotation_status(
     request: v1::GetKeyRotationStatusRequest,
 ) -> Result<v1::GetKeyRotationStatusResponse, Status> {
     let asked = managed_key("key_id", &request.key_id)?;
-    let status = look(core, caller, Operation::GetKeyRotationStatus, Some(&asked), |basis, by| {
+    let status = read(core, caller, Operation::GetKeyRotationStatus, Some(&asked), |basis, by| {
         model::key_rotation_status(basis, by, &asked)
     })
     .await?;
@@ -170,7 +170,7 @@ pub(super) async fn list_key_rotations(
     let after = listing.position(core, &request.marker)?;
     let after = after.and_then(|version| Some(u32::from_be_bytes(version.try_into().ok()?)));
     let asked = ListKeyRotations { key, with_first, after: KeyVersion(after.unwrap_or(0)), limit };
-    let (page, uses) = look(core, caller, OPERATION, Some(&asked.key), |basis, by| {
+    let (page, uses) = read(core, caller, OPERATION, Some(&asked.key), |basis, by| {
         let page = match model::list_key_rotations(basis, by, &asked)? {
             Ok(page) => page,
             Err(refusal) => return Ok(Err(refusal)),

@@ -10,7 +10,7 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{look, search},
+        attempt::{read, search},
         caller::Caller,
         errors,
     },
@@ -55,7 +55,7 @@ pub(super) async fn list_keys(
     let wanted = Wanted { filter: filter(asked)?, after, limit, details: request.details };
     let found = if wanted.filter.is_empty() && !wanted.details {
         // The row ids are the ids of keys, so such a page decrypts no row.
-        look(core, caller, Operation::ListKeys, None, |basis, by| all(core, basis, by, &wanted))
+        read(core, caller, Operation::ListKeys, None, |basis, by| all(core, basis, by, &wanted))
             .await?
     } else {
         let searched = Arc::clone(core);

@@ -6,7 +6,7 @@ use strongroom_model::{
     self as model, AliasView, Authenticated, Basis, KeyReference, RowId, RowTable, Viewed,
 };
 use strongroom_node::{
-    commit::{attempt::look, caller::Caller, errors},
+    commit::{attempt::read, caller::Caller, errors},
     core::Core,
 };
 use strongroom_wire::v1;
@@ -36,7 +36,7 @@ pub(super) async fn list_aliases(
     let listing = Listing::new(Operation::ListAliases, &filter);
     let after = listing.position(core, &request.marker)?;
     let (aliases, next) =
-        look(core, caller, Operation::ListAliases, key.as_ref(), |basis, by| match &key {
+        read(core, caller, Operation::ListAliases, key.as_ref(), |basis, by| match &key {
             Some(key) => aliases_of_key(basis, by, key, after.as_deref(), limit),
             None => all_aliases(core, basis, by, after.as_deref(), limit),
         })
@@ -94,7 +94,7 @@ pub(super) async fn list_resource_tags(
     let filter = v1::ListResourceTagsRequest { key_id: request.key_id, ..Default::default() };
     let listing = Listing::new(Operation::ListResourceTags, &filter);
     let after = listing.position(core, &request.marker)?;
-    let (tags, next) = look(core, caller, Operation::ListResourceTags, Some(&key), |basis, by| {
+    let (tags, next) = read(core, caller, Operation::ListResourceTags, Some(&key), |basis, by| {
         let tags = model::list_resource_tags(basis, by, &key)?;
         Ok(tags.map(|tags| {
             let tags = tags.0.into_iter();

@@ -10,7 +10,7 @@ use strongroom_model::{self as model, Description, NewKeyPolicy, OfRegion, Recei
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -131,7 +131,7 @@ pub(super) async fn prepare_key_transfer(
         errors::invalid_argument("key_id", "must be the id of a multi-Region key")
     })?;
     let known =
-        look(core, caller, OPERATION, None, |basis, by| model::known_versions(basis, by, key))
+        read(core, caller, OPERATION, None, |basis, by| model::known_versions(basis, by, key))
             .await?;
     let (id, transfer) =
         (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));

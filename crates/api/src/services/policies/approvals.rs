@@ -6,7 +6,7 @@ use strongroom_model::{self as model, Approvals, PendingChange};
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, look},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -36,7 +36,7 @@ pub(super) async fn list(
     caller: &Caller,
 ) -> Result<v1::ListPendingChangesResponse, Status> {
     let Approvals { rule, changes } =
-        look(core, caller, Operation::ListPendingChanges, None, model::pending_changes).await?;
+        read(core, caller, Operation::ListPendingChanges, None, model::pending_changes).await?;
     Ok(v1::ListPendingChangesResponse {
         required: rule.is_some(),
         valid_hours: rule.map_or(0, |rule| rule.valid_hours),

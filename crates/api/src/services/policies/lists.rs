@@ -6,7 +6,7 @@ use strongroom_model::{
     self as model, Authenticated, Basis, PolicyView, RowId, RowTable, UserView, Viewed,
 };
 use strongroom_node::{
-    commit::{attempt::look, caller::Caller},
+    commit::{attempt::read, caller::Caller},
     core::Core,
 };
 use strongroom_wire::v1;
@@ -54,7 +54,7 @@ pub(super) async fn policies(
     let limit = size(request.limit)?;
     let listing = Listing::new(OPERATION, &());
     let after = listing.position(core, &request.marker)?;
-    let (policies, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (policies, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }
@@ -107,7 +107,7 @@ pub(super) async fn groups(
     let limit = size(request.limit)?;
     let listing = Listing::new(OPERATION, &());
     let after = listing.position(core, &request.marker)?;
-    let (groups, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (groups, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }
@@ -131,7 +131,7 @@ pub(super) async fn roles(
     let limit = size(request.limit)?;
     let listing = Listing::new(OPERATION, &());
     let after = listing.position(core, &request.marker)?;
-    let (roles, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (roles, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }
@@ -166,7 +166,7 @@ pub(super) async fn users(
         of_group.is_none_or(|name| view.rules.groups.contains(name))
             && of_policy.is_none_or(|name| view.rules.policies.contains(name))
     };
-    let (users, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (users, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }

@@ -8,7 +8,7 @@ use strongroom_files::pem;
 use strongroom_model::{self as model, IdentityProvider, RowTable};
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, look, require_right},
+        attempt::{Effect, commit, read, require_right},
         caller::Caller,
         errors,
     },
@@ -94,7 +94,7 @@ pub(super) async fn list(
     let limit = size(request.limit)?;
     let listing = Listing::new(OPERATION, &());
     let after = listing.position(core, &request.marker)?;
-    let (providers, next) = look(core, caller, OPERATION, None, |basis, by| {
+    let (providers, next) = read(core, caller, OPERATION, None, |basis, by| {
         if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
             return Ok(Err(refusal));
         }

@@ -3,7 +3,7 @@
 use strongroom_audit::Operation;
 use strongroom_model::{self as model, Role, Simulate, Simulated};
 use strongroom_node::{
-    commit::{attempt::look, caller::Caller, errors},
+    commit::{attempt::read, caller::Caller, errors},
     core::Core,
 };
 use strongroom_wire::v1;
@@ -39,7 +39,7 @@ pub(super) async fn simulate(
         "" => asked,
         role => asked.assuming(model::role_reference("assumed_role", role).map_err(refused)?),
     };
-    let decisions = look(core, caller, Operation::SimulatePrincipalPolicy, None, |basis, by| {
+    let decisions = read(core, caller, Operation::SimulatePrincipalPolicy, None, |basis, by| {
         model::simulate(basis, by, &asked)
     });
     let decisions = decisions.await?.into_iter().map(decision).collect();

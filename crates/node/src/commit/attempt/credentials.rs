@@ -6,7 +6,7 @@ use strongroom_model::{
 };
 use tonic::Status;
 
-use super::{Ground, confirm};
+use super::{DecisionContext, read_index_time};
 use crate::{
     commit::{
         caller::{Caller, Credentials},
@@ -57,22 +57,22 @@ type Known = Result<Option<PrincipalId>, Rejection>;
 ///
 /// Why that can't be said.
 pub async fn known(core: &Core, caller: &Caller) -> Result<Known, Status> {
-    if let Ok(principal) = look(core, caller, UnixMillis(0))? {
+    if let Ok(principal) = find_principal(core, caller, UnixMillis(0))? {
         return Ok(Ok(principal));
     }
     // This node's state may lag.
-    let stamp = confirm(core, caller).await?;
-    let found = look(core, caller, stamp)?;
+    let stamp = read_index_time(core, caller).await?;
+    let found = find_principal(core, caller, stamp)?;
     if found.is_err() {
         let _refused_in_other_words = unauthenticated(core, caller);
     }
     Ok(found)
 }
 
-fn look(core: &Core, caller: &Caller, stamp: UnixMillis) -> Result<Known, Status> {
-    let ground = Ground::new(core, caller, stamp)?;
-    let rows = ground.rows();
+fn find_principal(core: &Core, caller: &Caller, stamp: UnixMillis) -> Result<Known, Status> {
+    let context = DecisionContext::new(core, caller, stamp)?;
+    let rows = context.rows();
     // Rows that can't be read yet are left to the decision.
-    let found = authenticate(&ground.basis(&rows), &rows, caller);
+    let found = authenticate(&context.basis(&rows), &rows, caller);
     Ok(found.map_or(Ok(None), |found| found.map(|by| Some(by.counted_as()))))
 }

@@ -51,7 +51,7 @@ enum RunError {
 }
 
 /// What is known of the schedule, for metrics; `None` while this node has no secrets.
-pub fn look(core: &Core) -> Option<BackupSample> {
+pub fn sample(core: &Core) -> Option<BackupSample> {
     let secrets = core.seal.lifecycle.serving().ok()?;
     let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
     let Some(scheduled) = scheduled else { return Some(BackupSample::default()) };

@@ -12,7 +12,7 @@ use crate::{cluster::peers, replica::hash_points::HashPoints};
 /// How long to wait for a hash point, and for its hashes.
 pub(super) const ASK: Duration = Duration::from_secs(3);
 /// First and longest pause before a peer that has not applied the hash point yet is asked again.
-const LOOK: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
+const POLL_INTERVAL: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(20));
 
 /// The result of a comparison.
 #[derive(Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ fn judge(voters: usize, own: StateHash, heard: &BTreeMap<NodeId, StateHash>) -> 
 }
 
 async fn ask(peers: &PeerPool, voter: NodeId, point: LogIndex) -> StateHash {
-    let mut pause = LOOK.0;
+    let mut pause = POLL_INTERVAL.0;
     loop {
         if let Ok(mut client) = peers::node_client(peers, voter) {
             let request = tonic::Request::new(peer::StateHashRequest { log_index: point.0 });
@@ -99,7 +99,7 @@ async fn ask(peers: &PeerPool, voter: NodeId, point: LogIndex) -> StateHash {
         }
         // A peer answers at once, and can't be asked to wait until it has applied the entry.
         tokio::time::sleep(pause).await;
-        pause = (pause * 2).min(LOOK.1);
+        pause = (pause * 2).min(POLL_INTERVAL.1);
     }
 }
 

@@ -25,7 +25,7 @@ const THREADS_MAX: usize = 8;
 const NICE: i32 = 10;
 
 /// Entries between two checks whether the node ends: all threads share that variable.
-const LOOK: usize = 1024;
+const POLL_INTERVAL: usize = 1024;
 
 /// The state as of one moment. Reading stops when the node ends, because a reading thread must not
 /// outlive the database.
@@ -60,7 +60,7 @@ impl TablesReader for Subject<'_> {
         let mut passed = 0_usize;
         self.reader.walk(table, from, to, &mut |key, value| {
             passed += 1;
-            if passed.is_multiple_of(LOOK) && self.core.is_draining() {
+            if passed.is_multiple_of(POLL_INTERVAL) && self.core.is_draining() {
                 return Err(TablesError::database("the node ends"));
             }
             visit(key, value)

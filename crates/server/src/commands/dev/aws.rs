@@ -32,7 +32,7 @@ pub(super) struct AwsKey {
 
 impl AwsKey {
     /// Reads the key of an earlier start, or creates one.
-    pub(super) async fn furnish(home: &Home, address: &str) -> anyhow::Result<Self> {
+    pub(super) async fn provision(home: &Home, address: &str) -> anyhow::Result<Self> {
         let file = home.aws_credentials();
         if !file.exists() {
             let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;

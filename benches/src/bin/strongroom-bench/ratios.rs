@@ -1,5 +1,5 @@
-//! The numbers to reach that short slices can tell: ratios to the echo and
-//! latencies of lone calls, on three nodes and on one.
+//! What short measurements can show: ratios to the echo, and latencies of single calls, on three
+//! nodes and on one.
 
 use std::time::{Duration, Instant};
 

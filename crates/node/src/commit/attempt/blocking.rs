@@ -7,7 +7,10 @@ use strongroom_base::{PrincipalId, UnixMillis};
 use strongroom_model::{Authenticated, Basis, Decided, KeySpec, ReadError, Viewed};
 use tonic::Status;
 
-use super::{Effect, Ground, authenticate, drive, glance, looked, round, within_denials};
+use super::{
+    DecisionContext, Effect, authenticate, commit_with_retry, decide_once, read_once,
+    read_with_retry, require_within_denial_limit,
+};
 use crate::{
     commit::{
         caller::Caller,
@@ -23,7 +26,7 @@ use crate::{
 ///
 /// # Errors
 ///
-/// Those of `commit`, and `run_blocking`.
+/// Those of `commit`, and [`run_blocking`].
 pub async fn commit_blocking<R: Send + 'static>(
     core: &Arc<Core>,
     caller: Caller,
@@ -34,20 +37,21 @@ pub async fn commit_blocking<R: Send + 'static>(
     + 'static,
 ) -> Result<R, Status> {
     let (caller, decide) = (Arc::new(caller), Arc::new(decide));
-    let think = |confirmed| {
-        let (there, by, decide) = (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
-        let thought = aside(core, &caller, move || {
-            let ground = Ground::new(&there, &by, confirmed)?;
-            let round = round(&ground, &by, &*decide, CallEntropy::Direct)?;
-            let Ground { secrets, cluster_time, deadline, .. } = ground;
-            Ok::<_, Status>((secrets, cluster_time, deadline, round))
+    let decide_next = |confirmed| {
+        let (shared_core, by, decide) =
+            (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
+        let decided = run_blocking(core, &caller, move || {
+            let context = DecisionContext::new(&shared_core, &by, confirmed)?;
+            let outcome = decide_once(&context, &by, &*decide, CallEntropy::Direct)?;
+            let DecisionContext { secrets, cluster_time, deadline, .. } = context;
+            Ok::<_, Status>((secrets, cluster_time, deadline, outcome))
         });
         async move {
-            let (secrets, cluster_time, deadline, round) = thought.await??;
-            Ok((Ground { core, secrets, cluster_time, deadline }, round))
+            let (secrets, cluster_time, deadline, outcome) = decided.await??;
+            Ok((DecisionContext { core, secrets, cluster_time, deadline }, outcome))
         }
     };
-    drive(core, &caller, effect, think).await
+    commit_with_retry(core, &caller, effect, decide_next).await
 }
 
 /// Runs a long computation on a separate thread, as soon as one is free. A waiting call borrows no
@@ -57,7 +61,7 @@ pub async fn commit_blocking<R: Send + 'static>(
 ///
 /// `RESOURCE_EXHAUSTED` if no thread was free before the deadline; `DEADLINE_EXCEEDED` if it took
 /// longer; `SEALED`.
-async fn aside<T: Send + 'static>(
+async fn run_blocking<T: Send + 'static>(
     core: &Core,
     caller: &Caller,
     work: impl FnOnce() -> T + Send + 'static,
@@ -73,7 +77,7 @@ async fn aside<T: Send + 'static>(
 ///
 /// # Errors
 ///
-/// As `run_blocking`; `DENIAL_LIMIT`.
+/// As [`run_blocking`]; `DENIAL_LIMIT`.
 pub async fn pregenerate_key(
     core: &Core,
     caller: &Caller,
@@ -81,7 +85,7 @@ pub async fn pregenerate_key(
     wanted: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
     make: impl FnOnce() + Send + 'static,
 ) -> Result<(), Status> {
-    if !foreseen(core, caller, wanted)? {
+    if !holds_locally(core, caller, wanted)? {
         return Ok(());
     }
     let is_rsa = spec.rsa_modulus_bytes().is_some();
@@ -91,16 +95,16 @@ pub async fn pregenerate_key(
 
 /// Whether a condition holds on this node's state. If that can't be read, the decision will report
 /// it.
-fn foreseen(
+fn holds_locally(
     core: &Core,
     caller: &Caller,
     view: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
 ) -> Result<bool, Status> {
-    let ground = Ground::new(core, caller, UnixMillis::default())?;
-    let rows = ground.rows();
-    let basis = ground.basis(&rows);
+    let context = DecisionContext::new(core, caller, UnixMillis::default())?;
+    let rows = context.rows();
+    let basis = context.basis(&rows);
     let Ok(Ok(by)) = authenticate(&basis, &rows, caller) else { return Ok(false) };
-    within_denials(core, &by)?;
+    require_within_denial_limit(core, &by)?;
     Ok(view(&basis, &by).unwrap_or(false))
 }
 
@@ -123,9 +127,9 @@ async fn compute<T: Send + 'static>(
 
 /// The owner whose share of the turns a call takes.
 fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
-    let ground = Ground::new(core, caller, UnixMillis::default())?;
-    let rows = ground.rows();
-    let by = authenticate(&ground.basis(&rows), &rows, caller);
+    let context = DecisionContext::new(core, caller, UnixMillis::default())?;
+    let rows = context.rows();
+    let by = authenticate(&context.basis(&rows), &rows, caller);
     Ok(by.ok().and_then(Result::ok).map(|by| by.principal_id()))
 }
 
@@ -142,12 +146,12 @@ pub async fn search_turn(core: &Core, caller: &Caller) -> Result<Turn, Status> {
     })
 }
 
-/// As [`look`](super::look), for a read so large that it needs its own thread. It should end by
+/// As [`read`](super::read), for a read so large that it needs its own thread. It should end by
 /// itself if the rows are abandoned.
 ///
 /// # Errors
 ///
-/// Those of `look`, and [`search_turn`].
+/// Those of `read`, and [`search_turn`].
 pub async fn search<R: Send + 'static>(
     core: &Arc<Core>,
     caller: &Caller,
@@ -157,11 +161,11 @@ pub async fn search<R: Send + 'static>(
     core.monitoring.metrics.metadata_read(operation);
     let turn = search_turn(core, caller).await?;
     let (view, deadline) = (Arc::new(view), caller.deadline().0);
-    looked(core, caller, operation, None, |stamp| {
+    read_with_retry(core, caller, operation, None, |stamp| {
         let (core, caller, view) = (Arc::clone(core), caller.until(deadline), Arc::clone(&view));
-        let glance = turn.begin(move || glance(&core, &caller, stamp, &*view));
+        let reading = turn.begin(move || read_once(&core, &caller, stamp, &*view));
         async {
-            glance.await.unwrap_or_else(|_| Err(errors::fault("a search failed unexpectedly")))
+            reading.await.unwrap_or_else(|_| Err(errors::fault("a search failed unexpectedly")))
         }
     })
     .await
