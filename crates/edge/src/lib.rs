@@ -6,6 +6,7 @@
 //! | [`metadata`] | headers of a call: its id, its deadline, what a front reports |
 //! | [`statuses`] | the form of every error, and those that nodes and fronts share |
 //! | [`budget`] | bounds on what is held at a time |
+//! | [`token_bucket`] | limits on rates |
 //! | [`configuration`] | sources, errors and shared sections of a configuration |
 //! | [`logging`] | log output |
 //! | [`process`] | the runtime, and signals |
@@ -18,3 +19,4 @@ pub mod logging;
 pub mod metadata;
 pub mod process;
 pub mod statuses;
+pub mod token_bucket;

@@ -19,7 +19,10 @@ use parking_lot::Mutex;
 use strongroom_base::limits::{
     FRONT_ARRIVAL_MS, FRONT_PROBES_PER_SOURCE, FRONT_SOURCES_KEPT, FRONT_STREAMS_PER_SOURCE,
 };
-use strongroom_edge::budget::{Budget, Portion};
+use strongroom_edge::{
+    budget::{Budget, Portion},
+    token_bucket::TokenBucket,
+};
 use strongroom_net::{Places, source_network};
 
 use crate::connection::Connection;
@@ -68,7 +71,9 @@ pub(crate) struct SourceAddress {
     pub(crate) streams: Arc<Budget>,
     /// Probes in progress.
     pub(crate) probes: Arc<Budget>,
-    bucket: Mutex<Bucket>,
+    /// False: any rate is allowed, whatever the bucket says.
+    has_rate_limit: bool,
+    bucket: Mutex<TokenBucket>,
 }
 
 /// A connection, counted until dropped.
@@ -79,47 +84,10 @@ pub(crate) struct Connected {
     _of_all: Portion,
 }
 
-/// Requests that may come at once; refilled over time.
-#[derive(Debug)]
-struct Bucket {
-    tokens: f64,
-    filled: Instant,
-    /// Requests a second; 0: no bound.
-    rate: f64,
-}
-
-impl Bucket {
-    fn new(rate: u32, now: Instant) -> Self {
-        let rate = f64::from(rate);
-        Self { tokens: rate * BURST_SECONDS, filled: now, rate }
-    }
-
-    fn fill(&mut self, now: Instant) {
-        let passed = now.saturating_duration_since(self.filled).as_secs_f64();
-        self.tokens = (self.tokens + passed * self.rate).min(self.rate * BURST_SECONDS);
-        self.filled = now.max(self.filled);
-    }
-
-    fn take(&mut self, now: Instant) -> bool {
-        self.fill(now);
-        let fits = self.rate == 0.0 || self.tokens >= 1.0;
-        if fits {
-            self.tokens -= 1.0;
-        }
-        fits
-    }
-
-    /// True if dropping the bucket changes nothing.
-    fn is_full(&mut self, now: Instant) -> bool {
-        self.fill(now);
-        self.tokens >= self.rate * BURST_SECONDS
-    }
-}
-
 impl SourceAddress {
     fn new(limits: SourceLimits, now: Instant) -> Self {
         let bound = |bound| if bound == 0 { usize::MAX } else { bound };
-        let requests = bound(limits.requests);
+        let (requests, rate) = (bound(limits.requests), f64::from(limits.rate));
         Self {
             connections: Budget::new(bound(limits.connections)),
             open: Mutex::default(),
@@ -127,14 +95,15 @@ impl SourceAddress {
             arriving: arriving(requests),
             streams: Budget::new(bound(limits.requests.min(FRONT_STREAMS_PER_SOURCE))),
             probes: Budget::new(bound(limits.requests.min(FRONT_PROBES_PER_SOURCE))),
-            bucket: Mutex::new(Bucket::new(limits.rate, now)),
+            has_rate_limit: limits.rate != 0,
+            bucket: Mutex::new(TokenBucket::new(rate, rate * BURST_SECONDS, now)),
         }
     }
 
     /// Whether one more request is allowed at this moment.
     #[must_use]
     pub(crate) fn may_ask(&self, now: Instant) -> bool {
-        self.bucket.lock().take(now)
+        self.bucket.lock().take(now) || !self.has_rate_limit
     }
 
     /// `connection` comes from this address, and its handshake is finished.
@@ -237,7 +206,7 @@ fn forget_quietest(
     known: &mut HashMap<IpAddr, Arc<SourceAddress>>,
     idle: impl Fn(&Arc<SourceAddress>) -> bool,
 ) {
-    let filled = |source: &Arc<SourceAddress>| source.bucket.lock().filled;
+    let filled = |source: &Arc<SourceAddress>| source.bucket.lock().refilled();
     let mut idle: Vec<(Instant, IpAddr)> = known
         .iter()
         .filter(|(_, source)| idle(source))

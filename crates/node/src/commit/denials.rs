@@ -11,28 +11,21 @@ use std::{collections::HashMap, net::IpAddr, time::Instant};
 
 use parking_lot::Mutex;
 use strongroom_base::{PrincipalId, limits};
+use strongroom_edge::token_bucket::TokenBucket;
 use strongroom_model::{Class, Refusal};
 use strongroom_net::source_network;
-
-struct Bucket {
-    tokens: f64,
-    filled: Instant,
-}
 
 /// Token buckets by principal, bounded in number.
 #[derive(Default)]
 pub struct DenialLimits {
-    buckets: Mutex<HashMap<PrincipalId, Bucket>>,
+    buckets: Mutex<HashMap<PrincipalId, TokenBucket>>,
 }
 
 impl DenialLimits {
     /// True while `principal` may still be denied at `now`: its call goes on.
     pub fn may_be_denied(&self, principal: PrincipalId, now: Instant) -> bool {
         let mut buckets = self.buckets.lock();
-        buckets.get_mut(&principal).is_none_or(|bucket| {
-            bucket.fill(now);
-            bucket.tokens >= 1.0
-        })
+        buckets.get_mut(&principal).is_none_or(|bucket| bucket.has_token(now))
     }
 
     /// Counts a refusal of `principal`, if the reason was a missing right.
@@ -46,66 +39,34 @@ impl DenialLimits {
         let mut buckets = self.buckets.lock();
         if buckets.len() >= limits::DENIAL_PRINCIPALS_MAX && !buckets.contains_key(&principal) {
             // A bucket that would be full again is not needed.
-            buckets.retain(|_, bucket| {
-                bucket.fill(now);
-                bucket.tokens < f64::from(limits::DENIALS_BURST)
-            });
+            buckets.retain(|_, bucket| !bucket.is_full(now));
             if buckets.len() >= limits::DENIAL_PRINCIPALS_MAX {
                 return;
             }
         }
-        let bucket = buckets
-            .entry(principal)
-            .or_insert(Bucket { tokens: f64::from(limits::DENIALS_BURST), filled: now });
-        bucket.fill(now);
-        bucket.tokens = (bucket.tokens - 1.0).max(0.0);
-    }
-}
-
-impl Bucket {
-    fn fill(&mut self, now: Instant) {
-        let elapsed = now.saturating_duration_since(self.filled).as_secs_f64();
-        self.tokens = (self.tokens + elapsed * f64::from(limits::DENIALS_PER_SECOND))
-            .min(f64::from(limits::DENIALS_BURST));
-        self.filled = now;
+        let (rate, burst) = (limits::DENIALS_PER_SECOND.into(), limits::DENIALS_BURST.into());
+        buckets.entry(principal).or_insert_with(|| TokenBucket::new(rate, burst, now)).charge(now);
     }
 }
 
 /// One rate for all callers together: `rate` a second, bursts of as many.
-pub(crate) struct RateLimit {
-    bucket: Mutex<Bucket>,
-    rate: u32,
-}
+pub(crate) struct RateLimit(Mutex<TokenBucket>);
 
 impl RateLimit {
     /// `rate` a second.
     #[must_use]
     pub(crate) fn new(rate: u32, now: Instant) -> Self {
-        Self { bucket: Mutex::new(Bucket { tokens: f64::from(rate), filled: now }), rate }
-    }
-
-    fn fill(&self, bucket: &mut Bucket, now: Instant) {
-        let elapsed = now.saturating_duration_since(bucket.filled).as_secs_f64();
-        bucket.tokens = elapsed.mul_add(f64::from(self.rate), bucket.tokens).min(self.rate.into());
-        bucket.filled = now;
+        Self(Mutex::new(TokenBucket::new(rate.into(), rate.into(), now)))
     }
 
     /// Whether the bucket is full, as if nothing had ever been taken.
     pub(crate) fn is_full(&self, now: Instant) -> bool {
-        let mut bucket = self.bucket.lock();
-        self.fill(&mut bucket, now);
-        bucket.tokens >= f64::from(self.rate)
+        self.0.lock().is_full(now)
     }
 
     /// Takes one; false if the rate is used up.
     pub(crate) fn take(&self, now: Instant) -> bool {
-        let mut bucket = self.bucket.lock();
-        self.fill(&mut bucket, now);
-        let left = bucket.tokens >= 1.0;
-        if left {
-            bucket.tokens -= 1.0;
-        }
-        left
+        self.0.lock().take(now)
     }
 }
 

@@ -1,0 +1,88 @@
+//! A limit on a rate, with bursts. Reads no clock.
+
+use std::time::Instant;
+
+/// Holds up to `burst` tokens, and gains `per_second` tokens each second.
+#[derive(Debug)]
+pub struct TokenBucket {
+    per_second: f64,
+    burst: f64,
+    tokens: f64,
+    refilled: Instant,
+}
+
+impl TokenBucket {
+    /// A full bucket.
+    #[must_use]
+    pub fn new(per_second: f64, burst: f64, now: Instant) -> Self {
+        Self { per_second, burst, tokens: burst, refilled: now }
+    }
+
+    /// Whether there is a token to take.
+    pub fn has_token(&mut self, now: Instant) -> bool {
+        self.refill(now);
+        self.tokens >= 1.0
+    }
+
+    /// Takes a token; false if there is none.
+    pub fn take(&mut self, now: Instant) -> bool {
+        let has_token = self.has_token(now);
+        if has_token {
+            self.tokens -= 1.0;
+        }
+        has_token
+    }
+
+    /// Pays for something that has happened already: takes a token, or what is left of one.
+    pub fn charge(&mut self, now: Instant) {
+        self.refill(now);
+        self.tokens = (self.tokens - 1.0).max(0.0);
+    }
+
+    /// Whether a new bucket would behave the same.
+    pub fn is_full(&mut self, now: Instant) -> bool {
+        self.refill(now);
+        self.tokens >= self.burst
+    }
+
+    /// The latest time that it was given.
+    #[must_use]
+    pub fn refilled(&self) -> Instant {
+        self.refilled
+    }
+
+    fn refill(&mut self, now: Instant) {
+        let elapsed = now.saturating_duration_since(self.refilled).as_secs_f64();
+        self.tokens = (self.tokens + elapsed * self.per_second).min(self.burst);
+        // Threads read the clock before they get the lock, so `now` can go backwards.
+        self.refilled = now.max(self.refilled);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "an instant can only be had from the clock")]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn a_burst_empties_the_bucket_and_no_second_counts_twice() {
+        let start = Instant::now();
+        let later = start + Duration::from_secs(1);
+        let mut bucket = TokenBucket::new(1.0, 2.0, start);
+        assert_eq!([start; 3].map(|now| bucket.take(now)), [true, true, false]);
+        assert_eq!([later, start, later].map(|now| bucket.take(now)), [true, false, false]);
+        assert!(!bucket.is_full(later + Duration::from_secs(1)));
+        assert!(bucket.is_full(later + Duration::from_secs(2)));
+    }
+
+    #[test]
+    fn a_charge_leaves_no_debt() {
+        let start = Instant::now();
+        let mut bucket = TokenBucket::new(1.0, 1.0, start);
+        (0..5).for_each(|_| bucket.charge(start));
+        assert!(!bucket.has_token(start));
+        assert!(bucket.has_token(start + Duration::from_secs(1)));
+    }
+}
