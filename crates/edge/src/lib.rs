@@ -7,6 +7,7 @@
 //! | [`statuses`] | the form of every error, and those that nodes and fronts share |
 //! | [`budget`] | bounds on what is held at a time |
 //! | [`token_bucket`] | limits on rates |
+//! | [`monitor`] | `/metrics` and `/livez` |
 //! | [`configuration`] | sources, errors and shared sections of a configuration |
 //! | [`logging`] | log output |
 //! | [`process`] | the runtime, and signals |
@@ -17,6 +18,7 @@ pub mod configuration;
 pub mod http1;
 pub mod logging;
 pub mod metadata;
+pub mod monitor;
 pub mod process;
 pub mod statuses;
 pub mod token_bucket;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     extract::State,
-    http::{StatusCode, header},
+    http::StatusCode,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -18,24 +18,14 @@ use crate::{logging, metrics, server::Shared};
 
 /// The routes.
 pub(crate) fn router(front: Arc<Shared>) -> Router {
-    Router::new()
-        .route("/metrics", get(text))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/status", get(status))
-        .with_state(front)
-}
-
-async fn text(State(front): State<Arc<Shared>>) -> Response {
-    fill(&front);
-    match front.service.metrics.text() {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
-            .into_response(),
-        Err(error) => {
-            tracing::error!(%error, "metrics can't be encoded");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
-    }
+    let measured = Arc::clone(&front);
+    strongroom_edge::monitor::router(move || {
+        fill(&measured);
+        measured.service.metrics.text()
+    })
+    .route("/readyz", get(ready))
+    .route("/status", get(status))
+    .with_state(front)
 }
 
 async fn ready(State(front): State<Arc<Shared>>) -> Response {

@@ -46,19 +46,13 @@ impl Metrics {
 }
 
 pub(crate) fn router(gateway: Arc<Gateway>, metrics: Arc<Metrics>) -> Router {
-    let text = move || async move {
-        let text = TextEncoder::new().encode_to_string(&metrics.registry.gather());
-        text.map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)
-    };
+    let text = move || TextEncoder::new().encode_to_string(&metrics.registry.gather());
     let ready = move || async move {
         let refused =
             |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", errors::told(error)));
         ready(&gateway).await.map(|()| "ok\n").map_err(refused)
     };
-    Router::new()
-        .route("/metrics", get(text))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
+    strongroom_edge::monitor::router(text).route("/readyz", get(ready))
 }
 
 /// Whether the cluster has a quorum, and accepts the gateway.

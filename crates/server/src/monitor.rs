@@ -10,7 +10,7 @@ use std::sync::Arc;
 use axum::{
     Json, Router,
     extract::State,
-    http::{StatusCode, header},
+    http::StatusCode,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -26,23 +26,14 @@ use crate::Running;
 
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {
-    Router::new()
-        .route("/metrics", get(exposition))
-        .route("/livez", get(|| async { "ok\n" }))
-        .route("/readyz", get(ready))
-        .route("/status", get(state))
-        .with_state(node)
-}
-
-async fn exposition(State(node): State<Arc<Running>>) -> Response {
-    match node.core.monitoring.metrics.text(|metrics, gauges| fill::fill(&node, metrics, gauges)) {
-        Ok(text) => ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
-            .into_response(),
-        Err(error) => {
-            tracing::error!(%error, "metrics can't be encoded");
-            StatusCode::INTERNAL_SERVER_ERROR.into_response()
-        }
-    }
+    let measured = Arc::clone(&node);
+    strongroom_edge::monitor::router(move || {
+        let metrics = &measured.core.monitoring.metrics;
+        metrics.text(|metrics, gauges| fill::fill(&measured, metrics, gauges))
+    })
+    .route("/readyz", get(ready))
+    .route("/status", get(state))
+    .with_state(node)
 }
 
 async fn ready(State(node): State<Arc<Running>>) -> Response {

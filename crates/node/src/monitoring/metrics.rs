@@ -20,7 +20,7 @@ mod tests;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use prometheus::{Encoder as _, Histogram, HistogramVec, IntCounter, IntCounterVec, TextEncoder};
+use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, TextEncoder};
 use strongroom_audit::{Operation, Reason};
 use tonic::Code;
 
@@ -255,7 +255,7 @@ impl Metrics {
     /// # Errors
     ///
     /// What the encoder reports.
-    pub fn text(&self, fill: impl FnOnce(&Self, &Gauges)) -> Result<Vec<u8>, prometheus::Error> {
+    pub fn text(&self, fill: impl FnOnce(&Self, &Gauges)) -> Result<String, prometheus::Error> {
         // One reader at a time, so that the series of removed members do not disappear and reappear
         // within one reading.
         let families = {
@@ -263,8 +263,6 @@ impl Metrics {
             fill(self, &gauges);
             self.register.gather()
         };
-        let mut text = Vec::new();
-        TextEncoder::new().encode(&families, &mut text)?;
-        Ok(text)
+        TextEncoder::new().encode_to_string(&families)
     }
 }

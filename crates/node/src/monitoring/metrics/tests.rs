@@ -135,7 +135,7 @@ fn a_reading_has_counters_from_the_start_and_sets_what_is_counted_elsewhere() {
             metrics.set_hits(Bound::Calls, hits);
             count(&gauges.audit_records, hits);
         });
-        let text = String::from_utf8(text.unwrap()).unwrap();
+        let text = text.unwrap();
         let samples = text.lines().filter(|line| !line.starts_with('#'));
         let pairs = samples.map(|line| line.rsplit_once(' ').unwrap());
         pairs.map(|(series, value)| (series.to_owned(), value.to_owned())).collect()

@@ -1,0 +1,36 @@
+//! What every monitor listener has: plain HTTP for probes and scrapers.
+
+use std::fmt::Display;
+
+use axum::{
+    Router,
+    http::{StatusCode, header::CONTENT_TYPE},
+    response::{IntoResponse as _, Response},
+    routing::get,
+};
+
+/// The text format of Prometheus.
+const EXPOSITION: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// `/livez`, and `/metrics` with the text of `metrics`. The caller adds `/readyz` and its own routes.
+pub fn router<S, E>(
+    metrics: impl Fn() -> Result<String, E> + Clone + Send + Sync + 'static,
+) -> Router<S>
+where
+    S: Clone + Send + Sync + 'static,
+    E: Display,
+{
+    Router::new()
+        .route("/metrics", get(move || std::future::ready(exposition(metrics()))))
+        .route("/livez", get(|| async { "ok\n" }))
+}
+
+fn exposition(text: Result<String, impl Display>) -> Response {
+    match text {
+        Ok(text) => ([(CONTENT_TYPE, EXPOSITION)], text).into_response(),
+        Err(error) => {
+            tracing::error!(%error, "metrics can't be encoded");
+            StatusCode::INTERNAL_SERVER_ERROR.into_response()
+        }
+    }
+}
