@@ -8,6 +8,7 @@
 //! | [`budget`] | bounds on what is held at a time |
 //! | [`token_bucket`] | limits on rates |
 //! | [`monitor`] | `/metrics` and `/livez` |
+//! | [`connections`] | the accept loop, and settings of HTTP |
 //! | [`configuration`] | sources, errors and shared sections of a configuration |
 //! | [`logging`] | log output |
 //! | [`process`] | the runtime, and signals |
@@ -15,6 +16,7 @@
 pub mod aws;
 pub mod budget;
 pub mod configuration;
+pub mod connections;
 pub mod http1;
 pub mod logging;
 pub mod metadata;

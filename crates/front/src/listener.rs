@@ -8,32 +8,14 @@ use std::{
 };
 
 use hyper::{Request, body::Incoming as RequestBody, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto::Builder,
-};
+use hyper_util::rt::TokioIo;
 use strongroom_base::limits;
-use strongroom_edge::http1;
+use strongroom_edge::{connections, http1};
 use strongroom_net::{Gate, Incoming, TlsConn};
-use tokio_stream::StreamExt as _;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{connection::Connection, service::Service, source_addresses::SourceAddresses};
 
-/// A connection that is silent for this long gets a keep-alive ping.
-const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
-/// A connection that does not answer the ping within this time is closed.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum number of streams that a caller may reset before they are accepted (CVE-2023-44487).
-const PENDING_RESETS_MAX: usize = 64;
-/// Maximum number of streams that this end resets because of its caller's errors, over the life of
-/// a connection (CVE-2025-8671). It is high enough that a connection of several weeks never reaches
-/// it, because late data for a cancelled request counts, too.
-const LOCAL_RESETS_MAX: usize = 1024;
-/// Bytes that a caller may send in one stream before they are read.
-const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
-/// The same over all streams of a connection.
-const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
 /// Bytes of one answer that are buffered in the transport.
 const SEND_BUFFER_BYTES: usize = 32 * 1024;
 /// A connection that was told to close, and has had no request for this long since, is dropped.
@@ -66,20 +48,8 @@ impl Listener {
 
     /// Accepts connections until it is told to close; those accepted by then are still served.
     pub(crate) async fn run(self: Arc<Self>, incoming: Incoming) {
-        let mut incoming = pin!(incoming);
-        loop {
-            let accepted = tokio::select! {
-                accepted = incoming.next() => accepted,
-                () = self.closing.cancelled() => return,
-            };
-            match accepted {
-                Some(Ok(connection)) => {
-                    self.tasks.spawn(Arc::clone(&self).serve(connection));
-                }
-                Some(Err(error)) => tracing::warn!(%error, "can't accept a connection"),
-                None => return,
-            }
-        }
+        let serve = |connection| Arc::clone(&self).serve(connection);
+        connections::accept(incoming, &self.tasks, &self.closing, serve).await;
     }
 
     async fn serve(self: Arc<Self>, accepted: TlsConn) {
@@ -93,7 +63,8 @@ impl Listener {
             let answered = Arc::clone(&service).serve(Arc::clone(&of_connection), request);
             async move { Ok::<_, std::convert::Infallible>(http1::bounded(version, answered.await)) }
         });
-        let server = self.server();
+        let mut server = connections::builder(limits::FRONT_HEADER_LIST_BYTES_MAX, self.streams);
+        server.http2().max_send_buf_size(SEND_BUFFER_BYTES);
         let served = server.serve_connection(TokioIo::new(accepted), answer);
         let mut served = pin!(served);
         let told = tokio::select! {
@@ -121,34 +92,6 @@ impl Listener {
         if let Err(error) = ended {
             tracing::debug!(%remote, %error, "a connection broke");
         }
-    }
-
-    /// HTTP/2 for gRPC, HTTP/1.1 for clients of AWS.
-    fn server(&self) -> Builder<TokioExecutor> {
-        let mut builder = Builder::new(TokioExecutor::new());
-        // With a timer, a request whose headers don't arrive ends after 30 seconds. MongoDB's client of AWS KMS knows
-        // headers only as AWS writes them.
-        // With `writev`, hyper keeps the parts of an answer apart until they are written, and so notices that there are
-        // too many.
-        builder
-            .http1()
-            .timer(TokioTimer::new())
-            .title_case_headers(true)
-            .writev(true)
-            .max_buf_size(http1::BUFFER_BYTES);
-        builder
-            .http2()
-            .timer(TokioTimer::new())
-            .keep_alive_interval(KEEP_ALIVE_EVERY)
-            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-            .max_header_list_size(limits::FRONT_HEADER_LIST_BYTES_MAX)
-            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
-            .max_local_error_reset_streams(LOCAL_RESETS_MAX)
-            .max_concurrent_streams(self.streams)
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .max_send_buf_size(SEND_BUFFER_BYTES);
-        builder
     }
 
     /// Waits until `connection` has had no request in progress for the idle time.

@@ -13,32 +13,22 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt as _;
 use http::{Request, Response};
 use hyper::body::Incoming as RequestBody;
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto::Builder,
-};
+use hyper_util::rt::TokioIo;
 use strongroom_base::limits;
-use strongroom_edge::http1;
+use strongroom_edge::{connections, http1};
 use strongroom_net::{Incoming, TlsConn};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::body::Body;
 use tower::{Service, ServiceExt as _};
 
-use super::serve::{KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX, PENDING_RESETS_MAX};
-
 /// A connection that did not agree on HTTP/2 ends after this time without a request.
 const FIRST_REQUEST: Duration = Duration::from_secs(30);
-/// Bytes that a caller may send in one stream before they are read.
-const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
-/// The same over all streams of a connection.
-const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
 
 /// Has the connections served by `service` until `ended`.
 pub(super) async fn accept<S>(
-    mut incoming: Incoming,
+    incoming: Incoming,
     service: S,
     tasks: TaskTracker,
     ended: CancellationToken,
@@ -49,12 +39,9 @@ where
         + Send
         + 'static,
 {
-    while let Some(Some(accepted)) = ended.run_until_cancelled(incoming.next()).await {
-        match accepted {
-            Ok(connection) => drop(tasks.spawn(serve(connection, service.clone(), ended.clone()))),
-            Err(error) => tracing::debug!(%error, "a connection was not accepted"),
-        }
-    }
+    let closing = ended.clone();
+    let serve = move |connection| serve(connection, service.clone(), closing.clone());
+    connections::accept(incoming, &tasks, &ended, serve).await;
     Ok(())
 }
 
@@ -79,7 +66,8 @@ where
         let answered = service.clone().oneshot(request);
         async move { answered.await.map(|answer| http1::bounded(version, answer)) }
     });
-    let builder = if is_http2 { builder().http2_only() } else { builder() };
+    let builder = connections::builder(limits::HEADER_LIST_BYTES_MAX, limits::CLIENT_STREAMS_MAX);
+    let builder = if is_http2 { builder.http2_only() } else { builder };
     let mut served = pin!(builder.serve_connection(TokioIo::new(connection), answer));
     let done = tokio::select! {
         done = served.as_mut() => done,
@@ -101,28 +89,4 @@ async fn silence(is_asked: &AtomicBool) {
     if is_asked.load(Ordering::Relaxed) {
         std::future::pending::<()>().await;
     }
-}
-
-fn builder() -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
-    // With a timer, a request whose headers don't arrive ends after 30 seconds. With `writev`, hyper keeps the parts of an
-    // answer apart until they are written, and so notices that there are too many.
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .title_case_headers(true)
-        .writev(true)
-        .max_buf_size(http1::BUFFER_BYTES);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE_EVERY)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .max_header_list_size(limits::HEADER_LIST_BYTES_MAX)
-        .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
-        .max_local_error_reset_streams(LOCAL_RESETS_MAX)
-        .max_concurrent_streams(limits::CLIENT_STREAMS_MAX)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    builder
 }

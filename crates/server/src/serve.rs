@@ -13,7 +13,10 @@ use serde::Serialize;
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
 use strongroom_console::Console;
-use strongroom_edge::aws::AwsEdge;
+use strongroom_edge::{
+    aws::AwsEdge,
+    connections::{KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX, PENDING_RESETS_MAX},
+};
 use strongroom_net::{AcceptorLimits, Incoming, Listener, listen};
 use strongroom_node::{
     config::Config,
@@ -35,16 +38,6 @@ use tower::ServiceBuilder;
 use super::{Running, connections};
 use crate::{monitor, peer_service::PeerService};
 
-/// A connection that is silent for this long gets a keep-alive ping.
-pub(super) const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(30);
-/// A connection that does not answer the ping within this time is closed.
-pub(super) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
-/// Maximum number of streams that a peer may reset before they are accepted (CVE-2023-44487).
-pub(super) const PENDING_RESETS_MAX: usize = 64;
-/// Maximum number of streams that this end resets because of errors of the other, over the life of
-/// a connection (CVE-2025-8671). It is high enough that a connection of several weeks never reaches
-/// it, because late data for a cancelled request counts, too.
-pub(super) const LOCAL_RESETS_MAX: usize = 1024;
 /// Services whose health says whether callers should use this node; the first is the node as a
 /// whole.
 const HEALTH_SERVICES: [&str; 2] = ["", "strongroom.v1.Keys"];
