@@ -12,6 +12,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use strongroom_files::pem::{self, PemError};
+use strongroom_identity::{PeerIdentity, ServerVerifier};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower::Service;
@@ -23,7 +24,7 @@ use crate::{
 
 mod verify;
 
-use verify::{ServerCheck, identity_cluster};
+use verify::ServerCheck;
 
 /// HTTP/2 over TLS (RFC 9113, section 3.2).
 const ALPN_HTTP2: &[u8] = b"h2";
@@ -143,19 +144,19 @@ impl fmt::Debug for Connector {
 
 /// The requirements for dialling nodes or fronts, and those for dialling nodes only.
 fn client_configs(config: &Config) -> Result<[ClientConfig; 2], ConfigError> {
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let roots = roots(&config.ca_pem)?;
     let own = config.identity.as_ref().map(own_certificate).transpose()?;
-    let cluster = own.as_ref().and_then(|(chain, _)| identity_cluster(chain.first()?));
-    let check = ServerCheck::new(roots, provider, cluster);
-    let nodes_only = client_config(Arc::new(check.nodes_only()), config)?;
-    Ok([client_config(Arc::new(check), config)?, nodes_only])
+    let own = own.and_then(|(chain, _)| PeerIdentity::from_certificate(chain.first()?).ok());
+    let check = ServerCheck::new(roots, own.map(|identity| identity.cluster));
+    let nodes_only = client_config(check.nodes_only(), config)?;
+    Ok([client_config(check, config)?, nodes_only])
 }
 
-fn client_config(check: Arc<ServerCheck>, config: &Config) -> Result<ClientConfig, ConfigError> {
+fn client_config(check: ServerCheck, config: &Config) -> Result<ClientConfig, ConfigError> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let own = config.identity.as_ref().map(own_certificate).transpose()?;
-    let builder =
-        builder(Arc::clone(check.provider()))?.dangerous().with_custom_certificate_verifier(check);
+    let verifier = Arc::new(ServerVerifier::new(check, Arc::clone(&provider)));
+    let builder = builder(provider)?.dangerous().with_custom_certificate_verifier(verifier);
     let mut tls = match own {
         Some((chain, key)) => builder.with_client_auth_cert(chain, key).map_err(unfit)?,
         None => builder.with_no_client_auth(),

@@ -14,6 +14,7 @@ use strongroom_base::limits::{
     CLIENT_CONNECTIONS_MAX, HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX, MEMBERS_MAX,
     SILENT_CONNECTIONS_MAX,
 };
+use strongroom_identity::PeerIdentity;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -28,7 +29,6 @@ use crate::{
     connection::{ConnectInfo, Gate, TlsConn},
     credentials::{Credentials, validity},
     handshake::{self, HandshakeError},
-    identity::PeerIdentity,
     listen::canonical,
     stats::{AcceptorStats, OpenGuard},
     store::CertStore,

@@ -8,12 +8,12 @@ use rcgen::{
 };
 use rustls_pki_types::CertificateDer;
 use strongroom_base::{ClusterId, UnixMillis};
+use strongroom_identity::{PeerIdentity, Role};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer as _};
 
 use crate::{
     clock::{date, now},
     credentials::times_of,
-    identity::{PeerIdentity, Role},
     issue::{IssueError, Names, Validity},
     signing_request::SigningRequest,
 };

@@ -10,6 +10,7 @@ use std::{
 };
 
 use strongroom_base::UnixMillis;
+use strongroom_identity::PeerIdentity;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -18,10 +19,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
-use crate::{
-    ending::Ending, gather::Gathered, handshake::ALPN_HTTP2, identity::PeerIdentity,
-    stats::OpenGuard,
-};
+use crate::{ending::Ending, gather::Gathered, handshake::ALPN_HTTP2, stats::OpenGuard};
 
 /// The other end of a connection; tonic puts it into each request's extensions.
 #[derive(Clone, Debug)]

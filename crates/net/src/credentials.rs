@@ -22,17 +22,12 @@ use strongroom_files::{
     pem::{self, PemError},
     read,
 };
+use strongroom_identity::{IdentityError, PeerIdentity, require_server_chain};
 use tokio_util::sync::CancellationToken;
 use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 use zeroize::Zeroizing;
 
-use crate::{
-    acceptor::Listener,
-    handshake,
-    identity::{IdentityError, PeerIdentity},
-    roots::Roots,
-    verify,
-};
+use crate::{acceptor::Listener, handshake, roots::Roots, verify};
 
 /// Largest file that is read: hundreds of CA certificates fit.
 pub(crate) const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -414,7 +409,7 @@ fn require_chain(
     let at = UnixTime::since_unix_epoch(Duration::from_secs(now));
     let (leaf, intermediates) = chain.split_first().expect("a chain that was read has a leaf");
     if identity.role.serves() {
-        verify::require_server(leaf, intermediates, roots, at)?;
+        require_server_chain(leaf, intermediates, roots, at, handshake::provider())?;
     }
     verify::require_client(leaf, intermediates, roots, at)
 }

@@ -15,13 +15,13 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 use strongroom_base::{ClusterId, NodeId};
+use strongroom_identity::IdentityError;
 
 use crate::{
     acceptor::Listener,
     credentials::Credentials,
-    identity::IdentityError,
     roots::Roots,
-    verify::{ClusterClientVerifier, NodeVerifier},
+    verify::{ClusterClientVerifier, NodeRule},
 };
 
 /// HTTP/2 over TLS (RFC 9113, section 3.2), the only protocol between members.
@@ -171,7 +171,7 @@ pub(crate) fn client_config(
     own: &Credentials,
     node: Option<NodeId>,
 ) -> Result<ClientConfig, rustls::Error> {
-    let verifier = NodeVerifier::new(Arc::clone(own.roots()), own.identity().cluster, node);
+    let verifier = NodeRule::verifier(Arc::clone(own.roots()), own.identity().cluster, node);
     let mut config = ClientConfig::builder_with_provider(Arc::clone(provider()))
         .with_protocol_versions(&[&TLS13])?
         .dangerous()

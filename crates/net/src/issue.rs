@@ -23,13 +23,13 @@ use strongroom_files::{
     pem::{self, PemError},
     read, write_together,
 };
+use strongroom_identity::{IdentityError, PeerIdentity, Role};
 use zeroize::Zeroizing;
 
 use crate::{
     authority::{Authority, AuthorityError, CA_URI, params, purposes, stem, uri},
     clock::date,
     credentials::FILE_BYTES_MAX,
-    identity::{IdentityError, PeerIdentity, Role},
 };
 
 const CA_CERT: &str = "ca.pem";

@@ -19,13 +19,13 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use strongroom_base::UnixMillis;
+use strongroom_identity::PeerIdentity;
 use tokio::time::MissedTickBehavior;
 
 use crate::{
     clock::now,
     credentials::{Credentials, LoadError, TlsPaths},
     handshake,
-    identity::PeerIdentity,
 };
 
 /// How often the files are checked.

@@ -26,7 +26,7 @@ use crate::{
     acceptor::shake_hands,
     handshake::{ALPN_HTTP2, provider},
     stats::{AcceptorStats, OpenGuard},
-    verify::NodeVerifier,
+    verify::NodeRule,
 };
 
 pub(crate) const DAY: Duration = Duration::from_secs(86_400);
@@ -160,7 +160,7 @@ impl Client {
     pub(crate) fn config(&self, server: &CertStore) -> ClientConfig {
         let credentials = server.current();
         let identity = credentials.identity();
-        let verifier = NodeVerifier::new(
+        let verifier = NodeRule::verifier(
             Arc::clone(credentials.roots()),
             identity.cluster,
             identity.require_any_node().unwrap(),

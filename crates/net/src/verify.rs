@@ -4,45 +4,19 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
-    client::{
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_cert_signed_by_trust_anchor,
-    },
-    crypto::{verify_tls12_signature, verify_tls13_signature},
+    client::danger::HandshakeSignatureValid,
     server::{
-        ParsedCertificate, WebPkiClientVerifier,
+        WebPkiClientVerifier,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, UnixTime};
 use strongroom_base::{ClusterId, NodeId};
+use strongroom_identity::{IdentityError, PeerIdentity, ServerRule, ServerVerifier};
 
-use crate::{
-    acceptor::Listener,
-    handshake::provider,
-    identity::{IdentityError, PeerIdentity},
-    roots::Roots,
-};
-
-impl From<IdentityError> for Error {
-    fn from(error: IdentityError) -> Self {
-        Self::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(error))))
-    }
-}
-
-/// Requires a chain from `leaf` to `roots`, valid `at` that time, for servers.
-pub(crate) fn require_server(
-    leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
-    roots: &RootCertStore,
-    at: UnixTime,
-) -> Result<(), Error> {
-    let parsed = ParsedCertificate::try_from(leaf)?;
-    let algorithms = provider().signature_verification_algorithms.all;
-    verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, at, algorithms)
-}
+use crate::{acceptor::Listener, handshake::provider, roots::Roots};
 
 /// Requires a chain from `leaf` to `roots`, valid `at` that time, for clients.
 pub(crate) fn require_client(
@@ -69,63 +43,35 @@ fn webpki_client(
 
 /// Accepts exactly one server, node `node` of `cluster`; or any of its nodes if none is named.
 #[derive(Debug)]
-pub(crate) struct NodeVerifier {
+pub(crate) struct NodeRule {
     roots: Arc<Roots>,
     cluster: ClusterId,
     node: Option<NodeId>,
 }
 
-impl NodeVerifier {
-    pub(crate) fn new(
+impl NodeRule {
+    pub(crate) fn verifier(
         roots: Arc<Roots>,
         cluster: ClusterId,
         node: impl Into<Option<NodeId>>,
-    ) -> Self {
-        Self { roots, cluster, node: node.into() }
+    ) -> ServerVerifier<Self> {
+        ServerVerifier::new(Self { roots, cluster, node: node.into() }, Arc::clone(provider()))
     }
 }
 
-impl ServerCertVerifier for NodeVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        _server_name: &ServerName<'_>,
-        _ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        require_server(end_entity, intermediates, &self.roots.at(now), now)?;
-        let identity = PeerIdentity::from_certificate(end_entity)?;
+impl ServerRule for NodeRule {
+    fn roots(&self, now: UnixTime) -> Arc<RootCertStore> {
+        self.roots.at(now)
+    }
+
+    fn accept(&self, identity: Result<PeerIdentity, IdentityError>) -> Result<(), Error> {
+        let identity = identity?;
         identity.require_cluster(self.cluster)?;
         match self.node {
             Some(node) => identity.require_node(node)?,
             None => drop(identity.require_any_node()?),
         }
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &provider().signature_verification_algorithms;
-        verify_tls12_signature(message, cert, dss, algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        dss: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        let algorithms = &provider().signature_verification_algorithms;
-        verify_tls13_signature(message, cert, dss, algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        provider().signature_verification_algorithms.supported_schemes()
+        Ok(())
     }
 }
 

@@ -92,7 +92,8 @@ const TABLE: &[Row] = &[
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("state", &["base", "format", "audit"], Never(STATE_NEVER)),
     row("wire", &["base", "format"], Never(&[])),
-    row("net", &["base", "files"], Never(&[])),
+    row("identity", &["base"], Never(PURE_NEVER)),
+    row("net", &["base", "files", "identity"], Never(&[])),
     row("edge", &["aws", "base", "files", "net"], Never(&[])),
     row("storage", &["base", "format", "state"], Never(&["tonic"])),
     row("raft", &["base", "format", "state", "wire", "net", "storage"], Never(&[])),
@@ -183,7 +184,7 @@ const TABLE: &[Row] = &[
         Never(&[]),
     ),
     row("s3", &["aws", "base", "client", "crypto", "edge", "files", "net", "policy"], Never(&[])),
-    row("client", &["base", "operations", "files", "wire", "crypto"], Never(&[])),
+    row("client", &["base", "operations", "files", "identity", "wire", "crypto"], Never(&[])),
     row(
         "commands",
         &["archive", "aws", "backup", "client", "edge", "files", "net", "policy"],

@@ -1,0 +1,10 @@
+//! Identities in certificates, and the check of a server's certificate. Clients, fronts and nodes
+//! share them.
+//!
+//! Does no I/O, and reads no clock: the TLS library passes the time.
+
+mod peer;
+mod server;
+
+pub use peer::{IdentityError, PeerIdentity, Role};
+pub use server::{ServerRule, ServerVerifier, refusal, require_server_chain};

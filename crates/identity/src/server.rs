@@ -1,0 +1,112 @@
+//! Checks a server's certificate: the CA's signature, validity and purpose as in WebPKI, then its
+//! identity. Host names are not checked.
+
+use std::{fmt::Debug, sync::Arc};
+
+use rustls::{
+    CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_cert_signed_by_trust_anchor,
+    },
+    crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature},
+    server::ParsedCertificate,
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+
+use crate::{IdentityError, PeerIdentity};
+
+/// Which servers a caller accepts.
+pub trait ServerRule: Debug + Send + Sync {
+    /// The CAs that are trusted at that time.
+    fn roots(&self, now: UnixTime) -> Arc<RootCertStore>;
+
+    /// Decides about the identity in a certificate whose chain is verified.
+    ///
+    /// # Errors
+    ///
+    /// Why this is not a server that the caller wants.
+    fn accept(&self, identity: Result<PeerIdentity, IdentityError>) -> Result<(), Error>;
+}
+
+/// Accepts the servers that a [`ServerRule`] accepts.
+#[derive(Debug)]
+pub struct ServerVerifier<R> {
+    rule: R,
+    provider: Arc<CryptoProvider>,
+}
+
+impl<R> ServerVerifier<R> {
+    /// Verifies signatures with the algorithms of `provider`.
+    pub fn new(rule: R, provider: Arc<CryptoProvider>) -> Self {
+        Self { rule, provider }
+    }
+}
+
+impl<R: ServerRule> ServerCertVerifier for ServerVerifier<R> {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let roots = self.rule.roots(now);
+        require_server_chain(end_entity, intermediates, &roots, now, &self.provider)?;
+        self.rule.accept(PeerIdentity::from_certificate(end_entity))?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls12_signature(message, cert, dss, algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        verify_tls13_signature(message, cert, dss, algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+/// Requires a chain from `leaf` to `roots`, valid `at` that time, for servers.
+///
+/// # Errors
+///
+/// What is wrong with the chain.
+pub fn require_server_chain(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    at: UnixTime,
+    provider: &CryptoProvider,
+) -> Result<(), Error> {
+    let parsed = ParsedCertificate::try_from(leaf)?;
+    let algorithms = provider.signature_verification_algorithms.all;
+    verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, at, algorithms)
+}
+
+/// The error with which a handshake refuses a certificate for a reason of ours.
+pub fn refusal(reason: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(reason))))
+}
+
+impl From<IdentityError> for Error {
+    fn from(error: IdentityError) -> Self {
+        refusal(error)
+    }
+}
