@@ -20,7 +20,7 @@ pub struct Origin {
 /// What one build makes: `cargo xtask bench` builds client, echo and servers in
 /// one go.
 const BUILD: &str = if cfg!(debug_assertions) {
-    "profile dev: dependencies optimised, our crates at opt-level 1 to 3 with overflow checks \
+    "profile optimized: dependencies optimised, our crates at opt-level 2 or 3 with overflow checks \
      and debug assertions"
 } else {
     "profile release"

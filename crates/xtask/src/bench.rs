@@ -12,6 +12,6 @@ const BENCH: &str = "strongroom-bench";
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let (release, args): (Vec<_>, Vec<_>) =
         args.iter().cloned().partition(|arg| arg == "--release");
-    let build = if release.is_empty() { Build::Dev } else { Build::Release };
+    let build = if release.is_empty() { Build::Optimized } else { Build::Release };
     program::become_with(BENCH, &["strongroom-echo"], &args, build)
 }

@@ -9,7 +9,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
 use crate::{rocksdb, root};
@@ -36,13 +36,33 @@ const PLANTED_COMPILER: &str = "jepsen/planted-rustc";
 /// The cargo that started this program, in the checkout.
 pub(crate) fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> Command {
     let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    command.args(args).current_dir(root());
-    rocksdb::forget_inherited(&mut command);
+    in_checkout(&mut command).args(args);
     command
 }
 
-/// Builds all tests, and the programs that they start; returns the programs by name. `cargo build` before it
-/// would compile most crates twice: it gives some build dependencies other settings.
+/// Prepares a command that is cargo, or starts it.
+pub(crate) fn in_checkout(command: &mut Command) -> &mut Command {
+    rocksdb::forget_inherited(command);
+    // Cargo set these for this program. Build scripts that read them would run again whenever a
+    // plain cargo command follows a task.
+    let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
+    {
+        command.env_remove(name);
+    }
+    command.current_dir(root())
+}
+
+/// The folder with the intermediate files of all checkouts.
+pub(crate) fn build_directory() -> anyhow::Result<PathBuf> {
+    let output = cargo(["metadata", "--no-deps", "--format-version=1"]).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    let metadata: Value = serde_json::from_slice(&output.stdout)?;
+    let folder = metadata["build_directory"].as_str().or(metadata["target_directory"].as_str());
+    Ok(folder.context("cargo names no build directory")?.into())
+}
+
+/// Builds all tests, and the programs that they start; returns the programs by name.
 ///
 /// # Errors
 ///

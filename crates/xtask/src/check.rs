@@ -1,12 +1,18 @@
 //! `check`: all checks of the source that don't run it; and `fix`.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
 
 use crate::{
     cargo::cargo,
-    graph, prerequisites, record,
+    graph, prerequisites, record, root,
     steps::{self, Steps},
+    tools,
 };
+
+/// The folder for the documentation.
+pub(crate) const TARGET: &str = "target/check";
 
 /// Writes nothing but build products.
 pub(crate) fn run() -> anyhow::Result<bool> {
@@ -14,17 +20,46 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     let mut steps = Steps::new();
     steps.step("formatting", || run_cargo(&["fmt", "--all", "--check"]));
     steps.step("crate graph", graph::check);
-    steps.step("lints", || {
-        run_cargo(&["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"])
+    steps.step("lints", || steps::run(with_clippy(&["check", "--workspace", "--all-targets"])));
+    if steps.step("documentation", document) {
+        steps.step("public items of the client", record::check);
+    }
+    let has_deny = steps.step("licences, bans, sources", || {
+        tools::DENY.ensure()?;
+        steps::run(deny(&["check", "bans", "licenses", "sources"])?)
     });
-    steps.step("documentation", || {
-        let mut doc = cargo(["doc", "--workspace", "--no-deps"]);
-        doc.env("RUSTDOCFLAGS", "-D warnings");
-        steps::run(doc)
-    });
-    steps.step("public items of the client", record::check);
-    steps.step("licences, bans, sources", deny);
+    if has_deny {
+        match fetch_advisories() {
+            Ok(()) => {
+                steps.step("advisories", || steps::run(deny(&["check", "advisories"])?));
+            }
+            Err(error) => steps.skipped("advisories", &format!("{error:#}")),
+        }
+    }
     Ok(steps.finish())
+}
+
+/// Writes the documentation of all crates, and the JSON that [`record`] reads. `--examples` selects
+/// the features that the lints had; the crates that it imports are therefore compiled already.
+pub(crate) fn document() -> anyhow::Result<()> {
+    let mut doc = with_clippy(&[
+        "doc",
+        "--workspace",
+        "--keep-going",
+        "--no-deps",
+        "--lib",
+        "--bins",
+        "--examples",
+    ]);
+    doc.env("RUSTDOC", root().join("crates/xtask/rustdoc-json")).env("RUSTDOCFLAGS", "-D warnings");
+    steps::run(doc)
+}
+
+fn with_clippy(args: &[&str]) -> Command {
+    let mut command = cargo(args);
+    command.args(["--target-dir", TARGET]);
+    command.env("RUSTC_WORKSPACE_WRAPPER", root().join("crates/xtask/clippy-rustc"));
+    command
 }
 
 /// Formats the workspace and applies the linter's own fixes.
@@ -49,17 +84,18 @@ fn run_cargo(args: &[&str]) -> anyhow::Result<()> {
     steps::run(cargo(args))
 }
 
-/// Needs the program cargo-deny, which a new machine lacks: in that case it says so.
-fn deny() -> anyhow::Result<()> {
-    let installed = Command::new("cargo-deny")
-        .arg("--version")
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status()
-        .is_ok_and(|status| status.success());
-    if installed {
-        return run_cargo(&["deny", "--offline", "check", "bans", "licenses", "sources"]);
-    }
-    println!("    skipped: cargo-deny is not installed (`cargo install cargo-deny --locked`)");
+fn deny(args: &[&str]) -> anyhow::Result<Command> {
+    let mut command = tools::DENY.command()?;
+    command.args(args);
+    Ok(command)
+}
+
+/// Fetches the database of RustSec, which needs the internet.
+fn fetch_advisories() -> anyhow::Result<()> {
+    let fetched = deny(&["fetch", "db"])?.output().context("can't start cargo-deny")?;
+    ensure!(
+        fetched.status.success(),
+        "the database can't be fetched (`cargo deny fetch db` says why)"
+    );
     Ok(())
 }

@@ -29,14 +29,17 @@ mod rocksdb;
 mod simulate;
 mod steps;
 mod test;
+mod tools;
 mod upgrade;
 
 use std::{
     env,
     ffi::OsString,
     path::{Path, PathBuf},
-    process::ExitCode,
+    process::{Command, ExitCode},
 };
+
+use anyhow::{Context as _, ensure};
 
 const USAGE: &str = "\
 Project tasks.
@@ -45,10 +48,12 @@ Usage: cargo xtask <task>
 
 Tasks:
   check          checks formatting, lints, documentation, crate graph, public items of the
-                 client and licences; changes no files
+                 client, licences and advisories; changes no files
   fix            formats the code, and applies the fixes that the linter suggests
-  test [args]    builds everything, then runs all tests and a short fault test; passes
-                 arguments on to `cargo test`
+  test           builds everything, then runs the quick tests and a short fault test
+  test NAME      runs a long test (--list names them), or the tests with NAME in their names;
+                 other arguments go to `cargo nextest run`
+  test --all     runs the quick tests and all long ones; --ci: one long test, chosen by the commit
   demo [--once]  builds the workspace and shows a cluster at work
   dist           writes a tarball and a Debian package of the release profile, with
                  checksums, to target/dist; --profile dev builds faster
@@ -123,6 +128,15 @@ fn root() -> PathBuf {
         .nth(2)
         .expect("this crate lies two folders below the top")
         .to_owned()
+}
+
+/// Runs git in the checkout; returns what it prints.
+fn git(args: &[&str]) -> anyhow::Result<String> {
+    let output = Command::new("git").args(args).current_dir(root()).output();
+    let output = output.context("can't start git")?;
+    let complaint = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "git {} failed: {}", args.join(" "), complaint.trim());
+    Ok(String::from_utf8(output.stdout)?.trim().to_owned())
 }
 
 /// Compiled anew when another checkout is built in the same build directory (`.cargo/config.toml`).

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 
-use crate::{rocksdb, steps};
+use crate::{rocksdb, steps, tools};
 
 const PACKAGES: [&str; 3] = ["libclang-dev", "g++", "make"];
 /// Folders in which distributions install libclang; `*` matches any name.
@@ -57,38 +57,49 @@ fn ensure_packages() -> anyhow::Result<()> {
     bail!("still missing after the installation: {}", still.join(", "))
 }
 
-/// Installs what tests need in addition to the build. Tests for which something is still missing
-/// say so themselves: some are skipped, some fail.
+/// What only some long tests need.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Program {
+    Chromium,
+    NodeJs,
+    Python,
+    Rclone,
+    Sops,
+}
+
+/// Installs what the quick tests need in addition to the build, and `more`. A test for which
+/// something is still missing reports a skip, or fails.
 ///
 /// # Errors
 ///
 /// As for [`ensure`].
-pub(crate) fn ensure_for_tests() -> anyhow::Result<()> {
+pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> anyhow::Result<()> {
     ensure()?;
-    let mut missing = Vec::new();
-    if !runs("openssl".as_ref(), &["version"]) {
-        missing.push("openssl");
-    }
-    if !works("rclone".as_ref()) {
-        missing.push("rclone");
-    }
-    if !runs("python3".as_ref(), &["-c", "import ensurepip, venv"]) {
-        missing.push("python3-venv");
-    }
-    if !["chromium", "chromium-browser", "google-chrome"].iter().any(|it| works(it.as_ref())) {
-        missing.push("chromium");
-    }
-    if !["cryptsetup", "/usr/sbin/cryptsetup"].iter().any(|it| works(it.as_ref())) {
-        missing.push("cryptsetup-bin");
-    }
-    if FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty()) {
-        missing.push("libfaketime");
-    }
+    let more: Vec<_> = more.copied().collect();
+    let lacks = |names: &[&str], args: &[&str]| !names.iter().any(|it| runs(it.as_ref(), args));
+    let version = ["--version"];
+    let browsers = ["chromium", "chromium-browser", "google-chrome"];
+    let python = ["-c", "import ensurepip, venv"];
+    let packages = [
+        ("openssl", lacks(&["openssl"], &["version"])),
+        ("cryptsetup-bin", lacks(&["cryptsetup", "/usr/sbin/cryptsetup"], &version)),
+        ("iproute2", lacks(&["ip", "/usr/sbin/ip"], &["-V"])),
+        ("nftables", lacks(&["nft", "/usr/sbin/nft"], &version)),
+        ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
+        ("chromium", more.contains(&Program::Chromium) && lacks(&browsers, &version)),
+        ("python3-venv", more.contains(&Program::Python) && lacks(&["python3"], &python)),
+        ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
+    ];
+    let missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();
+    let mut results = Vec::new();
     if !missing.is_empty() {
         println!("==> some tests need more programs: {}", missing.join(", "));
-        if let Err(error) = install(&missing) {
-            println!("    continuing without them: {error:#}");
-        }
+        results.push(install(&missing));
+    }
+    let tools = [(Program::NodeJs, tools::NODE_JS), (Program::Sops, tools::SOPS)];
+    results.extend(tools.iter().filter(|it| more.contains(&it.0)).map(|it| it.1.ensure()));
+    for error in results.into_iter().filter_map(Result::err) {
+        println!("    continuing without it: {error:#}");
     }
     Ok(())
 }

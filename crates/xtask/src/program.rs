@@ -30,6 +30,8 @@ pub(crate) enum Build {
     Dev,
     /// The same, and also a server with planted bugs.
     WithPlanted,
+    /// In the profile `optimized`.
+    Optimized,
     /// In the profile `release`.
     Release,
 }
@@ -45,7 +47,11 @@ pub(crate) fn become_with(
     let mut steps = Steps::new();
     let (mut program, mut servers) = (None, Vec::new());
     let mut built = steps.step("build programs", || {
-        let profile = if build == Build::Release { "release" } else { "dev" };
+        let profile = match build {
+            Build::Dev | Build::WithPlanted => "dev",
+            Build::Optimized => "optimized",
+            Build::Release => "release",
+        };
         let programs = build_in_profile(&[&[name, SERVER], starts].concat(), profile)?;
         program = Some(find(&programs, name)?);
         servers.push(("STRONGROOM_BIN", find(&programs, SERVER)?));

@@ -4,10 +4,7 @@
 //! The other records are checked by tests, beside the code that they are about (crate `interface`).
 //! The public items are those in the output of `rustdoc`, read by the crate `public-api`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    path::PathBuf,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
@@ -15,13 +12,11 @@ use strongroom_interface::{Comparison, Item, RECORD, compare, merged, path};
 
 use crate::{
     cargo::cargo,
-    prerequisites, root,
+    check, prerequisites, root,
     steps::{self, Steps},
 };
 
-/// Calls `rustdoc` with its JSON allowed.
-const RUSTDOC: &str = "crates/xtask/rustdoc-json";
-/// Crates whose items are used by Rust programs, with their names there.
+/// Crates whose items are used by Rust programs, with their names there. `rustdoc-json` names them, too.
 const CRATES: [&str; 1] = ["strongroom-client"];
 /// Names of tests that check records end with one of these words. The tests for the protocol are in
 /// a file `interface.rs`, all others beside the code.
@@ -37,6 +32,7 @@ pub(crate) fn run() -> anyhow::Result<bool> {
         steps::run(test)
     });
     steps.step("public items of the client", || {
+        check::document()?;
         for name in CRATES {
             let items = items(name)?;
             let path = path(name);
@@ -74,10 +70,11 @@ fn hold(name: &str, record: &str, items: &[Item]) -> anyhow::Result<()> {
     )
 }
 
-/// The public items of one of our crates, according to the compiler.
+/// The public items of one of our crates, as [`check::document`] found them.
 fn items(name: &str) -> anyhow::Result<Vec<Item>> {
-    let json = rustdoc(name)?;
-    let provided = provided(&serde_json::from_slice(&std::fs::read(&json)?)?);
+    let json = root().join(check::TARGET).join("doc").join(name.replace('-', "_") + ".json");
+    let provided =
+        provided(&serde_json::from_slice(&std::fs::read(&json).context("the JSON of rustdoc")?)?);
     let api = public_api::Builder::from_rustdoc_json(json).omit_blanket_impls(true).build();
     let api = api.context(
         "can't read rustdoc's JSON: `public-api` in Cargo.toml must match the compiler in \
@@ -99,21 +96,6 @@ fn provided(rustdoc: &Value) -> Vec<String> {
         }
     }
     found
-}
-
-/// Makes `rustdoc` write JSON; returns the file.
-fn rustdoc(name: &str) -> anyhow::Result<PathBuf> {
-    // Rustdoc runs each time: cargo looks for HTML output, which doesn't exist here.
-    let folder = root().join("target/interface");
-    let place = format!("--target-dir={}", folder.display());
-    let package = ["rustdoc", "--quiet", "--lib", &place, "--package", name];
-    let form = ["--", "-Zunstable-options", "--output-format=json", "--cap-lints=allow"];
-    let mut command = cargo(package.into_iter().chain(form));
-    command.env("RUSTDOC", root().join(RUSTDOC)).env_remove("RUSTDOCFLAGS");
-    steps::run(command)?;
-    let file = folder.join("doc").join(name.replace('-', "_")).with_extension("json");
-    anyhow::ensure!(file.is_file(), "no {}", file.display());
-    Ok(file)
 }
 
 /// Properties that follow from private fields and are hardly ever needed may change with them.

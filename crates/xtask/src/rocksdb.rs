@@ -21,7 +21,10 @@ use std::{
 use anyhow::{Context as _, ensure};
 use serde_json::Value;
 
-use crate::{cargo::cargo, prerequisites, root};
+use crate::{
+    cargo::{build_directory, cargo},
+    prerequisites, root,
+};
 
 const LIBRARY: &str = "librocksdb.a";
 /// Tells cargo the location of the library.
@@ -159,9 +162,6 @@ impl Recipe {
         };
         let (source, version) = package("librocksdb-sys")?;
         let (lz4, _) = package("lz4-sys")?;
-        let build_directory = text(&metadata["build_directory"])
-            .or_else(|| text(&metadata["target_directory"]))
-            .context("cargo names no build directory")?;
 
         let mut flags: Vec<String> = FLAGS.map(str::to_owned).into();
         if cfg!(target_arch = "x86_64") {
@@ -180,7 +180,7 @@ impl Recipe {
         let files = files.map(|file| source.join("rocksdb").join(file));
         let files = files.chain([source.join("build_version.cc")]).collect();
         let compiler = prerequisites::cpp_compiler().context("there is no C++ compiler")?;
-        Ok(Self { build_directory: build_directory.into(), version, flags, compiler, files })
+        Ok(Self { build_directory: build_directory()?, version, flags, compiler, files })
     }
 
     /// A folder name that is different whenever the library would be.

@@ -11,6 +11,8 @@ use anyhow::Context as _;
 /// The steps of a task so far. All steps run; the task succeeds if every step did.
 pub(crate) struct Steps {
     done: Vec<Done>,
+    /// What was left out, with the reason.
+    skipped: Vec<String>,
     colour: bool,
 }
 
@@ -23,7 +25,7 @@ struct Done {
 impl Steps {
     pub(crate) fn new() -> Self {
         let colour = stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-        Self { done: Vec::new(), colour }
+        Self { done: Vec::new(), skipped: Vec::new(), colour }
     }
 
     /// Runs `step` under the heading `name`. An error is printed and fails the
@@ -41,6 +43,11 @@ impl Steps {
         ok
     }
 
+    /// Notes for the summary that something was not checked.
+    pub(crate) fn skipped(&mut self, what: &str, reason: &str) {
+        self.skipped.push(format!("{what}: {reason}"));
+    }
+
     /// Prints the steps with their results and times; returns whether all of them succeeded.
     pub(crate) fn finish(self) -> bool {
         println!("{}", self.paint("1", "==> summary"));
@@ -48,6 +55,9 @@ impl Steps {
             let outcome =
                 if done.ok { self.paint("32", "ok    ") } else { self.paint("31", "FAILED") };
             println!("    {outcome} {:>8}  {}", seconds(done.took), done.name);
+        }
+        for skipped in &self.skipped {
+            println!("    {} {skipped}", self.paint("33", "SKIPPED"));
         }
         self.done.iter().all(|done| done.ok)
     }
@@ -74,6 +84,7 @@ pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
 fn shown(command: &Command) -> String {
     let mut words: Vec<String> = command
         .get_envs()
+        .filter(|(name, _)| *name != "PATH")
         .filter_map(|(name, value)| {
             Some(format!("{}={:?}", name.to_string_lossy(), value?.to_string_lossy()))
         })
@@ -99,7 +110,7 @@ mod tests {
 
     #[test]
     fn one_failed_step_fails_the_task_and_later_steps_still_run() {
-        let mut steps = Steps { done: Vec::new(), colour: false };
+        let mut steps = Steps { done: Vec::new(), skipped: Vec::new(), colour: false };
         assert!(!steps.step("a", || anyhow::bail!("no")));
         assert!(steps.step("b", || Ok(())));
         assert_eq!(steps.done.len(), 2);

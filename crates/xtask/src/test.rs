@@ -1,48 +1,136 @@
-//! `test`: builds everything first, then runs all tests, then a short fault test.
+//! `test`: builds everything, then runs the quick tests, a long one, or all of them.
+//!
+//! The runner is cargo-nextest, which starts a process for each test. Scenarios mostly wait, so
+//! several clusters run at once.
 
-use std::{collections::BTreeMap, ffi::OsString, process::Command};
+pub(crate) mod long;
+mod skips;
 
+use std::{
+    collections::BTreeMap,
+    ffi::OsString,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use anyhow::{Context as _, bail};
+
+use self::{long::LongTest, skips::Skips};
 use crate::{
     cargo::{build_tests, cargo},
-    jepsen, prerequisites, program,
+    git, jepsen, prerequisites, program,
     steps::{self, Steps},
+    tools, upgrade,
 };
+
+/// More clusters at once would compete for the disk.
+const PROCESSES_MAX: usize = 8;
+
+/// What a call of the task runs.
+#[derive(Default)]
+pub(crate) struct Selection<'a> {
+    /// The quick tests, the examples in the documentation, and a short fault test.
+    pub(crate) quick: bool,
+    pub(crate) long: Vec<&'static LongTest>,
+    /// Arguments for nextest, such as a part of a test's name.
+    pub(crate) other: &'a [OsString],
+    /// The commit to upgrade from, if not the latest release.
+    pub(crate) earlier: Option<&'a str>,
+    /// The folder to which the test of the console writes its pictures.
+    pub(crate) pictures: Option<PathBuf>,
+}
+
+pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
+    let words: Vec<_> = args.iter().map(|arg| arg.to_str().unwrap_or_default()).collect();
+    let quick = Selection { quick: true, ..Selection::default() };
+    let selection = match words[..] {
+        [] => quick,
+        ["--all"] => Selection { long: long::ALL.iter().collect(), ..quick },
+        ["--ci"] => {
+            let number = git(&["rev-list", "--count", "HEAD"])?.parse()?;
+            Selection { long: vec![long::in_turn(number)], ..quick }
+        }
+        ["--list"] => {
+            long::ALL.iter().for_each(|it| println!("{:<18}{}", it.name, it.tests.join(" ")));
+            return Ok(true);
+        }
+        _ => {
+            let long: Vec<_> = words.iter().filter_map(|word| long::named(word)).collect();
+            match long.len() {
+                0 => Selection { other: args, ..Selection::default() },
+                named if named == args.len() => Selection { long, ..Selection::default() },
+                _ => bail!("name either long tests, or parts of tests' names; see --list"),
+            }
+        }
+    };
+    selection.run()
+}
 
 /// Takes the pictures of the documentation anew, while the console is tested.
 pub(crate) fn pictures() -> anyhow::Result<bool> {
-    prerequisites::ensure_for_tests()?;
-    let mut steps = Steps::new();
-    if steps.step("build", || build_tests().map(drop)) {
-        steps.step("take pictures", || {
-            let folder = crate::root().join("docs/images");
-            let mut test = cargo(["test", "--workspace", "console::"]);
-            test.env("STRONGROOM_PICTURES", folder);
-            steps::run(test)
-        });
-    }
-    Ok(steps.finish())
+    let long = long::named("console").into_iter().collect();
+    let pictures = Some(crate::root().join("docs/images"));
+    Selection { long, pictures, ..Selection::default() }.run()
 }
 
-/// Arguments after the task are passed to `cargo test`, such as a part of a test's name; then
-/// nothing else runs.
-pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
-    prerequisites::ensure_for_tests()?;
-    let mut steps = Steps::new();
-    let mut programs = BTreeMap::new();
-    let built = steps.step("build", || build_tests().map(|built| programs = built));
-    if built {
-        steps.step("run tests", || {
-            let mut test = cargo(["test", "--workspace"]);
-            test.args(args);
-            steps::run(test)
-        });
+impl Selection<'_> {
+    pub(crate) fn run(&self) -> anyhow::Result<bool> {
+        prerequisites::ensure_for_tests(self.long.iter().flat_map(|long| long.needs))?;
+        tools::NEXTEST.ensure()?;
+        let (mut steps, mut programs) = (Steps::new(), BTreeMap::new());
+        if !steps.step("build", || build_tests().map(|built| programs = built)) {
+            return Ok(steps.finish());
+        }
+        let server = program::find(&programs, program::SERVER)?;
+        let mut runner = self.runner(&server)?;
+        if self.long.iter().any(|long| long.name == long::UPGRADE) {
+            steps.step("build the program of an earlier release", || {
+                let earlier = upgrade::build(self.earlier.unwrap_or(upgrade::LATEST))?;
+                runner.env(upgrade::PROGRAM, earlier);
+                Ok(())
+            });
+        }
+        let skips = Skips::new()?;
+        skips.collect(&mut runner);
+        steps.step(&self.title(), || steps::run(runner));
+        if self.quick {
+            steps.step("examples in the documentation", || {
+                steps::run(cargo(["test", "--workspace", "--doc", "--quiet"]))
+            });
+            steps.step("put a cluster through faults", || {
+                let mut faults = Command::new(program::find(&programs, jepsen::FAULTS)?);
+                skips.collect(faults.arg("--short").env("STRONGROOM_BIN", &server));
+                steps::run(faults)
+            });
+        }
+        skips.report(&mut steps)?;
+        Ok(steps.finish())
     }
-    if built && args.is_empty() {
-        steps.step("put a cluster through faults", || {
-            let mut faults = Command::new(program::find(&programs, jepsen::FAULTS)?);
-            faults.arg("--short").env("STRONGROOM_BIN", program::find(&programs, program::SERVER)?);
-            steps::run(faults)
-        });
+
+    fn runner(&self, server: &Path) -> anyhow::Result<Command> {
+        let cores = std::thread::available_parallelism().context("the number of processors")?;
+        let mut runner = tools::NEXTEST.command()?;
+        runner.args(["nextest", "run", "--workspace"]).env("STRONGROOM_BIN", server);
+        if std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
+            runner.env("NEXTEST_TEST_THREADS", (2 * cores.get()).min(PROCESSES_MAX).to_string());
+        }
+        if let Some(folder) = &self.pictures {
+            runner.env("STRONGROOM_PICTURES", folder);
+        }
+        if self.quick {
+            let left_out =
+                long::ALL.iter().filter(|it| self.long.iter().all(|x| x.name != it.name));
+            runner.args(["--filterset", &format!("not {}", long::filter(left_out))]);
+        } else if self.other.is_empty() {
+            runner.args(["--filterset", &long::filter(self.long.iter().copied())]);
+        }
+        runner.args(self.other);
+        Ok(runner)
     }
-    Ok(steps.finish())
+
+    fn title(&self) -> String {
+        let long = self.long.iter().map(|long| long.name);
+        let names: Vec<_> = self.quick.then_some("quick").into_iter().chain(long).collect();
+        if names.is_empty() { "tests".to_owned() } else { format!("tests: {}", names.join(", ")) }
+    }
 }

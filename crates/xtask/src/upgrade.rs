@@ -1,61 +1,65 @@
 //! `upgrade`: upgrades a cluster of an earlier release under load.
 
-use std::{ffi::OsString, path::PathBuf, process::Command};
+use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 
 use crate::{
-    cargo::{build_tests, cargo},
-    prerequisites, rocksdb,
-    steps::{self, Steps},
+    cargo::{build_directory, cargo},
+    git, rocksdb, root, steps,
+    test::{Selection, long},
 };
 
 const USAGE: &str = "usage: cargo xtask upgrade [COMMIT] (default: the first release)";
 /// The first commit that counts as released.
 const FIRST: &str = "7223759";
+/// The latest one.
+pub(crate) const LATEST: &str = "259c8e8";
 /// The scenario's variable for the program of the earlier release.
-const PROGRAM: &str = "STRONGROOM_EARLIER_PROGRAM";
+pub(crate) const PROGRAM: &str = "STRONGROOM_EARLIER_PROGRAM";
 
-/// Builds the program of an earlier release from a clone, then runs the scenario.
+/// Runs the long test `upgrade` from any commit.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let commit = match args {
-        [] => FIRST.to_owned(),
-        [commit] if !commit.to_string_lossy().starts_with('-') => {
-            commit.to_string_lossy().into_owned()
-        }
+        [] => FIRST,
+        [commit] => commit.to_str().filter(|it| !it.starts_with('-')).context(USAGE)?,
         _ => bail!(USAGE),
     };
-    prerequisites::ensure_for_tests()?;
-    let mut steps = Steps::new();
-    let mut program = PathBuf::new();
-    let built = steps.step("build the earlier program", || {
-        program = earlier(&commit)?;
-        Ok(())
-    }) && steps.step("build today's programs", || build_tests().map(drop));
-    if built {
-        steps.step("upgrade a cluster", || {
-            let mut test = cargo(["test", "--workspace", "--test", "scenarios", "upgrades"]);
-            test.args(["--", "--nocapture"]).env(PROGRAM, program);
-            steps::run(test)
-        });
-    }
-    Ok(steps.finish())
+    let long = long::named(long::UPGRADE).into_iter().collect();
+    Selection { long, earlier: Some(commit), ..Selection::default() }.run()
 }
 
-fn earlier(commit: &str) -> anyhow::Result<PathBuf> {
-    let place = crate::root().join("target/earlier").join(commit);
+/// Builds the program of `commit` in a clone. It gets today's profiles, and so shares the compiled
+/// dependencies.
+pub(crate) fn build(commit: &str) -> anyhow::Result<PathBuf> {
+    let commit = git(&["rev-parse", "--verify", "--short=12", &format!("{commit}^{{commit}}")])?;
+    // Outside of this checkout: below it, cargo would merge the flags of both.
+    let build_directory = build_directory()?;
+    let place = build_directory.join("earlier").join(&commit);
+    let clone = place.to_str().context("the build directory is not UTF-8")?;
     if !place.exists() {
-        let mut clone = Command::new("git");
-        clone.args(["clone", "--quiet", "--no-checkout"]).arg(crate::root()).arg(&place);
-        steps::run(clone)?;
+        git(&["clone", "--quiet", "--no-checkout", ".", clone])?;
     }
-    let mut checkout = Command::new("git");
-    checkout.arg("-C").arg(&place).args(["checkout", "--quiet", "--detach", commit]);
-    steps::run(checkout)?;
-    // In a folder of its own, because both checkouts have crates of the same names.
-    let mut build = cargo(["build", "--bin", "strongroom"]);
-    build.current_dir(&place).env("CARGO_BUILD_BUILD_DIR", place.join("target/build"));
+    git(&["-C", clone, "checkout", "--quiet", "--force", "--detach", &commit])?;
+    let (manifest, today) = (place.join("Cargo.toml"), root().join("Cargo.toml"));
+    let text = with_profiles(&fs::read_to_string(&manifest)?, &fs::read_to_string(today)?);
+    fs::write(manifest, text.context("a manifest has no profile `dev`")?)?;
+
+    // Both checkouts have crates of the same names. Cargo keeps them apart by the path of a wrapper.
+    let wrapper = place.join("rustc-wrapper");
+    fs::write(&wrapper, "#!/bin/sh\nexec \"$@\"\n")?;
+    fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
+    let mut build = cargo(["build", "--workspace", "--examples", "--bin", "strongroom"]);
+    build.arg("--target-dir").arg(place.join("target")).current_dir(&place);
+    build.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("CARGO_INCREMENTAL", "0");
+    build.env("CARGO_BUILD_BUILD_DIR", &build_directory);
     rocksdb::lend(&mut build, &place);
     steps::run(build)?;
     Ok(place.join("target/debug/strongroom"))
+}
+
+/// `manifest` with the profiles of `other`. They are the last sections of both.
+fn with_profiles(manifest: &str, other: &str) -> Option<String> {
+    const START: &str = "\n[profile.dev]\n";
+    Some(format!("{}{START}{}", manifest.split_once(START)?.0, other.split_once(START)?.1))
 }

@@ -13,11 +13,7 @@ use strongroom_benches::{
     stats::Sample,
 };
 
-use crate::{
-    openbao::{OpenBao, VERSION},
-    report::Figures,
-    stand,
-};
+use crate::{openbao::OpenBao, report::Figures, stand};
 
 const NAMES: [&str; 3] = ["OpenBao, at its leader", "OpenBao, at all nodes", "Strongroom"];
 
@@ -48,7 +44,7 @@ impl Peers {
         let target = Target { lanes: &lanes, keys, call: Call::DataKey, servers: &ours };
 
         let (mut figures, length) = (Figures::default(), Duration::from_millis(self.slice_ms));
-        figures.add("version of OpenBao", VERSION, "");
+        figures.add("version of OpenBao", other.version.as_str(), "");
         for in_flight in self.in_flight.iter().copied() {
             let mut rounds = Vec::new();
             // The first round opens connections, and does not count.

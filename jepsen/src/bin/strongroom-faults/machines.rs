@@ -30,11 +30,12 @@ impl Failing {
         Self { disks: any(&disks), clocks: any(&clocks) }
     }
 
-    /// The parts that can fail on this machine. Prints why others cannot.
+    /// The parts that can fail on this machine. Reports the others as skipped.
     pub(crate) fn here(self) -> Self {
         let parts =
             [Self { disks: true, ..Self::default() }, Self { clocks: true, ..Self::default() }];
-        let missing = |part: Self| part.missing().inspect(|why| println!("  {why}")).is_some();
+        let missing =
+            |part: Self| part.missing().inspect(|why| strongroom_testkit::skip(why)).is_some();
         Self { disks: self.disks && !missing(parts[0]), clocks: self.clocks && !missing(parts[1]) }
     }
 

@@ -1,0 +1,118 @@
+//! Programs that tasks need and that Debian lacks. One on the `PATH` is used if it is new enough.
+//! Otherwise it is installed into the build directory, once for all checkouts.
+
+use std::{
+    env,
+    ffi::OsString,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+use anyhow::Context as _;
+
+use crate::{
+    cargo::{build_directory, cargo},
+    steps,
+};
+
+/// A program, and the oldest version of it that is known to work.
+pub(crate) struct Tool {
+    program: &'static str,
+    version: &'static str,
+    source: Source,
+}
+
+enum Source {
+    /// Compiled from the crate with the program's name.
+    Crates,
+    /// This package of conda-forge. It needs `micromamba`, which users may lack.
+    CondaForge(&'static str),
+}
+
+pub(crate) const NEXTEST: Tool =
+    Tool { program: "cargo-nextest", version: "0.9.143", source: Source::Crates };
+pub(crate) const DENY: Tool =
+    Tool { program: "cargo-deny", version: "0.22.3", source: Source::Crates };
+pub(crate) const SOPS: Tool =
+    Tool { program: "sops", version: "3.11.0", source: Source::CondaForge("go-sops") };
+pub(crate) const NODE_JS: Tool =
+    Tool { program: "node", version: "20.0.0", source: Source::CondaForge("nodejs") };
+
+impl Tool {
+    /// Installs the program if it is missing or too old.
+    ///
+    /// # Errors
+    ///
+    /// If it can't be installed.
+    pub(crate) fn ensure(&self) -> anyhow::Result<()> {
+        let Self { program, version, source } = self;
+        if self.installed_version()? >= numbers(version) {
+            return Ok(());
+        }
+        println!("==> installing {program}, once for this machine");
+        let folder = folder()?.join(program);
+        let mut install;
+        match source {
+            Source::Crates => {
+                // Without optimisation it compiles in a third of the time, and is fast enough.
+                install = cargo(["install", "--locked", "--debug", "--force", "--root"]);
+                install.arg(folder).arg(format!("{program}@{version}"));
+                install.env("CARGO_PROFILE_DEV_DEBUG", "false");
+            }
+            Source::CondaForge(package) => {
+                install = Command::new("micromamba");
+                install.args(["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"]);
+                install.arg(folder).arg(format!("{package}>={version}"));
+            }
+        }
+        steps::run(install).with_context(|| format!("install {program} {version} or later by hand"))
+    }
+
+    /// A command that starts the program. It finds the other tools on its `PATH`.
+    pub(crate) fn command(&self) -> anyhow::Result<Command> {
+        let mut command = Command::new(self.program);
+        crate::cargo::in_checkout(&mut command).env("PATH", path()?);
+        Ok(command)
+    }
+
+    /// Empty if the program is missing.
+    fn installed_version(&self) -> anyhow::Result<Vec<u64>> {
+        let mut command = self.command()?;
+        // SOPS would ask its makers' server for the latest version.
+        command.arg("--version").env("SOPS_DISABLE_VERSION_CHECK", "true").stdin(Stdio::null());
+        let printed = command.output().map(|output| output.stdout).unwrap_or_default();
+        Ok(numbers(&String::from_utf8_lossy(&printed)))
+    }
+}
+
+fn folder() -> anyhow::Result<PathBuf> {
+    Ok(build_directory()?.join("tools"))
+}
+
+/// The `PATH`, with the tools that were installed here first.
+fn path() -> anyhow::Result<OsString> {
+    let folder = folder()?;
+    let own = [NEXTEST, DENY, SOPS, NODE_JS].map(|tool| folder.join(tool.program).join("bin"));
+    let inherited = env::var_os("PATH").unwrap_or_default();
+    let own = own.into_iter().filter(|folder| folder.is_dir());
+    Ok(env::join_paths(own.chain(env::split_paths(&inherited)))?)
+}
+
+/// The parts of the first version number in `text`.
+fn numbers(text: &str) -> Vec<u64> {
+    let mut words = text.split(|c: char| !c.is_ascii_digit() && c != '.');
+    let version = words.find(|word| word.contains('.')).unwrap_or_default();
+    version.split('.').map_while(|part| part.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn versions_are_compared_as_numbers() {
+        assert!(numbers("") < numbers("0.0.1"));
+        assert!(numbers("cargo-nextest 0.9.99 (60fa45f63 2026-08-04)") < numbers("0.9.143"));
+        assert_eq!(numbers("v20.20.2\n"), [20, 20, 2]);
+    }
+}
