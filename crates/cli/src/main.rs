@@ -12,5 +12,7 @@ fn main() -> ExitCode {
     // Before any secret is read: shares and tokens pass through the other commands, too. The server
     // itself reports what the system refuses.
     harden_process();
-    strongroom_commands::main(strongroom_server::commands::run)
+    strongroom_server::version::set_commit(env!("COMMIT"));
+    let version = strongroom_server::version::describe().leak();
+    strongroom_commands::main(version, strongroom_server::commands::run)
 }

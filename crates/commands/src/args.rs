@@ -197,14 +197,14 @@ pub(crate) enum Command {
 impl Cli {
     /// Reads the command line. Arguments are accepted as they are, because an encryption context
     /// may hold anything. Arguments that are probably a mistake cause a warning.
-    pub(crate) fn read() -> Result<Self, clap::Error> {
+    pub(crate) fn read(version: &'static str) -> Result<Self, clap::Error> {
         for (argument, number) in std::env::args_os().skip(1).zip(1..) {
             if let Some(found) = argument.to_str().and_then(text::unmeant) {
                 // Never print the argument itself: it may contain a secret.
                 eprintln!("warning: {}", unmeant(number, found));
             }
         }
-        Self::from_arg_matches(&command().try_get_matches()?)
+        Self::from_arg_matches(&command_of(version).try_get_matches()?)
     }
 }
 
@@ -221,7 +221,11 @@ fn unmeant(number: usize, found: char) -> String {
 /// The command line, with the connection options hidden from the help of
 /// commands that make no connection.
 pub(crate) fn command() -> clap::Command {
-    let mut command = Cli::command();
+    command_of(env!("CARGO_PKG_VERSION"))
+}
+
+fn command_of(version: &'static str) -> clap::Command {
+    let mut command = Cli::command().version(version);
     // Copies the global options to the subcommands, where they can be hidden.
     command.build();
     for name in ["server", "front", "dev", "tls", "completions", "man-pages"] {

@@ -37,10 +37,10 @@ use std::process::ExitCode;
 
 use crate::{args::Cli, commands::RunServer, failure::Failure, settings::Environment};
 
-/// Reads the arguments of the process, and runs the command.
+/// Reads the arguments of the process, and runs the command. `--version` prints `version`.
 #[must_use]
-pub fn main(run_server: RunServer) -> ExitCode {
-    let cli = match Cli::read() {
+pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
+    let cli = match Cli::read(version) {
         Ok(cli) => cli,
         Err(error) => return misused(&error),
     };

@@ -304,6 +304,9 @@ pub(crate) struct SealStatus<'a> {
     node_id: u64,
     node_name: &'a str,
     version: &'a str,
+    commit: &'a str,
+    cluster_version: u32,
+    cluster_version_max: u32,
 }
 
 impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
@@ -318,6 +321,9 @@ impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
             node_id: status.node_id,
             node_name: &status.node_name,
             version: &status.version,
+            commit: &status.commit,
+            cluster_version: status.cluster_version,
+            cluster_version_max: status.cluster_version_max,
         }
     }
 }

@@ -33,12 +33,8 @@ pub mod monitoring;
 pub mod open;
 pub mod replica;
 pub mod seal;
+pub mod version;
 
 pub use replica::recover;
 
-/// Version of the program. A program with planted bugs has this in its version.
-pub const VERSION: &str = if cfg!(strongroom_planted) {
-    concat!(env!("CARGO_PKG_VERSION"), "+broken-on-purpose")
-} else {
-    env!("CARGO_PKG_VERSION")
-};
+pub use version::VERSION;

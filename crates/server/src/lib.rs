@@ -16,6 +16,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use strongroom_edge::{logging, process};
 use strongroom_net::AcceptorStats;
+pub use strongroom_node::version;
 use strongroom_secmem::exit_now;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -165,6 +166,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
         cluster = %core.config.cluster.id,
         state = core.seal.lifecycle.phase().name(),
         version = strongroom_node::VERSION,
+        commit = version::commit(),
         "listening"
     );
     Ok(node)

@@ -74,6 +74,9 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
         .collect();
     Json(json!({
         "version": strongroom_node::VERSION,
+        "commit": strongroom_node::version::commit(),
+        "cluster_version": records.as_ref().map_or(0, |records| records.cluster.version),
+        "cluster_version_max": strongroom_model::Cluster::VERSION_KNOWN,
         "node": { "id": core.node.value(), "name": core.config.node_name() },
         "cluster_id": core.config.cluster.id.to_string(),
         "ready": readiness::why_not_ready(core).is_none(),

@@ -313,10 +313,13 @@ pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
         threshold: seal.map_or(0, |seal| seal.threshold.into()),
         progress: progress.into(),
         seal_epoch: seal.map_or(0, |seal| seal.seal_epoch.0),
+        cluster_version: records.as_ref().map_or(0, |records| records.cluster.version),
         cluster_id: records.map(|records| records.cluster.id.to_string()).unwrap_or_default(),
         node_id: core.node.value(),
         node_name: core.config.node_name(),
         version: strongroom_node::VERSION.to_owned(),
+        commit: strongroom_node::version::commit().to_owned(),
+        cluster_version_max: strongroom_model::Cluster::VERSION_KNOWN,
     }
 }
 

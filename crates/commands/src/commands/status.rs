@@ -111,14 +111,33 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     }
     output.show(&table)?;
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-    let lines = troubles(&answered, unix_ms()).into_iter().chain(housekeeping(&answered));
-    lines.into_iter().try_for_each(|line| output.say(line))?;
+    let lines = [versions(&answered), troubles(&answered, unix_ms()), housekeeping(&answered)];
+    lines.into_iter().flatten().try_for_each(|line| output.say(line))?;
     for (node, answer) in answers {
         if let Err(error) = answer {
             eprintln!("{}: {}", node.address(), crate::output::printable(error.message()));
         }
     }
     Ok(())
+}
+
+/// A line for each program that the nodes run, and one for the cluster version in use.
+fn versions(answered: &[&NodeStatusResponse]) -> Vec<String> {
+    // Programs before 0.9.0 report only their version, which is in the table.
+    let seals = answered.iter().filter_map(|status| status.seal.as_ref());
+    let seals = seals.filter(|seal| !seal.commit.is_empty());
+    let mut nodes = std::collections::BTreeMap::<_, Vec<&str>>::new();
+    for seal in seals.clone() {
+        let program = (&seal.version, &seal.commit, seal.cluster_version_max);
+        nodes.entry(program).or_default().push(&seal.node_name);
+    }
+    let programs = nodes.into_iter().map(|((version, commit, known), names)| {
+        let names = names.join(", ");
+        let line = format!("Version {version} (commit {commit}, cluster version {known}): {names}");
+        crate::output::printable(&line).to_string()
+    });
+    let in_use = seals.map(|seal| seal.cluster_version).max().filter(|version| *version != 0);
+    programs.chain(in_use.map(|version| format!("Cluster version in use: {version}"))).collect()
 }
 
 /// A larger difference between clocks is reported.
@@ -210,6 +229,30 @@ mod tests {
     fn status(state: NodeState) -> NodeStatusResponse {
         let seal = SealStatusResponse { state: state.into(), ..Default::default() };
         NodeStatusResponse { seal: Some(seal), ..Default::default() }
+    }
+
+    #[test]
+    fn each_program_is_named_with_its_nodes() {
+        let node = |name: &str, commit: &str, cluster_version_max| NodeStatusResponse {
+            seal: Some(SealStatusResponse {
+                node_name: name.to_owned(),
+                version: "0.9.0".to_owned(),
+                commit: commit.to_owned(),
+                cluster_version_max,
+                cluster_version: cluster_version_max.min(9),
+                ..SealStatusResponse::default()
+            }),
+            ..NodeStatusResponse::default()
+        };
+        let nodes =
+            [node("a", "abc", 9), node("b", "def", 10), node("c", "abc", 9), node("d", "", 0)];
+        let lines = [
+            "Version 0.9.0 (commit abc, cluster version 9): a, c",
+            "Version 0.9.0 (commit def, cluster version 10): b",
+            "Cluster version in use: 9",
+        ];
+        assert_eq!(versions(&nodes.each_ref()), lines);
+        assert!(versions(&[&nodes[3]]).is_empty());
     }
 
     #[test]
