@@ -21,8 +21,9 @@ const MESSAGES: &str = "--message-format=json-render-diagnostics";
 
 /// Builds the program with planted bugs (crate `base`): with the same features, but a separate
 /// compiler wrapper and target folder.
-const BUILD_PLANTED: [&str; 8] = [
+const BUILD_PLANTED: [&str; 9] = [
     "build",
+    "--profile=optimized",
     "--workspace",
     "--bin",
     "strongroom",

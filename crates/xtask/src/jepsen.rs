@@ -9,7 +9,17 @@ pub(crate) const FAULTS: &str = "strongroom-faults";
 
 /// Arguments after the task are passed to the program: `--short`, `--nemesis`, `--help` …
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
-    let build = if args.iter().any(|arg| proves(arg)) { Build::WithPlanted } else { Build::Dev };
+    // The longer runs need as many operations as an optimised server can do.
+    let build = if args.iter().any(|arg| proves(arg)) {
+        Build::WithPlanted
+    } else if args
+        .iter()
+        .any(|arg| ["--short", "--list", "--help", "-h"].iter().any(|it| arg == it))
+    {
+        Build::Dev
+    } else {
+        Build::Optimized
+    };
     program::become_with(FAULTS, &[], args, build)
 }
 

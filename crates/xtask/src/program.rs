@@ -28,10 +28,10 @@ pub(crate) fn become_one(name: &str, starts: &[&str], args: &[OsString]) -> anyh
 pub(crate) enum Build {
     /// In the profile `dev`.
     Dev,
-    /// The same, and also a server with planted bugs.
-    WithPlanted,
     /// In the profile `optimized`.
     Optimized,
+    /// The same, and also a server with planted bugs.
+    WithPlanted,
     /// In the profile `release`.
     Release,
 }
@@ -48,8 +48,8 @@ pub(crate) fn become_with(
     let (mut program, mut servers) = (None, Vec::new());
     let mut built = steps.step("build programs", || {
         let profile = match build {
-            Build::Dev | Build::WithPlanted => "dev",
-            Build::Optimized => "optimized",
+            Build::Dev => "dev",
+            Build::Optimized | Build::WithPlanted => "optimized",
             Build::Release => "release",
         };
         let programs = build_in_profile(&[&[name, SERVER], starts].concat(), profile)?;

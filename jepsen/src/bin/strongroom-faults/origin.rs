@@ -31,8 +31,15 @@ pub(crate) fn versions() -> anyhow::Result<BTreeMap<String, String>> {
     Ok(BTreeMap::from([
         ("program".to_owned(), String::from_utf8_lossy(&program.stdout).trim().to_owned()),
         ("linux".to_owned(), kernel.trim().to_owned()),
-        ("build".to_owned(), if cfg!(debug_assertions) { "dev" } else { "release" }.to_owned()),
+        ("build".to_owned(), profile()?),
     ]))
+}
+
+/// Cargo names the folder of a program after its profile.
+fn profile() -> anyhow::Result<String> {
+    let program = server_binary()?;
+    let folder = program.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+    Ok(if folder == "debug" { "dev".to_owned() } else { folder.into_owned() })
 }
 
 /// Current time in seconds, RFC 3339.
