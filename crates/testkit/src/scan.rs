@@ -12,11 +12,11 @@ mod layers;
 mod spelling;
 
 use std::{
-    collections::HashMap,
     fmt, fs,
     path::{Path, PathBuf},
 };
 
+use aho_corasick::AhoCorasick;
 use anyhow::Context as _;
 
 pub use layers::{Layer, joined_records, lz4_blocks};
@@ -62,13 +62,12 @@ impl Canary {
 /// Looks for a set of canaries.
 pub struct Scanner {
     needles: Vec<Needle>,
-    /// Needles by their first bytes.
-    by_prefix: HashMap<[u8; PREFIX], Vec<usize>>,
-    /// First two bytes of any needle: they exclude most offsets.
-    begins: Box<[bool; 1 << 16]>,
+    /// Finds the bytes of the needles; a pattern has the number of its needle.
+    automaton: AhoCorasick,
 }
 
-const PREFIX: usize = 8;
+/// Shorter needles would be found by chance.
+const NEEDLE_BYTES_MIN: usize = 8;
 
 struct Needle {
     canary: String,
@@ -83,19 +82,13 @@ impl Scanner {
         let mut needles = Vec::new();
         for canary in canaries {
             for (spelling, bytes) in spelling::spellings(&canary.bytes) {
-                if bytes.len() >= PREFIX {
+                if bytes.len() >= NEEDLE_BYTES_MIN {
                     needles.push(Needle { canary: canary.name.clone(), spelling, bytes });
                 }
             }
         }
-        let mut by_prefix: HashMap<_, Vec<usize>> = HashMap::new();
-        let mut begins = vec![false; 1 << 16].into_boxed_slice();
-        for (position, needle) in needles.iter().enumerate() {
-            let prefix = needle.bytes[..PREFIX].try_into().expect("PREFIX bytes");
-            by_prefix.entry(prefix).or_default().push(position);
-            begins[pair(&needle.bytes)] = true;
-        }
-        Self { needles, by_prefix, begins: begins.try_into().expect("65,536 of them") }
+        let automaton = AhoCorasick::new(needles.iter().map(|needle| &needle.bytes));
+        Self { needles, automaton: automaton.expect("needles are few and short") }
     }
 
     /// Looks through a text or a block of bytes.
@@ -135,25 +128,12 @@ impl Scanner {
     }
 
     fn layer(&self, place: &Path, layer: Layer, bytes: &[u8]) -> Vec<Finding> {
-        let mut found = Vec::new();
-        for (offset, window) in bytes.windows(PREFIX).enumerate() {
-            if !self.begins[pair(window)] {
-                continue;
-            }
-            let Some(positions) = self.by_prefix.get(window) else { continue };
-            for needle in positions.iter().map(|position| &self.needles[*position]) {
-                if bytes[offset..].starts_with(&needle.bytes) {
-                    found.push(Finding {
-                        canary: needle.canary.clone(),
-                        spelling: needle.spelling,
-                        place: place.to_owned(),
-                        layer,
-                        offset,
-                    });
-                }
-            }
-        }
-        found
+        let found = self.automaton.find_overlapping_iter(bytes).map(|found| {
+            let Needle { canary, spelling, .. } = &self.needles[found.pattern()];
+            let (canary, place) = (canary.clone(), place.to_owned());
+            Finding { canary, spelling, place, layer, offset: found.start() }
+        });
+        found.collect()
     }
 }
 
@@ -178,10 +158,6 @@ pub fn kind(root: &Path, place: &Path) -> String {
         }
     }
     text
-}
-
-fn pair(bytes: &[u8]) -> usize {
-    usize::from(bytes[0]) << 8 | usize::from(bytes[1])
 }
 
 #[cfg(test)]
