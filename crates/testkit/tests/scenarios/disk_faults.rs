@@ -274,7 +274,9 @@ async fn a_full_disk_stops_its_node_alone_and_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
     let disk = folder.path().join("disk");
     let Some(_disk) = mounted(Mount::tmpfs(&disk, 192 * MIB)) else { return };
+    // The Raft log reserves its space in advance, and so can go on for long. A snapshot can't.
     let cluster = Cluster::builder("full-disk")
+        .snapshot_every(500, 100)
         .data_dir(3, disk.join("data"))
         .set("limits", "disk_reserve_bytes", i64::try_from(32 * MIB).unwrap())
         .serving()

@@ -40,8 +40,9 @@ async fn floods_of_large_requests_leave_memory_bounded() {
     let methods: Vec<_> = all_methods().unwrap().into_iter().collect();
     let mut peak = before;
     for (position, path) in methods.iter().enumerate() {
-        let caller =
-            callers[position % callers.len()].clone().with_deadline(Duration::from_secs(3));
+        // `Backup` takes large messages and skips unknown fields: an administrator's call would succeed.
+        let turn = if path.starts_with("/strongroom.v1.Backup/") { 2 } else { callers.len() };
+        let caller = callers[position % turn].clone().with_deadline(Duration::from_secs(3));
         let calls = (0..24).map(|number| {
             let body = match number % 3 {
                 0 => largest.clone(),

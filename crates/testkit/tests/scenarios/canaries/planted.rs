@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    io::Read as _,
     process::{Command, Stdio},
     sync::{Arc, mpsc},
 };
@@ -98,7 +99,9 @@ fn a_canary_is_found_in_compressed_tables_and_split_records_of_logs_and_manifest
         let in_layer = found.iter().filter(|finding| finding.layer == layer);
         in_layer.filter(|finding| scan::kind(folder.path(), &finding.place) == kind).count()
     };
-    for kind in ["log/#.sst", "state/#/#.sst", "snapshots/#/#.sst"] {
+    // The Raft log is not compressed.
+    assert!(count("log/#.sst", Layer::AsItIs) > 0, "nothing is found in tables of the log");
+    for kind in ["state/#/#.sst", "snapshots/#/#.sst"] {
         assert!(count(kind, Layer::Decompressed) > 0, "nothing is found in blocks of {kind}");
     }
     for kind in ["log/#.log", "state/#/MANIFEST-#", "snapshots/#/MANIFEST-#"] {
@@ -116,12 +119,15 @@ fn a_canary_is_found_in_a_core_file_and_in_memory() {
     let canary = "canary-in-the-environment-of-a-process";
     let scanner = Scanner::new(&[Canary::new("planted", canary.as_bytes())]);
     let mut child = Command::new("sh")
-        .args(["-c", "ulimit -c unlimited 2>/dev/null; exec sleep 600"])
+        .args(["-c", "ulimit -c unlimited 2>/dev/null; echo; exec sleep 600"])
         .current_dir(folder.path())
         .env("CANARY", canary)
         .stdin(Stdio::null())
+        .stdout(Stdio::piped())
         .spawn()
         .unwrap();
+    // After this line the limit is raised.
+    child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     let image = folder.path().join("memory");
     // It becomes `sleep` at some moment; its environment is the same before that.
     let read = places::memory_image(child.id(), &image);
