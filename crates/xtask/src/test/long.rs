@@ -23,9 +23,37 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[Program::Python, Program::NodeJs, Program::Sops],
     },
     LongTest {
+        name: "backups",
+        tests: &["backup_schedule::", "killed_steps::", "releases::what_every_release_backed_up"],
+        needs: &[],
+    },
+    LongTest {
+        name: "command-line",
+        tests: &[
+            "command_line::every_command",
+            "command_line::tour::the_commands",
+            "command_line::a_development_server",
+            "imports::every_kind",
+        ],
+        needs: &[],
+    },
+    LongTest {
         name: "console",
         tests: &["console::people"],
         needs: &[Program::NodeJs, Program::Chromium],
+    },
+    LongTest { name: "disks", tests: &["disk_faults::", "disk_reserve::", "damage::"], needs: &[] },
+    LongTest {
+        name: "failover",
+        tests: &[
+            "key_rotation::",
+            "late_member::",
+            "leader_kills::",
+            "no_quorum::",
+            "partitions::",
+            "service_keys::",
+        ],
+        needs: &[],
     },
     LongTest {
         name: "interoperability",
@@ -33,9 +61,30 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[Program::Python],
     },
     LongTest {
+        name: "load",
+        tests: &["floods::", "hostile_floods::", "hostile_front::", "spread::"],
+        needs: &[],
+    },
+    LongTest { name: "membership", tests: &["membership::", "multi_region::"], needs: &[] },
+    LongTest { name: "no-failed-calls", tests: &["no_failed_calls::"], needs: &[] },
+    LongTest {
         name: "s3",
-        tests: &["objects::programs::"],
+        tests: &["objects::kills::", "objects::outages::", "objects::programs::"],
         needs: &[Program::Python, Program::Rclone],
+    },
+    LongTest {
+        name: "tampering",
+        tests: &["disk_tampering::", "imported_material::", "saved_summaries::"],
+        needs: &[],
+    },
+    LongTest {
+        name: "time",
+        tests: &[
+            "clock_ahead::",
+            "releases::what_every_release_stored_opens_years_later",
+            "scheduled_work::",
+        ],
+        needs: &[],
     },
     LongTest { name: UPGRADE, tests: &["upgrades::"], needs: &[] },
 ];

@@ -1,4 +1,4 @@
-"""The other side of tests/interoperability.rs: pyca/cryptography and PyCryptodome.
+"""The other side of tests/it/interoperability.rs: pyca/cryptography and PyCryptodome.
 
 Reads one JSON object a line, with bytes in hexadecimal, and answers with one.
 """
