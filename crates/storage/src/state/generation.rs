@@ -219,25 +219,30 @@ impl Generation {
         let old = self.live_tables(table, (from, to))?;
         let options = options::whole_compaction();
         self.db.compact_range_cf_opt(family(&self.db, table), Some(from), to, &options);
+        let is_old = |file: &LiveFile| old.iter().any(|it| it.name == file.name);
+        // RocksDB passes over a file that has entries on both sides of the range, but none in it.
+        for file in self.live_tables(table, (from, to))?.into_iter().filter(is_old) {
+            let (first, last) = (file.start_key, file.end_key);
+            self.db.compact_range_cf_opt(family(&self.db, table), first, last, &options);
+        }
         // The compaction itself does not report whether it failed, nor whether it was done.
         options::check_background(&self.db)?;
-        let new = self.live_tables(table, (from, to))?;
-        Ok(old.iter().all(|name| !new.contains(name)))
+        Ok(!self.live_tables(table, (from, to))?.iter().any(is_old))
     }
 
-    /// Names of the table files in use that may hold entries of `from..to`.
+    /// The table files in use that may hold entries of `from..to`.
     fn live_tables(
         &self,
         table: Table,
         (from, to): (&[u8], Option<&[u8]>),
-    ) -> Result<Vec<String>, StorageError> {
+    ) -> Result<Vec<LiveFile>, StorageError> {
         let mut files = self.live_files()?;
         files.retain(|file| {
             file.column_family_name == table.name()
                 && file.end_key.as_deref().is_none_or(|last| last >= from)
                 && file.start_key.as_deref().zip(to).is_none_or(|(first, to)| first < to)
         });
-        Ok(files.into_iter().map(|file| file.name).collect())
+        Ok(files)
     }
 
     fn live_files(&self) -> Result<Vec<LiveFile>, StorageError> {

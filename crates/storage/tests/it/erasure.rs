@@ -59,6 +59,19 @@ fn commit(state: &StateDb, index: u64, key: &[u8], value: Option<&[u8]>) {
 }
 
 #[test]
+fn an_erasure_finishes_if_one_of_its_tables_is_empty_between_others() {
+    let (root, directory) = directory();
+    let state = state(&directory);
+    commit(&state, 1, &[TABLE, 1], Some(&SECRET));
+    commit(&state, 2, &[TABLE, 2], Some(b"another row"));
+    commit(&state, 3, &[TABLE + 2, 1], Some(b"a row of a later table"));
+    state.flush().unwrap();
+    commit(&state, 4, &[TABLE, 1], None);
+    assert!(state.erase_deleted_rows(&[TABLE, TABLE + 1]).unwrap().is_some());
+    until_gone(root.path());
+}
+
+#[test]
 fn a_deleted_row_leaves_state_and_snapshots() {
     let (root, directory) = directory();
     let state = state(&directory);
