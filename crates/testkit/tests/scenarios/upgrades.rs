@@ -2,7 +2,8 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use strongroom_testkit::{Cluster, evidence, server_binary, skip, wait};
+use strongroom_testkit::{Cluster, server_binary, skip, wait};
+use strongroom_wire::v1::SealStatusRequest;
 
 use crate::no_failed_calls::Callers;
 
@@ -40,11 +41,10 @@ async fn a_cluster_of_an_earlier_release_is_upgraded_node_by_node_without_a_fail
         cluster.equal_hashes().await.unwrap();
     }
     // Once all members understand them, the cluster uses new features.
-    let auditor = cluster.node(1).caller().with_token(&tenant.auditor);
-    wait::until("the cluster version rises", PATIENCE, || async {
-        let events = evidence::all_events(&auditor).await?;
-        let raised = events.iter().any(|event| event.operation == "UpgradeCluster");
-        anyhow::ensure!(raised, "{} events", events.len());
+    wait::until("the newest cluster version is in use", PATIENCE, || async {
+        let status = user.seal().seal_status(SealStatusRequest {}).await?.into_inner();
+        let (in_use, newest) = (status.cluster_version, status.cluster_version_max);
+        anyhow::ensure!(in_use == newest && newest != 0, "version {in_use} of {newest}");
         Ok(())
     })
     .await

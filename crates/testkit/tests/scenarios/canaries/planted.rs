@@ -119,20 +119,21 @@ fn a_canary_is_found_in_a_core_file_and_in_memory() {
     let canary = "canary-in-the-environment-of-a-process";
     let scanner = Scanner::new(&[Canary::new("planted", canary.as_bytes())]);
     let mut child = Command::new("sh")
-        .args(["-c", "ulimit -c unlimited 2>/dev/null; echo; exec sleep 600"])
+        .args(["-c", "ulimit -c unlimited 2>/dev/null; echo; read -r line"])
         .current_dir(folder.path())
         .env("CANARY", canary)
-        .stdin(Stdio::null())
+        .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    // After this line the limit is raised.
+    // After this line the limit is raised, and the shell waits for input.
     child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
     let image = folder.path().join("memory");
-    // It becomes `sleep` at some moment; its environment is the same before that.
     let read = places::memory_image(child.id(), &image);
     let found = read.map(|()| scanner.file(&image).unwrap());
     kill_process(Pid::from_child(&child), Signal::ABORT).unwrap();
+    // `wait` would close the input, and the shell might end before it gets the signal.
+    let _input = child.stdin.take();
     child.wait().unwrap();
     match found {
         Ok(found) => assert!(!found.is_empty(), "not found in memory"),
