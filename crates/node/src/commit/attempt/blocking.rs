@@ -26,7 +26,7 @@ use crate::{
 ///
 /// # Errors
 ///
-/// Those of `commit`, and [`run_blocking`].
+/// Those of `commit`, and `run_blocking`.
 pub async fn commit_blocking<R: Send + 'static>(
     core: &Arc<Core>,
     caller: Caller,
@@ -77,7 +77,7 @@ async fn run_blocking<T: Send + 'static>(
 ///
 /// # Errors
 ///
-/// As [`run_blocking`]; `DENIAL_LIMIT`.
+/// As `run_blocking`; `DENIAL_LIMIT`.
 pub async fn pregenerate_key(
     core: &Core,
     caller: &Caller,
