@@ -1,5 +1,6 @@
 //! Calls to one node, each as one attempt: nothing here retries.
 
+mod by_name;
 mod calls;
 mod failure;
 
