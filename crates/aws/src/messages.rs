@@ -34,20 +34,6 @@ const RENAMED: [(&str, &str); 5] = [
     ("RotationDate", "rotation_date_ms"),
 ];
 
-/// Members of requests that have no field: `is_own_matter` decides about them.
-const WITHOUT_FIELD: [&str; 10] = [
-    "CustomKeyStoreId",
-    "DryRunModifiers",
-    "GrantTokens",
-    "GranteeServicePrincipal",
-    "PolicyName",
-    "Recipient",
-    "ResourceOwners",
-    "RetiringServicePrincipal",
-    "SourceArn",
-    "XksKeyId",
-];
-
 /// Optional members of answers that say nothing about keys of this cluster.
 const NOT_TOLD: [&str; 11] = [
     "CiphertextForRecipient",
@@ -64,16 +50,11 @@ const NOT_TOLD: [&str; 11] = [
 ];
 
 /// A request, as the cluster is asked.
-pub enum Asked {
-    /// With a call.
-    Call {
-        /// `/package.Service/Method`.
-        path: String,
-        /// The message.
-        message: Zeroizing<Vec<u8>>,
-    },
-    /// Not at all: the answer is always the same.
-    Answer(String),
+pub struct Asked {
+    /// `/package.Service/Method`.
+    pub path: String,
+    /// The message.
+    pub message: Zeroizing<Vec<u8>>,
 }
 
 /// Translates by the descriptions of the cluster's messages.
@@ -102,15 +83,14 @@ impl Messages {
         })
     }
 
-    /// Members of requests and answers that would get lost: none, or AWS KMS has something new.
+    /// Members of answers that would get lost: none, or AWS KMS has something new.
     #[must_use]
     pub fn lost_members(&self) -> Vec<String> {
         let mut lost = Vec::new();
         for operation in Operation::all() {
-            let Some((_, input, output)) = self.call(operation.name()) else { continue };
-            lose(operation.input(), &input, &WITHOUT_FIELD, &mut lost);
+            let Some((_, _, output)) = self.call(operation.name()) else { continue };
             if let Some(shape) = operation.output() {
-                lose(shape, &output, &NOT_TOLD, &mut lost);
+                lose(shape, &output, &mut lost);
             }
         }
         lost
@@ -123,11 +103,8 @@ impl Messages {
     /// The refusal of something that the cluster does not have.
     pub fn asked(&self, operation: Operation, request: &Value) -> Result<Asked, Fault> {
         let method = operation.name();
-        if method == "DescribeCustomKeyStores" && request.get("CustomKeyStoreId").is_none() {
-            return match request.get("Marker") {
-                Some(_) => Err(Fault { name: "InvalidMarkerException", message: None }),
-                None => Ok(Asked::Answer(r#"{"CustomKeyStores":[],"Truncated":false}"#.to_owned())),
-            };
+        if method == "DescribeCustomKeyStores" && request.get("Marker").is_some() {
+            return Err(Fault { name: "InvalidMarkerException", message: None });
         }
         let Some((service, input, _)) = self.call(method) else {
             return Err(absent(operation, request));
@@ -135,6 +112,11 @@ impl Messages {
         let Value::Map(members) = request else {
             return Err(Fault::unsupported("the body is no object"));
         };
+        let specs = request.text("KeySpec").zip(request.text("CustomerMasterKeySpec"));
+        if specs.is_some_and(|(new, old)| new != old) {
+            let message = "KeySpec and CustomerMasterKeySpec differ: give only KeySpec";
+            return Err(Fault::new("ValidationException", message));
+        }
         let mut message = DynamicMessage::new(input);
         for (name, value) in members.iter().filter(|(_, value)| !matches!(value, Value::Null)) {
             if !is_own_matter(name, value)? {
@@ -142,7 +124,7 @@ impl Messages {
             }
         }
         let path = format!("/{PACKAGE}.{service}/{method}");
-        Ok(Asked::Call { path, message: Zeroizing::new(message.encode_to_vec()) })
+        Ok(Asked { path, message: Zeroizing::new(message.encode_to_vec()) })
     }
 
     /// The answer to `operation`, JSON, from the cluster's.
@@ -164,7 +146,7 @@ impl Messages {
     }
 }
 
-fn lose(shape: &str, message: &MessageDescriptor, known: &[&str], lost: &mut Vec<String>) {
+fn lose(shape: &str, message: &MessageDescriptor, lost: &mut Vec<String>) {
     let Kind::Structure(members) = &SHAPES.get(shape).kind else { return };
     for member in members {
         match field_of(message, member.name) {
@@ -174,10 +156,10 @@ fn lose(shape: &str, message: &MessageDescriptor, known: &[&str], lost: &mut Vec
                     _ => member.shape,
                 };
                 if let FieldKind::Message(message) = field.kind() {
-                    lose(inner, &message, known, lost);
+                    lose(inner, &message, lost);
                 }
             }
-            None if known.contains(&member.name) || is_fixed(shape, member.name) => {}
+            None if NOT_TOLD.contains(&member.name) || is_fixed(shape, member.name) => {}
             None => lost.push(format!("{shape}.{}", member.name)),
         }
     }
@@ -209,12 +191,24 @@ fn absent(operation: Operation, request: &Value) -> Fault {
 fn is_own_matter(name: &str, value: &Value) -> Result<bool, Fault> {
     let refuse = |what: &str| Err(Fault::unsupported(what));
     match (name, value) {
-        // A grant works everywhere as soon as it is made. Keys are this account's only.
-        ("GrantTokens" | "ResourceOwners", _) => Ok(true),
-        ("CustomerMasterKeySpec", _) => Ok(false),
+        // A grant works everywhere as soon as it is made.
+        ("GrantTokens", _) => Ok(true),
+        ("ResourceOwners", Value::List(owners))
+            if owners
+                .iter()
+                .any(|it| matches!(it, Value::Text(text) if text.as_str() == "SELF")) =>
+        {
+            Ok(true)
+        }
+        ("ResourceOwners", _) => {
+            refuse("ResourceOwners must have SELF: no other account shares keys")
+        }
+        ("Constraints", constraints) if only_forbids_any_context(constraints) => refuse(
+            "an empty EncryptionContextEquals is not supported: name its pairs, or leave it out",
+        ),
         ("PolicyName", Value::Text(text)) if text.as_str() == POLICY_NAME => Ok(true),
         ("PolicyName", _) => Err(Fault::new("NotFoundException", "No such policy exists")),
-        ("CustomKeyStoreId" | "XksKeyId", _) => {
+        ("CustomKeyStoreId" | "CustomKeyStoreName" | "XksKeyId", _) => {
             Err(Fault { name: "CustomKeyStoreNotFoundException", message: None })
         }
         ("Recipient", _) => refuse("answers for Nitro enclaves are not supported"),
@@ -224,6 +218,14 @@ fn is_own_matter(name: &str, value: &Value) -> Result<bool, Fault> {
         }
         _ => Ok(false),
     }
+}
+
+/// Whether the constraints of a grant ask for an empty context. The cluster's message can't tell that from none.
+fn only_forbids_any_context(constraints: &Value) -> bool {
+    let has_pairs =
+        |name| constraints.get(name).map(|it| matches!(it, Value::Map(pairs) if !pairs.is_empty()));
+    has_pairs("EncryptionContextEquals") == Some(false)
+        && has_pairs("EncryptionContextSubset") != Some(true)
 }
 
 /// Sets the field that a member stands for. Members that AWS does not have are ignored, as AWS does.
@@ -379,8 +381,8 @@ fn is_fixed(shape: &str, member: &str) -> bool {
     matches!(
         (shape, member),
         // The only policy of a key fits on one page.
-        ("ListKeyPoliciesRequest", "Limit" | "Marker")
-            | ("ListKeyPoliciesResponse", "NextMarker")
+        ("ListKeyPoliciesResponse", "NextMarker")
+            | ("DescribeCustomKeyStoresResponse", "CustomKeyStores" | "NextMarker")
             | ("GetKeyPolicyResponse", "PolicyName")
             | ("GrantListEntry", "KeyId" | "IssuingAccount")
             | ("GetKeyLastUsageResponse", "TrackingStartDate")
@@ -392,6 +394,7 @@ fn fixed(shape: &str, member: &Member, message: &DynamicMessage) -> Option<Json>
     let text = |field: &str| Some(message.get_field_by_name(field)?.as_str()?.to_owned());
     match (shape, member.name) {
         ("GetKeyPolicyResponse", "PolicyName") => Some(POLICY_NAME.into()),
+        ("DescribeCustomKeyStoresResponse", "CustomKeyStores") => Some(Json::Array(Vec::new())),
         ("GrantListEntry", "KeyId") => Some(text("key_arn")?.into()),
         // Uses are counted from the first one on.
         ("GetKeyLastUsageResponse", "TrackingStartDate") => {
@@ -437,3 +440,6 @@ fn json_of(shape: &str, field: &FieldDescriptor, value: &Field) -> Json {
         _ => Json::Null,
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -50,11 +50,6 @@ impl Operation {
         &SHAPES.operations[self.0].errors
     }
 
-    /// Shape of its request.
-    pub(crate) fn input(self) -> &'static str {
-        SHAPES.operations[self.0].input
-    }
-
     /// Shape of its answer, if it has one.
     pub(crate) fn output(self) -> Option<&'static str> {
         SHAPES.operations[self.0].output

@@ -1,12 +1,17 @@
 //! As much of AWS STS as SDKs and tools need: forms in, XML out (AWS STS API, version 2011-06-15).
 
+mod form;
+
 use std::fmt::Write as _;
 
 use zeroize::Zeroizing;
 
-use crate::{About, Fault, signature::decoded};
+use self::form::Form;
+use crate::{About, Fault};
 
 const VERSION: &str = "2011-06-15";
+/// Most bytes of the name of a parameter that an error repeats.
+const NAME_BYTES_SHOWN: usize = 64;
 const NAMESPACE: &str = "https://sts.amazonaws.com/doc/2011-06-15/";
 
 /// A request. No `Debug`: it may contain a token.
@@ -38,6 +43,14 @@ pub struct Assumption {
     pub external_id: String,
     /// Session policy, JSON; empty: none.
     pub policy: String,
+    /// ARNs of further session policies.
+    pub policy_arns: Vec<String>,
+    /// Session tags: keys and values.
+    pub tags: Vec<(String, String)>,
+    /// Keys of the tags that further sessions inherit.
+    pub transitive_tag_keys: Vec<String>,
+    /// Source identity; empty: none.
+    pub source_identity: String,
 }
 
 /// An error, in the form of STS.
@@ -56,59 +69,86 @@ impl StsRequest {
         !form.split('&').any(|pair| pair == "Action=AssumeRoleWithWebIdentity")
     }
 
-    /// Reads a form.
+    /// Reads a form. Whatever a request for a session says is obeyed or refused: it may be meant as a limit.
     ///
     /// # Errors
     ///
     /// `InvalidAction` for another operation or version, `ValidationError` for wrong parameters.
     pub fn read(form: &str) -> Result<Self, StsFault> {
-        let field = |name: &str| {
-            let pairs = form.split('&').filter_map(|pair| pair.split_once('='));
-            let found = pairs.clone().find(|(known, _)| *known == name);
-            found.map(|(_, value)| decoded(&value.replace('+', " "))).unwrap_or_default()
-        };
-        let (action, version) = (field("Action"), field("Version"));
-        let seconds = match field("DurationSeconds").as_str() {
-            "" => None,
-            text => Some(text.parse().map_err(|_| invalid("DurationSeconds must be a number"))?),
-        };
-        let assumption = || {
-            let assumption = Assumption {
-                role: field("RoleArn"),
-                session: field("RoleSessionName"),
-                seconds,
-                external_id: field("ExternalId"),
-                policy: field("Policy"),
-            };
-            for (name, value) in
-                [("roleArn", &assumption.role), ("roleSessionName", &assumption.session)]
-            {
-                if value.is_empty() {
-                    return Err(invalid(&format!(
-                        "1 validation error detected: Value null at '{name}' failed to satisfy constraint: \
-                         Member must not be null"
-                    )));
-                }
-            }
-            Ok(assumption)
-        };
-        match action.as_str() {
-            _ if version != VERSION => Err(unknown(&action, &version)),
-            "GetCallerIdentity" => Ok(Self::GetCallerIdentity),
-            "GetSessionToken" if !(field("SerialNumber") + &field("TokenCode")).is_empty() => {
-                let message =
-                    "MultiFactorAuthentication failed: this cluster knows no such devices";
-                Err(StsFault { code: "AccessDenied", message: message.to_owned() })
-            }
-            "GetSessionToken" => Ok(Self::GetSessionToken { seconds }),
-            "AssumeRole" => assumption().map(Self::AssumeRole),
+        let mut form = Form::parse(form)?;
+        let (action, version) = (form.text("Action"), form.text("Version"));
+        let request = match action.as_str() {
+            _ if version != VERSION => return Err(unknown(&action, &version)),
+            "GetCallerIdentity" => return Ok(Self::GetCallerIdentity),
+            "GetSessionToken" => Self::GetSessionToken { seconds: seconds(&mut form)? },
+            "AssumeRole" => Self::AssumeRole(Assumption {
+                external_id: form.text("ExternalId"),
+                tags: form.pairs("Tags"),
+                transitive_tag_keys: form.list("TransitiveTagKeys", ""),
+                source_identity: form.text("SourceIdentity"),
+                ..assumption(&mut form)?
+            }),
             "AssumeRoleWithWebIdentity" => {
-                let token = Zeroizing::new(field("WebIdentityToken"));
-                assumption().map(|assumption| Self::AssumeRoleWithWebIdentity(assumption, token))
+                let token = Zeroizing::new(form.text("WebIdentityToken"));
+                Self::AssumeRoleWithWebIdentity(assumption(&mut form)?, token)
             }
-            _ => Err(unknown(&action, &version)),
+            _ => return Err(unknown(&action, &version)),
+        };
+        match form.first_unread() {
+            None => Ok(request),
+            Some(name @ ("SerialNumber" | "TokenCode")) => {
+                let message = format!(
+                    "MultiFactorAuthentication failed: this cluster knows no such devices, so leave out {name}"
+                );
+                Err(StsFault { code: "AccessDenied", message })
+            }
+            Some(name) => {
+                let name = &name[..name.floor_char_boundary(NAME_BYTES_SHOWN)];
+                Err(invalid(&format!(
+                    "this cluster does not support the parameter {name} of {action}"
+                )))
+            }
         }
     }
+}
+
+/// What both ways to assume a role have.
+fn assumption(form: &mut Form) -> Result<Assumption, StsFault> {
+    let mut required = |name, path| match form.text(name) {
+        value if value.is_empty() => Err(failed("null", path, "not be null")),
+        value => Ok(value),
+    };
+    let (role, session) =
+        (required("RoleArn", "roleArn")?, required("RoleSessionName", "roleSessionName")?);
+    let policy = form.take("Policy");
+    if policy.as_ref().is_some_and(String::is_empty) {
+        return Err(failed("''", "policy", "have length greater than or equal to 1"));
+    }
+    Ok(Assumption {
+        role,
+        session,
+        seconds: seconds(form)?,
+        policy: policy.unwrap_or_default(),
+        policy_arns: form.list("PolicyArns", ".arn"),
+        ..Assumption::default()
+    })
+}
+
+fn seconds(form: &mut Form) -> Result<Option<u32>, StsFault> {
+    let text = form.text("DurationSeconds");
+    match text.parse() {
+        _ if text.is_empty() => Ok(None),
+        // The cluster would take it for the default.
+        Ok(0) => Err(failed("'0'", "durationSeconds", "have value greater than or equal to 900")),
+        Ok(seconds) => Ok(Some(seconds)),
+        Err(_) => Err(invalid("DurationSeconds must be a number")),
+    }
+}
+
+fn failed(value: &str, path: &str, problem: &str) -> StsFault {
+    invalid(&format!(
+        "1 validation error detected: Value {value} at '{path}' failed to satisfy constraint: Member must {problem}"
+    ))
 }
 
 /// STS has other names for the same errors.
@@ -229,13 +269,19 @@ mod tests {
     #[test]
     fn forms_of_sdks_are_read() {
         let form = "Action=AssumeRole&Version=2011-06-15&RoleArn=arn%3Aaws%3Aiam%3A%3A1%3Arole%2Fshop&\
-                    RoleSessionName=one&DurationSeconds=900&ExternalId=a+b";
+                    RoleSessionName=one&DurationSeconds=900&ExternalId=a+b&PolicyArns.member.1.arn=p&\
+                    PolicyArns.member.2.arn=q&Tags.member.1.Key=k&Tags.member.1.Value=&\
+                    TransitiveTagKeys.member.1=k&SourceIdentity=ann&ProvidedContexts=&X-Amz-Date=1";
         let wanted = Assumption {
             role: "arn:aws:iam::1:role/shop".to_owned(),
             session: "one".to_owned(),
             seconds: Some(900),
             external_id: "a b".to_owned(),
             policy: String::new(),
+            policy_arns: vec!["p".to_owned(), "q".to_owned()],
+            tags: vec![("k".to_owned(), String::new())],
+            transitive_tag_keys: vec!["k".to_owned()],
+            source_identity: "ann".to_owned(),
         };
         assert!(StsRequest::read(form).is_ok_and(|it| it == StsRequest::AssumeRole(wanted)));
         let form = "Action=GetCallerIdentity&Version=2011-06-15";
@@ -251,6 +297,53 @@ mod tests {
         assert!(missing.message.contains("'roleSessionName'"), "{}", missing.message);
         let body = StsFault { code: "A", message: "<&>".into() }.body("1");
         assert!(body.contains("<Message>&lt;&amp;&gt;</Message></Error><RequestId>1</RequestId>"));
+    }
+
+    #[test]
+    fn no_limit_of_a_session_gets_lost() {
+        for (more, named) in [
+            ("PolicyArns.member.2.arn=p", "PolicyArns.member.2.arn"),
+            ("PolicyArns.member.1=p", "PolicyArns.member.1"),
+            ("PolicyArns=p", "PolicyArns"),
+            ("policy=p", "policy"),
+            ("Policy=", "'policy'"),
+            ("Policy=p&Policy=q", "Policy"),
+            ("DurationSeconds=0", "'durationSeconds'"),
+            ("SerialNumber=1", "SerialNumber"),
+        ] {
+            let form =
+                format!("Action=AssumeRole&Version={VERSION}&RoleArn=a&RoleSessionName=b&{more}");
+            let refused = StsRequest::read(&form).err().unwrap_or_else(|| panic!("{more}"));
+            assert!(refused.message.contains(named), "{more}: {}", refused.message);
+        }
+    }
+
+    #[test]
+    fn every_parameter_in_the_model_of_sts_is_used_or_refused_by_name() {
+        let parameters = include_str!("../testdata/sts.txt").lines();
+        for (action, name) in parameters.map(|line| line.split_once(' ').unwrap()) {
+            let read = |value: &str| {
+                let required = ["RoleArn", "RoleSessionName", "Tags.member.1.Key"].into_iter();
+                let needed = |other: &&str| match *other {
+                    "Tags.member.1.Key" => name == "Tags.member.1.Value",
+                    other => other != name && action.starts_with("AssumeRole"),
+                };
+                let others: Vec<_> =
+                    required.filter(needed).map(|other| format!("&{other}=a")).collect();
+                let others = others.concat();
+                StsRequest::read(&format!(
+                    "Action={action}&Version={VERSION}&{name}={value}{others}"
+                ))
+            };
+            match (read("1000"), read("2000")) {
+                (Ok(one), Ok(other)) => assert!(one != other, "{action} ignores {name}"),
+                (Err(fault), _) | (_, Err(fault)) => assert!(
+                    fault.code == "InvalidAction" || fault.message.contains(name),
+                    "{action} {name}: {}",
+                    fault.message
+                ),
+            }
+        }
     }
 
     #[test]

@@ -2,15 +2,18 @@
 
 One line for each operation and each shape that requests and answers contain, as `src/shapes.rs` reads them.
 Usage: python3 shapes.py > ../src/kms.txt, with botocore installed.
+With the argument `sts`, it writes `sts.txt`: each parameter of each request of AWS STS, by its name in a form.
 """
 
 import gzip
 import json
 import pathlib
+import sys
 
 import botocore
 
-folder = pathlib.Path(botocore.__file__).parent / "data/kms/2014-11-01"
+is_sts = sys.argv[1:] == ["sts"]
+folder = pathlib.Path(botocore.__file__).parent / "data" / ("sts/2011-06-15" if is_sts else "kms/2014-11-01")
 model = json.loads(gzip.decompress((folder / "service-2.json.gz").read_bytes()))
 shapes, needed, errors = model["shapes"], set(), set()
 
@@ -26,6 +29,20 @@ def need(name):
         need(part["shape"])
 
 
+def parameters(name: str, path: list[str]) -> list[str]:
+    shape = shapes[name]
+    if shape["type"] == "list":
+        return parameters(shape["member"]["shape"], [*path, "member.1"])
+    if shape["type"] == "structure":
+        return [it for member, part in shape["members"].items() for it in parameters(part["shape"], [*path, member])]
+    return [".".join(path)]
+
+
+if is_sts:
+    for name, operation in sorted(model["operations"].items()):
+        for parameter in parameters(operation["input"]["shape"], []):
+            print(name, parameter)
+    sys.exit()
 for name, operation in sorted(model["operations"].items()):
     own = [error["shape"] for error in operation.get("errors", [])]
     errors.update(own)

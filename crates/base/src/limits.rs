@@ -366,6 +366,14 @@ pub const USER_SESSION_SECONDS_DEFAULT: u32 = 43_200;
 pub const SESSION_NAME_BYTES_MAX: usize = 64;
 /// Longest policy of a session: callers send it with each call, in a header.
 pub const SESSION_POLICY_BYTES_MAX: usize = 6 * 1024;
+/// Bytes of the sealed record of a session, with its policies and tags. Its caller sends it in a header.
+pub const SESSION_RECORD_BYTES_MAX: usize = 8000;
+/// Policies that limit one session (AWS STS, `PolicyArns`).
+pub const POLICIES_OF_SESSION_MAX: usize = 10;
+/// Bytes of a source identity (AWS STS, `SourceIdentity`).
+pub const SOURCE_IDENTITY_BYTES_MAX: usize = 256;
+/// Bytes of the path of a user or role: the whole ARN must fit into a grant.
+pub const PRINCIPAL_PATH_BYTES_MAX: usize = 128;
 /// Longest external id (AWS STS API, `ExternalId`).
 pub const EXTERNAL_ID_BYTES_MAX: usize = 1224;
 /// Longest URL of an identity provider (AWS IAM API).

@@ -16,28 +16,31 @@ use crate::{
         DeleteGroupRequest, DeleteGroupResponse, DeleteIdentityProviderRequest,
         DeleteIdentityProviderResponse, DeletePolicyRequest, DeletePolicyResponse,
         DeleteRoleRequest, DeleteRoleResponse, DeleteUserRequest, DeleteUserResponse,
-        DetachPolicyRequest, DetachPolicyResponse, ForgetRegionRequest, ForgetRegionResponse,
-        GetGroupRequest, GetGroupResponse, GetKeyPolicyRequest, GetKeyPolicyResponse,
-        GetPolicyRequest, GetPolicyResponse, GetRoleRequest, GetRoleResponse,
-        GetSessionTokenRequest, GetUserRequest, GetUserResponse, ListAccessKeysRequest,
-        ListAccessKeysResponse, ListGrantsRequest, ListGrantsResponse, ListGroupsRequest,
-        ListGroupsResponse, ListIdentityProvidersRequest, ListIdentityProvidersResponse,
-        ListKeyPoliciesRequest, ListKeyPoliciesResponse, ListPendingChangesRequest,
-        ListPendingChangesResponse, ListPoliciesRequest, ListPoliciesResponse,
-        ListRetirableGrantsRequest, ListRetirableGrantsResponse, ListRolesRequest,
-        ListRolesResponse, ListUsersRequest, ListUsersResponse, PutIdentityProviderRequest,
-        PutIdentityProviderResponse, PutKeyPolicyRequest, PutKeyPolicyResponse, PutPolicyRequest,
-        PutPolicyResponse, RejectChangeRequest, RejectChangeResponse, RemoveUserFromGroupRequest,
-        RemoveUserFromGroupResponse, RenewTokenRequest, RenewTokenResponse, ReplicateKeyRequest,
-        ReplicateKeyResponse, RetireGrantRequest, RetireGrantResponse, RevokeGrantRequest,
-        RevokeGrantResponse, RevokeSessionsRequest, RevokeSessionsResponse, SetApprovalRuleRequest,
+        DescribeCustomKeyStoresRequest, DescribeCustomKeyStoresResponse, DetachPolicyRequest,
+        DetachPolicyResponse, ForgetRegionRequest, ForgetRegionResponse, GetGroupRequest,
+        GetGroupResponse, GetKeyPolicyRequest, GetKeyPolicyResponse, GetPolicyRequest,
+        GetPolicyResponse, GetRoleRequest, GetRoleResponse, GetSessionTokenRequest,
+        GetStrictPermissionsRequest, GetStrictPermissionsResponse, GetUserRequest, GetUserResponse,
+        ListAccessKeysRequest, ListAccessKeysResponse, ListGrantsRequest, ListGrantsResponse,
+        ListGroupsRequest, ListGroupsResponse, ListIdentityProvidersRequest,
+        ListIdentityProvidersResponse, ListKeyPoliciesRequest, ListKeyPoliciesResponse,
+        ListPendingChangesRequest, ListPendingChangesResponse, ListPoliciesRequest,
+        ListPoliciesResponse, ListRetirableGrantsRequest, ListRetirableGrantsResponse,
+        ListRolesRequest, ListRolesResponse, ListUsersRequest, ListUsersResponse,
+        PutIdentityProviderRequest, PutIdentityProviderResponse, PutKeyPolicyRequest,
+        PutKeyPolicyResponse, PutPolicyRequest, PutPolicyResponse, RejectChangeRequest,
+        RejectChangeResponse, RemoveUserFromGroupRequest, RemoveUserFromGroupResponse,
+        RenewTokenRequest, RenewTokenResponse, ReplicateKeyRequest, ReplicateKeyResponse,
+        RetireGrantRequest, RetireGrantResponse, RevokeGrantRequest, RevokeGrantResponse,
+        RevokeSessionsRequest, RevokeSessionsResponse, SetApprovalRuleRequest,
         SetApprovalRuleResponse, SetCertificateLoginRequest, SetCertificateLoginResponse,
-        SetPermissionsBoundaryRequest, SetPermissionsBoundaryResponse,
-        SimulatePrincipalPolicyRequest, SimulatePrincipalPolicyResponse, TagUserRequest,
-        TagUserResponse, UntagUserRequest, UntagUserResponse, UpdateAccessKeyRequest,
-        UpdateAccessKeyResponse, UpdatePrimaryRegionRequest, UpdatePrimaryRegionResponse,
-        UpdateRoleRequest, UpdateRoleResponse, access_client::AccessClient,
-        keys_client::KeysClient, objects_client::ObjectsClient, policies_client::PoliciesClient,
+        SetPermissionsBoundaryRequest, SetPermissionsBoundaryResponse, SetStrictPermissionsRequest,
+        SetStrictPermissionsResponse, SimulatePrincipalPolicyRequest,
+        SimulatePrincipalPolicyResponse, TagUserRequest, TagUserResponse, UntagUserRequest,
+        UntagUserResponse, UpdateAccessKeyRequest, UpdateAccessKeyResponse,
+        UpdatePrimaryRegionRequest, UpdatePrimaryRegionResponse, UpdateRoleRequest,
+        UpdateRoleResponse, access_client::AccessClient, keys_client::KeysClient,
+        objects_client::ObjectsClient, policies_client::PoliciesClient,
     },
     repeats::Call,
 };
@@ -50,13 +53,17 @@ calls! {
     KeysClient.get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;
     /// Lists the names of the policies of a key: there is one.
     KeysClient.list_key_policies(ListKeyPoliciesRequest) -> ListKeyPoliciesResponse;
+    /// Lists custom key stores, as AWS KMS does: there are none.
+    KeysClient.describe_custom_key_stores(
+        DescribeCustomKeyStoresRequest) -> DescribeCustomKeyStoresResponse;
     /// Sets the policy of a key. Not repeated, like all changes that follow: another caller may have
     /// changed the same thing in between.
     KeysClient.put_key_policy(PutKeyPolicyRequest) -> PutKeyPolicyResponse;
     /// Gives another region a replica of a multi-Region key. Can be called again until it succeeds.
     KeysClient.replicate_key(ReplicateKeyRequest) -> ReplicateKeyResponse;
-    /// Makes another region the primary one of a multi-Region key.
+    /// Gives up on another region of a multi-Region key.
     KeysClient.forget_region(ForgetRegionRequest) -> ForgetRegionResponse;
+    /// Makes another region the primary one of a multi-Region key.
     KeysClient.update_primary_region(UpdatePrimaryRegionRequest) -> UpdatePrimaryRegionResponse;
     /// Lets a principal use a key for some operations.
     KeysClient.create_grant(CreateGrantRequest) -> CreateGrantResponse;
@@ -118,7 +125,8 @@ calls! {
     AccessClient.update_access_key(UpdateAccessKeyRequest) -> UpdateAccessKeyResponse;
     /// Deletes an access key.
     AccessClient.delete_access_key(DeleteAccessKeyRequest) -> DeleteAccessKeyResponse;
-    /// Begins a session of a role.
+    /// Begins a session of a role. A node before version 0.9.0 ignores `policy_arns`, tags and the source identity; its
+    /// answer has no `assumed_role_id`.
     AccessClient.assume_role(AssumeRoleRequest) -> AssumeRoleResponse;
     /// Begins a session with the rights of the client's own access key.
     AccessClient.get_session_token(GetSessionTokenRequest) -> AssumeRoleResponse;
@@ -152,6 +160,12 @@ calls! {
     /// Deletes an identity provider.
     PoliciesClient.delete_identity_provider(
         DeleteIdentityProviderRequest) -> DeleteIdentityProviderResponse;
+    /// Says whether a parameter that needs a second action needs an `Allow` of it.
+    PoliciesClient.set_strict_permissions(
+        SetStrictPermissionsRequest) -> SetStrictPermissionsResponse;
+    /// Returns that setting.
+    PoliciesClient.get_strict_permissions(
+        GetStrictPermissionsRequest) -> GetStrictPermissionsResponse;
     /// Says whether changes need a second person.
     PoliciesClient.set_approval_rule(SetApprovalRuleRequest) -> SetApprovalRuleResponse;
     /// Returns the changes that wait for a second person.

@@ -163,7 +163,9 @@ pub(crate) fn run(
             with_session(global, environment, |session| identity_provider::run(command, session))
         }
         Command::Policy(command) => match command {
-            policy::PolicyCommand::Lint(args) => policy::lint(&args, local()),
+            policy::PolicyCommand::Lint(ref args) if let Some(file) = &args.file => {
+                policy::lint_file(file, args, local())
+            }
             command => with_session(global, environment, |session| policy::run(command, session)),
         },
         Command::Group(command) => {

@@ -226,8 +226,8 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
                  expired"
             }
             Code::PermissionDenied => {
-                "`strongroom whoami` shows the role of your token; an administrator sees with \
-                 `strongroom policy simulate --role ROLE` what decides"
+                "`strongroom whoami` shows the role of your token; an administrator sees the cause with \
+                 `strongroom audit list --request-id ID`"
             }
             _ => return None,
         },

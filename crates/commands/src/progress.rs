@@ -95,3 +95,20 @@ impl<R: AsyncRead + Unpin> AsyncRead for Counted<R> {
         polled
     }
 }
+
+/// All items of a list. `page` gets a marker, and returns some items and the next marker.
+pub(crate) async fn all_pages<T>(
+    output: Output,
+    message: &'static str,
+    page: impl AsyncFn(String) -> Result<(Vec<T>, String), strongroom_client::Error>,
+) -> anyhow::Result<Vec<T>> {
+    let (mut all, mut marker) = (Vec::new(), String::new());
+    loop {
+        let (items, next) = waiting(output, message, page(marker)).await?;
+        all.extend(items);
+        if next.is_empty() {
+            return Ok(all);
+        }
+        marker = next;
+    }
+}

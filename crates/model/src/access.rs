@@ -16,6 +16,7 @@ pub(crate) mod principals;
 pub(crate) mod rights;
 pub(crate) mod sessions;
 pub(crate) mod simulate;
+pub(crate) mod strict;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 pub(crate) mod users;
@@ -110,6 +111,8 @@ pub struct Authenticated {
     pub role: Role,
     /// Last millisecond of cluster time at which the credentials are valid.
     pub expires: Option<UnixMillis>,
+    /// When they were issued, if they are those of a session.
+    pub(crate) issued: Option<UnixMillis>,
     /// Whether nobody but the principal ever had the credentials.
     pub(crate) sole_holder: bool,
     /// The principal.
@@ -162,10 +165,18 @@ impl Authenticated {
     /// ARN of the caller: of its user, or of its session.
     #[must_use]
     pub fn arn(&self, cluster: &Cluster) -> String {
-        let name = &self.principal.name;
         match self.session() {
-            Some(session) => cluster.session_arn(name, &session.name),
-            None => cluster.principal_arn(self.principal.kind, name),
+            Some(session) => cluster.session_arn(&self.principal.name, &session.name),
+            None => cluster.principal_arn(&self.principal),
+        }
+    }
+
+    /// The fixed role that sets the most that the caller can do: that of its token, or of the token that began
+    /// its session.
+    pub(crate) fn ceiling(&self) -> Option<Role> {
+        match &self.login {
+            Login::Session(session) => session.token_role,
+            _ => Some(self.role).filter(|role| *role != Role::Policy),
         }
     }
 
@@ -280,7 +291,7 @@ pub(crate) fn authenticate_after(
         Presented::Certificate(name) => by_certificate(&mut reads, basis, name)?,
         Presented::WebIdentity(identity) => by_web_identity(&mut reads, basis, identity)?,
     };
-    let Known { login, role, expires, sole_holder, principal, attachments } = match known {
+    let Known { login, role, expires, issued, sole_holder, principal, attachments } = match known {
         Ok(known) => known,
         Err(rejection) => return Ok(Err(rejection)),
     };
@@ -288,6 +299,7 @@ pub(crate) fn authenticate_after(
         login,
         role,
         expires,
+        issued,
         sole_holder,
         principal,
         attachments,
@@ -302,6 +314,7 @@ pub(crate) struct Known {
     pub(crate) login: Login,
     pub(crate) role: Role,
     pub(crate) expires: Option<UnixMillis>,
+    pub(crate) issued: Option<UnixMillis>,
     pub(crate) sole_holder: bool,
     pub(crate) principal: Found<Principal>,
     pub(crate) attachments: Found<Attachments>,
@@ -321,8 +334,8 @@ impl Known {
             return Ok(Err(Rejection::Unknown));
         }
         let attachments = must_find::<Attachments>(reads, basis, row)?;
-        let (role, expires, sole_holder) = (Role::Policy, None, true);
-        Ok(Ok(Self { login, role, expires, sole_holder, principal, attachments }))
+        let (role, expires, issued, sole_holder) = (Role::Policy, None, None, true);
+        Ok(Ok(Self { login, role, expires, issued, sole_holder, principal, attachments }))
     }
 }
 
@@ -346,6 +359,7 @@ fn by_token(reads: &mut ReadSet, basis: &Basis<'_>, row: RowId) -> Judged {
         login: Login::Token { row, id: token.id },
         role: token.role,
         expires: token.expires,
+        issued: None,
         // Only `init` issues one on behalf of nobody.
         sole_holder: token.sole_holder || token.created_by.is_none(),
         principal: must_find::<Principal>(reads, basis, principal)?,

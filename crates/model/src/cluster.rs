@@ -16,7 +16,10 @@ use std::fmt::Write as _;
 use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Revision};
 use strongroom_format::{self as format, FormatError, store};
 
-use crate::{cluster::partition::Partition, rows::PrincipalKind};
+use crate::{
+    cluster::partition::Partition,
+    rows::{Principal, PrincipalKind},
+};
 
 /// Identity of the cluster (plain record `CLUSTER`).
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +121,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 9;
+    pub const VERSION_KNOWN: u32 = 10;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -137,6 +140,9 @@ impl Cluster {
     pub const VERSION_WITH_OBJECTS: u32 = 7;
     /// Version from which on batches and entries of the Raft log need no SHA-256 (ADR 0053).
     pub const VERSION_WITH_FAST_HASHES: u32 = 9;
+    /// Version from which on there are paths, strict permissions, further limits of sessions, and decisions that
+    /// rely on the last use of a key (ADR 0056).
+    pub const VERSION_WITH_STRICT_PERMISSIONS: u32 = 10;
 
     /// The history to which the row with this revision is bound.
     #[must_use]
@@ -193,6 +199,11 @@ impl Cluster {
         arn
     }
 
+    /// What stands for the ARN of a key that is yet to be created in a region, as in AWS.
+    pub(crate) fn any_key_arn(&self, region: &str) -> String {
+        format!("arn:{}:kms:{region}:{}:key/*", self.partition.as_str(), self.account)
+    }
+
     /// ARN of an alias: `arn:<partition>:kms:<region>:<account>:alias/<name>`. The name
     /// includes `alias/`.
     #[must_use]
@@ -200,14 +211,15 @@ impl Cluster {
         format!("{}{name}", self.arn_prefix())
     }
 
-    /// ARN of a user or role: `arn:<partition>:iam::<account>:user/<name>`.
+    /// ARN of a user or role: `arn:<partition>:iam::<account>:user/<path><name>`.
     #[must_use]
-    pub fn principal_arn(&self, kind: PrincipalKind, name: &str) -> String {
-        let kind = match kind {
-            PrincipalKind::User => "user",
-            PrincipalKind::Role => "role",
+    pub fn principal_arn(&self, principal: &Principal) -> String {
+        let kind = match principal.kind {
+            PrincipalKind::User => ":user/",
+            PrincipalKind::Role => ":role/",
         };
-        self.identity_arn(&format!("{kind}/{name}"))
+        let (partition, account) = (self.partition.as_str(), self.account.as_str());
+        ["arn:", partition, ":iam::", account, kind, &principal.path, &principal.name].concat()
     }
 
     /// ARN of a session: `arn:<partition>:sts::<account>:assumed-role/<role>/<session>`.
@@ -215,6 +227,11 @@ impl Cluster {
     pub fn session_arn(&self, role: &str, session: &str) -> String {
         let (partition, account) = (self.partition.as_str(), &self.account);
         format!("arn:{partition}:sts::{account}:assumed-role/{role}/{session}")
+    }
+
+    /// ARN of an identity provider: `arn:<partition>:iam::<account>:oidc-provider/<name>`.
+    pub(crate) fn provider_arn(&self, name: &str) -> String {
+        self.identity_arn(&format!("oidc-provider/{name}"))
     }
 
     /// ARN of a resource of access control: `arn:<partition>:iam::<account>:<resource>`.

@@ -6,7 +6,9 @@
 
 use std::{mem, sync::Arc};
 
-use strongroom_base::{BarrierEpoch, ChangeId, KeyId, LogIndex, MaterialId, Revision, UnixMillis};
+use strongroom_base::{
+    AuditSequence, BarrierEpoch, ChangeId, KeyId, LogIndex, MaterialId, Revision, UnixMillis,
+};
 use strongroom_crypto::{
     IndexKey, Nonces, SecretBytes, TokenSecret, name_row_id, open_session, seal_session,
     token_row_id,
@@ -16,7 +18,9 @@ use strongroom_format::store::{EpochKind, PlainName};
 use crate::{
     access::{
         Authenticated,
+        policies::PolicyName,
         principals::{PrincipalName, PrincipalReference, by_name, look_up},
+        rights::Explanation,
     },
     cluster::Cluster,
     errors::Refusal,
@@ -178,6 +182,8 @@ pub(crate) struct Reading<'a> {
     /// The alias by which the request named its key, and that key.
     alias: Option<(String, KeyId)>,
     approval: Approval,
+    /// Only in a simulation: what policies said about each action.
+    pub(crate) explanations: Option<Vec<Explanation>>,
 }
 
 /// Whether a second person has a say in a change ([`crate::access::approvals`]).
@@ -200,14 +206,15 @@ impl<'a> Reading<'a> {
         let mut reads = caller.reads.clone();
         reads.expect_plain(PlainName::Keyring, basis.keyring);
         let approval = Approval::Unasked;
-        Self { basis, reads, not_after: caller.expires, alias: None, approval }
+        Self { basis, reads, not_after: caller.expires, alias: None, approval, explanations: None }
     }
 
     /// Begins on behalf of the cluster itself.
     pub(crate) fn by_itself(basis: &'a Basis<'a>) -> Self {
         let mut reads = ReadSet::default();
         reads.expect_plain(PlainName::Keyring, basis.keyring);
-        Self { basis, reads, not_after: None, alias: None, approval: Approval::Unneeded }
+        let approval = Approval::Unneeded;
+        Self { basis, reads, not_after: None, alias: None, approval, explanations: None }
     }
 
     /// Reads a row.
@@ -230,6 +237,11 @@ impl<'a> Reading<'a> {
         reference: &PrincipalReference,
     ) -> Result<Option<Found<Principal>>, ReadError> {
         look_up(&mut self.reads, self.basis, reference)
+    }
+
+    /// Whether a policy has this name.
+    pub(crate) fn has_policy(&mut self, name: &str) -> Result<bool, ReadError> {
+        PolicyName::exists(&mut self.reads, self.basis, name)
     }
 
     /// Resolves a reference to a key. If it is an alias, its row is read, and the record names
@@ -306,6 +318,11 @@ impl<'a> Reading<'a> {
     /// Relies on an epoch having nothing left under it.
     pub(crate) fn expect_unused(&mut self, kind: EpochKind, epoch: BarrierEpoch) {
         self.reads.expect_unused(kind, epoch);
+    }
+
+    /// Relies on a key not being used after the audit record `last`, or at all.
+    pub(crate) fn expect_last_use(&mut self, key: KeyId, last: Option<AuditSequence>) {
+        self.reads.expect_last_use(key, last);
     }
 
     /// Revision that a settling right now would give.

@@ -94,6 +94,9 @@ pub enum Refusal {
         operation: Operation,
         /// Who may not do what, and what kind of policy is missing or denies it.
         message: Box<str>,
+        /// Which statement denies it, or what is missing. Only for the audit log: the caller may not know the
+        /// documents.
+        cause: Box<str>,
     },
     /// No such key in this account and region.
     #[error("the key does not exist")]
@@ -500,6 +503,16 @@ impl Refusal {
     #[must_use]
     pub const fn is_denial(&self) -> bool {
         matches!(self, Self::AccessDenied { .. } | Self::NotAuthorised { .. })
+    }
+
+    /// Why a right is lacking, for those who manage access; `None` if it is no denial.
+    #[must_use]
+    pub fn cause(&self) -> Option<String> {
+        match self {
+            Self::AccessDenied { .. } => Some(format!("denied: {self}")),
+            Self::NotAuthorised { cause, .. } => Some(cause.to_string()),
+            _ => None,
+        }
     }
 
     /// The reason in `ErrorInfo` and in the audit log.

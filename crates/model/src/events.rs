@@ -31,6 +31,11 @@ const CALLER_ACCESS_KEY: &str = "caller_access_key_id";
 const CALLER_SESSION: &str = "caller_session_name";
 const CALLER_PROVIDER: &str = "caller_provider";
 const CALLER_SUBJECT: &str = "caller_subject";
+const CALLER_SOURCE_IDENTITY: &str = "caller_source_identity";
+/// Name of the parameter that says why a call was denied.
+const DENIAL_CAUSE: &str = "denial_cause";
+/// Most bytes of it that are kept: documents choose the names in it.
+const DENIAL_CAUSE_BYTES_MAX: usize = 1000;
 
 /// One attempt, with the data that the node has before anything is decided.
 #[derive(Clone)]
@@ -100,9 +105,15 @@ impl EventDraft {
             Login::Token { .. } => draft,
             Login::Certificate => draft.parameter(CALLER_LOGIN, "certificate"),
             Login::AccessKey(id) => draft.parameter(CALLER_ACCESS_KEY, id.as_str()),
-            Login::Session(session) => draft
-                .parameter(CALLER_SESSION, &session.name)
-                .parameter(CALLER_ACCESS_KEY, session.access_key.as_str()),
+            Login::Session(session) => {
+                let draft = draft
+                    .parameter(CALLER_SESSION, &session.name)
+                    .parameter(CALLER_ACCESS_KEY, session.access_key.as_str());
+                match &session.labels.source_identity {
+                    Some(source) => draft.parameter(CALLER_SOURCE_IDENTITY, source),
+                    None => draft,
+                }
+            }
             Login::WebIdentity(identity) => draft
                 .parameter(CALLER_PROVIDER, &identity.provider)
                 .parameter(CALLER_SUBJECT, &identity.subject),
@@ -188,7 +199,13 @@ impl EventDraft {
     /// Refused; for want of rights it is a denial.
     pub(crate) fn refused(self, refusal: &Refusal) -> Self {
         let kind = if refusal.is_denial() { Kind::Denial } else { self.kind };
-        Self { kind, ..self.refused_for(refusal.reason()) }
+        Self { kind, ..self.refused_for(refusal.reason()) }.caused_by(refusal)
+    }
+
+    /// With the cause of a refusal, if that is a denial.
+    pub(crate) fn caused_by(self, refusal: &Refusal) -> Self {
+        let Some(cause) = refusal.cause() else { return self };
+        self.parameter(DENIAL_CAUSE, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
     }
 
     /// Refused for this reason.

@@ -32,8 +32,9 @@ pub use reference::{KeyReference, resolve_key};
 use crate::{
     access::{
         Authenticated,
+        approvals::{ChangeRequest, second_person},
         key_policies::NewKeyPolicy,
-        rights::{Ask, Detail, Target, permit, permitted_key, view_key},
+        rights::{Ask, Detail, NewKey, Target, permit, permitted_key, view_key},
     },
     cluster::Cluster,
     decision::{Basis, Decided, Reading, Viewed},
@@ -147,6 +148,7 @@ pub struct CreateKey {
     made: OnceLock<KeyMaterial>,
     tags: Tags,
     policy: Option<NewKeyPolicy>,
+    bypasses_lockout_check: bool,
     multi_region: bool,
 }
 
@@ -177,6 +179,7 @@ impl CreateKey {
             client_token,
             tags: Tags::default(),
             policy: None,
+            bypasses_lockout_check: false,
             spec,
             usage,
             origin: Origin::AwsKms,
@@ -228,26 +231,20 @@ impl CreateKey {
         Self { policy: Some(policy), ..self }
     }
 
+    /// The same with this value of `kms:BypassPolicyLockoutSafetyCheck`. A request without a policy has one, too.
+    #[must_use]
+    pub fn bypassing(self, bypasses_lockout_check: bool) -> Self {
+        Self { bypasses_lockout_check, ..self }
+    }
+
     /// Values of the condition keys of `CreateKey`.
     fn details(&self) -> Vec<Detail<'_>> {
-        use strongroom_policy::{Key as Of, Value};
-        let tags = self.tags.details();
-        let of_key = self.tags.pairs().map(|(key, value)| Detail {
-            key: Of::ResourceTag,
-            name: key,
-            value: value.into(),
-        });
-        let of_key: Vec<_> = of_key.collect();
-        let kind = [
-            Detail::of(Of::KeySpec, self.spec.name()),
-            Detail::of(Of::CustomerMasterKeySpec, self.spec.name()),
-            Detail::of(Of::KeyUsage, self.usage.name()),
-            Detail::of(Of::CustomerMasterKeyUsage, self.usage.name()),
-            Detail::of(Of::KeyOrigin, self.origin.name()),
-            Detail { key: Of::MultiRegion, name: "", value: Value::Bool(self.multi_region) },
-        ];
-        let bypass = self.policy.as_ref().map(NewKeyPolicy::detail);
-        tags.into_iter().chain(of_key).chain(kind).chain(bypass).collect()
+        let mut request = self.tags.details();
+        let bypass = Detail::bypass(self.bypasses_lockout_check);
+        request.push(self.policy.as_ref().map_or(bypass, NewKeyPolicy::detail));
+        let (spec, usage, origin) = (self.spec.name(), self.usage.name(), self.origin.name());
+        let multi_region_type = self.multi_region.then_some("PRIMARY");
+        NewKey { spec, usage, origin, multi_region_type }.added_to(&request)
     }
 
     /// Whether the caller may create the key.
@@ -400,7 +397,8 @@ pub fn create_key(
         let ask = Ask { details: &[policy.detail()], ..Operation::CreateKey.into() };
         // The key has no policy yet that could decide.
         let key = Key { has_policy: false, ..key.clone() };
-        if let Err(refusal) = policy.check(&mut reading, caller, ask, &key)? {
+        let checked = policy.check(&mut reading, caller, ask, &key)?;
+        if let Err(refusal) = checked.and_then(|()| policy.check_against(id, None)) {
             return Ok(reading.refuse(event, refusal));
         }
         reading.expect_absent(RowTable::KeyPolicies, RowId::key(id));
@@ -586,6 +584,12 @@ fn switch(
         return Ok(reading.allow(event, ()));
     }
     let change = KeyChange::prepare(&mut reading, &key, Key { state, ..Key::clone(&key) })?;
+    if operation == Operation::EnableKey {
+        let request = ChangeRequest::new(operation).with("key", basis.cluster.arn(key.id));
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
     let mut writing = reading.settle();
     change.write(&mut writing);
     Ok(writing.allow(event, ()))

@@ -49,10 +49,11 @@ pub use access::principals::{
 };
 pub use access::rights::{allows, deny};
 pub use access::sessions::{
-    AssumeRole, GetSessionToken, NewSession, Session, SessionName, assume_role, get_session_token,
-    role_reference,
+    AssumeRole, GetSessionToken, NewSession, Session, SessionLabels, SessionName, assume_role,
+    get_session_token, role_reference, user_id,
 };
 pub use access::simulate::{Simulate, Simulated, simulate};
+pub use access::strict::{set_strict_permissions, strict_permissions};
 pub use access::tokens::{
     CreateToken, CreatedToken, RevokeToken, TokenView, create_token, renew_token, revoke_token,
     role_field, view_token,
@@ -145,7 +146,7 @@ pub use rows::{
     KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
     PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, RoleState,
     RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
-    Task, Token, TokenById, TypedRow, UserAccessKey, Users,
+    StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
 };
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;

@@ -32,8 +32,9 @@ pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, OpenImport};
 pub use key::{ClientToken, Deletion, Key, KeyManager, KeyState, Origin, Rotation};
 pub(crate) use multi_region::{MultiRegion, OtherRegion};
+pub(crate) use names::stored_tags;
 pub use names::{Alias, KeyAliases, KeyTags};
-pub use policies::{Group, KeyPolicy, Policy, Users};
+pub use policies::{Group, KeyPolicy, Policy, StrictPermissions, Users};
 pub use schedule::{Scheduled, Task};
 pub use service::ServiceKeys;
 pub use version::{KeyVersionOrigin, RotationType};
@@ -117,6 +118,8 @@ pub enum TypedRow {
     PendingChange(PendingChange),
     /// Of [`RowTable::AccessKeyUses`].
     AccessKeyUse(AccessKeyUse),
+    /// Of [`RowTable::StrictPermissions`].
+    StrictPermissions(StrictPermissions),
 }
 
 /// A type that is the row of one table.
@@ -197,6 +200,7 @@ rows! {
     PendingChanges => PendingChanges of PendingChanges,
     PendingChange => PendingChange of PendingChange,
     AccessKeyUse => AccessKeyUse of AccessKeyUses,
+    StrictPermissions => StrictPermissions of StrictPermissions,
 }
 
 impl TypedRow {
@@ -251,6 +255,9 @@ impl TypedRow {
             RowTable::PendingChanges => Self::PendingChanges(PendingChanges::decode(plaintext)?),
             RowTable::PendingChange => Self::PendingChange(PendingChange::decode(plaintext)?),
             RowTable::AccessKeyUses => Self::AccessKeyUse(AccessKeyUse::decode(plaintext)?),
+            RowTable::StrictPermissions => {
+                Self::StrictPermissions(StrictPermissions::decode(plaintext)?)
+            }
         })
     }
 
@@ -293,6 +300,7 @@ impl TypedRow {
             Self::PendingChanges(row) => SecretBytes::take_from(row.encode()),
             Self::PendingChange(row) => SecretBytes::take_from(row.encode()),
             Self::AccessKeyUse(row) => SecretBytes::take_from(row.encode()),
+            Self::StrictPermissions(row) => SecretBytes::take_from(row.encode()),
         }
     }
 }

@@ -13,6 +13,11 @@ const BYTES_MAX: usize = 16 * 1024;
 /// The clocks of provider and node may differ by this much, in seconds.
 const LEEWAY: u64 = 30;
 
+/// The claim that has tags for sessions, as an object (IAM User Guide, session tags).
+const TAGS: &str = "https://aws.amazon.com/tags";
+
+const GOOGLE: &str = "https://accounts.google.com";
+
 /// What a token must say.
 #[derive(Clone, Copy)]
 pub struct Expected<'a> {
@@ -29,9 +34,12 @@ pub struct Expected<'a> {
 pub struct Identity {
     /// The claim `sub`.
     pub subject: String,
+    /// The audience for which the token was accepted.
+    pub audience: String,
     /// Last second at which the token is valid.
     pub expires: u64,
-    /// Every claim that is text, a number, a truth value, or a list of texts.
+    /// Every claim that is text, a number, a truth value, or a list of those. Tags of sessions are in AWS's flat
+    /// form, also if the token nests them.
     pub claims: BTreeMap<String, Vec<String>>,
 }
 
@@ -111,9 +119,8 @@ fn identity(claims: &Map<String, Value>, expected: &Expected<'_>) -> Result<Iden
     if audiences.is_empty() {
         return Err(TokenError::Claims);
     }
-    if !audiences.iter().any(|audience| expected.audiences.contains(audience)) {
-        return Err(TokenError::Audience);
-    }
+    let audience = audiences.iter().find(|audience| expected.audiences.contains(*audience));
+    let audience = audience.ok_or(TokenError::Audience)?.clone();
     // A fraction of a second is allowed, and dropped.
     let seconds = |value: &Value| value.as_u64().or_else(|| value.as_f64().and_then(whole));
     let now = expected.now.0 / 1000;
@@ -128,12 +135,29 @@ fn identity(claims: &Map<String, Value>, expected: &Expected<'_>) -> Result<Iden
         }
         _ => {}
     }
+    let tags = claims.get(TAGS).map(flat_tags).unwrap_or_default();
     let claims = claims.iter().map(|(name, value)| (name.clone(), texts(value)));
-    Ok(Identity {
-        subject: subject.to_owned(),
-        expires,
-        claims: claims.filter(|(_, values)| !values.is_empty()).collect(),
-    })
+    let mut claims: BTreeMap<_, _> =
+        claims.filter(|(_, values)| !values.is_empty()).chain(tags).collect();
+    // Trust policies from AWS call the audience `oaud`, and the party that Google gave the token to `aud`.
+    if let Some(party) = text("azp").filter(|_| issuer == GOOGLE) {
+        claims.entry("aud".to_owned()).or_default().push(party.to_owned());
+    }
+    claims.insert("oaud".to_owned(), audiences);
+    Ok(Identity { subject: subject.to_owned(), audience, expires, claims })
+}
+
+/// Nested tags as flat claims. A tag that can't be read gets no value, so that it is refused and not lost.
+fn flat_tags(nested: &Value) -> Vec<(String, Vec<String>)> {
+    let tag = |key: &str, values| (format!("{TAGS}/principal_tags/{key}"), values);
+    let mut flat: Vec<_> = match &nested["principal_tags"] {
+        Value::Object(tags) => tags.iter().map(|(key, value)| tag(key, texts(value))).collect(),
+        Value::Null if nested.is_object() => Vec::new(),
+        _ => vec![tag("", Vec::new())],
+    };
+    let transitive = nested.get("transitive_tag_keys");
+    flat.extend(transitive.map(|keys| (format!("{TAGS}/transitive_tag_keys"), texts(keys))));
+    flat
 }
 
 /// The whole part of a number of seconds.
@@ -142,17 +166,13 @@ fn whole(seconds: f64) -> Option<u64> {
     (0.0..1e15).contains(&seconds).then_some(seconds as u64)
 }
 
-/// A claim as texts; empty for objects, and for lists of anything but texts.
+/// A claim as texts; objects have none.
 fn texts(value: &Value) -> Vec<String> {
     match value {
         Value::String(text) => vec![text.clone()],
         Value::Bool(value) => vec![value.to_string()],
         Value::Number(value) => vec![value.to_string()],
-        Value::Array(all) => {
-            let texts: Option<Vec<_>> =
-                all.iter().map(|value| value.as_str().map(str::to_owned)).collect();
-            texts.unwrap_or_default()
-        }
+        Value::Array(all) => all.iter().flat_map(texts).collect(),
         Value::Null | Value::Object(_) => Vec::new(),
     }
 }

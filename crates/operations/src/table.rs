@@ -92,7 +92,7 @@ operations! {
     /// Lists keys.
     ListKeys = 3: Administration, roles(ANY_ROLE), any_node("Keys/ListKeys", Reads);
     /// Enables a key.
-    EnableKey = 4: Administration, roles(ADMINISTRATOR), any_node("Keys/EnableKey", Changes);
+    EnableKey = 4: Administration, second_person(ADMINISTRATOR), any_node("Keys/EnableKey", Changes);
     /// Disables a key.
     DisableKey = 5: Administration, roles(ADMINISTRATOR), any_node("Keys/DisableKey", Changes);
 
@@ -103,9 +103,9 @@ operations! {
     /// The cluster deletes a key whose waiting period is over.
     DeleteKey = 18: Administration, CLUSTER, NO_CALL;
     /// Turns on automatic rotation of a key.
-    EnableKeyRotation = 19: Administration, roles(ADMINISTRATOR), any_node("Keys/EnableKeyRotation", Changes);
+    EnableKeyRotation = 19: Administration, second_person(ADMINISTRATOR), any_node("Keys/EnableKeyRotation", Changes);
     /// Ends automatic rotation.
-    DisableKeyRotation = 20: Administration, roles(ADMINISTRATOR), any_node("Keys/DisableKeyRotation", Changes);
+    DisableKeyRotation = 20: Administration, second_person(ADMINISTRATOR), any_node("Keys/DisableKeyRotation", Changes);
     /// Gives a key its next version immediately.
     RotateKeyOnDemand = 21: Administration, roles(ADMINISTRATOR), any_node("Keys/RotateKeyOnDemand", Changes);
     /// The cluster gives a key its next version when that is due.
@@ -171,11 +171,13 @@ operations! {
     /// Gives another region a replica of a multi-Region key.
     ReplicateKey = 59: Administration, second_person(ADMINISTRATOR), any_node("Keys/ReplicateKey", Changes);
     /// Makes another region the primary one of a key.
-    UpdatePrimaryRegion = 60: Administration, roles(ADMINISTRATOR), any_node("Keys/UpdatePrimaryRegion", Changes);
+    UpdatePrimaryRegion = 60: Administration, second_person(ADMINISTRATOR), any_node("Keys/UpdatePrimaryRegion", Changes);
     /// One region tells another one about a key: recorded in both.
     SynchronizeMultiRegionKey = 61: Administration, roles(ADMINISTRATOR), one_node("Keys/SynchronizeMultiRegionKey");
     /// Gives up on another region of a key.
     ForgetRegion = 62: Administration, second_person(ADMINISTRATOR), any_node("Keys/ForgetRegion", Changes);
+    /// Lists custom key stores: there are none.
+    DescribeCustomKeyStores = 63: Administration, roles(ANY_ROLE), any_node("Keys/DescribeCustomKeyStores", Reads);
 
     /// Generates a data key, in plaintext and wrapped.
     GenerateDataKey = 64: Use, roles(USER), any_node("Crypto/GenerateDataKey", Uses);
@@ -233,7 +235,7 @@ operations! {
     /// Creates a new barrier and audit epoch.
     RotateBarrier = 192: Administration, roles(ADMINISTRATOR), any_node("Cluster/RotateBarrier", Changes);
     /// Drops an epoch under which nothing is left.
-    DropBarrierEpoch = 193: Administration, roles(ADMINISTRATOR), any_node("Cluster/DropEpoch", Changes);
+    DropBarrierEpoch = 193: Administration, second_person(ADMINISTRATOR), any_node("Cluster/DropEpoch", Changes);
     /// Lists epochs and the number of rows or bodies under each.
     ListEpochs = 194: Administration, roles(READERS), any_node("Cluster/ListEpochs", Reads);
     /// Lists members.
@@ -258,11 +260,11 @@ operations! {
     /// Returns what the cluster has and did lately.
     GetOverview = 204: Administration, roles(ANY_ROLE), any_node("Cluster/GetOverview", Reads);
     /// Gives the cluster a CA of its own.
-    SetCertificateAuthority = 208: Administration, roles(ADMINISTRATOR), any_node("Certificates/SetCertificateAuthority", Changes);
+    SetCertificateAuthority = 208: Administration, second_person(ADMINISTRATOR), any_node("Certificates/SetCertificateAuthority", Changes);
     /// Returns the certificate of that CA.
     GetCertificateAuthority = 209: Administration, roles(READERS), any_node("Certificates/GetCertificateAuthority", Reads);
     /// Takes that CA from the cluster.
-    RemoveCertificateAuthority = 210: Administration, roles(ADMINISTRATOR), any_node("Certificates/RemoveCertificateAuthority", Changes);
+    RemoveCertificateAuthority = 210: Administration, second_person(ADMINISTRATOR), any_node("Certificates/RemoveCertificateAuthority", Changes);
     /// Creates an invitation, with which a new node gets its certificate.
     InviteNode = 211: Administration, roles(ADMINISTRATOR), any_node("Certificates/InviteNode", Changes);
     /// Issues the first certificate of a node.
@@ -271,11 +273,11 @@ operations! {
     /// Issues another certificate of a node, before the present one expires.
     RenewNodeCertificate = 213: Administration, CLUSTER, NO_CALL;
     /// Sets the schedule of the cluster's own backups.
-    SetBackupSchedule = 216: Administration, roles(ADMINISTRATOR), one_node("Backup/SetBackupSchedule");
+    SetBackupSchedule = 216: Administration, second_person(ADMINISTRATOR), one_node("Backup/SetBackupSchedule");
     /// Returns that schedule.
     GetBackupSchedule = 217: Administration, roles(READERS), one_node("Backup/GetBackupSchedule");
     /// Removes it.
-    RemoveBackupSchedule = 218: Administration, roles(ADMINISTRATOR), one_node("Backup/RemoveBackupSchedule");
+    RemoveBackupSchedule = 218: Administration, second_person(ADMINISTRATOR), one_node("Backup/RemoveBackupSchedule");
     /// The cluster creates a backup by its schedule, or fails to.
     RunBackupSchedule = 219: Administration, CLUSTER, NO_CALL;
 
@@ -300,7 +302,7 @@ operations! {
     /// Lists policies.
     ListPolicies = 266: Administration, roles(READERS), any_node("Policies/ListPolicies", Reads);
     /// Deletes a policy.
-    DeletePolicy = 267: Administration, roles(ADMINISTRATOR), any_node("Policies/DeletePolicy", Changes);
+    DeletePolicy = 267: Administration, second_person(ADMINISTRATOR), any_node("Policies/DeletePolicy", Changes);
     /// Gives a policy to a user or a group.
     AttachPolicy = 268: Administration, second_person(ADMINISTRATOR), any_node("Policies/AttachPolicy", Changes);
     /// Takes a policy from a user or a group.
@@ -332,7 +334,7 @@ operations! {
     /// Creates a user.
     CreateUser = 282: Administration, roles(ADMINISTRATOR), any_node("Policies/CreateUser", Changes);
     /// Deletes a user.
-    DeleteUser = 283: Administration, roles(ADMINISTRATOR), any_node("Policies/DeleteUser", Changes);
+    DeleteUser = 283: Administration, second_person(ADMINISTRATOR), any_node("Policies/DeleteUser", Changes);
     /// Says whether a client certificate is enough for a user's calls.
     SetCertificateLogin = 284: Administration, second_person(ADMINISTRATOR), any_node("Policies/SetCertificateLogin", Changes);
     /// Creates an access key.
@@ -352,7 +354,7 @@ operations! {
     /// Changes a role, such as its trust policy.
     UpdateRole = 299: Administration, second_person(ADMINISTRATOR), any_node("Policies/UpdateRole", Changes);
     /// Deletes a role.
-    DeleteRole = 300: Administration, roles(ADMINISTRATOR), any_node("Policies/DeleteRole", Changes);
+    DeleteRole = 300: Administration, second_person(ADMINISTRATOR), any_node("Policies/DeleteRole", Changes);
     /// Ends all sessions of a role.
     RevokeSessions = 301: Administration, roles(ADMINISTRATOR), any_node("Policies/RevokeSessions", Changes);
     /// Begins a session of a role.
@@ -382,6 +384,10 @@ operations! {
     /// Begins a session of a user with an access key.
     // The access key is the right. As for sessions of roles, one whose answer was lost does no harm.
     GetSessionToken = 313: Administration, roles(NO_ROLE), any_node("Access/GetSessionToken", Uses);
+    /// Says whether parameters that need a second action need an `Allow` of it.
+    SetStrictPermissions = 314: Administration, second_person(ADMINISTRATOR), any_node("Policies/SetStrictPermissions", Changes);
+    /// Returns that setting.
+    GetStrictPermissions = 315: Administration, roles(READERS), any_node("Policies/GetStrictPermissions", Reads);
 
     /// Forms the cluster and makes its root key.
     Init = 320: Ceremony, SHARES, one_node("Seal/Init");

@@ -11,7 +11,7 @@ mod table;
 
 use std::{fmt, sync::LazyLock};
 
-pub use operations::{Needs, needs};
+pub use operations::{Needs, actions_of, needs};
 pub use set::ActionSet;
 pub use table::Action;
 
@@ -111,11 +111,42 @@ impl Action {
         self.row().keys.iter().copied().chain([of_resource]).flatten().copied()
     }
 
-    /// Whether its requests can have a value of a condition key.
+    /// Whether its requests can have a value of a condition key in AWS.
     #[must_use]
     pub fn takes(self, key: Key) -> bool {
         let claim = key == Key::Claim && self.resource() == Resource::Role;
         claim || key.is_global() || self.condition_keys().any(|own| own == key)
+    }
+
+    /// Whether its requests can have a value of a condition key in a cluster.
+    #[must_use]
+    pub fn can_have(self, key: Key) -> bool {
+        let is_anonymous = self == Self::AssumeRoleWithWebIdentity;
+        let is_of_user = matches!(self, Self::GetSessionToken | Self::RenewToken);
+        match key {
+            _ if key.is_only_in_aws() || !self.takes(key) => false,
+            // The S3 gateway is the only service, and the only one that passes on headers.
+            Key::ViaService => matches!(self, Self::Decrypt | Self::GenerateDataKey),
+            Key::Referer | Key::UserAgent => self.resource() == Resource::Object,
+            Key::Claim => {
+                is_anonymous || matches!(self, Self::SetSourceIdentity | Self::TagSession)
+            }
+            Key::FederatedProvider => !is_of_user,
+            Key::SourceIdentity | Key::TokenIssueTime => !is_anonymous && !is_of_user,
+            Key::PrincipalAccount
+            | Key::PrincipalArn
+            | Key::PrincipalTag
+            | Key::PrincipalType
+            | Key::UserId
+            | Key::Username => !is_anonymous,
+            _ => true,
+        }
+    }
+
+    /// Whether every caller may do it, whatever policies say, as in AWS.
+    #[must_use]
+    pub const fn is_always_allowed(self) -> bool {
+        matches!(self, Self::GetCallerIdentity | Self::WhoAmI)
     }
 
     /// Whether its request has an encryption context that binds a ciphertext.

@@ -98,7 +98,7 @@ impl Condition {
             None if !present => negated,
             // The request has the name in more than one case, such as `tenant` and `Tenant`. The
             // condition must be true for each of them to allow, and for one to deny.
-            _ if !self.key.has_several_values() => match effect {
+            _ if !self.key.has_several_values() && self.key != Key::Claim => match effect {
                 Effect::Allow => all,
                 Effect::Deny => any,
             },
@@ -115,8 +115,10 @@ impl Condition {
 
     fn is_present(&self, scope: &Scope<'_>) -> bool {
         let mut present = false;
-        scope.values.each_value(self.key, &self.name, &mut |_| {
-            present = true;
+        scope.values.each_value(self.key, &self.name, &mut |value| {
+            // Requests don't tell a flag that is false from one that was left out.
+            present =
+                self.key != Key::BypassPolicyLockoutSafetyCheck || value.bool() != Some(false);
             ControlFlow::Break(())
         });
         present

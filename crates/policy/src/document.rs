@@ -112,6 +112,25 @@ impl Document {
         self.size
     }
 
+    /// Whether a statement with the effect `Allow` names an action, whatever its conditions.
+    #[must_use]
+    pub fn can_allow(&self, action: Action) -> bool {
+        self.allowing(action).next().is_some()
+    }
+
+    /// Whether such a statement names a caller. `by_account`: also if it only names the caller's
+    /// account.
+    #[must_use]
+    pub fn can_allow_caller(&self, action: Action, caller: Caller<'_>, by_account: bool) -> bool {
+        let mut named = self.allowing(action).filter_map(|it| it.names(caller, false));
+        named.any(|named| by_account || named != Named::Account)
+    }
+
+    fn allowing(&self, action: Action) -> impl Iterator<Item = &Statement> {
+        let statements = self.statements.iter();
+        statements.filter(move |it| it.effect == Effect::Allow && it.actions.contains(action))
+    }
+
     /// The ARNs of all users and roles that it names as principals. AWS requires that they exist
     /// when a key or trust policy is set.
     pub fn principal_arns(&self) -> impl Iterator<Item = &str> {

@@ -192,7 +192,8 @@ impl fmt::Display for ParseError {
 impl std::error::Error for ParseError {}
 
 /// The name in `known` that `text` was probably meant to be.
-pub(crate) fn nearest<'a>(text: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+#[must_use]
+pub fn nearest<'a>(text: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     // The distance takes time in proportion to both lengths.
     if text.len() > limits::NAME_CHARS_SHOWN {
         return None;

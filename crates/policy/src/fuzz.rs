@@ -33,10 +33,6 @@ impl Values for Same {
         let _done = see(&self.0.into());
     }
 
-    fn context_value(&self, _: &str) -> Option<&str> {
-        Some(self.0)
-    }
-
     fn context_len(&self) -> usize {
         1
     }

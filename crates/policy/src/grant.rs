@@ -3,10 +3,11 @@
 //! Source: the pages on grants of the AWS KMS Developer Guide, and `CreateGrant` and
 //! `GrantConstraints` of its API.
 
-use std::fmt;
+use std::{fmt, ops::ControlFlow};
 
 use crate::{
     actions::{Action, ActionSet},
+    keys::Key,
     limits::{GRANT_PAIRS_MAX, GRANT_VALUE_CHARS_MAX},
     principal::{Caller, Named, Principal},
     values::Values,
@@ -38,7 +39,8 @@ const OPERATIONS: [(&str, Action); 19] = [
 /// Pairs of an encryption context.
 pub type Pairs = Box<[(Box<str>, Box<str>)]>;
 
-/// What the encryption context of a request must be. Names and values are compared by bytes.
+/// What the encryption context of a request must be. As in AWS KMS, the case of names does not matter,
+/// and that of values does.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Constraint {
     /// `EncryptionContextEquals`: exactly these pairs.
@@ -142,8 +144,8 @@ impl Grant {
         &self.id
     }
 
-    /// Whether a caller can retire it: the retiring principal, or the grantee if the grant allows
-    /// `RetireGrant`.
+    /// Whether a caller needs no policy to retire it: the retiring principal, or the grantee if the
+    /// grant allows `RetireGrant`.
     #[must_use]
     pub fn can_be_retired_by(&self, caller: Caller<'_>) -> bool {
         let directly = |principal: &Principal| principal.names(caller) > Some(Named::Account);
@@ -182,16 +184,39 @@ impl Grant {
             return None;
         }
         let named = self.grantee.names(caller)?;
-        let has = |(name, value): &(Box<str>, Box<str>)| values.context_value(name) == Some(value);
-        let meets = match &self.constraint {
-            _ if ignores_context(action) => true,
-            None => true,
-            Some(Constraint::Equals(pairs)) => {
-                pairs.len() == values.context_len() && pairs.iter().all(has)
-            }
-            Some(Constraint::Subset(pairs)) => pairs.iter().all(has),
+        self.is_met(action, values).then_some(named)
+    }
+
+    /// Whether only its constraint keeps it from allowing a request.
+    pub(crate) fn is_too_narrow(
+        &self,
+        caller: Caller<'_>,
+        action: Action,
+        values: &dyn Values,
+    ) -> bool {
+        self.actions.contains(action)
+            && self.grantee.names(caller).is_some()
+            && !self.is_met(action, values)
+    }
+
+    fn is_met(&self, action: Action, values: &dyn Values) -> bool {
+        let (pairs, is_exact) = match &self.constraint {
+            Some(Constraint::Equals(pairs)) if !ignores_context(action) => (pairs, true),
+            Some(Constraint::Subset(pairs)) if !ignores_context(action) => (pairs, false),
+            _ => return true,
         };
-        meets.then_some(named)
+        let has = |(name, wanted): &(Box<str>, Box<str>)| {
+            // A caller must not add `Tenant=b` to `tenant=a`.
+            let (mut found, mut all_fit) = (false, true);
+            values.each_value(Key::EncryptionContext, name, &mut |value| {
+                let value = value.text();
+                found |= value.as_deref() == Some(wanted);
+                all_fit &= value.is_some_and(|value| contains(pairs, name, &value));
+                ControlFlow::Continue(())
+            });
+            found && all_fit
+        };
+        (!is_exact || pairs.len() == values.context_len()) && pairs.iter().all(has)
     }
 }
 
@@ -200,8 +225,15 @@ const fn ignores_context(action: Action) -> bool {
     matches!(action, Action::CreateGrant | Action::DescribeKey | Action::RetireGrant)
 }
 
+fn contains(pairs: &Pairs, name: &str, value: &str) -> bool {
+    pairs.iter().any(|pair| pair.0.eq_ignore_ascii_case(name) && *pair.1 == *value)
+}
+
+/// Whether `pairs` has all that are wanted, and no other value under one of their names.
 fn contains_all(pairs: &Pairs, wanted: &Pairs) -> bool {
-    wanted.iter().all(|pair| pairs.contains(pair))
+    let is_named = |name: &str| wanted.iter().any(|pair| pair.0.eq_ignore_ascii_case(name));
+    wanted.iter().all(|(name, value)| contains(pairs, name, value))
+        && pairs.iter().all(|(name, value)| !is_named(name) || contains(wanted, name, value))
 }
 
 /// Reads a grantee: an ARN, an account, or the name of a service.

@@ -31,7 +31,7 @@ macro_rules! condition_keys {
         pub enum Key {
             $(#[doc = concat!("`", $text, "`.")] $name,)*
             /// `<issuer>:<claim>`: a claim of the token with which a caller assumes a role. The
-            /// whole text is the name.
+            /// whole text is the name. The token decides whether it has one value or several.
             Claim,
             /// A key that this version doesn't know. It never has a value. The whole text is the
             /// name.
@@ -185,6 +185,9 @@ condition_keys! {
     TransitiveTagKeys = "sts:TransitiveTagKeys": Text (several);
 }
 
+/// What the names of our own keys begin with. Any other beginning is the name of an issuer.
+const SERVICES: [&str; 6] = ["aws", "iam", "kms", "s3", "strongroom", "sts"];
+
 impl Key {
     /// The key with this name in a document, and the part of the name that the document chose.
     ///
@@ -203,11 +206,48 @@ impl Key {
                 return (*key, rest);
             }
         }
-        // The names of issuers are those of hosts; those of services have no dot.
-        let issuer = text
-            .split_once(':')
-            .is_some_and(|(issuer, claim)| issuer.contains('.') && !claim.is_empty());
-        (if issuer { Self::Claim } else { Self::Unknown }, text)
+        let is_claim = text.split_once(':').is_some_and(|(host, rest)| {
+            let has_port = rest.starts_with(|first: char| first.is_ascii_digit());
+            let is_service = SERVICES.iter().any(|service| service.eq_ignore_ascii_case(host));
+            !host.is_empty() && !rest.is_empty() && (has_port || !is_service)
+        });
+        (if is_claim { Self::Claim } else { Self::Unknown }, text)
+    }
+
+    /// Whether it is about something that a cluster does not have, so that no request has a value:
+    /// organisations, virtual networks, devices for a second factor, enclaves, calls by services.
+    #[must_use]
+    pub const fn is_only_in_aws(self) -> bool {
+        matches!(
+            self,
+            Self::AwsServiceName
+                | Self::CalledVia
+                | Self::CalledViaFirst
+                | Self::CalledViaLast
+                | Self::DurationSeconds
+                | Self::GrantConstraintSourceArn
+                | Self::IdentityTokenAudience
+                | Self::MultiFactorAuthAge
+                | Self::MultiFactorAuthPresent
+                | Self::PrincipalOrgId
+                | Self::PrincipalOrgPaths
+                | Self::PrincipalServiceName
+                | Self::PrincipalServiceNamesList
+                | Self::RecipientAttestation
+                | Self::RequestContext
+                | Self::RequestContextProviders
+                | Self::ResourceOrgId
+                | Self::ResourceOrgPaths
+                | Self::SourceAccount
+                | Self::SourceArn
+                | Self::SourceOrgId
+                | Self::SourceOrgPaths
+                | Self::SourceVpc
+                | Self::SourceVpce
+                | Self::StsSigningAlgorithm
+                | Self::TaskPolicyArn
+                | Self::VpcSourceIp
+        )
     }
 
     /// Whether the document chooses the end of its name.
@@ -243,7 +283,13 @@ mod tests {
         for text in ["aws:PrincipalTag/", "kms:ViaServices", "kms:EncryptionContext", "", "ſ"] {
             assert_eq!(Key::parse(text), (Key::Unknown, text));
         }
-        let claim = "token.actions.githubusercontent.com:sub";
-        assert_eq!(Key::parse(claim), (Key::Claim, claim));
+    }
+
+    #[test]
+    fn the_name_of_an_issuer_needs_no_dot() {
+        for claim in ["id.example.com:sub", "keycloak:8443/realms/a:sub", "dex:aud", "sts:443:sub"]
+        {
+            assert_eq!(Key::parse(claim), (Key::Claim, claim));
+        }
     }
 }

@@ -5,8 +5,8 @@
 //! the caller and the resource, and provides the values of condition keys through [`Values`].
 //!
 //! If something can't be compared, it never helps a caller: an `Allow` does not apply, and a `Deny`
-//! does. Names are compared by bytes. Only names of actions, of condition keys, and what an
-//! operator says so for, are compared without regard to the case of ASCII letters.
+//! does. Names are compared by bytes. Only names of actions, of condition keys, in constraints of
+//! grants, and what an operator says so for, are compared without regard to the case of ASCII letters.
 //!
 //! ```
 //! use std::ops::ControlFlow;
@@ -40,10 +40,6 @@
 //!             }
 //!             _ => self.caller.value(key).iter().try_for_each(see),
 //!         };
-//!     }
-//!
-//!     fn context_value(&self, name: &str) -> Option<&str> {
-//!         self.context.iter().find(|pair| pair.0 == name).map(|pair| pair.1.as_str())
 //!     }
 //!
 //!     fn context_len(&self) -> usize {
@@ -108,17 +104,19 @@ mod text;
 mod trace;
 mod values;
 
-pub use actions::{AccessLevel, Action, ActionSet, Needs, Resource, needs};
+pub use actions::{AccessLevel, Action, ActionSet, Needs, Resource, actions_of, needs};
 pub use compact::compact;
 pub use decide::{Policies, Request, Source, decide};
 pub use document::{Document, Effect, Kind};
-pub use error::{ParseError, Problem};
+pub use error::{ParseError, Problem, nearest};
 pub use explain::{Decision, Denial, Grounds, Layer, Place};
 pub use grant::{Constraint, Grant, GrantError, Pairs};
 pub use keys::{Key, Type};
-pub use lint::{Advice, Concern, Never, lint};
+pub use lint::{
+    Advice, Concern, Gap, Never, changed_by_upgrade, denies_for_other_keys, lint, refusal,
+};
 pub use lockout::{LockedOut, keeps_control};
 pub use managed::{MANAGED, Managed, default_key_policy};
 pub use principal::Caller;
-pub use trace::{Finding, Outcome, trace};
+pub use trace::{Finding, Outcome, cause, trace};
 pub use values::{Value, Values};

@@ -1,9 +1,14 @@
 //! Advice about documents that are valid, but probably not what their author wants.
 
 mod concern;
+mod gaps;
 mod reach;
+mod upgrade;
+mod web_identity;
 
-pub use concern::{Advice, Concern, Never};
+pub use concern::{Advice, Concern, Gap, Never};
+pub use gaps::{denies_for_other_keys, refusal};
+pub use upgrade::changed_by_upgrade;
 
 use crate::{
     actions::{Action, ActionSet},
@@ -30,7 +35,9 @@ pub fn lint(document: &Document) -> Vec<Advice> {
             .chain(statement.conditions.iter().flat_map(|it| of_condition(statement, it)))
             .chain(of_variables(statement))
             .chain(of_allow(document, statement))
-            .chain(never.map(Concern::NeverApplies));
+            .chain(web_identity::without_subject(document, statement))
+            .chain(never.map(Concern::NeverApplies))
+            .chain(gaps::find(document, statement).map(Concern::WiderThanItReads));
         let advice = |concern| Advice { statement: Some(index), concern };
         let room = ADVICE_MAX.saturating_sub(all.len());
         all.extend(concerns.take(room).map(advice));
@@ -68,12 +75,15 @@ fn of_actions(statement: &Statement) -> impl Iterator<Item = Concern> {
 
 fn of_condition(statement: &Statement, condition: &Condition) -> Vec<Concern> {
     let (key, text) = (condition.key, condition.key_text());
-    if key == Key::Unknown {
+    let is_taken = statement.actions.iter().any(|action| action.takes(key));
+    if key == Key::Unknown || (key == Key::Claim && !is_taken && !text.contains('.')) {
         return vec![no_such_key(text)];
     }
     let mut concerns = Vec::new();
-    if !statement.actions.is_empty() && !statement.actions.iter().any(|action| action.takes(key)) {
+    if !statement.actions.is_empty() && !is_taken {
         concerns.push(Concern::KeyOfOtherActions { key: text.clone() });
+    } else if is_taken && !reach::has_value(statement, statement.actions, key, &condition.name) {
+        concerns.push(Concern::NoValueHere { key: text.clone() });
     }
     if !condition.operator.family.fits(key.value_type()) {
         concerns.push(Concern::OtherType { key: text.clone(), found: key.value_type() });
@@ -138,6 +148,8 @@ fn of_variables(statement: &Statement) -> impl Iterator<Item = Concern> {
         let text = format!("{}{name}", key.text());
         match key {
             Key::Unknown => Some(no_such_key(text)),
+            Key::Claim if statement.resources.is_some() => Some(no_such_key(text)),
+            _ if key.is_only_in_aws() => Some(Concern::NoValueHere { key: text }),
             _ if key.has_several_values() => Some(Concern::SeveralValuesInVariable { key: text }),
             _ => None,
         }
@@ -152,9 +164,11 @@ fn no_such_key(key: String) -> Concern {
 
 /// Whether a text of a document without variables looks as if it had some.
 fn seems_to_have_variables(document: &Document) -> bool {
-    let marks = |text: &[u8]| text.windows(2).any(|two| two == b"${");
-    let marked = |text: &Text| matches!(text, Text::Fixed(fixed) if marks(fixed));
-    !document.variables && document.statements.iter().flat_map(texts).any(marked)
+    !document.variables && document.statements.iter().flat_map(texts).any(looks_like_variable)
+}
+
+fn looks_like_variable(text: &Text) -> bool {
+    matches!(text, Text::Fixed(fixed) if fixed.windows(2).any(|two| two == b"${"))
 }
 
 #[cfg(test)]

@@ -1,14 +1,17 @@
 //! Why each statement applies to a request, or doesn't: for people who look for a mistake.
 
-use std::fmt;
+use std::fmt::{self, Write as _};
 
 use crate::{
-    condition::Scope,
+    condition::{Condition, Scope},
     decide::{Policies, Request, Source},
     document::{Effect, Statement},
-    explain::{Layer, Place},
+    explain::{Decision, Denial, Layer, Place},
     glob::Steps,
 };
+
+/// Most statements that [`cause`] names as nearly allowing a request.
+const NEAR_MISSES_MAX: usize = 3;
 
 /// A statement, and what it says about a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,7 +52,8 @@ pub fn trace<'a>(request: &Request<'_>, policies: &Policies<'a>) -> Vec<Finding<
     let mut add = |layer, source: &Source<'a>| {
         for (index, statement) in source.document.statements.iter().enumerate() {
             let place = Place { document: source.name, index, sid: statement.sid.as_deref() };
-            let outcome = outcome(request, policies, statement);
+            let scope = Scope { values: request.values, steps: Steps::default() };
+            let outcome = outcome(request, policies, statement, &scope);
             findings.push(Finding { layer, place, effect: statement.effect, outcome });
         }
     };
@@ -60,18 +64,71 @@ pub fn trace<'a>(request: &Request<'_>, policies: &Policies<'a>) -> Vec<Finding<
     findings
 }
 
-fn outcome(request: &Request<'_>, policies: &Policies<'_>, statement: &Statement) -> Outcome {
+/// Why a request is denied, for those who manage access: the statement that denies it, or what is
+/// missing and which statements nearly allow it. It has names of documents and of condition keys, but
+/// no values.
+#[must_use]
+pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>) -> String {
+    let mut text = Decision::Denied(denial).to_string();
+    let (Denial::Explicit { layer, .. } | Denial::Missing { layer }) = denial;
+    let sources = match layer {
+        Layer::Identity => policies.identity,
+        Layer::Boundary => policies.boundary.as_slice(),
+        Layer::Session => policies.session,
+        Layer::Resource | Layer::Trust => policies.resource.as_slice(),
+    };
+    let mut statements = sources.iter().flat_map(|source| {
+        source.document.statements.iter().enumerate().map(|(index, statement)| {
+            (Place { document: source.name, index, sid: statement.sid.as_deref() }, statement)
+        })
+    });
+    if let Denial::Explicit { place, .. } = denial {
+        let denying = statements.find(|(own, _)| *own == place);
+        let conditions = denying.map_or(&[][..], |(_, statement)| &statement.conditions);
+        let keys: Vec<_> = conditions.iter().map(Condition::key_text).collect();
+        if !keys.is_empty() {
+            let _ = write!(text, ": its condition on `{}` is true", keys.join("` and `"));
+        }
+        return text;
+    }
+    // One budget for all statements, as in the decision.
     let scope = Scope { values: request.values, steps: Steps::default() };
+    let mut near: Vec<_> = statements
+        .filter(|(_, statement)| statement.effect == Effect::Allow)
+        .map(|(place, statement)| (place, outcome(request, policies, statement, &scope)))
+        .filter(|(_, outcome)| {
+            matches!(outcome, Outcome::Condition { .. } | Outcome::OtherResource)
+        })
+        .collect();
+    near.sort_by_key(|(_, outcome)| *outcome == Outcome::OtherResource);
+    for (place, outcome) in near.iter().take(NEAR_MISSES_MAX) {
+        let _ = write!(text, "; {place}: {outcome}");
+    }
+    let mut grants = policies.grants.iter();
+    if let Some(grant) =
+        grants.find(|grant| grant.is_too_narrow(request.caller, request.action, request.values))
+    {
+        let _ = write!(text, "; grant {}: it is for another encryption context", grant.id());
+    }
+    text
+}
+
+fn outcome(
+    request: &Request<'_>,
+    policies: &Policies<'_>,
+    statement: &Statement,
+    scope: &Scope<'_>,
+) -> Outcome {
     if !statement.actions.contains(request.action) {
         return Outcome::OtherAction;
     }
     if statement.names(request.caller, policies.boundary.is_some()).is_none() {
         return Outcome::OtherPrincipal;
     }
-    if !statement.covers(request.resource, &scope) {
+    if !statement.covers(request.resource, scope) {
         return Outcome::OtherResource;
     }
-    let fails = statement.conditions.iter().find(|it| !it.holds(statement.effect, &scope));
+    let fails = statement.conditions.iter().find(|it| !it.holds(statement.effect, scope));
     fails.map_or(Outcome::Applies, |condition| Outcome::Condition { key: condition.key_text() })
 }
 

@@ -20,10 +20,6 @@ pub trait Values {
     /// caller must not get around a condition on `tenant` by adding `Tenant`.
     fn each_value(&self, key: Key, name: &str, see: &mut dyn FnMut(&Value<'_>) -> ControlFlow<()>);
 
-    /// The value of a pair of the encryption context, by its exact name: constraints of grants
-    /// compare names by bytes.
-    fn context_value(&self, name: &str) -> Option<&str>;
-
     /// The number of pairs of the encryption context.
     fn context_len(&self) -> usize;
 }

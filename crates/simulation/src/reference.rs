@@ -262,6 +262,7 @@ impl Reference {
                 self.plain.get(&plain.name).map_or(0, |record| record.0) == plain.revision
             }
             guard::Expect::EpochUnused(unused) => self.counted(unused.kind(), unused.epoch) == 0,
+            guard::Expect::KeyLastUse(_) => unreachable!("no life relies on the last use of a key"),
         }
     }
 
@@ -341,7 +342,7 @@ fn guard_name(guard: &Guard) -> Option<String> {
         guard::Expect::Row(row) => Some(row_name(row.table, &row.row_id)),
         guard::Expect::Absent(row) => Some(row_name(row.table, &row.row_id)),
         guard::Expect::Plain(plain) => Some(format!("plain {}", plain.name)),
-        guard::Expect::EpochUnused(_) => None,
+        guard::Expect::EpochUnused(_) | guard::Expect::KeyLastUse(_) => None,
     }
 }
 
@@ -368,6 +369,7 @@ fn is_guard(guard: &Guard) -> bool {
         Some(guard::Expect::EpochUnused(unused)) => {
             (1..=2).contains(&unused.kind) && unused.epoch > 0
         }
+        Some(guard::Expect::KeyLastUse(last)) => last.key_id.len() == 16,
     }
 }
 

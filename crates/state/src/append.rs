@@ -52,6 +52,11 @@ impl Appender {
         Ok(Self { frontier, first, stamp, packing, uses: Uses::default(), value: Vec::new() })
     }
 
+    /// The uses in the records appended so far. They are not in the tables yet.
+    pub(crate) const fn uses(&self) -> &Uses {
+        &self.uses
+    }
+
     /// Sequence number of the entry's first record, or of the next one.
     pub(crate) const fn first_sequence(&self) -> AuditSequence {
         self.first

@@ -30,7 +30,7 @@ use crate::{
 const SIGNATURE_BYTES: usize = 64;
 
 /// Newest cluster version whose effects this program knows.
-pub const CLUSTER_VERSION_MAX: u32 = 9;
+pub const CLUSTER_VERSION_MAX: u32 = 10;
 
 /// Applies the command of the committed entry at `index`, if it comes from one of `proposers`.
 ///
@@ -233,7 +233,7 @@ impl<'a> Work<'a> {
         if transaction.not_after_ms != 0 && self.stamp.0 > transaction.not_after_ms {
             return Ok(Verdict::TooLate);
         }
-        if !self.guards.all_hold(tables, &self.epochs, checked.reads)? {
+        if !self.guards.all_hold(tables, &self.epochs, self.appender.uses(), checked.reads)? {
             return Ok(Verdict::Superseded);
         }
         for change in &checked.changes {

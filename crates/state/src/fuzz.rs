@@ -80,7 +80,7 @@ fn write(guard: &Guard, random: &mut Random) -> Option<Write> {
         Expect::Plain(PlainVersion { name, .. }) => {
             Written::Plain(PlainWrite { name: *name, value: vec![0x28, random.below(3) as u8] })
         }
-        Expect::EpochUnused(_) => return None,
+        Expect::EpochUnused(_) | Expect::KeyLastUse(_) => return None,
     };
     Some(Write { target: Some(target) })
 }

@@ -5,13 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use strongroom_base::{BarrierEpoch, Plant, Revision, limits, planted};
+use strongroom_base::{BarrierEpoch, KeyId, Plant, Revision, limits, planted};
 use strongroom_format::store::{EpochKind, Guard, PlainName, guard::Expect};
 
 use crate::{
     Table, TablesError, TablesReader,
     epochs::EpochCounts,
     layout::{TAG_BYTES, plain_key, row_key, split_versioned},
+    uses::{Uses, last_use},
 };
 
 /// What a guard or a write names.
@@ -54,6 +55,8 @@ pub(crate) enum Expectation<'a> {
     Plain { name: PlainName, revision: Revision },
     /// Nothing is sealed under an epoch.
     EpochUnused { kind: EpochKind, epoch: BarrierEpoch },
+    /// The last use of a key is in the audit record before the one with this number; 0: there is none.
+    KeyLastUse { key: KeyId, after: u64 },
 }
 
 impl<'a> Expectation<'a> {
@@ -84,17 +87,21 @@ impl<'a> Expectation<'a> {
                 let epoch = BarrierEpoch(unused.epoch);
                 valid.then_some(Self::EpochUnused { kind, epoch })
             }
+            Expect::KeyLastUse(last) => {
+                let key = KeyId::from_bytes(last.key_id.as_slice().try_into().ok()?);
+                Some(Self::KeyLastUse { key, after: last.after })
+            }
         }
     }
 
-    /// Its target; an epoch can't be written.
+    /// Its target; an epoch and a use can't be written.
     pub(crate) const fn target(&self) -> Option<Target<'a>> {
         match *self {
             Self::Row { table, row_id, .. } | Self::Absent { table, row_id } => {
                 Some(Target::Row { table, row_id })
             }
             Self::Plain { name, .. } => Some(Target::Plain(name)),
-            Self::EpochUnused { .. } => None,
+            Self::EpochUnused { .. } | Self::KeyLastUse { .. } => None,
         }
     }
 
@@ -128,6 +135,9 @@ impl<'a> Expectation<'a> {
                 Ok(present == *revision)
             }
             Self::EpochUnused { kind, epoch } => Ok(epochs.count(tables, *kind, *epoch)? == 0),
+            Self::KeyLastUse { key, after } => {
+                Ok(last_use(tables, key)?.map_or(0, |used| used.last.0 + 1) == *after)
+            }
         }
     }
 }
@@ -174,12 +184,15 @@ impl<'a> Guards<'a> {
         &mut self,
         tables: &impl TablesReader,
         epochs: &EpochCounts,
+        uses: &Uses,
         positions: &[u32],
     ) -> Result<bool, TablesError> {
         for position in positions {
             let guard = &mut self.guards[*position as usize];
             let expectation = guard.expectation.expect("a checked transaction's guards parse");
             let holds = match (guard.holds, expectation) {
+                // An earlier transaction of this batch used it.
+                (_, Expectation::KeyLastUse { key, .. }) if uses.has(&key) => false,
                 // Counts change with nearly every record, and are cheap to look up.
                 (_, Expectation::EpochUnused { .. }) => expectation.holds(tables, epochs)?,
                 (Some(holds), _) => holds,

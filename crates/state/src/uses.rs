@@ -1,7 +1,7 @@
 //! How often, and when last, each version of a key was used.
 //!
-//! Derived from the audit leaves while they are appended. Advisory: nothing that `apply` decides
-//! depends on it, no revision changes, and no transaction is superseded by it. The look-ups by key
+//! Derived from the audit leaves while they are appended. No revision changes with it, and only a
+//! transaction that relies on the last use of a key is superseded by it. The look-ups by key
 //! contain enough to rebuild all of it. The scrubber checks it that way, and so it is not part of
 //! the state hash.
 //!
@@ -58,6 +58,12 @@ impl Uses {
     /// An event used a version.
     pub(crate) fn add(&mut self, used: &KeyUse, sequence: AuditSequence) {
         self.sum(entry_key(&used.key, used.version), used.items.into(), sequence);
+    }
+
+    /// Whether a version of the key was used.
+    pub(crate) fn has(&self, key: &KeyId) -> bool {
+        let versions = entry_key(key, KeyVersion(0))..=entry_key(key, KeyVersion(u32::MAX));
+        self.0.range(versions).next().is_some()
     }
 
     fn sum(&mut self, key: [u8; KEY_BYTES], items: u64, sequence: AuditSequence) {

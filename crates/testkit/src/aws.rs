@@ -67,7 +67,7 @@ pub async fn create_access_key(
     policy: &str,
 ) -> anyhow::Result<(String, String)> {
     let (mut policies, user) = (by.policies(), user.to_owned());
-    let request = CreateUserRequest { principal_name: user.clone() };
+    let request = CreateUserRequest { principal_name: user.clone(), ..Default::default() };
     policies.create_user(request).await.explain("a user")?;
     let policy_name = format!("of-{user}");
     let request =

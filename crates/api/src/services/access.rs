@@ -8,7 +8,7 @@ use strongroom_audit::Operation;
 use strongroom_base::{TokenId, limits};
 use strongroom_model::{
     self as model, AccessKeyView, AssumeRole, CreateToken, GetSessionToken, NewSession,
-    PrincipalReference, RevokeToken, RowTable, SessionName, TokenView,
+    PrincipalReference, RevokeToken, RowTable, SessionLabels, SessionName, TokenView,
 };
 use strongroom_node::{
     cluster::versions,
@@ -25,7 +25,7 @@ use strongroom_wire::v1::{self, access_server::Access};
 use tonic::{Request, Response, Status};
 
 use super::{
-    convert::{number, page, page_of_ids},
+    convert::{number, page, page_of_ids, tags},
     markers::Listing,
 };
 
@@ -85,6 +85,21 @@ fn session_name(text: &str) -> Result<SessionName, Status> {
     SessionName::new("session_name", text).map_err(refused)
 }
 
+/// Adds policies and labels to a request for a session, once every member obeys them.
+fn with_limits(
+    core: &Core,
+    asked: AssumeRole,
+    policy_arns: Vec<String>,
+    labels: SessionLabels,
+) -> Result<AssumeRole, Status> {
+    let asked = asked.limited_by(policy_arns).map_err(refused)?.labelled(labels);
+    if asked.has_policies_or_labels() {
+        let what = "policy ARNs, tags and source identities of sessions";
+        versions::require_version_of_strict_permissions(&core.replica, what)?;
+    }
+    Ok(asked)
+}
+
 /// A new session, for its caller.
 fn begun(session: NewSession) -> v1::AssumeRoleResponse {
     let record = session.key.session.as_deref().unwrap_or_default();
@@ -95,6 +110,9 @@ fn begun(session: NewSession) -> v1::AssumeRoleResponse {
         session_token: data_encoding::BASE64URL_NOPAD.encode(record),
         expires_ms: session.expires.0,
         arn: session.arn,
+        assumed_role_id: session.user_id.unwrap_or_default(),
+        source_identity: session.source_identity.unwrap_or_default(),
+        ..Default::default()
     }
 }
 
@@ -125,6 +143,7 @@ impl Access for AccessService {
         Ok(Response::new(v1::CreateTokenResponse {
             token: created.token.expose_text().expose().to_owned(),
             metadata: Some(metadata(&created.view)),
+            principal_created: created.is_of_new_user,
         }))
     }
 
@@ -326,6 +345,9 @@ impl Access for AccessService {
             request.policy,
         )
         .map_err(refused)?;
+        let (keys, source) = (request.transitive_tag_keys, request.source_identity);
+        let labels = SessionLabels::new(&tags(request.tags)?, &keys, &source).map_err(refused)?;
+        let asked = with_limits(&self.core, asked, request.policy_arns, labels)?;
         // The session lasts from the present on.
         let session = commit(&self.core, &caller, Effect::Schedule, |basis, by, entropy| {
             model::assume_role(basis, by, &asked, entropy)
@@ -340,8 +362,7 @@ impl Access for AccessService {
     ) -> Result<Response<v1::AssumeRoleResponse>, Status> {
         let caller = self.changes(&request)?;
         let request = request.into_inner();
-        let session = web_identity::assume_role(&self.core, &self.keys, caller, request).await?;
-        Ok(Response::new(begun(session)))
+        web_identity::assume_role(&self.core, &self.keys, caller, request).await.map(Response::new)
     }
 
     async fn get_session_token(

@@ -117,7 +117,7 @@ impl Backup for BackupService {
         let caller = Caller::of(&request)?;
         let wanted = schedule::wanted(request.into_inner())?;
         // Nobody learns by this what the configuration allows.
-        require_right(&self.core, &caller, Operation::SetBackupSchedule, None).await?;
+        require_right(&self.core, &caller, Operation::SetBackupSchedule).await?;
         schedule::require_place(&self.core, &wanted)?;
         self.require_version()?;
         commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {

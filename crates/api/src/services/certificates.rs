@@ -79,7 +79,7 @@ impl Certificates for CertificatesService {
         let v1::SetCertificateAuthorityRequest { certificate, private_key } = request.into_inner();
         // Wiped however this ends.
         let private_key = Zeroizing::new(private_key);
-        require_right(&self.core, &caller, Operation::SetCertificateAuthority, None).await?;
+        require_right(&self.core, &caller, Operation::SetCertificateAuthority).await?;
         let refused =
             |field, error: pem::PemError| errors::invalid_argument(field, &error.to_string());
         let mut found = pem::certificates(certificate.as_bytes())

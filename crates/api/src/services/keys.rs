@@ -66,7 +66,8 @@ impl Keys for KeysService {
         .and_then(|asked| asked.from_origin(&request.origin))
         .and_then(|asked| asked.in_regions(request.multi_region))
         .map_err(|refusal| errors::refused(&refusal))?
-        .with_tags(tags(request.tags)?);
+        .with_tags(tags(request.tags)?)
+        .bypassing(request.bypass_policy_lockout_safety_check);
         if request.multi_region {
             versions::require_multi_region(&self.core.replica)?;
         }
@@ -398,6 +399,18 @@ impl Keys for KeysService {
         access::list_key_policies(&self.core, &caller, request.into_inner())
             .await
             .map(Response::new)
+    }
+
+    async fn describe_custom_key_stores(
+        &self,
+        request: Request<v1::DescribeCustomKeyStoresRequest>,
+    ) -> Result<Response<v1::DescribeCustomKeyStoresResponse>, Status> {
+        const OPERATION: Operation = Operation::DescribeCustomKeyStores;
+        read(&self.core, &Caller::of(&request)?, OPERATION, None, |basis, by| {
+            model::allows(basis, by, OPERATION, None)
+        })
+        .await?;
+        Ok(Response::new(v1::DescribeCustomKeyStoresResponse::default()))
     }
 
     async fn put_key_policy(

@@ -123,8 +123,19 @@ fn role_named(text: &str) -> Result<PrincipalReference, Status> {
     model::role_reference("role", text).map_err(refused)
 }
 
-fn new_name(field: &'static str, text: &str) -> Result<PrincipalName, Status> {
-    PrincipalName::new(field, text).map_err(refused)
+/// Name and path of a new user or role.
+fn new_name(
+    core: &Core,
+    field: &'static str,
+    text: &str,
+    path: &str,
+) -> Result<PrincipalName, Status> {
+    let name =
+        PrincipalName::new(field, text).and_then(|name| name.below(path)).map_err(refused)?;
+    if name.has_path() {
+        versions::require_version_of_strict_permissions(&core.replica, "paths of users and roles")?;
+    }
+    Ok(name)
 }
 
 /// Who gets a policy, or has it.
@@ -383,7 +394,8 @@ impl Policies for PoliciesService {
         request: Request<v1::CreateUserRequest>,
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
         let caller = self.changes_roles(&request)?;
-        let name = new_name("principal_name", &request.into_inner().principal_name)?;
+        let request = request.into_inner();
+        let name = new_name(&self.core, "principal_name", &request.principal_name, &request.path)?;
         let id = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
             model::create_user(basis, by, &name, entropy)
         })
@@ -424,7 +436,7 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::CreateRoleResponse>, Status> {
         let caller = self.changes_roles(&request)?;
         let request = request.into_inner();
-        let name = new_name("role_name", &request.role_name)?;
+        let name = new_name(&self.core, "role_name", &request.role_name, &request.path)?;
         if request.trust_policy.is_empty() {
             return Err(errors::invalid_argument("trust_policy", "is required"));
         }
@@ -546,6 +558,29 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::SimulatePrincipalPolicyResponse>, Status> {
         let caller = Caller::of(&request)?;
         simulate::simulate(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn set_strict_permissions(
+        &self,
+        request: Request<v1::SetStrictPermissionsRequest>,
+    ) -> Result<Response<v1::SetStrictPermissionsResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        versions::require_version_of_strict_permissions(&self.core.replica, "strict permissions")?;
+        let enabled = request.into_inner().enabled;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_strict_permissions(basis, by, enabled)
+        })
+        .await?;
+        Ok(Response::new(v1::SetStrictPermissionsResponse {}))
+    }
+
+    async fn get_strict_permissions(
+        &self,
+        request: Request<v1::GetStrictPermissionsRequest>,
+    ) -> Result<Response<v1::GetStrictPermissionsResponse>, Status> {
+        let (caller, operation) = (Caller::of(&request)?, Operation::GetStrictPermissions);
+        let enabled = read(&self.core, &caller, operation, None, model::strict_permissions).await?;
+        Ok(Response::new(v1::GetStrictPermissionsResponse { enabled }))
     }
 
     async fn set_approval_rule(

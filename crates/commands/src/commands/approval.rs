@@ -35,8 +35,8 @@ Then the other person repeats the command that was refused.")]
         /// Id of the change
         id: String,
     },
-    /// Say whether a second person must approve each change that gives access, deletes a key or changes
-    /// the members
+    /// Say whether a second person must approve each change that gives access, destroys something or
+    /// weakens a protection
     #[command(after_help = "\
 This command always needs a second person itself: repeat it after somebody else has approved it.
 

@@ -42,6 +42,9 @@ struct FilterArgs {
     /// Only events of this kind
     #[arg(long, value_name = "KIND")]
     kind: Option<KindArg>,
+    /// Only events of the request with this id; the event of a denial says why
+    #[arg(long, value_name = "ID")]
+    request_id: Option<String>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -66,6 +69,7 @@ enum KindArg {
 #[command(after_help = "\
 Examples:
   strongroom audit list --since 1h --outcome refused
+  strongroom audit list --kind denial --request-id ID
   strongroom audit list --key-id KEY --operation Decrypt,ReEncrypt --since 2026-11-01T00:00:00Z")]
 pub(crate) struct ListArgs {
     #[command(flatten)]
@@ -133,6 +137,7 @@ impl FilterArgs {
             from_ms: since.map_or(0, |time| time.0),
             to_ms: until.map_or(0, |time| time.0),
             kind: kind.to_owned(),
+            request_id: self.request_id.unwrap_or_default(),
         }
     }
 }
@@ -165,8 +170,18 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
             ascending: args.ascending,
         };
         let page = waiting(output, "reading events", session.client.list_events(request)).await?;
+        let is_by_request = !filter.request_id.is_empty();
+        let fits = |event: &Event| event.request_id.eq_ignore_ascii_case(&filter.request_id);
+        anyhow::ensure!(
+            !is_by_request || page.events.iter().all(fits),
+            "this node is older than version 0.9.0, and ignores --request-id: upgrade the cluster"
+        );
         events.extend(page.events);
         page_token = page.next_page_token;
+        // The events of a request lie close together, and the rest of the log may be long.
+        if is_by_request && !args.all && !events.is_empty() {
+            page_token.clear();
+        }
         if page_token.is_empty() || events.len() >= wanted {
             break;
         }

@@ -17,7 +17,7 @@ use crate::{
     },
     connect::Session,
     output::Tone,
-    progress::waiting,
+    progress::{all_pages, waiting},
     times::time_text,
 };
 
@@ -107,17 +107,12 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         providers: Vec<View<'a>>,
     }
     let Session { client, output, .. } = session;
-    let (mut providers, mut marker) = (Vec::new(), String::new());
-    loop {
+    let providers = all_pages(*output, "listing identity providers", async |marker| {
         let request = ListIdentityProvidersRequest { limit: 0, marker };
-        let call = client.list_identity_providers(request);
-        let page = waiting(*output, "listing identity providers", call).await?;
-        providers.extend(page.providers);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            break;
-        }
-    }
+        let page = client.list_identity_providers(request).await?;
+        Ok((page.providers, page.next_marker))
+    })
+    .await?;
     if output.is_json() {
         let providers = providers.iter().map(|provider| View {
             url: &provider.url,

@@ -159,7 +159,7 @@ pub(crate) async fn run(command: KeyCommand, session: Session) -> anyhow::Result
             bypass_lockout_check,
             multi_region,
         } => {
-            let policy = policy.as_deref().map(super::policy::read).transpose()?;
+            let policy = policy.as_deref().map(super::policy::read_for_new_key).transpose()?;
             let request = CreateKeyRequest {
                 description,
                 key_spec: spec.into(),

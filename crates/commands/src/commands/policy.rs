@@ -1,5 +1,6 @@
 //! `strongroom policy`.
 
+mod lint;
 mod simulate;
 
 use std::{
@@ -9,22 +10,24 @@ use std::{
 };
 
 use anyhow::Context as _;
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::proto::{
     self, AttachPolicyRequest, DeletePolicyRequest, DetachPolicyRequest, GetPolicyRequest,
-    ListPoliciesRequest, PutPolicyRequest, SetPermissionsBoundaryRequest, attach_policy_request,
+    GetStrictPermissionsRequest, ListPoliciesRequest, PutPolicyRequest,
+    SetPermissionsBoundaryRequest, SetStrictPermissionsRequest, attach_policy_request,
     detach_policy_request,
 };
 use strongroom_files::text;
 use strongroom_policy::{Document, Kind};
 
+pub(crate) use self::lint::lint_file;
 use crate::{
-    commands::DONE,
+    commands::{DONE, user::Switch},
     connect::Session,
     files,
     output::{Output, Tone},
-    progress::waiting,
+    progress::{all_pages, waiting},
     times::time_text,
 };
 
@@ -70,8 +73,16 @@ Examples:
     },
     /// Say whether a user may do something, and which statements decide
     Simulate(simulate::SimulateArgs),
-    /// Check a document without a cluster: mistyped actions, statements without effect …
-    Lint(LintArgs),
+    /// Check a document, or all documents of the cluster: mistyped actions, statements without effect …
+    Lint(lint::LintArgs),
+    /// Show or say whether a parameter that needs a second action in AWS needs an Allow of it
+    #[command(after_help = "\
+For example, CreateKey with tags also needs kms:TagResource. A Deny of the second action always holds.
+New clusters are strict. In an upgraded one, `strongroom policy lint` shows first which policies lack an action.")]
+    Strict {
+        /// Whether it does; without it, the setting is shown
+        state: Option<Switch>,
+    },
 }
 
 #[derive(Args)]
@@ -106,27 +117,6 @@ impl Holder {
 /// A role, as the API names it among users.
 fn role_name(role: &str) -> String {
     if role.contains(['/', ':']) { role.to_owned() } else { format!("role/{role}") }
-}
-
-#[derive(Args)]
-pub(crate) struct LintArgs {
-    /// File with the JSON document; - is standard input
-    file: PathBuf,
-    /// What the document is for
-    #[arg(long, value_name = "KIND", default_value = "identity")]
-    kind: KindArg,
-}
-
-#[derive(Clone, Copy, ValueEnum)]
-enum KindArg {
-    /// For users and groups
-    Identity,
-    /// The policy of a key
-    Key,
-    /// The trust policy of a role
-    Trust,
-    /// The policy of a bucket
-    Bucket,
 }
 
 pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Result<u8> {
@@ -199,7 +189,8 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             simulate::run(args, &session).await?;
             return Ok(DONE);
         }
-        PolicyCommand::Lint(args) => return lint(&args, output),
+        PolicyCommand::Lint(_) => return lint::lint_cluster(&session).await,
+        PolicyCommand::Strict { state } => return strict(state, &session).await,
     };
     finished(output, text)?;
     Ok(DONE)
@@ -219,7 +210,18 @@ pub(crate) fn advise(advice: &[String]) {
     }
 }
 
-/// Reads a document in any usual encoding.
+/// Reads the policy of a new key. The answer to such a call has no advice, so it is shown here.
+pub(crate) fn read_for_new_key(path: &Path) -> anyhow::Result<String> {
+    let text = read(path)?;
+    if let Ok(document) = Document::parse(Kind::Key, text.as_bytes()) {
+        advise(
+            &strongroom_policy::lint(&document).iter().map(ToString::to_string).collect::<Vec<_>>(),
+        );
+    }
+    Ok(text)
+}
+
+/// Reads a document in any usual encoding. An empty one is refused: the cluster would take it for none.
 pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     let bytes = if path == Path::new("-") {
         files::read_bounded(io::stdin().lock(), DOCUMENT_BYTES_MAX)
@@ -230,42 +232,35 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     };
     let bytes = bytes.with_context(|| format!("can't read {}", path.display()))?;
     let text = text::decode(&bytes).with_context(|| format!("in {}", path.display()))?;
+    anyhow::ensure!(
+        !text.as_str().trim().is_empty(),
+        "{} is empty: give the file with the content, or leave the option out",
+        path.display()
+    );
     Ok(text.as_str().to_owned())
 }
 
-/// `policy lint`: calls no cluster.
-pub(crate) fn lint(args: &LintArgs, output: Output) -> anyhow::Result<u8> {
+async fn strict(state: Option<Switch>, session: &Session) -> anyhow::Result<u8> {
     #[derive(Serialize)]
-    struct Linted {
-        advice: Vec<String>,
+    struct Setting {
+        enabled: bool,
     }
-    let kind = match args.kind {
-        KindArg::Identity => Kind::Managed,
-        KindArg::Key => Kind::Key,
-        KindArg::Trust => Kind::Trust,
-        KindArg::Bucket => Kind::Bucket,
+    let Session { client, output, .. } = session;
+    let enabled = if let Some(enabled) = state.map(|state| state == Switch::On) {
+        let call = client.set_strict_permissions(SetStrictPermissionsRequest { enabled });
+        waiting(*output, "changing the setting", call).await?;
+        enabled
+    } else {
+        let call = client.get_strict_permissions(GetStrictPermissionsRequest {});
+        waiting(*output, "asking", call).await?.enabled
     };
-    let document = Document::parse(kind, read(&args.file)?.as_bytes()).with_context(|| {
-        let file = args.file.display();
-        match args.kind {
-            KindArg::Identity => format!(
-                "{file} is no identity-based policy (for others, use --kind key or --kind trust)"
-            ),
-            KindArg::Key => format!("{file} is no key policy"),
-            KindArg::Trust => format!("{file} is no trust policy"),
-            KindArg::Bucket => format!("{file} is no bucket policy"),
-        }
-    })?;
-    let advice: Vec<_> =
-        strongroom_policy::lint(&document).iter().map(ToString::to_string).collect();
     if output.is_json() {
-        output.json(&Linted { advice })?;
-        return Ok(DONE);
+        output.json(&Setting { enabled })?;
     }
-    if advice.is_empty() {
-        output.say("nothing found")?;
-    }
-    advice.iter().try_for_each(|advice| output.say(advice))?;
+    output.say(match enabled {
+        true => "strict permissions are on: a second action needs an Allow",
+        false => "strict permissions are off: only a Deny of a second action counts",
+    })?;
     Ok(DONE)
 }
 
@@ -299,17 +294,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     struct All<'a> {
         policies: Vec<View<'a>>,
     }
-    let Session { client, output, .. } = session;
-    let (mut policies, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListPoliciesRequest { limit: 0, marker };
-        let page = waiting(*output, "listing policies", client.list_policies(request)).await?;
-        policies.extend(page.policies);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            break;
-        }
-    }
+    let (output, policies) = (session.output, all(session).await?);
     if output.is_json() {
         return output.json(&All { policies: policies.iter().map(Into::into).collect() });
     }
@@ -325,4 +310,12 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         ]);
     }
     output.show(&table)
+}
+
+async fn all(session: &Session) -> anyhow::Result<Vec<proto::Policy>> {
+    all_pages(session.output, "listing policies", async |marker| {
+        let page = session.client.list_policies(ListPoliciesRequest { limit: 0, marker }).await?;
+        Ok((page.policies, page.next_marker))
+    })
+    .await
 }

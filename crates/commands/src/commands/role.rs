@@ -8,7 +8,7 @@ use serde::Serialize;
 use strongroom_client::proto::{
     self, AssumeRoleRequest, AssumeRoleResponse, AssumeRoleWithWebIdentityRequest,
     AttachRoleRequest, CreateRoleRequest, DeleteRoleRequest, DetachRoleRequest, GetRoleRequest,
-    ListRolesRequest, RevokeSessionsRequest, Role, UpdateRoleRequest,
+    ListRolesRequest, RevokeSessionsRequest, Role, Tag, UpdateRoleRequest,
 };
 use zeroize::Zeroizing;
 
@@ -16,6 +16,7 @@ use crate::{
     commands::{
         DONE,
         group::joined,
+        key::tag::tag,
         policy::{advise, finished, read},
         user,
     },
@@ -24,7 +25,7 @@ use crate::{
     names::{self, RoleArg},
     output::{Output, Tone},
     parts::Parts,
-    progress::waiting,
+    progress::{all_pages, waiting},
     times::{span_seconds, time_text},
 };
 
@@ -56,6 +57,9 @@ Example:
         /// File with the trust policy, which says who can assume the role; - is standard input
         #[arg(long, value_name = "FILE")]
         trust: PathBuf,
+        /// Path in the ARN of the role, such as /service-role/
+        #[arg(long, value_name = "PATH")]
+        path: Option<String>,
         #[command(flatten)]
         settings: Settings,
     },
@@ -123,6 +127,18 @@ pub(crate) struct AssumeArgs {
     /// File with a policy that limits what the role's policies allow; - is standard input
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
+    /// Name or ARN of a stored policy that does the same; may be repeated
+    #[arg(long, value_name = "POLICY")]
+    policy_arn: Vec<String>,
+    /// Tag of the session, for aws:PrincipalTag; may be repeated
+    #[arg(long, value_name = "NAME=VALUE", value_parser = tag, conflicts_with = "web_identity_token_file")]
+    tag: Vec<Tag>,
+    /// Name of a tag that further sessions inherit; may be repeated
+    #[arg(long, value_name = "NAME", requires = "tag")]
+    transitive_tag: Vec<String>,
+    /// Who is behind the session; further sessions inherit it, and the audit log contains it
+    #[arg(long, value_name = "NAME", conflicts_with = "web_identity_token_file")]
+    source_identity: Option<String>,
     /// Write the token to a file of mode 0600 instead of showing it
     #[arg(long, value_name = "FILE")]
     token_out: Option<PathBuf>,
@@ -151,12 +167,13 @@ pub(crate) async fn run(command: RoleCommand, session: Session) -> anyhow::Resul
             waiting(output, "detaching the role", client.detach_role(request)).await?;
             format!("{principal} no longer has the role {}", names::role(role))
         }
-        RoleCommand::Create { name, trust, settings } => {
+        RoleCommand::Create { name, trust, path, settings } => {
             let request = CreateRoleRequest {
                 role_name: name.clone(),
                 trust_policy: read(&trust)?,
                 max_session_seconds: settings.max_session.unwrap_or(0),
                 description: settings.description.unwrap_or_default(),
+                path: path.unwrap_or_default(),
             };
             let answer = waiting(output, "creating the role", client.create_role(request)).await?;
             advise(&answer.advice);
@@ -258,17 +275,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     struct All<'a> {
         roles: Vec<View<'a>>,
     }
-    let Session { client, output, .. } = session;
-    let (mut roles, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListRolesRequest { limit: 0, marker };
-        let page = waiting(*output, "listing roles", client.list_roles(request)).await?;
-        roles.extend(page.roles);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            break;
-        }
-    }
+    let (output, roles) = (session.output, all(session).await?);
     let roles: Vec<_> = roles.iter().filter_map(view).collect();
     if output.is_json() {
         return output.json(&All { roles });
@@ -285,12 +292,22 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     output.show(&table)
 }
 
+pub(super) async fn all(session: &Session) -> anyhow::Result<Vec<proto::IamRole>> {
+    all_pages(session.output, "listing roles", async |marker| {
+        let page = session.client.list_roles(ListRolesRequest { limit: 0, marker }).await?;
+        Ok((page.roles, page.next_marker))
+    })
+    .await
+}
+
 async fn assume(args: AssumeArgs, session: &Session) -> anyhow::Result<()> {
     let parts = Parts::prove([(&args.token_out, Privacy::Owner)], args.force.into())?;
     let output = session.output;
     let (role, session_name) = (args.role, args.session);
     let duration_seconds = args.duration.unwrap_or(0);
     let policy = args.policy.as_deref().map(read).transpose()?.unwrap_or_default();
+    let has_limits =
+        !args.policy_arn.is_empty() || !args.tag.is_empty() || args.source_identity.is_some();
     let mut answer = if let Some(file) = &args.web_identity_token_file {
         let web_identity_token = files::read_secret_text(file)?.as_str().to_owned();
         let request = AssumeRoleWithWebIdentityRequest {
@@ -299,18 +316,32 @@ async fn assume(args: AssumeArgs, session: &Session) -> anyhow::Result<()> {
             web_identity_token,
             duration_seconds,
             policy,
+            policy_arns: args.policy_arn,
         };
         let call = session.client.assume_role_with_web_identity(request);
         waiting(output, "beginning a session", call).await?
     } else {
-        let external_id = args.external_id;
-        let request =
-            AssumeRoleRequest { role, session_name, duration_seconds, external_id, policy };
+        let request = AssumeRoleRequest {
+            role,
+            session_name,
+            duration_seconds,
+            external_id: args.external_id,
+            policy,
+            policy_arns: args.policy_arn,
+            tags: args.tag,
+            transitive_tag_keys: args.transitive_tag,
+            source_identity: args.source_identity.unwrap_or_default(),
+        };
         let call = session.client.assume_role(request);
         waiting(output, "beginning a session", call).await?
     };
     let token = Zeroizing::new(std::mem::take(&mut answer.token));
     let secret = Zeroizing::new(std::mem::take(&mut answer.secret_access_key));
+    anyhow::ensure!(
+        !has_limits || !answer.assumed_role_id.is_empty(),
+        "this node is older than version 0.9.0, and ignores --policy-arn, --tag and --source-identity: \
+         upgrade the cluster"
+    );
     let line = Zeroizing::new(format!("{}\n", *token));
     parts.deliver([line.as_bytes()], output, "token", |[shown]| {
         let token_file = args.token_out.as_ref().filter(|_| !shown);

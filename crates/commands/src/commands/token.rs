@@ -15,7 +15,7 @@ use strongroom_client::{
 use zeroize::Zeroizing;
 
 use crate::{
-    commands::{DONE, policy::finished},
+    commands::{DONE, policy::finished, user},
     connect::Session,
     files::{self, Privacy},
     names::{self, RoleArg},
@@ -128,7 +128,33 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         })
         .with_context(|| {
             format!("the token was created; if you did not get it, revoke {}", metadata.token_id)
-        })
+        })?;
+    if answer.principal_created {
+        note_new_user(session, &metadata).await;
+    }
+    Ok(())
+}
+
+/// A typing error in the name must not go unnoticed.
+async fn note_new_user(session: &Session, token: &TokenMetadata) {
+    let name = &token.principal_name;
+    let rights = match token.role() {
+        Role::Administrator => "manage every key and all access",
+        Role::User => "use every key",
+        Role::Auditor => "read the audit log",
+        _ => "do nothing until it gets a policy",
+    };
+    let end = if token.expires_ms == 0 { ", and the token never expires" } else { "" };
+    eprintln!("note: there was no user {name}, so it was created. It can {rights}{end}.");
+    // The caller may lack the right to list users.
+    let users = user::all(session, "", "").await.unwrap_or_default();
+    let others =
+        users.iter().map(|user| user.principal_name.as_str()).filter(|other| other != name);
+    if let Some(similar) = strongroom_policy::nearest(name, others) {
+        eprintln!(
+            "note: if you meant the user {similar}, undo this with `strongroom user delete {name}`."
+        );
+    }
 }
 
 /// The new token is written first, to a file of its own: if the answer is lost, the old one may have ended. A

@@ -15,7 +15,7 @@ use crate::{
     connect::Session,
     names,
     output::{Output, Tone},
-    progress::waiting,
+    progress::{all_pages, waiting},
     times::time_text,
 };
 
@@ -25,6 +25,9 @@ pub(crate) enum UserCommand {
     Create {
         /// Name of the user
         name: String,
+        /// Path in the ARN of the user, such as /team/
+        #[arg(long, value_name = "PATH")]
+        path: Option<String>,
     },
     /// Delete a user without policies, groups and access keys; its tokens end, and its name stays taken
     Delete {
@@ -119,8 +122,9 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
     let Session { client, output, .. } = &session;
     let output = *output;
     match command {
-        UserCommand::Create { name } => {
-            let request = CreateUserRequest { principal_name: name.clone() };
+        UserCommand::Create { name, path } => {
+            let request =
+                CreateUserRequest { principal_name: name.clone(), path: path.unwrap_or_default() };
             waiting(output, "creating the user", client.create_user(request)).await?;
             finished(output, format!("{name} is created"))?;
         }
@@ -190,22 +194,13 @@ pub(super) async fn all(
     group: &str,
     policy: &str,
 ) -> anyhow::Result<Vec<proto::User>> {
-    let (mut users, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListUsersRequest {
-            limit: 0,
-            marker,
-            group_name: group.to_owned(),
-            policy_name: policy.to_owned(),
-        };
-        let call = session.client.list_users(request);
-        let page = waiting(session.output, "listing users", call).await?;
-        users.extend(page.users);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            return Ok(users);
-        }
-    }
+    all_pages(session.output, "listing users", async |marker| {
+        let (group_name, policy_name) = (group.to_owned(), policy.to_owned());
+        let request = ListUsersRequest { limit: 0, marker, group_name, policy_name };
+        let page = session.client.list_users(request).await?;
+        Ok((page.users, page.next_marker))
+    })
+    .await
 }
 
 fn show_list(output: Output, users: &[proto::User]) -> anyhow::Result<()> {

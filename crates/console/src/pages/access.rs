@@ -80,7 +80,8 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
         }
     } else {
         let path = format!("/console/access/users/{}", encoded(&name));
-        let done = visitor.api.ask(CreateUserRequest { principal_name: name }).await;
+        let done =
+            visitor.api.ask(CreateUserRequest { principal_name: name, ..Default::default() }).await;
         let text = "The user is created. Give it policies, then an access key.";
         match visitor.report(done, text) {
             Some(_) => path,

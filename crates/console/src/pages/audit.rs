@@ -119,6 +119,7 @@ struct Query {
     operation: String,
     outcome: String,
     kind: String,
+    request: String,
     page: String,
     charts: bool,
 }
@@ -133,6 +134,7 @@ impl Query {
             operation: text("operation"),
             outcome: text("outcome"),
             kind: text("kind"),
+            request: text("request"),
             page: text("page"),
             charts: form.has("charts"),
         }
@@ -146,6 +148,7 @@ impl Query {
             operations: operations.into_iter().collect(),
             outcome: self.outcome.clone(),
             kind: self.kind.clone(),
+            request_id: self.request.clone(),
             ..EventFilter::default()
         }
     }
@@ -164,6 +167,7 @@ impl Query {
             ("operation", &self.operation),
             ("outcome", &self.outcome),
             ("kind", &self.kind),
+            ("request", &self.request),
             ("page", ""),
         ] {
             let value = if name == field { value } else { present };

@@ -79,6 +79,7 @@ pub(crate) async fn create(Posted { visitor, form }: Posted) -> Answer {
         trust_policy: form.text("trust_policy").to_owned(),
         max_session_seconds: seconds(&form).unwrap_or_default(),
         description: form.trimmed("description").to_owned(),
+        path: form.trimmed("path").to_owned(),
     };
     match visitor.api.ask(request.clone()).await {
         Ok(answer) => {

@@ -131,7 +131,7 @@ pub fn set_access_key_active(
     if key.active == active {
         return Ok(reading.allow(event, ()));
     }
-    if active && user.id != caller.principal_id() {
+    if active {
         let request = ChangeRequest::new(OPERATION).with("access_key_id", id).with("active", true);
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
             return Ok(reading.refuse(event, refusal));

@@ -4,8 +4,8 @@
 //! approves it. Then the first one repeats the same call: it is decided anew, with the rights that its caller has
 //! by then, and uses the approval up in the same transaction.
 //!
-//! What gives access, deletes keys or changes the members needs a second person. What only takes access away does
-//! not, so that one person can stop a leak at once.
+//! What gives access, destroys something, weakens a protection or changes the members needs a second person. What
+//! only disables, revokes or seals does not, so that one person can stop a leak at once.
 
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
@@ -30,6 +30,7 @@ use crate::{
 const HOUR_MS: u64 = 3_600_000;
 
 /// What a caller wants to change, as a second person sees it. The same request always has the same parts.
+#[derive(PartialEq)]
 pub(crate) struct ChangeRequest {
     operation: Operation,
     parts: Vec<(String, String)>,
@@ -50,6 +51,13 @@ impl ChangeRequest {
     pub(crate) fn with(mut self, name: &str, value: impl ToString) -> Self {
         self.parts.push((name.to_owned(), value.to_string()));
         self
+    }
+
+    /// With a part that nobody may read: the approval is for this secret only.
+    pub(crate) fn with_secret(self, basis: &Basis<'_>, name: &str, secret: &[u8]) -> Self {
+        let keyed = basis.index.name(RowTable::PendingChanges, secret);
+        let fingerprint = data_encoding::HEXLOWER.encode(&keyed.as_bytes()[..16]);
+        self.with(name, format!("a secret with the fingerprint {fingerprint}"))
     }
 
     /// The id of the change if `person` asks for it: the same for each repetition.
@@ -128,7 +136,7 @@ fn standing_approver(
     let Some(user) = reading.find::<Principal>(row)? else { return Ok(Some(approver.clone())) };
     let attachments = reading.must_find::<Attachments>(row)?;
     // In a session, the rights were those of a role.
-    let in_session = approver.arn != reading.basis.cluster.principal_arn(user.kind, &user.name);
+    let in_session = approver.arn != reading.basis.cluster.principal_arn(&user);
     let has_rights = in_session
         || attachments.since(Role::Administrator).is_some()
         || !attachments.rules.is_empty();

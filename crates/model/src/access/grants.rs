@@ -10,13 +10,13 @@ use strongroom_crypto::{Context, Entropy};
 use strongroom_policy::{self as policy, Caller, Constraint};
 
 use crate::{
-    Role,
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
         principals::{PrincipalReference, find_principal},
         rights::{
-            Ask, CallerNames, Detail, Target, require_no_denial, require_role, view, view_key,
+            Ask, CallerNames, Detail, Target, permit_retirement_for_account, require_no_denial,
+            require_role, view, view_key,
         },
     },
     decision::{Basis, Decided, Reading, Viewed},
@@ -223,7 +223,7 @@ fn principal_arn(
         Err(refusal) => return Ok(Err(refusal)),
     };
     Ok(match find_principal(reading, &reference)? {
-        Some(found) => Ok(cluster.principal_arn(found.kind, &found.name)),
+        Some(found) => Ok(cluster.principal_arn(&found)),
         None if is_service(text) => Ok(text.to_owned()),
         None => Err(Refusal::PrincipalNotFound),
     })
@@ -340,11 +340,8 @@ fn details<'a>(
     use policy::Key as Of;
     let of = |key, text: &'a str| Detail::of(key, text);
     let operations = request.operations.iter().map(|name| of(Of::GrantOperations, name));
-    let constraint = request.constraint.as_ref().map(|constraint| match constraint {
-        Constraint::Equals(_) => of(Of::GrantConstraintType, "EncryptionContextEquals"),
-        Constraint::Subset(_) => of(Of::GrantConstraintType, "EncryptionContextSubset"),
-    });
-    let mut details: Vec<_> = operations.chain(constraint).collect();
+    let mut details: Vec<_> =
+        operations.chain(of_constraint(request.constraint.as_ref())).collect();
     for (principal, arn, service) in [
         (principals.map(|it| it.0), Of::GranteePrincipal, Of::GranteeServicePrincipal),
         (
@@ -353,16 +350,25 @@ fn details<'a>(
             Of::RetiringServicePrincipal,
         ),
     ] {
-        details
-            .extend(principal.map(|name| of(if is_service(name) { service } else { arn }, name)));
+        details.extend(principal.map(|name| of(arn, name)));
+        details.extend(principal.filter(|name| is_service(name)).map(|name| of(service, name)));
     }
-    let for_service = principals.is_some_and(|(grantee, _)| is_service(grantee));
-    details.push(Detail {
-        key: Of::GrantIsForAwsResource,
-        name: "",
-        value: policy::Value::Bool(for_service),
-    });
     details
+}
+
+/// Values of the condition keys that describe a constraint. Its pairs are the encryption context, as in AWS KMS.
+fn of_constraint(constraint: Option<&Constraint>) -> Vec<Detail<'_>> {
+    use policy::Key as Of;
+    let (kind, pairs) = match constraint {
+        Some(Constraint::Equals(pairs)) => ("EncryptionContextEquals", pairs),
+        Some(Constraint::Subset(pairs)) => ("EncryptionContextSubset", pairs),
+        None => return Vec::new(),
+    };
+    let pairs = pairs.iter().flat_map(|(name, value)| {
+        let pair = Detail { key: Of::EncryptionContext, name, value: (&**value).into() };
+        [pair, Detail::of(Of::EncryptionContextKeys, &**name)]
+    });
+    pairs.chain([Detail::of(Of::GrantConstraintType, kind)]).collect()
 }
 
 /// A grant of a key, and the row that it is in.
@@ -449,9 +455,9 @@ pub fn revoke_grant(
     }
 }
 
-/// Ends a grant, by those who don't need it any more: its retiring principal, its grantee if the grant
-/// allows that, or an administrator; or only checks that, if `dry_run` says so. To others, the grant does not exist. They need no policy that allows
-/// it, but a policy can deny it.
+/// Ends a grant, or only checks that, if `dry_run` says so. Its retiring principal needs no policy that allows it,
+/// nor does its grantee if the grant allows that; but a policy can deny it. Others need the right of the account.
+/// Without it, the grant does not exist for them.
 ///
 /// # Errors
 ///
@@ -479,15 +485,17 @@ pub fn retire_grant(
         Some(key) => find_grant(&mut reading, key, id)?,
         None => None,
     };
-    let names = CallerNames::of(basis.cluster, caller);
-    let may = |place: &Place| {
-        let rule = &place.grantee.grants[place.at].rule;
-        caller.role == Role::Administrator || rule.can_be_retired_by(names.caller())
-    };
-    let (Some(key), Some(place)) = (key, place.filter(may)) else {
+    let (Some(key), Some(place)) = (key, place) else {
         return Ok(reading.refuse(event, Refusal::GrantNotFound));
     };
-    match require_no_denial(&mut reading, caller, OPERATION, Target::Key(&key))? {
+    let grant = &place.grantee.grants[place.at];
+    let ask = Ask { details: &of_constraint(grant.constraint.as_ref()), ..OPERATION.into() };
+    if !grant.rule.can_be_retired_by(CallerNames::of(basis.cluster, caller).caller())
+        && let Err(refusal) = permit_retirement_for_account(&mut reading, caller, ask, &key)?
+    {
+        return Ok(reading.refuse(event.caused_by(&refusal), Refusal::GrantNotFound));
+    }
+    match require_no_denial(&mut reading, caller, ask, Target::Key(&key))? {
         Ok(()) => end(reading, event, &place, dry_run),
         Err(refusal) => Ok(reading.refuse(event, refusal)),
     }

@@ -144,7 +144,7 @@ pub fn change_membership(
     let uses = Uses::read(&mut reading, group)?;
     let request = ChangeRequest::new(operation)
         .with("group", &name.0)
-        .with("principal", basis.cluster.principal_arn(principal.kind, &principal.name));
+        .with("principal", basis.cluster.principal_arn(&principal));
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }

@@ -1,8 +1,8 @@
 //! `GetKeyPolicy` and `PutKeyPolicy`.
 
 use strongroom_audit::Operation;
-use strongroom_base::AccountId;
-use strongroom_policy::{Document, Kind, Value, default_key_policy, keeps_control};
+use strongroom_base::{AccountId, KeyId};
+use strongroom_policy::{Document, Kind, default_key_policy, denies_for_other_keys, keeps_control};
 
 use crate::{
     access::{
@@ -53,8 +53,19 @@ impl NewKeyPolicy {
 
     /// The value of `kms:BypassPolicyLockoutSafetyCheck`.
     pub(crate) fn detail(&self) -> Detail<'static> {
-        let value = Value::Bool(self.bypass);
-        Detail { key: strongroom_policy::Key::BypassPolicyLockoutSafetyCheck, name: "", value }
+        Detail::bypass(self.bypass)
+    }
+
+    /// Whether it may take the place of `before` for a key: no new or changed statement limits less than it says.
+    pub(crate) fn check_against(
+        &self,
+        key: KeyId,
+        before: Option<&KeyPolicy>,
+    ) -> Result<(), Refusal> {
+        let before = before.map(|before| &before.document);
+        self.checked.check_against(before)?;
+        let refusal = denies_for_other_keys(&self.checked.document, before, &key.to_string());
+        refusal.map_or(Ok(()), |advice| Err(Refusal::MalformedPolicy(advice.to_string().into())))
     }
 
     /// Whether a key can have it: whoever it names exists, and its author can change it again.
@@ -164,7 +175,10 @@ pub fn put_key_policy(
         return Ok(reading.refuse(event, refusal));
     }
     let (id, row) = (RowId::key(key.id), policy.row(basis.cluster));
-    let before = reading.find::<KeyPolicy>(id)?.is_some();
+    let before = reading.find::<KeyPolicy>(id)?;
+    if let Err(refusal) = policy.check_against(key.id, before.as_deref()) {
+        return Ok(reading.refuse(event, refusal));
+    }
     let request = ChangeRequest::new(OPERATION)
         .with("key", basis.cluster.arn(key.id))
         .with("policy", policy.text())
@@ -177,7 +191,7 @@ pub fn put_key_policy(
     writing.put(id, Key { has_policy: row.is_some(), ..Key::clone(&key) });
     match row {
         Some(row) => writing.put(id, row),
-        None if before => writing.delete(RowTable::KeyPolicies, id),
+        None if before.is_some() => writing.delete(RowTable::KeyPolicies, id),
         None => {}
     }
     Ok(writing.allow(event, ()))

@@ -78,6 +78,18 @@ impl PolicyName {
         Self::row_of(basis, &self.0)
     }
 
+    /// Whether a policy has this name.
+    pub(crate) fn exists(
+        reads: &mut ReadSet,
+        basis: &Basis<'_>,
+        name: &str,
+    ) -> Result<bool, ReadError> {
+        match name.strip_prefix(Self::MANAGED) {
+            Some(name) => Ok(policy::Managed::find(name).is_some()),
+            None => Ok(reads.find::<Policy>(basis.rows, Self::row_of(basis, name))?.is_some()),
+        }
+    }
+
     /// Row of the policy with this name.
     pub(crate) fn row_of(basis: &Basis<'_>, name: &str) -> RowId {
         basis.index.name(RowTable::Policies, name.as_bytes())
@@ -135,6 +147,12 @@ impl CheckedDocument {
         Self::new(kind, policy::compact(text))
     }
 
+    /// Whether it may take the place of `before`: no new or changed statement limits less than it says.
+    pub(crate) fn check_against(&self, before: Option<&Document>) -> Result<(), Refusal> {
+        let refusal = policy::refusal(&self.document, before);
+        refusal.map_or(Ok(()), |advice| Err(Refusal::MalformedPolicy(advice.to_string().into())))
+    }
+
     /// What is probably not as its author wants it, in a cluster with this account.
     #[must_use]
     pub fn advice(&self, account: &AccountId) -> Vec<String> {
@@ -173,6 +191,9 @@ pub fn put_policy(
     }
     let (row, now) = (name.row(basis), basis.node_time);
     let before = reading.find::<Policy>(row)?;
+    if let Err(refusal) = checked.check_against(before.as_ref().map(|before| &before.document)) {
+        return Ok(reading.refuse(event, refusal));
+    }
     let request =
         ChangeRequest::new(operation).with("policy", &name.0).with("document", &checked.text);
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
@@ -215,6 +236,10 @@ pub fn delete_policy(
     let uses = Uses::read(&mut reading, row)?;
     if uses.count > 0 {
         return Ok(reading.refuse(event, Refusal::PolicyInUse { users: uses.count }));
+    }
+    let request = ChangeRequest::new(operation).with("policy", &name.0);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
     }
     let mut writing = reading.settle();
     writing.delete(RowTable::Policies, row);
@@ -345,7 +370,7 @@ fn of_principal(
     };
     let request = ChangeRequest::new(event.operation())
         .with("policy", &name.0)
-        .with("principal", reading.basis.cluster.principal_arn(principal.kind, &principal.name))
+        .with("principal", reading.basis.cluster.principal_arn(&principal))
         .with("effect", if change.add { "given" } else { "taken away" });
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));

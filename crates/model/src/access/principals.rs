@@ -32,7 +32,15 @@ use crate::{
 /// Name of a principal: 1 to 64 of `A-Z a-z 0-9 + = , . @ _ -` (AWS IAM, user names), but not a
 /// UUID, because principals can also be named by UUID. No `Debug`.
 #[derive(Clone, PartialEq, Eq)]
-pub struct PrincipalName(String);
+pub struct PrincipalName {
+    name: String,
+    /// For a new principal: as in [`Principal::path`].
+    path: String,
+}
+
+fn is_of_name(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte)
+}
 
 impl PrincipalName {
     /// Checks length and characters of the request's `field`.
@@ -43,25 +51,55 @@ impl PrincipalName {
     pub fn new(field: &'static str, name: &str) -> Result<Self, Refusal> {
         const FORM: &str = "of A-Z a-z 0-9 + = , . @ _ - only";
         let max = limits::PRINCIPAL_NAME_BYTES_MAX;
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
         let problem = if name.is_empty() {
             Problem::Missing
         } else if name.len() > max {
             Problem::TooLong { max, unit: "bytes" }
-        } else if !name.bytes().all(fits) {
+        } else if !name.bytes().all(is_of_name) {
             Problem::Malformed(FORM)
         } else if name.parse::<PrincipalId>().is_ok() {
             Problem::Malformed("a name, not a UUID")
         } else {
-            return Ok(Self(name.to_owned()));
+            return Ok(Self { name: name.to_owned(), path: String::new() });
         };
         Err(Refusal::invalid(field, problem))
+    }
+
+    /// The same for a new principal with a path, such as `/service-role/`; empty: `/`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn below(self, path: &str) -> Result<Self, Refusal> {
+        const FORM: &str = "like /team/, of slashes and A-Z a-z 0-9 + = , . @ _ - only";
+        let max = limits::PRINCIPAL_PATH_BYTES_MAX;
+        let fits = |byte: u8| byte == b'/' || is_of_name(byte);
+        let problem = match path.strip_prefix('/') {
+            _ if path.is_empty() => return Ok(self),
+            _ if path.len() > max => Problem::TooLong { max, unit: "bytes" },
+            Some(rest) if path.ends_with('/') && !path.contains("//") && rest.bytes().all(fits) => {
+                return Ok(Self { path: rest.to_owned(), ..self });
+            }
+            _ => Problem::Malformed(FORM),
+        };
+        Err(Refusal::invalid("path", problem))
+    }
+
+    /// Whether it has another path than `/`.
+    #[must_use]
+    pub fn has_path(&self) -> bool {
+        !self.path.is_empty()
+    }
+
+    /// Path and name, as in its ARN.
+    pub(crate) fn with_path(&self) -> String {
+        format!("{}{}", self.path, self.name)
     }
 
     /// The name.
     #[must_use]
     pub fn as_str(&self) -> &str {
-        &self.0
+        &self.name
     }
 }
 
@@ -109,9 +147,9 @@ impl PrincipalReference {
 /// Row id of a name. Roles have names of their own.
 pub(crate) fn name_row(basis: &Basis<'_>, kind: PrincipalKind, name: &PrincipalName) -> RowId {
     let text = match kind {
-        PrincipalKind::User => Cow::Borrowed(name.0.as_str()),
+        PrincipalKind::User => Cow::Borrowed(name.as_str()),
         // No name of a user contains a slash.
-        PrincipalKind::Role => Cow::Owned(format!("role/{}", name.0)),
+        PrincipalKind::Role => Cow::Owned(format!("role/{}", name.name)),
     };
     basis.index.name(RowTable::PrincipalNames, text.as_bytes())
 }
@@ -141,8 +179,10 @@ pub(crate) fn by_arn(
         Some(("role", name)) => (PrincipalKind::Role, name),
         _ => return Ok(None),
     };
+    let (path, name) = name.split_at(name.rfind('/').map_or(0, |slash| slash + 1));
     let Ok(name) = PrincipalName::new("", name) else { return Ok(None) };
-    Ok(by_name(reads, basis, kind, &name)?.filter(|found| !found.deleted))
+    // A policy with another path would never apply to it.
+    Ok(by_name(reads, basis, kind, &name)?.filter(|found| !found.deleted && found.path == path))
 }
 
 /// The principal that a reference means, unless it was deleted.
@@ -219,7 +259,8 @@ pub(crate) fn put_principal(
         Principal {
             id,
             account: basis.cluster.account.clone(),
-            name: name.0.clone(),
+            name: name.name.clone(),
+            path: name.path.clone(),
             created: basis.node_time,
             tags: BTreeMap::new(),
             kind,
@@ -283,6 +324,11 @@ pub(crate) fn delete_principal(
     let trusted = principal.kind == PrincipalKind::Role;
     if trusted {
         reading.must_find::<RoleTrust>(row)?;
+    }
+    let arn = reading.basis.cluster.principal_arn(principal);
+    let request = ChangeRequest::new(event.operation()).with("principal", arn);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
     }
     let mut writing = reading.settle();
     writing.put(row, attachments.ended());
@@ -402,6 +448,17 @@ mod tests {
         }
         for name in ["a", "Ops+1=x,y.z@h_i-j", &"x".repeat(64)] {
             assert!(PrincipalName::new("principal_name", name).is_ok(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_path_has_a_slash_at_both_ends() {
+        let below = |path: &str| PrincipalName::new("role_name", "shop")?.below(path);
+        for (path, expected) in [("", "shop"), ("/", "shop"), ("/a/b.c/", "a/b.c/shop")] {
+            assert!(below(path).is_ok_and(|name| name.with_path() == expected), "{path}");
+        }
+        for path in ["a", "a/", "/a", "//", "/a*/", "/a b/", &format!("/{}/", "a".repeat(127))] {
+            assert!(below(path).is_err(), "{path}");
         }
     }
 

@@ -1,6 +1,6 @@
 //! Decides what a caller may do: the only place for that. [`crate::access`] decides who it is.
 //!
-//! The role of a token sets the most that it allows. Policies of the principal and of the key can deny
+//! The role of a token sets the most that it allows, also in sessions that it begins. Policies of the principal and of the key can deny
 //! some of it. For the role `policy` they alone decide. What a decision depends on is in its read set,
 //! so a right that was taken away is gone on every node once that is acknowledged.
 //!
@@ -9,17 +9,20 @@
 
 mod ask;
 mod documents;
+mod judge;
 mod known;
 
 use strongroom_audit::Operation;
-use strongroom_policy::Document;
+use strongroom_policy::{Action, Document, actions_of};
 
-pub(crate) use ask::{Ask, Detail};
+pub(crate) use ask::{Ask, Detail, NewKey};
 pub(crate) use documents::{CallerNames, Documents};
+pub(crate) use judge::{Explanation, Permitted};
 
+use self::judge::{Need, judge};
 use crate::{
     Role,
-    access::Authenticated,
+    access::{Authenticated, sessions::Trusted},
     decision::{Basis, Decided, Reading, Viewed},
     errors::Refusal,
     events::EventDraft,
@@ -40,6 +43,8 @@ pub(crate) enum Target<'a> {
     Key(&'a Key),
     /// A key or alias that does not exist.
     Missing(&'a KeyReference),
+    /// The key that the call would create.
+    NewKey,
     /// An alias by itself.
     Alias(&'a AliasName),
     /// A bucket or an object of a gateway.
@@ -53,8 +58,8 @@ pub(crate) enum Target<'a> {
     Role {
         /// Its ARN.
         arn: &'a str,
-        /// Its trust policy; `None` if it does not exist.
-        trust: Option<&'a Document>,
+        /// `None` if it does not exist.
+        found: Option<&'a Trusted>,
     },
 }
 
@@ -65,11 +70,10 @@ pub(crate) enum Target<'a> {
 /// [`Refusal::AccessDenied`].
 pub(crate) fn require_role(caller: &Authenticated, operation: Operation) -> Result<(), Refusal> {
     let roles = operation.allowed_roles();
-    let by_policies = caller.role == Role::Policy && !roles.is_empty();
-    if by_policies || roles.contains(&caller.role) {
-        Ok(())
-    } else {
-        Err(Refusal::AccessDenied { role: caller.role, operation })
+    match caller.ceiling() {
+        None if !roles.is_empty() => Ok(()),
+        Some(role) if roles.contains(&role) => Ok(()),
+        role => Err(Refusal::AccessDenied { role: role.unwrap_or(caller.role), operation }),
     }
 }
 
@@ -86,7 +90,10 @@ pub(crate) fn permit(
     if role_decides(caller, ask.operation, target) {
         return Ok(Ok(()));
     }
-    documents::judge(reading, caller, ask, target, |it| it.denial())
+    // Versions before 0.9.0 answered it without a look at policies.
+    let is_new = ask.operation == Operation::DescribeCustomKeyStores;
+    let need = if is_new { Need::AllowIfStrict } else { Need::Allow };
+    Ok(judge(reading, caller, ask, target, need)?.map(drop))
 }
 
 /// Whether a caller may do something that no fixed role allows.
@@ -96,23 +103,23 @@ pub(crate) fn permit_by_policies(
     ask: Ask<'_>,
     target: Target<'_>,
 ) -> Result<Result<(), Refusal>, ReadError> {
-    if caller.role != Role::Policy {
-        return Ok(Err(Refusal::AccessDenied { role: caller.role, operation: ask.operation }));
+    if let Some(role) = caller.ceiling() {
+        return Ok(Err(Refusal::AccessDenied { role, operation: ask.operation }));
     }
-    documents::judge(reading, caller, ask, target, |it| it.denial())
+    Ok(judge(reading, caller, ask, target, Need::Allow)?.map(drop))
 }
 
 /// Whether no policy denies something for which a caller needs no policy that allows it.
 pub(crate) fn require_no_denial(
     reading: &mut Reading<'_>,
     caller: &Authenticated,
-    operation: Operation,
+    ask: Ask<'_>,
     target: Target<'_>,
 ) -> Result<Result<(), Refusal>, ReadError> {
-    if role_decides(caller, operation, target) {
+    if role_decides(caller, ask.operation, target) {
         return Ok(Ok(()));
     }
-    documents::judge(reading, caller, operation.into(), target, |it| it.explicit_denial())
+    Ok(judge(reading, caller, ask, target, Need::NoDenial)?.map(drop))
 }
 
 /// Whether a caller may assume a role. The trust policy must allow it, whatever the token's role; if that
@@ -121,9 +128,44 @@ pub(crate) fn permit_assumption(
     reading: &mut Reading<'_>,
     caller: &Authenticated,
     ask: Ask<'_>,
-    (arn, trust): (&str, Option<&Document>),
+    (arn, found): (&str, Option<&Trusted>),
+) -> Result<Result<Permitted, Refusal>, ReadError> {
+    judge(reading, caller, ask, Target::Role { arn, found }, Need::Allow)
+}
+
+/// Whether a caller may retire a grant that does not name it, in the name of the account. As in AWS, only
+/// identity-based policies can allow that. The role user has the action for its own grants only.
+pub(crate) fn permit_retirement_for_account(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    key: &Key,
 ) -> Result<Result<(), Refusal>, ReadError> {
-    documents::judge(reading, caller, ask, Target::Role { arn, trust }, |it| it.denial())
+    match caller.ceiling() {
+        _ if caller.role == Role::Administrator => Ok(Ok(())),
+        None | Some(Role::Administrator) => {
+            let key = Key { has_policy: false, has_grants: false, ..key.clone() };
+            permit(reading, caller, ask, Target::Key(&key))
+        }
+        Some(role) => Ok(Err(Refusal::AccessDenied { role, operation: ask.operation })),
+    }
+}
+
+/// Whether the caller may be told about a key by another region. A key policy need not name the other region's
+/// user, but it can deny this.
+pub(crate) fn permit_synchronization(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    reference: &KeyReference,
+) -> Result<Result<(), Refusal>, ReadError> {
+    let ask = Operation::SynchronizeMultiRegionKey.into();
+    let id = reading.key_named(Some(reference))?;
+    let key = id.map(|id| reading.find::<Key>(RowId::key(id))).transpose()?.flatten();
+    let target = key.as_deref().map_or(Target::Missing(reference), Target::Key);
+    let Err(refusal) = permit(reading, caller, ask, target)? else { return Ok(Ok(())) };
+    let is_allowed = require_no_denial(reading, caller, ask, target)?.is_ok()
+        && permit(reading, caller, ask, Target::Account)?.is_ok();
+    Ok(if is_allowed { Ok(()) } else { Err(refusal) })
 }
 
 /// Whether a caller may do something that is about no key.
@@ -137,18 +179,21 @@ pub(crate) fn permit_call(
 
 /// Whether no policy has a part in the decision: usually there is none. Policies never limit what the
 /// role administrator does to the cluster and to access, so that no policy can lock administrators out.
-pub(crate) fn role_decides(
-    caller: &Authenticated,
-    operation: Operation,
-    target: Target<'_>,
-) -> bool {
+fn role_decides(caller: &Authenticated, operation: Operation, target: Target<'_>) -> bool {
     let has_policies = !caller.attachments.rules.is_empty()
         || matches!(target, Target::Key(key) if key.has_policy);
     match caller.role {
-        Role::Policy => matches!(operation, Operation::WhoAmI | Operation::RenewToken),
-        Role::Administrator => !has_policies || !documents::is_about_keys(operation),
+        Role::Policy => operation == Operation::WhoAmI,
+        Role::Administrator => !has_policies || !is_about_keys(operation),
         Role::User | Role::Auditor => !has_policies,
     }
+}
+
+/// Whether an operation is about keys, and not about the cluster or about access.
+fn is_about_keys(operation: Operation) -> bool {
+    let about_access = matches!(operation, Operation::GetKeyPolicy | Operation::PutKeyPolicy);
+    let of_kms = |action: &Action| action.name().starts_with("kms:");
+    !about_access && actions_of(operation).iter().any(of_kms)
 }
 
 /// The key that a request names, if the caller may do this with it.
@@ -200,6 +245,9 @@ fn denied(
     key: Option<&KeyReference>,
 ) -> Result<Option<Refusal>, ReadError> {
     let allowed = match key {
+        Some(key) if operation == Operation::SynchronizeMultiRegionKey => {
+            permit_synchronization(reading, caller, key)?
+        }
         Some(key) => permitted_key(reading, caller, operation.into(), key)?.map(drop),
         None => permit_call(reading, caller, operation)?,
     };

@@ -4,32 +4,42 @@
 //! each call. A decision about a session reads the role's trust, which counts revocations, so revoked
 //! sessions end on every node once that is acknowledged.
 
+mod labels;
 mod of_user;
+mod record;
 
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, UnixMillis, limits};
-use strongroom_crypto::{AccessKey, AccessKeyId, AccessKeySecret, Entropy, Nonces, SecretBytes};
-use strongroom_format::{self as format, store};
+use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
+use strongroom_format::store;
 use strongroom_policy::{self as policy, Document, Kind};
 
-pub use self::of_user::{GetSessionToken, get_session_token};
+pub(crate) use self::record::by_session;
+use self::record::sealed;
+pub use self::{
+    labels::SessionLabels,
+    of_user::{GetSessionToken, get_session_token},
+};
 use crate::{
+    Role,
     access::{
-        AccessKeyProof, Authenticated, Known, Login, Rejection,
+        Authenticated, Login,
         policies::CheckedDocument,
         principals::{PrincipalReference, find_principal},
-        rights::{Ask, Detail, permit_assumption},
+        rights::{Ask, Detail, Permitted, permit_assumption},
+        strict::is_strict,
         tokens::end_after,
     },
-    cluster::{Cluster, RecordError},
+    cluster::Cluster,
     decision::{Basis, Decided, Reading},
     errors::{Problem, Refusal},
     events::{EventDraft, facts},
     rows::{
         Principal, PrincipalKind, RoleTrust,
-        read::{Found, ReadError, ReadSet},
+        read::{Found, ReadError},
+        stored_tags,
         tables::RowId,
     },
 };
@@ -38,6 +48,7 @@ use crate::{
 const SESSION: &str = "session_name";
 
 /// A session, as its record describes it. No `Debug`: names reach no trace.
+#[derive(Clone)]
 pub struct Session {
     /// Its name, which its creator chose.
     pub name: String,
@@ -49,15 +60,40 @@ pub struct Session {
     pub policy: Option<Document>,
     /// Stands for who began it; `None` if an older version did.
     pub person: Option<PrincipalId>,
+    /// Names of policies that limit it, too.
+    pub(crate) policy_names: Vec<String>,
+    /// Its tags and source identity.
+    pub(crate) labels: SessionLabels,
+    /// Name of the identity provider whose token began it.
+    pub(crate) provider: Option<String>,
+    /// Fixed role of the token that began it, or an earlier session of its chain.
+    pub(crate) token_role: Option<Role>,
 }
 
 impl Session {
+    /// Name of sessions in simulations.
+    pub(crate) const SIMULATED: &str = "simulation";
+
     /// One that nobody has, to find out what a role may do.
-    pub(crate) fn simulated(issued: UnixMillis) -> Arc<Self> {
-        let access_key = AccessKeyId::parse("ASIAAAAAAAAAAAAAAAAA").expect("it has the right form");
-        let (name, policy, person) = ("simulation".to_owned(), None, None);
-        Arc::new(Self { name, access_key, issued, policy, person })
+    pub(crate) fn simulated(issued: UnixMillis, token_role: Option<Role>) -> Arc<Self> {
+        Arc::new(Self {
+            name: Self::SIMULATED.to_owned(),
+            access_key: AccessKeyId::parse("ASIAAAAAAAAAAAAAAAAA").expect("it has the right form"),
+            issued,
+            policy: None,
+            person: None,
+            policy_names: Vec::new(),
+            labels: SessionLabels::default(),
+            provider: None,
+            token_role,
+        })
     }
+}
+
+/// The value of `aws:userid` in a session of the role with this id.
+#[must_use]
+pub fn user_id(role: impl std::fmt::Display, session_name: &str) -> String {
+    format!("{role}:{session_name}")
 }
 
 /// Name of a session: 2 to 64 of `A-Z a-z 0-9 + = , . @ _ -` (AWS STS). No `Debug`.
@@ -71,20 +107,25 @@ impl SessionName {
     ///
     /// [`Refusal::InvalidArgument`].
     pub fn new(field: &'static str, name: &str) -> Result<Self, Refusal> {
-        const FORM: &str = "at least 2 of A-Z a-z 0-9 + = , . @ _ -, and no others";
-        let max = limits::SESSION_NAME_BYTES_MAX;
-        let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
-        let problem = if name.is_empty() {
-            Problem::Missing
-        } else if name.len() > max {
-            Problem::TooLong { max, unit: "bytes" }
-        } else if name.len() < 2 || !name.bytes().all(fits) {
-            Problem::Malformed(FORM)
-        } else {
-            return Ok(Self(name.to_owned()));
-        };
-        Err(Refusal::invalid(field, problem))
+        check_name(field, name, limits::SESSION_NAME_BYTES_MAX)?;
+        Ok(Self(name.to_owned()))
     }
+}
+
+/// Checks the name of a session, or a source identity.
+fn check_name(field: &'static str, name: &str, max: usize) -> Result<(), Refusal> {
+    const FORM: &str = "at least 2 of A-Z a-z 0-9 + = , . @ _ -, and no others";
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
+    let problem = if name.is_empty() {
+        Problem::Missing
+    } else if name.len() > max {
+        Problem::TooLong { max, unit: "bytes" }
+    } else if name.len() < 2 || !name.bytes().all(fits) {
+        Problem::Malformed(FORM)
+    } else {
+        return Ok(());
+    };
+    Err(Refusal::invalid(field, problem))
 }
 
 /// Asks for a session of a role.
@@ -94,6 +135,9 @@ pub struct AssumeRole {
     seconds: u32,
     external_id: Option<String>,
     policy: Option<CheckedDocument>,
+    /// ARNs or names.
+    policies: Vec<String>,
+    labels: SessionLabels,
 }
 
 impl AssumeRole {
@@ -131,17 +175,70 @@ impl AssumeRole {
             return Err(Refusal::invalid("policy", problem));
         }
         let external_id = Some(external_id).filter(|id| !id.is_empty());
-        Ok(Self { role: role_reference("role", role)?, name, seconds, external_id, policy })
+        let (role, policies, labels) =
+            (role_reference("role", role)?, Vec::new(), SessionLabels::default());
+        Ok(Self { role, name, seconds, external_id, policy, policies, labels })
     }
 
-    /// Values of the condition keys of `sts:AssumeRole`.
-    fn details(&self) -> Vec<Detail<'_>> {
+    /// The same, also limited by the policies with these ARNs or names.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn limited_by(self, policies: Vec<String>) -> Result<Self, Refusal> {
+        let (count, max) = (limits::POLICIES_OF_SESSION_MAX, limits::PRINCIPAL_ARN_CHARS_MAX);
+        let problem = if policies.len() > count {
+            Problem::TooLong { max: count, unit: "policies" }
+        } else if policies.iter().any(|arn| arn.is_empty() || arn.len() > max) {
+            Problem::Malformed("ARNs or names of policies")
+        } else {
+            return Ok(Self { policies, ..self });
+        };
+        Err(Refusal::invalid("policy_arns", problem))
+    }
+
+    /// The same with tags and a source identity.
+    #[must_use]
+    pub fn labelled(self, labels: SessionLabels) -> Self {
+        Self { labels, ..self }
+    }
+
+    /// Whether it asks for something that members of cluster version 9 would not obey.
+    #[must_use]
+    pub fn has_policies_or_labels(&self) -> bool {
+        !self.policies.is_empty() || self.labels != SessionLabels::default()
+    }
+
+    /// Values of the condition keys of `sts:AssumeRole`, without those of labels.
+    fn details(&self) -> impl Iterator<Item = Detail<'_>> {
         let name = Detail::of(policy::Key::RoleSessionName, self.name.0.as_str());
-        let external = self.external_id.as_deref();
-        [Some(name), external.map(|id| Detail::of(policy::Key::ExternalId, id))]
-            .into_iter()
-            .flatten()
-            .collect()
+        let external =
+            self.external_id.as_deref().map(|id| Detail::of(policy::Key::ExternalId, id));
+        [name].into_iter().chain(external)
+    }
+
+    /// Checks what limits the session. Returns the names of its policies.
+    fn checked_limits(
+        &self,
+        reading: &mut Reading<'_>,
+    ) -> Result<Result<Vec<String>, Refusal>, ReadError> {
+        // Nobody knows whether the document is new: a program may have sent it for years.
+        if let Some(Err(refusal)) = self.policy.as_ref().map(|policy| policy.check_against(None))
+            && is_strict(reading)?
+        {
+            return Ok(Err(refusal));
+        }
+        let prefix = reading.basis.cluster.identity_arn("policy/");
+        let mut names = Vec::new();
+        for arn in &self.policies {
+            let name = arn.strip_prefix(&prefix).unwrap_or(arn);
+            if !reading.has_policy(name)? {
+                let message = format!("the policy {arn} does not exist: write {prefix}NAME");
+                return Ok(Err(Refusal::MalformedPolicy(message.into())));
+            }
+            names.push(name.to_owned());
+        }
+        Ok(Ok(names))
     }
 }
 
@@ -169,8 +266,10 @@ pub struct NewSession {
     pub expires: UnixMillis,
     /// ARN of the session.
     pub arn: String,
-    /// UUID of the role.
-    pub role: PrincipalId,
+    /// The value of `aws:userid`; `None` for a session of a user.
+    pub user_id: Option<String>,
+    /// Its source identity.
+    pub source_identity: Option<String>,
 }
 
 /// A role and its trust.
@@ -182,7 +281,7 @@ pub(crate) struct Trusted {
 impl Trusted {
     /// ARN of the role.
     pub(crate) fn arn(&self, basis: &Basis<'_>) -> String {
-        basis.cluster.principal_arn(PrincipalKind::Role, &self.role.name)
+        basis.cluster.principal_arn(&self.role)
     }
 }
 
@@ -199,16 +298,16 @@ pub(crate) fn find_role(
     Ok(Some(Trusted { role, trust }))
 }
 
-/// ARN of a role that a request names, for messages: whether it exists does not matter.
+/// ARN of the role that a request names, whether it exists or not.
 fn arn_of(basis: &Basis<'_>, reference: &PrincipalReference, found: Option<&Trusted>) -> String {
-    let named = |name: &str| basis.cluster.principal_arn(PrincipalKind::Role, name);
+    let named = |name: &str| basis.cluster.identity_arn(&format!("role/{name}"));
     match (reference, found) {
-        (PrincipalReference::Arn(arn), _) => arn.to_string(),
-        (PrincipalReference::Role(name) | PrincipalReference::Name(name), _) => {
+        (_, Some(found)) => found.arn(basis),
+        (PrincipalReference::Arn(arn), None) => arn.to_string(),
+        (PrincipalReference::Role(name) | PrincipalReference::Name(name), None) => {
             named(name.as_str())
         }
         (PrincipalReference::Id(id), None) => named(&id.to_string()),
-        (PrincipalReference::Id(_), Some(found)) => named(&found.role.name),
     }
 }
 
@@ -240,7 +339,12 @@ pub fn assume_role(
         None => event,
     };
     let arn = arn_of(basis, &request.role, found.as_ref());
-    let mut details = request.details();
+    let labels = match request.labels.after(caller.session().map(|session| &session.labels)) {
+        Ok(labels) => labels,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let event = labels.record(event);
+    let mut details: Vec<_> = request.details().chain(labels.details()).collect();
     for (name, values) in &claims {
         details.extend(values.iter().map(|value| {
             let value = value.as_str().into();
@@ -248,25 +352,32 @@ pub fn assume_role(
         }));
     }
     let ask = Ask { details: &details, ..operation.into() };
-    let trust = found.as_ref().map(|found| &found.trust.document);
-    if let Err(refusal) = permit_assumption(&mut reading, caller, ask, (&arn, trust))? {
-        return Ok(reading.refuse(event, refusal));
-    }
+    let permitted = match permit_assumption(&mut reading, caller, ask, (&arn, found.as_ref()))? {
+        Ok(permitted) => permitted,
+        Err(Refusal::NotAuthorised { operation, message, cause }) => {
+            // The message must not tell whether the role exists, or its path.
+            let message = message.replace(&arn, &arn_of(basis, &request.role, None)).into();
+            return Ok(reading.refuse(event, Refusal::NotAuthorised { operation, message, cause }));
+        }
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
     // A role that does not exist trusts nobody.
-    let Some(Trusted { role, trust }) = found else {
+    let Some(trusted) = found else {
         return Ok(reading.refuse(event, Refusal::PrincipalNotFound));
     };
-    let max = match caller.session() {
-        Some(_) => trust.session_seconds_max.min(limits::SESSION_SECONDS_DEFAULT),
-        None => trust.session_seconds_max,
+    let only_narrow = labels.only_narrow || permitted == Permitted::Leniently;
+    let labels = SessionLabels { only_narrow, ..labels };
+    let begun = request.checked_limits(&mut reading)?.and_then(|policy_names| {
+        begin(basis, caller, &trusted, request, (policy_names, labels), entropy)
+    });
+    let event = match request.policies.is_empty() {
+        true => event,
+        false => event.parameter("policy_arns", &request.policies.join(" ")),
     };
-    if request.seconds > max {
-        let problem =
-            Problem::OutOfRange { min: limits::SESSION_SECONDS_MIN.into(), max: max.into() };
-        return Ok(reading.refuse(event, Refusal::invalid("duration_seconds", problem)));
-    }
-    let session = begin(basis, caller, &Trusted { role, trust }, request, entropy);
-    Ok(reading.allow(event, session))
+    Ok(match begun {
+        Ok(session) => reading.allow(event, session),
+        Err(refusal) => reading.refuse(event, refusal),
+    })
 }
 
 fn begin(
@@ -274,126 +385,60 @@ fn begin(
     caller: &Authenticated,
     Trusted { role, trust }: &Trusted,
     request: &AssumeRole,
+    (policy_names, labels): (Vec<String>, SessionLabels),
     mut entropy: &mut dyn Entropy,
-) -> NewSession {
+) -> Result<NewSession, Refusal> {
+    let max = match caller.session() {
+        Some(_) => trust.session_seconds_max.min(limits::SESSION_SECONDS_DEFAULT),
+        None => trust.session_seconds_max,
+    };
+    if request.seconds > max {
+        let problem =
+            Problem::OutOfRange { min: limits::SESSION_SECONDS_MIN.into(), max: max.into() };
+        return Err(Refusal::invalid("duration_seconds", problem));
+    }
     let mut key = AccessKey::generate_of_session(&mut entropy);
-    let issued = basis.cluster_time;
     let expires = end_after(basis, request.seconds.into());
-    // Nodes of an older version would not read a record with it.
-    let tells = basis.cluster.version >= Cluster::VERSION_WITH_APPROVALS;
-    let person = caller.person().filter(|_| tells);
+    // Nodes of an older version would not read a record with newer fields.
+    let tells_person = basis.cluster.version >= Cluster::VERSION_WITH_APPROVALS;
+    let tells_origin = basis.cluster.version >= Cluster::VERSION_WITH_STRICT_PERMISSIONS;
+    let person = caller.person().filter(|_| tells_person);
     let record = store::SessionRecord {
         access_key_id: key.id.to_string(),
         secret: key.secret.expose().as_bytes().to_vec(),
         role_id: role.id.as_bytes().to_vec(),
         name: request.name.0.clone(),
-        issued_ms: issued.0,
+        issued_ms: basis.cluster_time.0,
         expires_ms: expires.0,
         revocations: trust.revocations,
         policy: request.policy.as_ref().map(|policy| policy.text.clone()).unwrap_or_default(),
         person: person.map(|person| person.as_bytes().to_vec()).unwrap_or_default(),
-        sole_holder: tells && caller.sole_holder,
+        sole_holder: tells_person && caller.sole_holder,
         user_access_key_id: String::new(),
+        policy_names,
+        tags: stored_tags(&labels.tags),
+        transitive_tag_keys: labels.transitive_keys.into_iter().collect(),
+        source_identity: labels.source_identity.clone().unwrap_or_default(),
+        labels_only_narrow: labels.only_narrow,
+        provider: match &caller.login {
+            Login::WebIdentity(identity) if tells_origin => identity.provider.clone(),
+            _ => String::new(),
+        },
+        token_role: caller.ceiling().filter(|_| tells_origin).map_or(0, Role::number),
     };
-    key.session = Some(sealed(basis, record, &mut entropy));
-    let arn = basis.cluster.session_arn(&role.name, &request.name.0);
-    NewSession { key, expires, arn, role: role.id }
-}
-
-/// Seals the record of a session.
-fn sealed(
-    basis: &Basis<'_>,
-    record: store::SessionRecord,
-    mut entropy: &mut dyn Entropy,
-) -> Vec<u8> {
-    let encoded = SecretBytes::take_from(format::encode(&record));
-    // Wipes the copy.
-    drop(SecretBytes::take_from(record.secret));
-    let nonces = Nonces::draw(&mut entropy);
-    basis.index.seal_session(nonces, encoded.expose())
-}
-
-/// A record that opened.
-struct Record {
-    secret: AccessKeySecret,
-    role: PrincipalId,
-    expires: UnixMillis,
-    revocations: u64,
-    sole_holder: bool,
-    session: Session,
-    /// Only in a session of a user.
-    access_key_of_user: Option<AccessKeyId>,
-}
-
-impl Record {
-    fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
-        const RECORD: &str = "SessionRecord";
-        let field = |field| RecordError::Field { record: RECORD, field };
-        let record: store::SessionRecord = format::decode(RECORD, bytes)?;
-        let secret = SecretBytes::take_from(record.secret);
-        let policy = match record.policy.as_str() {
-            "" => None,
-            text => {
-                Some(Document::parse(Kind::Session, text.as_bytes()).map_err(|_| field("policy"))?)
-            }
-        };
-        let person = match record.person.as_slice() {
-            [] => None,
-            person => Some(format::principal_id("person", person)?),
-        };
-        Ok(Self {
-            secret: AccessKeySecret::from_slice(secret.expose()).map_err(|_| field("secret"))?,
-            role: format::principal_id("role_id", &record.role_id)?,
-            expires: UnixMillis(record.expires_ms),
-            revocations: record.revocations,
-            sole_holder: record.sole_holder,
-            access_key_of_user: match record.user_access_key_id.as_str() {
-                "" => None,
-                id => Some(AccessKeyId::parse(id).map_err(|_| field("user_access_key_id"))?),
-            },
-            session: Session {
-                name: record.name,
-                access_key: AccessKeyId::parse(&record.access_key_id)
-                    .map_err(|_| field("access_key_id"))?,
-                issued: UnixMillis(record.issued_ms),
-                policy,
-                person,
-            },
-        })
+    let sealed = sealed(basis, record, &mut entropy);
+    if sealed.len() > limits::SESSION_RECORD_BYTES_MAX {
+        let problem = Problem::Malformed(
+            "shorter: with the session's policies, they must fit into 7,000 bytes",
+        );
+        return Err(Refusal::invalid("tags", problem));
     }
-}
-
-/// Finds out who presents the access key of a session.
-pub(crate) fn by_session(
-    reads: &mut ReadSet,
-    basis: &Basis<'_>,
-    key: &dyn AccessKeyProof,
-    sealed: &[u8],
-) -> Result<Result<Known, Rejection>, ReadError> {
-    // A record that another version sealed is as good as none: its caller begins a new session.
-    let record = basis.index.open_session(sealed).and_then(|it| Record::decode(it.expose()).ok());
-    let Some(record) = record else { return Ok(Err(Rejection::Unknown)) };
-    if record.session.access_key != key.id() {
-        return Ok(Err(Rejection::Unknown));
-    }
-    if !key.is_by(&record.secret) {
-        return Ok(Err(Rejection::WrongSecret));
-    }
-    if basis.cluster_time > record.expires {
-        return Ok(Err(Rejection::Expired));
-    }
-    if let Some(began) = record.access_key_of_user {
-        return of_user::holder(reads, basis, &record, began);
-    }
-    match reads.find::<RoleTrust>(basis.rows, RowId::principal(record.role))? {
-        None => return Ok(Err(Rejection::Unknown)),
-        Some(trust) if trust.revocations != record.revocations => {
-            return Ok(Err(Rejection::RevokedByRole));
-        }
-        Some(_) => {}
-    }
-    let sole_holder = record.sole_holder;
-    let login = Login::Session(Arc::new(record.session));
-    let known = Known::by_policies(reads, basis, login, record.role)?;
-    Ok(known.map(|known| Known { expires: Some(record.expires), sole_holder, ..known }))
+    key.session = Some(sealed);
+    Ok(NewSession {
+        key,
+        expires,
+        arn: basis.cluster.session_arn(&role.name, &request.name.0),
+        user_id: Some(user_id(role.id, &request.name.0)),
+        source_identity: labels.source_identity,
+    })
 }

@@ -1,29 +1,36 @@
 //! Says what a principal may do, and why: with the same code that decides about its calls.
 
+mod request;
+
 use std::{net::IpAddr, sync::Arc};
 
 use strongroom_audit::Operation;
 use strongroom_crypto::Context;
-use strongroom_policy::{self as policy, Action, Resource, trace};
+use strongroom_policy::{self as policy, Action};
 
+use self::request::Subjects;
 use crate::{
     Role,
     access::{
         Authenticated, Login,
         principals::{PrincipalReference, find_principal},
-        rights::{Ask, Detail, Documents, Target, role_decides, view},
-        sessions::{Session, find_role},
+        rights::view,
+        sessions::Session,
     },
     decision::{Basis, Reading, Viewed},
     errors::{Problem, Refusal},
     keys::KeyReference,
-    rows::{Key, PrincipalKind, read::ReadSet, tables::RowId},
+    rows::{
+        Attachments, Principal, PrincipalKind,
+        read::{Found, ReadSet},
+        tables::RowId,
+    },
 };
 
 /// A call that nobody makes.
 pub struct Simulate {
     principal: PrincipalReference,
-    role: Role,
+    role: Option<Role>,
     actions: Vec<Action>,
     key: Option<KeyReference>,
     context: Arc<Context>,
@@ -34,15 +41,15 @@ pub struct Simulate {
 }
 
 impl Simulate {
-    /// Takes a principal with a token of this role, and the names of the actions, such as
-    /// `kms:Decrypt`.
+    /// Takes a principal with a token of this role, or else with every way in that it has, and the names of
+    /// the actions, such as `kms:Decrypt`.
     ///
     /// # Errors
     ///
     /// [`Refusal::InvalidArgument`] if an action does not exist.
     pub fn new(
         principal: PrincipalReference,
-        role: Role,
+        role: Option<Role>,
         actions: &[String],
     ) -> Result<Self, Refusal> {
         let field = "actions";
@@ -110,7 +117,7 @@ impl Simulate {
 pub struct Simulated {
     /// The action.
     pub action: &'static str,
-    /// Whether it is allowed.
+    /// Whether it is allowed, by at least one way in.
     pub allowed: bool,
     /// Which statements decided, or what is missing.
     pub reason: String,
@@ -135,93 +142,89 @@ pub fn simulate(
         let Some(principal) = find_principal(&mut reading, &request.principal)? else {
             return Ok(Err(Refusal::PrincipalNotFound));
         };
-        let login = match principal.kind {
-            PrincipalKind::User => Login::Certificate,
-            PrincipalKind::Role => Login::Session(Session::simulated(basis.cluster_time)),
+        let attachments = reading.must_find::<Attachments>(RowId::principal(principal.id))?;
+        let subjects = match Subjects::find(&mut reading, request)? {
+            Ok(subjects) => subjects,
+            Err(refusal) => return Ok(Err(refusal)),
         };
-        let by = Authenticated {
-            login,
-            role: request.role,
-            expires: None,
-            sole_holder: true,
-            attachments: reading.must_find(RowId::principal(principal.id))?,
-            principal,
-            address: request.address,
-            via: None,
-            reads: ReadSet::default(),
+        let ways = match request.role {
+            Some(role) => vec![(role, String::new())],
+            None => ways_in(&principal, &attachments),
         };
-        let assumed = match &request.assumed {
-            Some(role) => match find_role(&mut reading, role)? {
-                Some(found) => Some(found),
-                None => return Ok(Err(Refusal::PrincipalNotFound)),
-            },
-            None => None,
-        };
-        let assumed = assumed.as_ref().map(|found| (found.arn(basis), &found.trust.document));
-        let key = match &request.key {
-            Some(reference) => match reading.resolve(reference)? {
-                Ok(id) => reading.find::<Key>(RowId::key(id))?,
-                Err(refusal) => return Ok(Err(refusal)),
-            },
-            None => None,
-        };
-        let documents = Documents::of(&mut reading, &by)?;
-        let values = request.values.iter();
-        let values = values.map(|(key, name, value)| {
-            let value = value.as_str().into();
-            Detail { key: *key, name, value }
-        });
-        let details: Vec<_> = values.collect();
-        let alias = request.key.as_ref().and_then(KeyReference::alias).map(|alias| alias.as_str());
-        let context = Some(&*request.context);
-        let operation = Operation::SimulatePrincipalPolicy;
-        let ask = Ask { alias, context, details: &details, ..operation.into() };
         let mut all = Vec::with_capacity(request.actions.len());
         for action in &request.actions {
-            let target = match (&key, &request.key) {
-                _ if action.resource() == Resource::Any => Target::Account,
-                _ if action.resource() == Resource::Role => match &assumed {
-                    Some((arn, trust)) => Target::Role { arn, trust: Some(*trust) },
-                    None => return Ok(Err(Refusal::invalid("assumed_role", Problem::Missing))),
-                },
-                _ if action.resource() == Resource::Object => match &request.object {
-                    Some(arn) => Target::Object { arn, policy: None },
-                    None => return Ok(Err(Refusal::invalid("resource_arn", Problem::Missing))),
-                },
-                (Some(key), _) => Target::Key(key),
-                (None, Some(reference)) => Target::Missing(reference),
-                (None, None) => {
-                    return Ok(Err(Refusal::invalid("key_id", Problem::Missing)));
+            let mut decisions = Vec::with_capacity(ways.len());
+            for (role, way) in &ways {
+                let by = pretended(basis, (&principal, &attachments), *role, request.address);
+                match subjects.decide(basis, &by, *action)? {
+                    Ok(decided) => decisions.push((way.as_str(), decided)),
+                    Err(refusal) => return Ok(Err(refusal)),
                 }
-            };
-            // Whoever may assume a role is for the trust policy alone to say, and the caller's own policies.
-            let is_about_role = action.resource() == Resource::Role;
-            if !is_about_role && !Documents::role_allows(&mut reading, &by, (*action, target))? {
-                let reason = format!("denied: a token with the role {} can't do it", by.role);
-                let (action, allowed, message) = (action.name(), false, None);
-                all.push(Simulated { action, allowed, reason, message, statements: Vec::new() });
-                continue;
             }
-            let name = action.name().split_once(':').map_or("", |(_, name)| name);
-            let operation = Operation::from_name(name).filter(|_| by.role != Role::Policy);
-            if operation.is_some_and(|operation| role_decides(&by, operation, target)) {
-                let reason = format!("allowed by the role {} of the token", by.role);
-                let (action, allowed, message) = (action.name(), true, None);
-                all.push(Simulated { action, allowed, reason, message, statements: Vec::new() });
-                continue;
-            }
-            let told = documents.weigh(&mut reading, &by, ask, (*action, target), |weighed| {
-                let findings = trace(&weighed.request, &weighed.policies);
-                Simulated {
-                    action: action.name(),
-                    allowed: weighed.decision.is_allowed(),
-                    reason: weighed.decision.to_string(),
-                    message: weighed.denial(),
-                    statements: findings.iter().map(ToString::to_string).collect(),
-                }
-            })?;
-            all.push(told);
+            all.push(combined(decisions));
         }
         Ok(Ok(all))
     })
+}
+
+/// The credentials with which a principal can call: the role that each has, and what stands before its decisions.
+fn ways_in(principal: &Principal, attachments: &Attachments) -> Vec<(Role, String)> {
+    let token = |role: Role| format!("a token of the role {role}");
+    let fixed = attachments.roles().filter(|role| *role != Role::Policy);
+    let mut ways: Vec<_> = fixed.map(|role| (role, format!("with {}: ", token(role)))).collect();
+    let by_policies = [
+        attachments.since(Role::Policy).map(|_| token(Role::Policy)),
+        (!principal.access_keys.is_empty()).then(|| "an access key".to_owned()),
+        principal.certificate_login.then(|| "a client certificate".to_owned()),
+    ];
+    let by_policies: Vec<_> = by_policies.into_iter().flatten().collect();
+    if !by_policies.is_empty() {
+        ways.push((Role::Policy, format!("with {}: ", by_policies.join(" or "))));
+    } else if ways.is_empty() {
+        // A role, or a user whose policies are tried before it gets credentials.
+        ways.push((Role::Policy, String::new()));
+    }
+    ways
+}
+
+/// A caller that nobody is. For a role, `role` is that of the token which began the session.
+fn pretended(
+    basis: &Basis<'_>,
+    (principal, attachments): (&Found<Principal>, &Found<Attachments>),
+    role: Role,
+    address: Option<IpAddr>,
+) -> Authenticated {
+    let now = basis.cluster_time;
+    let (login, role, issued) = match principal.kind {
+        PrincipalKind::User => (Login::Certificate, role, None),
+        PrincipalKind::Role => {
+            let session = Session::simulated(now, Some(role).filter(|it| *it != Role::Policy));
+            (Login::Session(session), Role::Policy, Some(now))
+        }
+    };
+    Authenticated {
+        login,
+        role,
+        expires: None,
+        issued,
+        sole_holder: true,
+        principal: principal.clone(),
+        attachments: attachments.clone(),
+        address,
+        via: None,
+        reads: ReadSet::default(),
+    }
+}
+
+/// One decision from those for each way in. Those that allow come first.
+fn combined(mut decisions: Vec<(&str, Simulated)>) -> Simulated {
+    decisions.sort_by_key(|(_, decided)| !decided.allowed);
+    let reasons = decisions.iter().map(|(way, decided)| format!("{way}{}", decided.reason));
+    let reason = reasons.collect::<Vec<_>>().join(". And ");
+    let statements = decisions.iter().flat_map(|(way, decided)| {
+        let way = if decisions.len() > 1 { *way } else { "" };
+        decided.statements.iter().map(move |statement| format!("{way}{statement}"))
+    });
+    let statements = statements.collect();
+    Simulated { reason, statements, ..decisions.swap_remove(0).1 }
 }

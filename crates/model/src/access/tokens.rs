@@ -18,7 +18,7 @@ use crate::{
         Authenticated,
         approvals::{self, ChangeRequest, second_person},
         principals::{PrincipalName, put_principal},
-        rights::{permit_call, view},
+        rights::{Target, permit_call, require_no_denial, view},
         role_state,
     },
     decision::{Approval, Basis, Decided, Reading, Viewed, Writing},
@@ -73,6 +73,8 @@ pub struct CreatedToken {
     pub token: TokenSecret,
     /// What is known of it.
     pub view: TokenView,
+    /// Whether its user was created with it.
+    pub is_of_new_user: bool,
 }
 
 /// The public data of a token. No `Debug`: names must not reach a trace.
@@ -215,7 +217,8 @@ pub fn create_token(
     let view = TokenView::new(&token, request.name.as_str(), true);
     put_token(&mut writing, row_id, token);
     let event = event.fact(facts::token(id)).fact(facts::principal(view.principal));
-    Ok(writing.allow(event, CreatedToken { token: secret, view }))
+    let is_of_new_user = matches!(holder, Holder::New(_));
+    Ok(writing.allow(event, CreatedToken { token: secret, view, is_of_new_user }))
 }
 
 /// Replaces the caller's own token by one that the caller has made, with the same rights and the same end. So
@@ -238,6 +241,10 @@ pub fn renew_token(
     let Some((old_row, old_id)) = caller.token() else {
         return Ok(reading.refuse(event, Refusal::TokenNotFound));
     };
+    let ask = Operation::RenewToken.into();
+    if let Err(refusal) = require_no_denial(&mut reading, caller, ask, Target::Account)? {
+        return Ok(reading.refuse(event, refusal));
+    }
     let row = basis.index.token(new);
     if reading.find::<Token>(row)?.is_some() {
         let problem = Problem::Malformed("a token that was never used");

@@ -68,9 +68,16 @@ impl RoleSettings {
         self.trust.as_ref().map(|trust| trust.advice(account)).unwrap_or_default()
     }
 
-    /// A refusal if the trust policy names somebody who does not exist.
-    fn check(&self, reading: &mut Reading<'_>) -> Result<Option<Refusal>, ReadError> {
+    /// A refusal if the trust policy limits less than it says, or names somebody who does not exist.
+    fn check(
+        &self,
+        reading: &mut Reading<'_>,
+        before: Option<&RoleTrust>,
+    ) -> Result<Option<Refusal>, ReadError> {
         let Some(trust) = &self.trust else { return Ok(None) };
+        if let Err(refusal) = trust.check_against(before.map(|before| &before.document)) {
+            return Ok(Some(refusal));
+        }
         Ok(stranger(reading, &trust.document)?.map(|arn| {
             let message = format!("the trust policy names {arn}, which does not exist");
             Refusal::MalformedPolicy(message.into())
@@ -115,7 +122,7 @@ pub fn create_role(
     if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
         return Ok(reading.refuse(event, refusal));
     }
-    if let Some(refusal) = settings.check(&mut reading)? {
+    if let Some(refusal) = settings.check(&mut reading, None)? {
         return Ok(reading.refuse(event, refusal));
     }
     let trust = match settings.applied_to(None) {
@@ -123,7 +130,7 @@ pub fn create_role(
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let request = ChangeRequest::new(OPERATION)
-        .with("role", name.as_str())
+        .with("role", name.with_path())
         .with("trust_policy", &trust.text)
         .with("max_session_seconds", trust.session_seconds_max)
         .with("description", &trust.description);
@@ -147,7 +154,7 @@ pub fn update_role(
     settings: &RoleSettings,
 ) -> Result<Decided<()>, ReadError> {
     change(basis, caller, Operation::UpdateRole, role, |reading, before| {
-        if let Some(refusal) = settings.check(reading)? {
+        if let Some(refusal) = settings.check(reading, Some(before))? {
             return Ok(Err(refusal));
         }
         Ok(settings.applied_to(Some(before)))

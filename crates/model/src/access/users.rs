@@ -54,7 +54,7 @@ impl UserView {
         Self {
             id: principal.id,
             name: principal.name.clone(),
-            arn: basis.cluster.principal_arn(principal.kind, &principal.name),
+            arn: basis.cluster.principal_arn(principal),
             created: principal.created,
             roles: attachments.roles().collect(),
             rules: attachments.rules.clone(),
@@ -244,8 +244,7 @@ fn change(
         return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::UserTags)));
     }
     let request = tags.iter().fold(
-        ChangeRequest::new(operation)
-            .with("principal", basis.cluster.principal_arn(principal.kind, &principal.name)),
+        ChangeRequest::new(operation).with("principal", basis.cluster.principal_arn(&principal)),
         |request, (key, value)| request.with(&format!("tag {key}"), value),
     );
     if let Err(refusal) = second_person(&mut reading, caller, request)? {

@@ -9,9 +9,10 @@ use strongroom_base::{LogIndex, NodeId, UnixMillis};
 use crate::{
     access::{
         Authenticated,
+        approvals::{ChangeRequest, second_person},
         rights::{permit_call, view},
     },
-    decision::{Basis, Decided, Decision, Reading, Viewed},
+    decision::{Approval, Basis, Decided, Decision, Reading, Viewed},
     events::{EventDraft, facts},
     rows::{
         BackupRuns, BackupSchedule, LastBackup, StoreAccess,
@@ -76,10 +77,36 @@ pub fn set_backup_schedule(
         earlier.is_to_same_place(&schedule) && earlier.history == schedule.history
     });
     let last = runs.as_ref().and_then(|runs| runs.last.clone()).filter(|_| continues);
+    let request = described(basis, &schedule);
+    let only_keeps_more = earlier.is_some_and(|earlier| {
+        let keeps_more = schedule.keep.is_none_or(|new| earlier.keep.is_some_and(|old| new >= old));
+        continues && keeps_more && described(basis, &earlier) == request
+    });
+    let keep = schedule.keep.map_or_else(|| "all".to_owned(), |keep| keep.to_string());
+    if only_keeps_more {
+        reading.approval(Approval::Unneeded);
+    } else if let Err(refusal) = second_person(&mut reading, caller, request.with("keep", keep))? {
+        return Ok(reading.refuse(event, refusal));
+    }
     let mut writing = reading.settle();
     writing.put(RowId::only(), schedule);
     writing.put(RowId::only(), BackupRuns { last, ..BackupRuns::default() });
     Ok(writing.allow(event, ()))
+}
+
+/// A schedule without its number of backups, for a second person. Even a shorter time between backups does harm:
+/// the older ones are deleted sooner.
+fn described(basis: &Basis<'_>, schedule: &BackupSchedule) -> ChangeRequest {
+    let request = ChangeRequest::new(Operation::SetBackupSchedule)
+        .with(DESTINATION, &schedule.destination)
+        .with("every_hours", schedule.every_hours);
+    let Some(store) = &schedule.store else { return request };
+    request
+        .with("endpoint", &store.endpoint)
+        .with("region", &store.region)
+        .with("ca", &store.ca)
+        .with("access_key_id", &store.access_key_id)
+        .with_secret(basis, "secret_access_key", store.secret_access_key.expose())
 }
 
 /// Removes the schedule, and what is known of its backups.
@@ -97,8 +124,17 @@ pub fn remove_backup_schedule(
     if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
         return Ok(reading.refuse(event, refusal));
     }
-    let schedule = reading.find::<BackupSchedule>(RowId::only())?.is_some();
+    let schedule = reading.find::<BackupSchedule>(RowId::only())?;
     let runs = reading.find::<BackupRuns>(RowId::only())?.is_some();
+    if let Some(schedule) = &schedule {
+        let request = ChangeRequest::new(operation).with(DESTINATION, &schedule.destination);
+        if let Err(refusal) = second_person(&mut reading, caller, request)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    } else {
+        reading.approval(Approval::Unneeded);
+    }
+    let schedule = schedule.is_some();
     let mut writing = reading.settle();
     for (table, exists) in [(RowTable::BackupSchedule, schedule), (RowTable::BackupRuns, runs)] {
         if exists {

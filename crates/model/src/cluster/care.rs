@@ -5,7 +5,11 @@ use strongroom_base::{BarrierEpoch, Revision};
 use strongroom_format::store::{EpochKind, PlainName};
 
 use crate::{
-    access::{Authenticated, rights::permit_call},
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        rights::permit_call,
+    },
     cluster::Cluster,
     decision::{Basis, Decided, Decision, Reading},
     errors::Refusal,
@@ -102,6 +106,11 @@ pub fn drop_epoch(
     }
     if left > 0 {
         return Ok(reading.refuse(event, Refusal::EpochInUse { epoch: epoch.0 }));
+    }
+    let name = if kind == EpochKind::Audit { "audit_epoch" } else { "barrier_epoch" };
+    let request = ChangeRequest::new(Operation::DropBarrierEpoch).with(name, epoch.0);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
     }
     let wrapped = match drop(reading.revision()) {
         Ok(wrapped) => wrapped,

@@ -24,7 +24,7 @@ use crate::{
     events::{EventDraft, facts},
     fresh::fresh_id,
     rows::{
-        PrincipalKind, RoleState, RoleTokens, Token,
+        PrincipalKind, RoleState, RoleTokens, StrictPermissions, Token,
         read::{Opened, ReadError, ReadSet, Rows, Version},
         tables::{RowId, RowTable},
     },
@@ -244,9 +244,16 @@ pub fn form(
         reads.expect_absent(RowTable::Roles, RowId::role(role));
         reads.expect_absent(RowTable::RoleTokens, RowId::role(role));
     }
+    let is_strict = formation.cluster.version >= Cluster::VERSION_WITH_STRICT_PERMISSIONS;
+    if is_strict {
+        reads.expect_absent(RowTable::StrictPermissions, RowId::only());
+    }
 
     let mut writing = Writing::new(reads, formation.applied, None);
     let issued = writing.revision();
+    if is_strict {
+        writing.put(RowId::only(), StrictPermissions { since: formation.node_time });
+    }
     for role in Role::FIXED {
         let state = RoleState { role, tokens_revoked_through: Revision::ABSENT };
         writing.put(RowId::role(role), state);

@@ -12,6 +12,7 @@ use subtle::ConstantTimeEq as _;
 use crate::{
     access::{
         Authenticated,
+        approvals::{ChangeRequest, second_person},
         rights::{permit_call, view},
     },
     cluster::members::Members,
@@ -46,6 +47,9 @@ pub fn set_certificate_authority(
         return Ok(reading.refuse(event, refusal));
     }
     reading.find::<CertificateAuthority>(RowId::only())?;
+    if let Err(refusal) = second_person(&mut reading, caller, described(operation, certificate))? {
+        return Ok(reading.refuse(event, refusal));
+    }
     let row = CertificateAuthority {
         certificate: certificate.to_vec(),
         private_key: private_key.duplicate(),
@@ -54,6 +58,12 @@ pub fn set_certificate_authority(
     let mut writing = reading.settle();
     writing.put(RowId::only(), row);
     Ok(writing.allow(event, ()))
+}
+
+/// A change of the CA with this certificate, for a second person.
+fn described(operation: Operation, certificate: &[u8]) -> ChangeRequest {
+    let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(certificate));
+    ChangeRequest::new(operation).with("certificate_sha256", digest)
 }
 
 /// Takes the CA from the cluster. Certificates that it issued stay valid.
@@ -71,11 +81,15 @@ pub fn remove_certificate_authority(
     if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
         return Ok(reading.refuse(event, refusal));
     }
-    let exists = reading.find::<CertificateAuthority>(RowId::only())?.is_some();
-    let mut writing = reading.settle();
-    if exists {
-        writing.delete(RowTable::CertificateAuthority, RowId::only());
+    let Some(authority) = reading.find::<CertificateAuthority>(RowId::only())? else {
+        return Ok(reading.allow(event, ()));
+    };
+    let request = described(operation, &authority.certificate);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
     }
+    let mut writing = reading.settle();
+    writing.delete(RowTable::CertificateAuthority, RowId::only());
     Ok(writing.allow(event, ()))
 }
 

@@ -34,18 +34,19 @@ use crate::{
     errors::{Problem, Refusal},
     events::EventDraft,
     keys::{KeyReference, KeyView, administered, schedule::KeyChange},
-    rows::{Key, MultiRegion, OtherRegion, read::ReadError, tables::RowId},
+    rows::{Key, KeyPolicy, MultiRegion, OtherRegion, read::ReadError, tables::RowId},
 };
 
 /// Name of the parameter that is a region.
 const REGION: &str = "region";
 
 /// Names another region of a key.
-#[derive(Clone)]
 pub struct OfRegion {
     key: KeyReference,
     region: String,
     is_configured: bool,
+    /// Only for `ReplicateKey`, with the value of `kms:BypassPolicyLockoutSafetyCheck`.
+    replica: Option<(Replica, bool)>,
 }
 
 impl OfRegion {
@@ -66,9 +67,15 @@ impl OfRegion {
             _ => Some(Problem::TooLong { max: 64, unit: "characters" }),
         };
         match problem {
-            None => Ok(Self { key, region, is_configured }),
+            None => Ok(Self { key, region, is_configured, replica: None }),
             Some(problem) => Err(Refusal::invalid(field, problem)),
         }
+    }
+
+    /// The same for a replica with these properties.
+    #[must_use]
+    pub fn for_replica(self, replica: Replica, bypasses_lockout_check: bool) -> Self {
+        Self { replica: Some((replica, bypasses_lockout_check)), ..self }
     }
 }
 
@@ -100,13 +107,16 @@ pub fn replicate_key(
     request: &OfRegion,
 ) -> Result<Decided<KeyView>, ReadError> {
     const OPERATION: Operation = Operation::ReplicateKey;
-    let OfRegion { key: reference, region, is_configured } = request;
+    let OfRegion { key: reference, region, is_configured, replica } = request;
     let event = EventDraft::by(caller, OPERATION)
         .key(reference.within(basis.cluster))
         .parameter(REGION, region);
     let mut reading = Reading::by(basis, caller);
-    let ask =
-        Ask { details: &[Detail::of(Of::ReplicaRegion, region.as_str())], ..OPERATION.into() };
+    let mut details = vec![Detail::of(Of::ReplicaRegion, region.as_str())];
+    if let Some((replica, bypass)) = replica {
+        details.extend(replica.tags.details().into_iter().chain([Detail::bypass(*bypass)]));
+    }
+    let ask = Ask { details: &details, ..OPERATION.into() };
     let key = match administered(&mut reading, caller, ask, reference)? {
         Ok(key) => key,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
@@ -123,6 +133,12 @@ pub fn replicate_key(
         let problem = Problem::Malformed("one of `regions` in the configuration of this node");
         return Ok(reading.refuse(event, Refusal::invalid("replica_region", problem)));
     }
+    if let Some(policy) = replica.as_ref().and_then(|(replica, _)| replica.policy.as_ref()) {
+        let own = reading.find::<KeyPolicy>(RowId::key(key.id))?;
+        if let Err(refusal) = policy.check_against(key.id, own.as_deref()) {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
     let is_new = known.is_none();
     if is_new {
         regions.others.push(OtherRegion { region: region.clone(), has_key: false, generation: 0 });
@@ -134,6 +150,7 @@ pub fn replicate_key(
     let change = KeyChange::prepare(&mut reading, &key, after)?;
     let request =
         ChangeRequest::new(OPERATION).with("key", basis.cluster.arn(key.id)).with("region", region);
+    let request = replica.iter().fold(request, |request, (replica, _)| replica.described(request));
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -189,6 +206,11 @@ pub fn update_primary_region(
     let regions = MultiRegion { primary: region.clone(), ..regions }.changed(basis.cluster_time);
     let after = Key { multi_region: Some(regions), ..Key::clone(&key) };
     let change = KeyChange::prepare(&mut reading, &key, after)?;
+    let request =
+        ChangeRequest::new(OPERATION).with("key", basis.cluster.arn(key.id)).with("region", region);
+    if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
     let mut writing = reading.settle();
     change.write(&mut writing);
     Ok(writing.allow(event, key.id))
@@ -211,7 +233,10 @@ pub fn forget_region(
         .key(reference.within(basis.cluster))
         .parameter(REGION, region);
     let mut reading = Reading::by(basis, caller);
-    let key = match administered(&mut reading, caller, OPERATION, reference)? {
+    // This region has the primary key afterwards.
+    let details = &[Detail::of(Of::PrimaryRegion, basis.cluster.region.as_str())];
+    let ask = Ask { details, ..OPERATION.into() };
+    let key = match administered(&mut reading, caller, ask, reference)? {
         Ok(key) => key,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };

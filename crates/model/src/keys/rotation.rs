@@ -12,9 +12,10 @@ use strongroom_crypto::{Entropy, KeyMaterial, KeySpec};
 use crate::{
     access::{
         Authenticated,
+        approvals::{ChangeRequest, second_person},
         rights::{Ask, Detail, view_key},
     },
-    decision::{Basis, Decided, Reading, Viewed, Writing},
+    decision::{Approval, Basis, Decided, Reading, Viewed, Writing},
     errors::{Limit, Problem, Refusal},
     events::{EventDraft, facts},
     keys::{
@@ -143,6 +144,19 @@ fn set_rotation(
     let regions = key.multi_region.clone().map(|regions| regions.changed(basis.cluster_time));
     let after = Key { rotation, multi_region: regions, ..Key::clone(&key) };
     let change = KeyChange::prepare(&mut reading, &key, after)?;
+    // A shorter period counts from now, so it can put off the next rotation, too.
+    let is_weaker = key.rotation.is_some_and(|before| {
+        rotation.is_none_or(|new| new.period_days > before.period_days || new.next > before.next)
+    });
+    let days = period(rotation).map_or_else(|| "none".to_owned(), |days| days.to_string());
+    let request = ChangeRequest::new(operation)
+        .with("key", basis.cluster.arn(key.id))
+        .with("rotation_period_in_days", days);
+    if !is_weaker {
+        reading.approval(Approval::Unneeded);
+    } else if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
     let mut writing = reading.settle();
     change.write(&mut writing);
     Ok(writing.allow(event, ()))

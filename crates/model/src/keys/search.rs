@@ -11,8 +11,11 @@ use strongroom_base::{KeyId, UnixMillis, limits};
 use strongroom_crypto::{KeySpec, KeyUsage};
 
 use crate::{
-    access::{Authenticated, rights::view},
-    decision::{Basis, Viewed},
+    access::{
+        Authenticated,
+        rights::{Target, require_no_denial, view},
+    },
+    decision::{Basis, Reading, Viewed},
     errors::{Problem, Refusal},
     keys::aliases::{AliasName, alias_row},
     rows::{
@@ -309,7 +312,7 @@ pub struct KeyListing {
     pub is_multi_region: bool,
 }
 
-/// The key with this id, if it exists and matches.
+/// The key with this id, if it exists and matches. A `Deny` of reading its description, aliases or tags hides these.
 ///
 /// # Errors
 ///
@@ -331,7 +334,20 @@ pub fn find_key(
         let key = reads.find::<Key>(basis.rows, row)?;
         let fits = |key: &Key| filter.fits_kind(key.state, key.spec, key.usage);
         let Some(key) = key.filter(|key| fits(key)) else { return Ok(Ok(None)) };
-        let aliases = reads.find::<KeyAliases>(basis.rows, row)?;
+        let shows = |operation: Operation, target| {
+            let ask = operation.into();
+            require_no_denial(&mut Reading::by(basis, caller), caller, ask, target)
+                .map(|it| it.is_ok())
+        };
+        if !filter.tags.is_empty() && !shows(Operation::ListResourceTags, Target::Key(&key))? {
+            return Ok(Ok(None));
+        }
+        let mut aliases = reads.find::<KeyAliases>(basis.rows, row)?;
+        if aliases.is_some() && !shows(Operation::ListAliases, Target::Account)? {
+            aliases = None;
+        }
+        let is_described =
+            !key.description.is_empty() && shows(Operation::DescribeKey, Target::Key(&key))?;
         let aliases = aliases.as_deref().cloned().unwrap_or_default();
         let listing = filter.fits_aliases(&aliases).then(|| KeyListing {
             id,
@@ -340,7 +356,7 @@ pub fn find_key(
             usage: key.usage,
             created: key.created,
             manager: key.manager,
-            description: key.description.clone(),
+            description: if is_described { key.description.clone() } else { String::new() },
             aliases: aliases.0.into_iter().collect(),
             origin: key.origin,
             deletion: key.deletion.map(|deletion| deletion.date),

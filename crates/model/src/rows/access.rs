@@ -23,6 +23,8 @@ pub struct Principal {
     pub account: AccountId,
     /// Name, unique in the account.
     pub name: String,
+    /// What stands before the name in its ARN, such as `team/`; empty for most.
+    pub path: String,
     /// Creation, by the deciding node's clock.
     pub created: UnixMillis,
     /// Tags: values by keys. Policies can refer to them.
@@ -57,6 +59,7 @@ impl Principal {
             principal_id: self.id.as_bytes().to_vec(),
             account: self.account.as_str().to_owned(),
             name: self.name.clone(),
+            path: self.path.clone(),
             created_ms: self.created.0,
             tags: stored_tags(&self.tags),
             kind: self.kind as u32,
@@ -76,6 +79,7 @@ impl Principal {
             id: format::principal_id("principal_id", &row.principal_id)?,
             account: row.account.parse().map_err(|_| field(ROW, "account"))?,
             name: row.name,
+            path: row.path,
             created: UnixMillis(row.created_ms),
             tags: tags(ROW, row.tags)?,
             kind: kind.ok_or(field(ROW, "kind"))?,

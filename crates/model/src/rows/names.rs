@@ -78,7 +78,7 @@ impl KeyTags {
 }
 
 /// Tags as rows have them.
-pub(super) fn stored_tags(tags: &BTreeMap<String, String>) -> Vec<store::Tag> {
+pub(crate) fn stored_tags(tags: &BTreeMap<String, String>) -> Vec<store::Tag> {
     let tag =
         |(key, value): (&String, &String)| store::Tag { key: key.clone(), value: value.clone() };
     tags.iter().map(tag).collect()

@@ -131,6 +131,24 @@ impl Users {
     }
 }
 
+/// That a parameter which needs a second action needs an `Allow` of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StrictPermissions {
+    /// Since when, by the deciding node's clock.
+    pub since: UnixMillis,
+}
+
+impl StrictPermissions {
+    pub(super) fn encode(self) -> Vec<u8> {
+        format::encode(&store::StrictPermissionsRow { since_ms: self.since.0 })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let row: store::StrictPermissionsRow = format::decode("StrictPermissionsRow", bytes)?;
+        Ok(Self { since: UnixMillis(row.since_ms) })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@
 
 use std::{error::Error, marker::PhantomData, ops::Deref, sync::Arc};
 
-use strongroom_base::{BarrierEpoch, Revision};
+use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, Revision, UnixMillis};
 use strongroom_format::store;
 
 use crate::{
@@ -38,6 +38,24 @@ pub trait Rows {
     ///
     /// [`ReadError`] if the row can't be read; nothing is decided then.
     fn read(&self, table: RowTable, id: &RowId) -> Result<Option<Arc<Opened>>, ReadError>;
+
+    /// The audit record of the last use of a key; `None` if it was never used.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if the state can't be read, or if these rows have no audit log.
+    fn last_use(&self, _key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
+        Err(ReadError::dangling(RowTable::Keys))
+    }
+
+    /// When an audit record was committed, by cluster time; `None` if that is not known.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if the state can't be read.
+    fn committed_at(&self, _record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
+        Ok(None)
+    }
 
     /// Whether the result of the decision is no longer needed. A long decision checks this from
     /// time to time, and ends with [`ReadError`].
@@ -156,6 +174,7 @@ pub struct ReadSet {
     rows: Vec<RowRead>,
     plains: Vec<(store::PlainName, Revision)>,
     unused: Vec<(store::EpochKind, BarrierEpoch)>,
+    last_uses: Vec<(KeyId, Option<AuditSequence>)>,
 }
 
 impl ReadSet {
@@ -220,6 +239,13 @@ impl ReadSet {
         }
     }
 
+    /// Relies on a key not being used after the audit record `last`, or at all.
+    pub(crate) fn expect_last_use(&mut self, key: KeyId, last: Option<AuditSequence>) {
+        if !self.last_uses.contains(&(key, last)) {
+            self.last_uses.push((key, last));
+        }
+    }
+
     /// Whether a row, present or absent, was read.
     #[must_use]
     pub fn has_row(&self, table: RowTable, id: &RowId) -> bool {
@@ -235,7 +261,7 @@ impl ReadSet {
     /// Number of guards.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.rows.len() + self.plains.len() + self.unused.len()
+        self.rows.len() + self.plains.len() + self.unused.len() + self.last_uses.len()
     }
 
     /// Whether nothing was relied on.
@@ -266,7 +292,11 @@ impl ReadSet {
         let unused = self.unused.iter().map(|(kind, epoch)| {
             Expect::EpochUnused(store::EpochUnused { kind: (*kind).into(), epoch: epoch.0 })
         });
-        let all = rows.chain(plains).chain(unused);
+        let last_uses = self.last_uses.iter().map(|(key, last)| {
+            let (key_id, after) = (key.as_bytes().to_vec(), last.map_or(0, |last| last.0 + 1));
+            Expect::KeyLastUse(store::KeyLastUse { key_id, after })
+        });
+        let all = rows.chain(plains).chain(unused).chain(last_uses);
         all.map(|expect| store::Guard { expect: Some(expect) }).collect()
     }
 

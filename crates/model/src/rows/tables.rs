@@ -84,11 +84,13 @@ pub enum RowTable {
     PendingChange = 43,
     /// When access keys were last used; row id: as in [`RowTable::AccessKeys`].
     AccessKeyUses = 44,
+    /// That second actions need an `Allow`; one row: [`RowId::only`].
+    StrictPermissions = 45,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 35] = [
+    pub const ALL: [Self; 36] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -124,6 +126,7 @@ impl RowTable {
         Self::PendingChanges,
         Self::PendingChange,
         Self::AccessKeyUses,
+        Self::StrictPermissions,
     ];
 
     /// Tables whose rows are key material: deleted rows are also erased from the files.
@@ -180,6 +183,7 @@ impl RowTable {
             Self::PendingChanges => "pending changes",
             Self::PendingChange => "parts of pending changes",
             Self::AccessKeyUses => "uses of access keys",
+            Self::StrictPermissions => "strict permissions",
         }
     }
 }

@@ -217,6 +217,7 @@ fn change(tables: &mut MapTables, guard: &store::Guard) {
             let key = [&[kind][..], &unused.epoch.to_be_bytes()].concat();
             tables.put(Table::Epochs, &key, &1u64.to_be_bytes()).unwrap();
         }
+        Expect::KeyLastUse(_) => unreachable!("only a policy makes a decision rely on it"),
     }
 }
 

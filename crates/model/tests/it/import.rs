@@ -163,9 +163,9 @@ fn material_never_ends_early_nor_by_a_later_end_of_its_own() {
     assert_eq!(site.world.carry_out_first(), Some(Verdict::TooEarly));
 }
 
-/// Otherwise, whoever has a copy of the material could delete the cluster's.
+/// Otherwise, whoever has a copy of the material could delete the cluster's, or have the key encrypt with a known one.
 #[test]
-fn an_earlier_end_needs_a_second_person() {
+fn another_end_or_a_further_material_needs_a_second_person() {
     let mut site = Site::with(1);
     site.world.now.cluster.version = Cluster::VERSION_KNOWN;
     let ann = site.world.token(&site.root, "ann", Role::Administrator, 0);
@@ -180,8 +180,10 @@ fn an_earlier_end_needs_a_second_person() {
     };
     site.world.administer(&ann, |basis, by, _| approve_change(basis, by, change)).unwrap();
     site.import(1, &soon).unwrap();
-    // A later end, or none, keeps the material.
-    site.import(1, &FOREVER).unwrap();
+    site.import(1, &soon).expect("nothing changes");
+    for (material, how) in [(1, FOREVER), (2, How { import_type: NEW, ..FOREVER })] {
+        assert!(matches!(site.import(material, &how), Err(Refusal::ApprovalRequired { .. })));
+    }
 }
 
 #[test]

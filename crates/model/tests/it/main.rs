@@ -13,6 +13,7 @@ mod grants;
 mod guards;
 mod import;
 mod keys;
+mod last_use;
 mod lock_out;
 mod multi_region;
 mod names;

@@ -3,15 +3,19 @@
 use strongroom_base::{KeyId, KeyVersion, UnixMillis};
 use strongroom_crypto::{SecretBytes, TokenSecret, TransferKey};
 use strongroom_model::{
-    Answer, CreateKey, DecryptRequest, Description, EncryptRequest, KeyState, KeyView, OfRegion,
-    ReceivedKey, Refusal, Region, Replica, Role, ScheduleKeyDeletion, Task, Telling, Transfer,
-    create_key, decrypt, describe_key, encrypt, forget_region, known_versions, region_answered,
-    regions_behind, replicate_key, rotate_key_on_demand, schedule_key_deletion,
-    synchronize_multi_region_key, tell_region, told_generation, update_primary_region,
+    Answer, Cluster, CreateKey, DecryptRequest, Description, EncryptRequest, KeyState, KeyView,
+    OfRegion, ReceivedKey, Refusal, Region, Replica, Role, ScheduleKeyDeletion, Task, Telling,
+    Transfer, create_key, decrypt, describe_key, encrypt, forget_region, known_versions,
+    region_answered, regions_behind, replicate_key, rotate_key_on_demand, schedule_key_deletion,
+    set_approval_rule, synchronize_multi_region_key, tell_region, told_generation,
+    update_primary_region,
 };
 use strongroom_state::Verdict;
 
-use crate::world::{World, context, key_ref, tags};
+use crate::{
+    approvals::rule,
+    world::{World, context, key_ref, tags},
+};
 
 /// A cluster, its administrator and a user.
 struct Site {
@@ -386,4 +390,19 @@ fn of_two_regions_that_are_left_the_one_with_all_versions_goes_on() {
     west.settle(&mut north, key);
     let (blob, version) = west.encrypt(key);
     assert!(version == KeyVersion(2) && north.opens(&blob));
+}
+
+/// Otherwise, one administrator could give a key a material that they know.
+#[test]
+fn with_the_second_person_rule_no_fixed_role_can_speak_for_a_region() {
+    let (mut east, mut west) = (Site::new("east"), Site::new("west"));
+    west.world.now.cluster.version = Cluster::VERSION_KNOWN;
+    let ann = west.world.token(&west.root, "ann", Role::Administrator, 0);
+    let ann = west.world.renew(&ann);
+    west.world
+        .with_approval(&west.root, &ann, |basis, by, _| set_approval_rule(basis, by, rule()))
+        .unwrap();
+    let key = east.key();
+    east.replicate(key, "west").unwrap();
+    assert!(east.send(&mut west, key, true, true).is_err_and(|refusal| refusal.is_denial()));
 }

@@ -89,7 +89,11 @@ fn a_denied_look_is_recorded_with_the_key_that_its_alias_names() {
     let event = world.newest_event();
     assert_eq!(event.key, Some(key));
     let parameters = event.private.unwrap().parameters;
-    assert_eq!(parameters, [("alias_name".to_owned(), "alias/shop/orders".to_owned())]);
+    let cause = ("denial_cause", "denied: the role user does not allow GetKeyLastUsage");
+    assert_eq!(
+        parameters,
+        [("alias_name", "alias/shop/orders"), cause].map(|(a, b)| (a.to_owned(), b.to_owned()))
+    );
 }
 
 #[test]

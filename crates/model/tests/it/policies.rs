@@ -356,7 +356,7 @@ fn the_simulation_agrees_with_the_decision_and_names_the_statement() {
     world.attach(&root, "use", &PolicyHolder::User(user("app")));
     let asked = |role, actions: &[&str]| {
         let actions: Vec<_> = actions.iter().map(ToString::to_string).collect();
-        let asked = Simulate::new(user("app"), role, &actions);
+        let asked = Simulate::new(user("app"), Some(role), &actions);
         let asked = asked.and_then(|asked| asked.with(Some(key_ref(key)), None, context(&[]), []));
         let caller = world.now.login(&root);
         let asked = asked.unwrap_or_else(|refusal| panic!("{refusal}"));
@@ -371,7 +371,7 @@ fn the_simulation_agrees_with_the_decision_and_names_the_statement() {
     assert!(denied.result.is_ok());
     assert!(told[1].message.as_ref().is_some_and(|it| it.contains("not authorized to perform")));
     let by_role = asked(Role::Auditor, &["kms:GenerateDataKey"]);
-    assert_eq!(by_role[0].reason, "denied: a token with the role auditor can't do it");
+    assert_eq!(by_role[0].reason, "denied: the role auditor does not allow GenerateDataKey");
 }
 
 /// The managed policies of the roles were compared with this file.

@@ -303,10 +303,11 @@ fn roles_are_no_users() {
     let (mut world, root, app, _) = with_role();
     let by = world.now.login(&root);
     let session = world.assume(&app, &asked("role/worker", 0, "", "")).ok().unwrap();
+    let role = world.enter(Presented::AccessKey(&session.key)).unwrap().principal_id();
     let basis = world.now.basis();
-    assert!(view_user(&basis, &by, session.role).unwrap().unwrap().is_none());
-    assert!(view_role(&basis, &by, session.role).unwrap().unwrap().is_some());
-    let id = user(&session.role.to_string());
+    assert!(view_user(&basis, &by, role).unwrap().unwrap().is_none());
+    assert!(view_role(&basis, &by, role).unwrap().unwrap().is_some());
+    let id = user(&role.to_string());
     let refused = [
         attach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),
         detach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),

@@ -89,6 +89,14 @@ impl Rows for View {
             })
         }))
     }
+
+    fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
+        Ok(strongroom_state::last_use(&self.tables, &key).unwrap().map(|used| used.last))
+    }
+
+    fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
+        Ok(leaf(&self.tables, record).unwrap().map(|leaf| leaf.stamp))
+    }
 }
 
 impl View {

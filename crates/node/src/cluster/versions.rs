@@ -99,6 +99,18 @@ pub fn require_objects(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_OBJECTS, "S3 gateways")
 }
 
+/// Whether there can be `what`, which came with strict permissions: an older member would ignore it.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_version_of_strict_permissions(
+    replica: &ReplicaParts,
+    what: &str,
+) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_STRICT_PERMISSIONS, what)
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

@@ -379,7 +379,8 @@ fn read_once<R>(
     }
 }
 
-/// Whether the caller may do this at all, before anything costly is done for it.
+/// Whether the caller may do this at all, before the node calls another server for it. Only for operations that are
+/// about no key, and that give policies no values of their own.
 ///
 /// # Errors
 ///
@@ -388,10 +389,9 @@ pub async fn require_right(
     core: &Core,
     caller: &Caller,
     operation: Operation,
-    key: Option<&KeyReference>,
 ) -> Result<(), Status> {
-    read_uncounted(core, caller, operation, key, |basis, by| {
-        model::allows(basis, by, operation, key)
+    read_uncounted(core, caller, operation, None, |basis, by| {
+        model::allows(basis, by, operation, None)
     })
     .await
 }

@@ -11,11 +11,11 @@ use std::sync::{
 
 use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
-use strongroom_base::limits;
+use strongroom_base::{AuditSequence, KeyId, UnixMillis, limits};
 use strongroom_crypto::{Nonces, RowAddress, SecretBytes, TokenSecret};
 use strongroom_format::store::{self, guard::Expect};
 use strongroom_model::{NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
-use strongroom_state::StoredRow;
+use strongroom_state::{StoredRow, TablesError};
 use strongroom_storage::StateDb;
 
 use crate::{commit::turns::Patience, seal::lifecycle::Secrets};
@@ -183,7 +183,9 @@ impl Rows for RowView<'_> {
             // it.
             Some(_) => table != RowTable::ImportParameters,
             // Callers can name any number of rows that don't exist, but not of these tables.
-            None => matches!(table, RowTable::Roles | RowTable::Grantees),
+            None => {
+                matches!(table, RowTable::Roles | RowTable::Grantees | RowTable::StrictPermissions)
+            }
         };
         if is_worth_it {
             self.cache.keep(seen, key, kept);
@@ -191,9 +193,23 @@ impl Rows for RowView<'_> {
         Ok(row)
     }
 
+    fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
+        let last = strongroom_state::last_use(&self.state.latest().reader(), &key);
+        Ok(last.map_err(unreadable_use)?.map(|used| used.last))
+    }
+
+    fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
+        let leaf = strongroom_state::leaf(&self.state.latest().reader(), record);
+        Ok(leaf.map_err(unreadable_use)?.map(|leaf| leaf.stamp))
+    }
+
     fn abandoned(&self) -> bool {
         self.patience.as_ref().is_some_and(Patience::is_over)
     }
+}
+
+fn unreadable_use(error: TablesError) -> ReadError {
+    ReadError { table: RowTable::Keys, source: Box::new(error) }
 }
 
 impl NameIndex for RowView<'_> {

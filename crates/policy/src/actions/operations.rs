@@ -1,5 +1,7 @@
 //! Which actions an operation of the cluster needs.
 
+use std::sync::LazyLock;
+
 use strongroom_operations::{Operation, Who};
 
 use super::Action;
@@ -49,4 +51,18 @@ pub fn needs(operation: &str) -> Option<Needs> {
         }
     };
     Some(Needs::Actions(actions))
+}
+
+/// The actions that an operation needs, without a search by name. Empty if policies have no part in it.
+#[must_use]
+pub fn actions_of(operation: Operation) -> &'static [Action] {
+    static BY_NUMBER: LazyLock<Vec<&[Action]>> = LazyLock::new(|| {
+        let last = Operation::ALL.last().map_or(0, |last| last.number());
+        let actions = |number| match needs(Operation::from_number(number)?.name())? {
+            Needs::Actions(actions) => Some(actions),
+            Needs::Shares | Needs::OnlyCluster => None,
+        };
+        (0..=last).map(|number| actions(number).unwrap_or_default()).collect()
+    });
+    BY_NUMBER[usize::from(operation.number())]
 }

@@ -81,11 +81,9 @@ const ROTATION: &[Key] = &[Key::RotationPeriodInDays];
 const SAME_KEY: &[Key] = &[Key::ReEncryptOnSameKey];
 const SESSION: &[Key] = &[Key::RoleSessionName, Key::StsSourceIdentity, Key::TransitiveTagKeys];
 const SIGNATURE: &[Key] = &[Key::MessageType, Key::SigningAlgorithm];
-const SOURCE: &[Key] = &[Key::StsSourceIdentity];
 const TAG_KEYS: &[Key] = &[Key::TagKeys];
 const TAGS: &[Key] = &[Key::RequestTag, Key::TagKeys];
 const TASK: &[Key] = &[Key::TaskPolicyArn];
-const TRANSITIVE: &[Key] = &[Key::TransitiveTagKeys];
 const UNUSED: &[Key] = &[Key::TrailingDaysWithoutKeyUsage];
 const UPLOAD: &[Key] = &[
     Key::S3Acl,
@@ -197,9 +195,9 @@ actions! {
     GetSessionToken = "sts:GetSessionToken": Read, Any [];
     GetWebIdentityToken = "sts:GetWebIdentityToken": Write, Any [TAGS, IDENTITY_TOKEN];
     SetContext = "sts:SetContext": Write, Role [PROVIDED];
-    SetSourceIdentity = "sts:SetSourceIdentity": Write, Role [SOURCE];
+    SetSourceIdentity = "sts:SetSourceIdentity": Write, Role [SESSION, TAGS, EXTERNAL];
     TagGetWebIdentityToken = "sts:TagGetWebIdentityToken": Tagging, Any [TAGS];
-    TagSession = "sts:TagSession": Tagging, Role [TAGS, TRANSITIVE];
+    TagSession = "sts:TagSession": Tagging, Role [SESSION, TAGS, EXTERNAL];
 
     AddMember = "strongroom:AddMember": Write, Any [];
     AddUserToGroup = "strongroom:AddUserToGroup": PermissionsManagement, Any [];
@@ -228,6 +226,7 @@ actions! {
     GetPolicy = "strongroom:GetPolicy": Read, Any [];
     GetRole = "strongroom:GetRole": Read, Any [];
     GetServiceKey = "strongroom:GetServiceKey": Write, Any [];
+    GetStrictPermissions = "strongroom:GetStrictPermissions": Read, Any [];
     GetUser = "strongroom:GetUser": Read, Any [];
     InviteNode = "strongroom:InviteNode": Write, Any [];
     ListAccessKeys = "strongroom:ListAccessKeys": List, Any [];
@@ -261,6 +260,7 @@ actions! {
     SetCertificateAuthority = "strongroom:SetCertificateAuthority": Write, Any [];
     SetCertificateLogin = "strongroom:SetCertificateLogin": PermissionsManagement, Any [];
     SetPermissionsBoundary = "strongroom:SetPermissionsBoundary": PermissionsManagement, Any [];
+    SetStrictPermissions = "strongroom:SetStrictPermissions": PermissionsManagement, Any [];
     SimulatePrincipalPolicy = "strongroom:SimulatePrincipalPolicy": Read, Any [];
     TagUser = "strongroom:TagUser": Tagging, Any [];
     TailEvents = "strongroom:TailEvents": List, Any [];

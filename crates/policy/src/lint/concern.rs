@@ -45,6 +45,26 @@ pub enum Concern {
         /// The key.
         key: String,
     },
+    /// AWS gives the key a value for the statement's actions, and a cluster never does.
+    #[error("`{key}` never has a value here for what this statement is about")]
+    NoValueHere {
+        /// The key.
+        key: String,
+    },
+    /// The statement allows more, or denies less, than its reader expects.
+    #[error("this statement limits less than it says, and is refused if it is new or changed: {0}")]
+    WiderThanItReads(Gap),
+    /// Every holder of a provider's token can assume the role.
+    #[error(
+        "this does not say whose tokens of {provider} are meant: add a condition on `{provider}:sub`"
+    )]
+    NoSubject {
+        /// The provider.
+        provider: String,
+    },
+    /// Version 0.9.0 decides differently than those before it.
+    #[error("{0}")]
+    ChangedByUpgrade(String),
     /// The operator compares another type than the key has.
     #[error("the values of `{key}` are {}, which the operator can't compare", name(*.found))]
     OtherType {
@@ -117,6 +137,66 @@ pub enum Never {
     /// Two conditions exclude each other.
     #[error("one condition needs `{0}` to be missing, and another needs a value of it")]
     MissingAndPresent(String),
+}
+
+/// How a statement allows more, or denies less, than its reader expects.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Gap {
+    /// A `Deny` or a `NotAction` with an action that does not exist.
+    #[error("no action is named `{action}`{}", meant(*.nearest))]
+    Action {
+        /// The text in the document.
+        action: String,
+        /// The action that was probably meant.
+        nearest: Option<&'static str>,
+    },
+    /// The document forbids an action of IAM, but not ours for the same purpose.
+    #[error("`{action}` does not cover `{own}`, which does the same here: name that, too")]
+    ActionOfIam {
+        /// The text in the document.
+        action: String,
+        /// Our action.
+        own: &'static str,
+    },
+    /// A `Deny` of actions about which such a document does not decide.
+    #[error("a document of this kind has no say about its actions: remove the statement")]
+    NoSay,
+    /// A `Deny` in the policy of a key that names only other keys.
+    #[error("this `Deny` names only other keys: in a key policy, write `\"Resource\": \"*\"`")]
+    OtherKeys,
+    /// A `Deny` that never applies.
+    #[error("this `Deny` can never apply, because {0}: correct or remove it")]
+    Deny(Never),
+    /// A condition of an `Allow` that is always true.
+    #[error(
+        "its condition on `{0}` is always true, because no request has a value of it: remove it"
+    )]
+    Condition(String),
+    /// A variable that never has a value.
+    #[error(
+        "a variable in it never has a value: correct its name, or the `Version` of the document"
+    )]
+    Variable,
+    /// An `Allow` for all resources but some that its actions don't have.
+    #[error("`NotResource` excepts nothing, because its actions have other resources")]
+    NotResource,
+    /// Anybody in the world can get a token that it accepts.
+    #[error(
+        "everybody can get tokens of {provider}: add a condition on `{provider}:{claim}` that names \
+         your own account there"
+    )]
+    SharedIssuer {
+        /// The provider.
+        provider: String,
+        /// The claim that tells its customers apart.
+        claim: &'static str,
+    },
+    /// It accepts the tokens of all providers.
+    #[error(
+        "it admits the tokens of every identity provider: name one in `Principal`, and compare `sub`"
+    )]
+    EveryIssuer,
 }
 
 fn meant(nearest: Option<&'static str>) -> String {

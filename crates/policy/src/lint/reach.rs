@@ -1,8 +1,8 @@
 //! Whether a statement can apply to any request.
 
-use super::Never;
+use super::{Never, web_identity};
 use crate::{
-    actions::{Action, Resource},
+    actions::{Action, ActionSet, Resource},
     condition::{Condition, Expected},
     document::{Selection, Statement},
     glob::{MANY, ONE},
@@ -39,6 +39,13 @@ pub(super) fn never(statement: &Statement) -> Option<Never> {
     None
 }
 
+/// Whether a request to a cluster can have a value of a key, if it is for one of `actions` and from a
+/// principal of the statement.
+pub(super) fn has_value(statement: &Statement, actions: ActionSet, key: Key, name: &str) -> bool {
+    actions.iter().any(|action| action.can_have(key))
+        && (key != Key::Claim || web_identity::can_have_claim(statement, name))
+}
+
 /// Whether a condition is false for a request without the key.
 pub(super) fn needs_value(condition: &Condition) -> bool {
     let operator = condition.operator;
@@ -51,7 +58,7 @@ pub(super) fn needs_value(condition: &Condition) -> bool {
 }
 
 /// Whether a text can stand for a resource of this kind.
-fn can_name(text: &Text, resource: Resource) -> bool {
+pub(super) fn can_name(text: &Text, resource: Resource) -> bool {
     let (service, names): (&str, &[&str]) = match resource {
         Resource::Any => return text.is_any(),
         Resource::Key => ("kms", &["key/"]),

@@ -1,4 +1,4 @@
-use super::lint;
+use super::{changed_by_upgrade, denies_for_other_keys, lint, refusal};
 use crate::{Document, Kind, MANAGED, default_key_policy};
 
 /// The advice about a document with these statements, as text.
@@ -186,4 +186,152 @@ fn a_hostile_document_gets_a_bounded_number_of_advice() {
     let found = advice(Kind::Key, &statement);
     assert_eq!(found.len(), crate::limits::ADVICE_MAX + 1);
     assert!(found.last().unwrap().contains("neither allows nor denies"));
+}
+
+fn document(kind: Kind, statements: &str) -> Document {
+    let text = format!(r#"{{"Version": "2012-10-17", "Statement": [{statements}]}}"#);
+    Document::parse(kind, text.as_bytes()).unwrap()
+}
+
+/// Why a new document with these statements is refused; empty if it is not.
+fn refused(kind: Kind, statements: &str) -> String {
+    refusal(&document(kind, statements), None).map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn conditional(effect: &str, condition: &str) -> String {
+    format!(
+        r#"{{"Effect": "{effect}", "Action": "kms:*", "Resource": "*", "Condition": {condition}}}"#
+    )
+}
+
+#[test]
+fn a_key_without_values_is_refused_where_it_widens_and_named_everywhere() {
+    for (effect, condition, is_refused) in [
+        ("Deny", r#"{"Bool": {"aws:MultiFactorAuthPresent": false}}"#, true),
+        ("Deny", r#"{"BoolIfExists": {"aws:MultiFactorAuthPresent": false}}"#, false),
+        ("Deny", r#"{"ForAnyValue:StringEquals": {"aws:CalledVia": "a"}}"#, true),
+        ("Deny", r#"{"StringNotEquals": {"aws:PrincipalOrgID": "o-1"}}"#, false),
+        ("Deny", r#"{"Null": {"aws:SourceVpc": false}}"#, true),
+        ("Deny", r#"{"StringLike": {"aws:UserAgent": "curl*"}}"#, true),
+        ("Deny", r#"{"StringEquals": {"kms:EncryptionContex:tenant": "hr"}}"#, true),
+        ("Allow", r#"{"StringEquals": {"aws:PrincipalOrgID": "o-1"}}"#, false),
+        ("Allow", r#"{"StringEqualsIfExists": {"aws:SourceVpce": "v"}}"#, true),
+        ("Allow", r#"{"StringNotEquals": {"aws:SourceVpc": "v"}}"#, true),
+        ("Allow", r#"{"ForAllValues:StringEquals": {"aws:PrincipalOrgPaths": "p"}}"#, true),
+        ("Allow", r#"{"Null": {"aws:SourceVpc": true}}"#, false),
+    ] {
+        let statement = conditional(effect, condition);
+        assert_eq!(!refused(Kind::Managed, &statement).is_empty(), is_refused, "{statement}");
+        assert_ne!(advice(Kind::Managed, &statement), [""; 0], "{statement}");
+    }
+}
+
+#[test]
+fn other_limits_that_limit_nothing_are_refused() {
+    let all = r#"{"Effect": "Allow", "Action": "*", "Resource": "*"}"#;
+    for (elements, expected) in [
+        (
+            r#""Deny", "Action": ["kms:Sign", "kms:Decript"], "Resource": "*""#,
+            "`kms:Decrypt` meant",
+        ),
+        (r#""Allow", "NotAction": "kms:Decript", "Resource": "*""#, "`kms:Decrypt` meant"),
+        (r#""Deny", "Action": "iam:*", "Resource": "*""#, "does not cover `strongroom:"),
+        (r#""Allow", "NotAction": "iam:CreateAccessKey", "Resource": "*""#, "does not cover"),
+        (
+            r#""Deny", "Action": "iam:AttachUserPolicy", "Resource": "*""#,
+            "`strongroom:AttachPolicy`",
+        ),
+        (r#""Deny", "Action": "sts:AsumeRole", "Resource": "*""#, "`sts:AssumeRole` meant"),
+        (r#""Deny", "Action": "ksm:Decrypt", "Resource": "*""#, "`kms:Decrypt` meant"),
+        (r#""Deny", "Action": "sts:GetCallerIdentity", "Resource": "*""#, "no say"),
+        (r#""Deny", "Action": "kms:Decrypt", "Resource": "arn:aws:kms:*:*:alias/a""#, "resources"),
+        (r#""Deny", "Action": "strongroom:*", "Resource": "arn:aws:iam::*:user/a""#, "need `*`"),
+        (r#""Allow", "Action": "kms:Sign", "NotResource": "arn:aws:kms:*:*:alias/a""#, "excepts"),
+        (r#""Deny", "Action": "kms:*", "Resource": "arn:aws:kms:*:*:key/${aws:usr}""#, "variable"),
+        (r#""Deny", "Action": ["iam:*", "strongroom:*"], "Resource": "*""#, ""),
+        (
+            r#""Deny", "Action": ["ec2:*", "fms:TagResource", "s3:PutBucketAcl"], "Resource": "*""#,
+            "",
+        ),
+        (r#""Deny", "Action": "*", "Resource": "arn:aws:dynamodb:*:*:table/a""#, ""),
+    ] {
+        let found = refused(Kind::Managed, &format!(r#"{all}, {{"Effect": {elements}}}"#));
+        assert!(found.contains(expected), "{elements}: {found}");
+        assert_eq!(found.is_empty(), expected.is_empty(), "{elements}: {found}");
+    }
+}
+
+#[test]
+fn a_statement_is_judged_with_what_other_documents_and_keys_make_of_it() {
+    let alone = r#"{"Effect": "Deny", "Action": "iam:CreateAccessKey", "Resource": "*"}"#;
+    assert!(refused(Kind::Managed, alone).contains("strongroom:CreateAccessKey"));
+    let of_service = r#"{"Effect": "Allow", "Principal": {"Service": "logs.amazonaws.com"}, "Action": "kms:Encrypt",
+        "Resource": "*", "Condition": {"StringEqualsIfExists": {"aws:SourceAccount": "111122223333"}}}"#;
+    assert_eq!(refused(Kind::Key, of_service), "");
+    let pasted = r#"{"Effect": "Deny", "Principal": "*", "Action": "kms:Sign", "Resource": "arn:aws:kms:*:*:key/a"}"#;
+    let pasted = document(Kind::Key, pasted);
+    assert!(denies_for_other_keys(&pasted, None, "b").is_some());
+    assert_eq!(denies_for_other_keys(&pasted, None, "a"), None);
+    assert_eq!(denies_for_other_keys(&pasted, Some(&pasted), "b"), None);
+}
+
+#[test]
+fn only_new_and_changed_statements_are_refused() {
+    let idle = conditional("Deny", r#"{"StringEquals": {"aws:SourceVpc": "a"}}"#);
+    let other = conditional("Deny", r#"{"StringEquals": {"aws:username": "a"}}"#);
+    let before = document(Kind::Managed, &idle);
+    let with_other = document(Kind::Managed, &format!("{other},\n {idle}"));
+    assert_eq!(refusal(&with_other, Some(&before)), None);
+    let changed = document(Kind::Managed, &idle.replace("\"a\"", "\"b\""));
+    assert!(refusal(&changed, Some(&before)).is_some());
+}
+
+#[test]
+fn a_trust_in_a_shared_issuer_must_name_a_customer() {
+    const GITHUB: &str = "token.actions.githubusercontent.com";
+    let trust = |principal: &str, operator: &str, claim: &str, values: &str| {
+        format!(
+            r#"{{"Effect": "Allow", "Principal": {principal},
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": {{"{operator}": {{"{GITHUB}:{claim}": {values}}}}}}}"#
+        )
+    };
+    let by_name = format!(r#"{{"Federated": "{GITHUB}"}}"#);
+    let by_arn = format!(r#"{{"Federated": "arn:aws:iam::111122223333:oidc-provider/{GITHUB}"}}"#);
+    for principal in [&by_name, &by_arn, r#""*""#] {
+        for (operator, claim, values, is_refused) in [
+            ("StringEquals", "aud", r#""strongroom""#, true),
+            ("StringLike", "sub", r#""*""#, true),
+            ("StringLike", "sub", r#"["repo:shop/*", "repo:*"]"#, true),
+            ("StringLike", "sub", r#""*:ref:refs/heads/main""#, true),
+            ("StringNotEquals", "sub", r#""repo:evil/a:ref:b""#, true),
+            ("Null", "sub", "false", true),
+            ("StringEqualsIfExists", "repository_owner", r#""shop""#, true),
+            ("StringEquals", "repository_owner", r#""shop""#, false),
+            ("StringLike", "sub", r#""repo:shop/*""#, false),
+        ] {
+            let statement = trust(principal, operator, claim, values);
+            assert_eq!(!refused(Kind::Trust, &statement).is_empty(), is_refused, "{statement}");
+        }
+    }
+    let own = trust(&by_name, "StringEquals", "aud", r#""a""#).replace(GITHUB, "keycloak:8443");
+    assert_eq!(refused(Kind::Trust, &own), "");
+    expect(Kind::Trust, &own, &["add a condition on `keycloak:8443:sub`"]);
+}
+
+#[test]
+fn statements_that_an_upgrade_affects_are_named() {
+    let changes = |statement: &str| {
+        let changes = changed_by_upgrade(&document(Kind::Managed, statement));
+        changes.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+    };
+    let plain = |effect, action| {
+        changes(&format!(r#"{{"Effect": "{effect}", "Action": "{action}", "Resource": "*"}}"#))
+    };
+    assert_eq!(plain("Allow", "kms:Decrypt") + &plain("Deny", "kms:Decrypt"), "");
+    assert!(plain("Deny", "kms:TagResource").contains("CreateKey and ReplicateKey with tags"));
+    assert!(plain("Allow", "kms:CreateKey").contains("also needs `kms:TagResource`"));
+    let unused =
+        conditional("Deny", r#"{"NumericEquals": {"kms:TrailingDaysWithoutKeyUsage": 0}}"#);
+    assert!(changes(&unused).contains("Statement[0]: `kms:TrailingDaysWithoutKeyUsage`"));
 }

@@ -173,7 +173,7 @@ fn grant(operations: &[&str], constraint: Option<Constraint>) -> Result<Grant, G
 }
 
 #[test]
-fn constraints_of_a_grant_compare_every_byte() {
+fn constraints_of_a_grant_compare_values_by_bytes_and_names_without_case() {
     let constraint = pairs(&[("Department", "Finance"), ("Class", "Public")]);
     let allows = |constraint: Constraint, context: &str, action| {
         let grant = grant(&["Decrypt", "DescribeKey"], Some(constraint)).unwrap();
@@ -189,9 +189,10 @@ fn constraints_of_a_grant_compare_every_byte() {
         ("kms:EncryptionContext:Department=Finance", false, false),
         (
             "kms:EncryptionContext:department=Finance & kms:EncryptionContext:Class=Public",
-            false,
-            false,
+            true,
+            true,
         ),
+        (&format!("{exact} & kms:EncryptionContext:department=Wages"), false, false),
         (
             "kms:EncryptionContext:Department=finance & kms:EncryptionContext:Class=Public",
             false,

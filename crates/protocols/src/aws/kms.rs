@@ -22,10 +22,7 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let operation = Operation::named(name).map_err(fault)?;
     let request = operation.read(&arrived.body).map_err(fault)?;
     operation.check(&request).map_err(fault)?;
-    let (path, message) = match MESSAGES.asked(operation, &request).map_err(fault)? {
-        Asked::Call { path, message } => (path, message),
-        Asked::Answer(answer) => return Ok(answered(JSON, answer)),
-    };
+    let Asked { path, message } = MESSAGES.asked(operation, &request).map_err(fault)?;
     let call = arrived.call_of(&path, &message, &signer);
     let refused = |status| refused(&arrived.core, operation, &request, status);
     let message = arrived.calls.unary(call).await.map_err(refused)?;
@@ -67,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_member_of_a_request_or_an_answer_gets_lost() {
+    fn no_member_of_an_answer_gets_lost() {
         assert_eq!(MESSAGES.lost_members(), Vec::<String>::new());
     }
 
@@ -76,9 +73,7 @@ mod tests {
         let operation = Operation::named("Decrypt").unwrap();
         let request = br#"{"CiphertextBlob":"AQID","EncryptionContext":{"a":"b"},"KeyId":null}"#;
         let request = operation.read(request).unwrap();
-        let Asked::Call { path, message } = MESSAGES.asked(operation, &request).unwrap() else {
-            panic!("no call")
-        };
+        let Asked { path, message } = MESSAGES.asked(operation, &request).unwrap();
         assert_eq!(path, "/strongroom.v1.Crypto/Decrypt");
         let message = <v1::DecryptRequest as prost::Message>::decode(message.as_slice()).unwrap();
         assert_eq!(message.ciphertext_blob, [1, 2, 3]);

@@ -3,7 +3,7 @@
 use http::Response;
 use prost::Message;
 use strongroom_api::calls::Calls;
-use strongroom_aws::{Assumption, StsFault, StsRequest, sts_answer};
+use strongroom_aws::{StsFault, StsRequest, sts_answer};
 use strongroom_edge::aws;
 use strongroom_node::commit::errors;
 use strongroom_wire::v1;
@@ -17,10 +17,8 @@ const XML: &str = "text/xml";
 pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let wrong = |error: StsFault| aws::fault(&error.into());
     let query = arrived.original.uri.query().unwrap_or_default();
-    let form = match arrived.body.is_empty() {
-        true => query.to_owned(),
-        false => String::from_utf8_lossy(&arrived.body).into_owned(),
-    };
+    // Parameters count in both places.
+    let form = format!("{query}&{}", String::from_utf8_lossy(&arrived.body));
     let id = arrived.request_id();
     if StsRequest::needs_signature(&form) {
         // The form is read only for who signed it.
@@ -31,13 +29,17 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
         };
         match StsRequest::read(&form).map_err(wrong)? {
             StsRequest::AssumeRole(wanted) => {
-                let Assumption { role, session, seconds, external_id, policy } = wanted;
+                let tag = |(tag_key, tag_value)| v1::Tag { tag_key, tag_value };
                 let request = v1::AssumeRoleRequest {
-                    role,
-                    session_name: session,
-                    duration_seconds: seconds.unwrap_or_default(),
-                    external_id,
-                    policy,
+                    role: wanted.role,
+                    session_name: wanted.session,
+                    duration_seconds: wanted.seconds.unwrap_or_default(),
+                    external_id: wanted.external_id,
+                    policy: wanted.policy,
+                    policy_arns: wanted.policy_arns,
+                    tags: wanted.tags.into_iter().map(tag).collect(),
+                    transitive_tag_keys: wanted.transitive_tag_keys,
+                    source_identity: wanted.source_identity,
                 };
                 let answer = ask("AssumeRole", &request.encode_to_vec()).await?;
                 begun("AssumeRole", &decoded(&answer)?, &id)
@@ -46,9 +48,13 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
                 let answer = ask("WhoAmI", &v1::WhoAmIRequest {}.encode_to_vec()).await?;
                 let caller: v1::WhoAmIResponse = decoded(&answer)?;
                 let account = caller.arn.split(':').nth(4).unwrap_or_default();
+                let user_id = match caller.session_name.as_str() {
+                    "" => caller.principal_id,
+                    session => strongroom_model::user_id(caller.principal_id, session),
+                };
                 let parts = [
                     ("Arn", caller.arn.as_str()),
-                    ("UserId", caller.principal_id.as_str()),
+                    ("UserId", user_id.as_str()),
                     ("Account", account),
                 ];
                 Ok(answered(XML, sts_answer("GetCallerIdentity", &parts, &id).as_str().to_owned()))
@@ -75,6 +81,7 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
             web_identity_token: token.as_str().to_owned(),
             duration_seconds: wanted.seconds.unwrap_or_default(),
             policy: wanted.policy,
+            policy_arns: wanted.policy_arns,
         };
         let path = "/strongroom.v1.Access/AssumeRoleWithWebIdentity";
         let answer = arrived
@@ -106,10 +113,17 @@ fn begun(
         ("Credentials/SecretAccessKey", &session.secret_access_key),
         ("Credentials/SessionToken", &session.session_token),
         ("Credentials/Expiration", &expires),
-        ("AssumedRoleUser/AssumedRoleId", &session.access_key_id),
-        ("AssumedRoleUser/Arn", &session.arn),
     ];
-    let of_role = action != "GetSessionToken";
-    let parts = if of_role { &parts[..] } else { &parts[..4] };
-    Ok(answered(XML, sts_answer(action, parts, id).as_str().to_owned()))
+    let of_role = [
+        ("AssumedRoleUser/AssumedRoleId", session.assumed_role_id.as_str()),
+        ("AssumedRoleUser/Arn", &session.arn),
+        ("SourceIdentity", &session.source_identity),
+        ("SubjectFromWebIdentityToken", &session.subject),
+        ("Audience", &session.audience),
+        ("Provider", &session.provider),
+    ];
+    let of_role =
+        of_role.into_iter().filter(|(_, text)| action != "GetSessionToken" && !text.is_empty());
+    let parts: Vec<_> = parts.into_iter().chain(of_role).collect();
+    Ok(answered(XML, sts_answer(action, &parts, id).as_str().to_owned()))
 }

@@ -3,7 +3,7 @@
 use s3s::{S3Result, dto::*, s3_error};
 use serde_json::Value;
 use strongroom_base::limits::KEY_ID_CHARS_MAX;
-use strongroom_policy::{Action, Concern, Document, Kind, lint};
+use strongroom_policy::{Action, Concern, Document, Kind, lint, refusal};
 
 use super::{owner, private};
 use crate::{
@@ -179,15 +179,18 @@ pub(super) async fn put_bucket_policy(
     call: &Call,
     input: PutBucketPolicyInput,
 ) -> S3Result<PutBucketPolicyOutput> {
-    gateway.allow(call, Action::PutBucketPolicy, &input.bucket, "").await?;
+    let bucket = gateway.allow(call, Action::PutBucketPolicy, &input.bucket, "").await?.bucket;
     let document = Document::parse(Kind::Bucket, input.policy.as_bytes());
     let document = document.map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
+    let before =
+        bucket.record.policy.and_then(|text| Document::parse(Kind::Bucket, text.as_bytes()).ok());
     // A `Deny` with such a mistake would protect nothing.
-    let mut concerns = lint(&document).into_iter().map(|advice| advice.concern);
-    if let Some(concern) =
-        concerns.find(|it| matches!(it, Concern::NoSuchKey { .. } | Concern::NeverApplies(_)))
-    {
-        return Err(s3_error!(MalformedPolicy, "{concern}"));
+    let mistake = lint(&document).into_iter().find(|advice| {
+        matches!(advice.concern, Concern::NoSuchKey { .. } | Concern::NeverApplies(_))
+            && advice.statement.is_none_or(|index| document.is_new(index, before.as_ref()))
+    });
+    if let Some(advice) = mistake.or_else(|| refusal(&document, before.as_ref())) {
+        return Err(s3_error!(MalformedPolicy, "{}", advice.concern));
     }
     if let Some(other) = other_bucket(&input.policy, &input.bucket) {
         return Err(s3_error!(

@@ -7,7 +7,7 @@ use std::{
 
 use strongroom_audit::Operation;
 use strongroom_model::{
-    self as model, AssumeRole, IdentityProvider, NewSession, Refusal, WebIdentity,
+    self as model, AssumeRole, IdentityProvider, Refusal, SessionLabels, WebIdentity,
 };
 use strongroom_node::{
     cluster::clock,
@@ -22,7 +22,7 @@ use strongroom_oidc::{Expected, KeyCache, KeySet, Source, TokenError, issuer_of}
 use strongroom_wire::v1;
 use tonic::{Code, Status};
 
-use super::{refused, session_name};
+use super::{begun, refused, session_name, with_limits};
 
 /// An unknown provider may have been created on another node just now.
 const LAG: Duration = Duration::from_secs(2);
@@ -37,7 +37,7 @@ pub(super) async fn assume_role(
     keys: &KeyCache,
     caller: Caller,
     request: v1::AssumeRoleWithWebIdentityRequest,
-) -> Result<NewSession, Status> {
+) -> Result<v1::AssumeRoleResponse, Status> {
     let asked = AssumeRole::new(
         &request.role,
         session_name(&request.session_name)?,
@@ -55,6 +55,9 @@ pub(super) async fn assume_role(
     let name = model::provider_name("iss", &issuer).map_err(|_| unknown())?;
     let settings = provider(core, &caller, &name).await?.ok_or_else(unknown)?;
     let identity = verify(keys, &caller, token, &settings).await?;
+    let labels = SessionLabels::of_claims(&identity.claims).map_err(refused)?;
+    let asked = with_limits(core, asked, request.policy_arns, labels)?;
+    let (subject, audience, provider) = (identity.subject.clone(), identity.audience, name.clone());
     let identity = Arc::new(WebIdentity {
         provider: name,
         settings,
@@ -63,17 +66,19 @@ pub(super) async fn assume_role(
         role: model::role_reference("role", &request.role).map_err(refused)?,
     });
     let caller = caller.with(Credentials::WebIdentity(identity));
-    let begun = commit(core, &caller, Effect::Schedule, |basis, by, entropy| {
+    let session = commit(core, &caller, Effect::Schedule, |basis, by, entropy| {
         model::assume_role(basis, by, &asked, entropy)
     });
-    begun.await.map_err(|status| match status.code() {
+    let session = session.await.map_err(|status| match status.code() {
         // Whether the role exists does not matter to those who can't assume it.
         Code::Unauthenticated | Code::PermissionDenied => refused(Refusal::NotAuthorised {
             operation: Operation::AssumeRoleWithWebIdentity,
             message: "not authorized to perform sts:AssumeRoleWithWebIdentity".into(),
+            cause: "".into(),
         }),
         _ => status,
-    })
+    })?;
+    Ok(v1::AssumeRoleResponse { subject, audience, provider, ..begun(session) })
 }
 
 /// The settings of a provider, as this node knows them.

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, ops::Range};
 
 use prost::Message as _;
 use strongroom_audit::{Kind, Leaf, LeafOutcome, Operation};
-use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
+use strongroom_base::{AuditSequence, KeyId, PrincipalId, RequestId, UnixMillis, limits};
 use strongroom_model::{self as model, Basis, KeyReference, PrincipalReference, ReadError};
 use strongroom_node::{
     commit::{errors, turns::Patience},
@@ -28,6 +28,8 @@ pub(super) struct Filter {
     from: UnixMillis,
     to: UnixMillis,
     kind: Option<Kind>,
+    /// As events have it. It is in their encrypted part.
+    request: Option<String>,
 }
 
 /// Where a search begins, its direction, and how much it may find.
@@ -60,7 +62,12 @@ impl Filter {
             "" => None,
             name => Some(PrincipalReference::parse("filter.principal", name).map_err(refused)?),
         };
+        let request = Some(filter.request_id.as_str()).filter(|id| !id.is_empty());
+        let request = request.map(str::parse::<RequestId>).transpose().map_err(|_| {
+            errors::invalid_argument("filter.request_id", "must be the UUID of a request")
+        })?;
         Ok(Self {
+            request: request.map(|id| id.to_string()),
             key: KeyReference::parse_optional("filter.key_id", &filter.key_id).map_err(refused)?,
             principal,
             operations: operations.collect::<Result<_, _>>()?,
@@ -205,7 +212,9 @@ pub(super) fn run(
             if of_principal && filter.fits(&leaf) {
                 let event = event::render(core, &reader, sequence, &stored)?;
                 bytes += event.encoded_len();
-                page.events.push(event);
+                if filter.request.as_ref().is_none_or(|id| *id == event.request_id) {
+                    page.events.push(event);
+                }
             }
         }
         match search.order {

@@ -8,7 +8,7 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, pregenerate_key, require_right},
+        attempt::{Effect, commit, pregenerate_key},
         caller::Caller,
         errors,
     },
@@ -118,13 +118,12 @@ async fn data_key_pair(
     asked: DataKeyPairRequest,
 ) -> Result<model::DataKeyPair, Status> {
     let asked = Arc::new(asked);
-    require_right(core, &caller, asked.operation(), Some(asked.key())).await?;
     let making = Arc::clone(&asked);
     let make = move || {
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, asked.operation(), asked.spec(), wanted, make).await?;
     // On a separate thread: even if no pair was wanted before, one may be by now.
     use_key(core, caller, true, move |basis, by, entropy| {
         model::generate_data_key_pair(basis, by, &asked, entropy)

@@ -9,7 +9,7 @@ use tonic::Status;
 
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, commit_blocking, pregenerate_key, require_right},
+        attempt::{Effect, commit, commit_blocking, pregenerate_key},
         caller::Caller,
     },
     core::Core,
@@ -28,14 +28,13 @@ pub(super) async fn create_key(
         })
         .await;
     }
-    require_right(core, &caller, Operation::CreateKey, None).await?;
     let asked = Arc::new(asked);
     let making = Arc::clone(&asked);
     let make = move || {
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, Operation::CreateKey, asked.spec(), wanted, make).await?;
     // On a separate thread: even if no material was wanted before, it may be by now.
     commit_blocking(core, caller, Effect::Create, move |basis, by, entropy| {
         model::create_key(basis, by, &asked, entropy)

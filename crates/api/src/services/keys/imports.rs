@@ -9,7 +9,7 @@ use strongroom_model::{
 };
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, commit_blocking, pregenerate_key, require_right},
+        attempt::{Effect, commit, commit_blocking, pregenerate_key},
         caller::Caller,
         errors, own_acts,
     },
@@ -34,13 +34,12 @@ pub(super) async fn get_parameters_for_import(
     );
     let asked = Arc::new(asked.map_err(|refusal| errors::refused(&refusal))?);
     // As for a new RSA key: the key is made ahead, if the caller will get it.
-    require_right(core, &caller, OPERATION, Some(asked.key())).await?;
     let making = Arc::clone(&asked);
     let make = move || {
         making.make(&mut OsEntropy);
     };
     let wanted = |basis: &Basis<'_>, by: &Authenticated| asked.makes_one(basis, by);
-    pregenerate_key(core, &caller, asked.spec(), wanted, make).await?;
+    pregenerate_key(core, &caller, OPERATION, asked.spec(), wanted, make).await?;
     // On a separate thread: even if no key was wanted before, one may be by now.
     let new = commit_blocking(core, caller, Effect::Create, move |basis, by, entropy| {
         model::get_parameters_for_import(basis, by, &asked, entropy)

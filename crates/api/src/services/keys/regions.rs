@@ -6,7 +6,9 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyId, RequestId};
 use strongroom_crypto::TransferKey;
 use strongroom_edge::statuses;
-use strongroom_model::{self as model, Description, NewKeyPolicy, OfRegion, ReceivedKey, Replica};
+use strongroom_model::{
+    self as model, Description, KeyReference, NewKeyPolicy, OfRegion, ReceivedKey, Replica,
+};
 use strongroom_node::{
     cluster::versions,
     commit::{
@@ -57,7 +59,8 @@ pub(super) async fn replicate_key(
         tags: request.tags,
     };
     // What is wrong here is wrong there, too.
-    replica(new.clone())?;
+    let asked =
+        asked.for_replica(replica(new.clone())?, request.bypass_policy_lockout_safety_check);
     let replicate = async || {
         commit(core, caller, Effect::Create, |basis, by, _| model::replicate_key(basis, by, &asked))
             .await
@@ -130,9 +133,11 @@ pub(super) async fn prepare_key_transfer(
     let key = key.ok_or_else(|| {
         errors::invalid_argument("key_id", "must be the id of a multi-Region key")
     })?;
-    let known =
-        read(core, caller, OPERATION, None, |basis, by| model::known_versions(basis, by, key))
-            .await?;
+    let reference = KeyReference::Id(key);
+    let known = read(core, caller, OPERATION, Some(&reference), |basis, by| {
+        model::known_versions(basis, by, key)
+    })
+    .await?;
     let (id, transfer) =
         (RequestId::from_random(random_id()), TransferKey::generate(&mut OsEntropy));
     let public_key = transfer.public_key().to_vec();

@@ -57,7 +57,7 @@ pub(super) async fn put(
     let mut problem = String::new();
     if keys.is_empty() {
         // Only for those who may do this at all: the node calls the URL.
-        require_right(core, caller, operation, None).await?;
+        require_right(core, caller, operation).await?;
         if let Err(error) = fetch(Source { issuer: &url, ca: &ca }).await {
             problem = error.to_string();
             let mut cause = error.source();

@@ -1,7 +1,7 @@
 //! `SimulatePrincipalPolicy`.
 
 use strongroom_audit::Operation;
-use strongroom_model::{self as model, Role, Simulate, Simulated};
+use strongroom_model::{self as model, Simulate, Simulated};
 use strongroom_node::{
     commit::{attempt::read, caller::Caller, errors},
     core::Core,
@@ -19,8 +19,8 @@ pub(super) async fn simulate(
     request: v1::SimulatePrincipalPolicyRequest,
 ) -> Result<v1::SimulatePrincipalPolicyResponse, Status> {
     let role = match number(request.role) {
-        0 => Role::Policy,
-        role => model::role_field(role).map_err(refused)?,
+        0 => None,
+        role => Some(model::role_field(role).map_err(refused)?),
     };
     let address = match request.source_address.as_str() {
         "" => None,

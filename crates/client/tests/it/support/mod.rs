@@ -322,6 +322,7 @@ scripted!(Keys {
     untag_resource(UntagResourceRequest) -> UntagResourceResponse;
     list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
     get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;
+    describe_custom_key_stores(DescribeCustomKeyStoresRequest) -> DescribeCustomKeyStoresResponse;
     list_key_policies(ListKeyPoliciesRequest) -> ListKeyPoliciesResponse;
     replicate_key(ReplicateKeyRequest) -> ReplicateKeyResponse;
     forget_region(ForgetRegionRequest) -> ForgetRegionResponse;

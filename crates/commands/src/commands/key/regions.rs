@@ -64,7 +64,7 @@ pub(super) async fn run(command: RegionsCommand, session: &Session) -> anyhow::R
     let Session { client, output, .. } = session;
     match command {
         RegionsCommand::Replicate(args) => {
-            let policy = args.policy.as_deref().map(policy::read).transpose()?;
+            let policy = args.policy.as_deref().map(policy::read_for_new_key).transpose()?;
             let request = ReplicateKeyRequest {
                 key_id: args.key_id,
                 replica_region: args.region,

@@ -19,9 +19,9 @@ pub(crate) struct SimulateArgs {
     /// Key id, alias, or ARN of either
     #[arg(long, value_name = "KEY", default_value = "")]
     key_id: String,
-    /// Role of the token with which the user calls
-    #[arg(long, value_name = "ROLE", default_value = "policy")]
-    role: RoleArg,
+    /// Role of the token with which the user calls [default: every way in that the user has]
+    #[arg(long, value_name = "ROLE")]
+    role: Option<RoleArg>,
     /// Encryption context; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::pair)]
     context: Vec<(String, String)>,
@@ -61,7 +61,7 @@ pub(super) async fn run(args: SimulateArgs, session: &Session) -> anyhow::Result
     let Session { client, output, .. } = session;
     let request = SimulatePrincipalPolicyRequest {
         principal: args.user,
-        role: Role::from(args.role).into(),
+        role: args.role.map_or(Role::Unspecified, Role::from).into(),
         actions: args.actions,
         key_id: args.key_id,
         encryption_context: context::map(&args.context)?,

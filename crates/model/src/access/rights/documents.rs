@@ -2,15 +2,13 @@
 
 use std::{
     cell::RefCell,
-    slice,
     sync::{Arc, LazyLock, PoisonError, RwLock},
 };
 
-use strongroom_audit::Operation;
 use strongroom_base::AccountId;
 use strongroom_policy::{
-    self as policy, Action, Caller, Decision, Denial, Document, Kind, MANAGED, Needs, Policies,
-    Request, Source, decide, default_key_policy, needs,
+    self as policy, Action, Caller, Decision, Denial, Document, Kind, Layer, MANAGED, Policies,
+    Request, Source, decide, default_key_policy,
 };
 
 use super::{Ask, Target, known::Known};
@@ -23,43 +21,12 @@ use crate::{
     },
     cluster::{Cluster, partition::Partition},
     decision::Reading,
-    errors::Refusal,
     rows::{
-        Group, Key, KeyPolicy, Policy,
+        Group, KeyPolicy, Policy,
         read::{Found, ReadError},
         tables::RowId,
     },
 };
-
-/// Whether an operation is about keys, and not about the cluster or about access.
-pub(super) fn is_about_keys(operation: Operation) -> bool {
-    let about_access = matches!(operation, Operation::GetKeyPolicy | Operation::PutKeyPolicy);
-    let of_kms = |action: &Action| action.name().starts_with("kms:");
-    !about_access
-        && matches!(needs(operation.name()), Some(Needs::Actions(all)) if all.iter().any(of_kms))
-}
-
-/// Whether policies allow the caller to do something; `denial` is what counts as a denial.
-pub(super) fn judge(
-    reading: &mut Reading<'_>,
-    caller: &Authenticated,
-    ask: Ask<'_>,
-    target: Target<'_>,
-    denial: fn(&Weighed<'_>) -> Option<Box<str>>,
-) -> Result<Result<(), Refusal>, ReadError> {
-    let Some(Needs::Actions(actions)) = needs(ask.operation.name()) else {
-        return Ok(Err(Refusal::AccessDenied { role: caller.role, operation: ask.operation }));
-    };
-    let actions = ask.action.as_ref().map_or(actions, slice::from_ref);
-    let documents = Documents::of(reading, caller)?;
-    for action in actions {
-        let message = documents.weigh(reading, caller, ask, (*action, target), denial)?;
-        if let Some(message) = message {
-            return Ok(Err(Refusal::NotAuthorised { operation: ask.operation, message }));
-        }
-    }
-    Ok(Ok(()))
-}
 
 /// The ARNs by which policies and grants name a caller.
 pub(crate) struct CallerNames {
@@ -75,13 +42,11 @@ impl CallerNames {
     /// Those of `by`.
     pub(crate) fn of(cluster: &Cluster, by: &Authenticated) -> Self {
         Self {
-            principal: cluster.principal_arn(by.principal.kind, &by.principal.name),
+            principal: cluster.principal_arn(&by.principal),
             session: by.session().map(|_| by.arn(cluster)),
             provider: match &by.login {
                 Login::WebIdentity(identity) => {
-                    let name = identity.provider.clone();
-                    let arn = cluster.identity_arn(&format!("oidc-provider/{name}"));
-                    Some((name, arn))
+                    Some((identity.provider.clone(), cluster.provider_arn(&identity.provider)))
                 }
                 _ => None,
             },
@@ -103,6 +68,8 @@ pub(crate) struct Documents {
     names: CallerNames,
     identity: Vec<Text>,
     boundary: Option<Text>,
+    /// Those that limit its session, beside the one in the session's record.
+    session: Vec<Text>,
 }
 
 /// A policy that was read.
@@ -188,20 +155,25 @@ pub(crate) struct Weighed<'a> {
 }
 
 impl Weighed<'_> {
-    /// The message for the caller, in the words of AWS; `None` if the request is allowed. If the caller
-    /// could not use a key of which it knows nothing, the words are those for such a key.
-    pub(crate) fn denial(&self) -> Option<Box<str>> {
-        let denial = self.decision.denial()?;
-        let policies = Policies { resource: self.default, grants: &[], ..self.policies };
-        let denial = decide(&self.unknown, &policies).denial().unwrap_or(denial);
-        Some(denial.message(&self.unknown).to_string().into())
+    /// The denial by a boundary or by session policies that don't allow the request, whatever else does.
+    pub(crate) fn exceeded_limit(&self) -> Option<Denial<'static>> {
+        let limits = [
+            (Layer::Boundary, self.policies.boundary.as_slice()),
+            (Layer::Session, self.policies.session),
+        ];
+        limits.into_iter().find_map(|(layer, identity)| {
+            let alone = Policies { identity, resource: self.default, ..Policies::default() };
+            let is_exceeded = !identity.is_empty() && !decide(&self.request, &alone).is_allowed();
+            is_exceeded.then_some(Denial::Missing { layer })
+        })
     }
 
-    /// The same, only if a statement denies the request.
-    pub(crate) fn explicit_denial(&self) -> Option<Box<str>> {
-        let denial = self.decision.denial()?;
-        let is_explicit = matches!(denial, Denial::Explicit { .. });
-        is_explicit.then(|| denial.message(&self.request).to_string().into())
+    /// The message for the caller, in the words of AWS. If the caller could not use a key of which it knows
+    /// nothing, the words are those for such a key.
+    pub(crate) fn message(&self, denial: Denial<'_>) -> String {
+        let policies = Policies { resource: self.default, grants: &[], ..self.policies };
+        let denial = decide(&self.unknown, &policies).denial().unwrap_or(denial);
+        denial.message(&self.unknown).to_string()
     }
 }
 
@@ -220,27 +192,11 @@ impl Documents {
             }
         }
         let boundary = rules.boundary.as_ref().map(|name| Text::read(reading, name)).transpose()?;
+        let session = caller.session().map_or(&[][..], |session| &session.policy_names);
+        let session =
+            session.iter().map(|name| Text::read(reading, name)).collect::<Result<_, _>>()?;
         let names = CallerNames::of(reading.basis.cluster, caller);
-        Ok(Self { names, identity, boundary })
-    }
-
-    /// Whether a token with the caller's role can do this at all.
-    pub(crate) fn role_allows(
-        reading: &mut Reading<'_>,
-        caller: &Authenticated,
-        target: (Action, Target<'_>),
-    ) -> Result<bool, ReadError> {
-        let Some(role) = of_role(caller.role) else { return Ok(true) };
-        let names = CallerNames::of(reading.basis.cluster, caller);
-        let documents = Self { names, identity: vec![Text::Managed(role)], boundary: None };
-        // Neither the key's own policy nor its grants have a part in this.
-        let key = match target.1 {
-            Target::Key(key) => Some(Key { has_policy: false, has_grants: false, ..key.clone() }),
-            _ => None,
-        };
-        let target = (target.0, key.as_ref().map_or(target.1, Target::Key));
-        let ask = Operation::SimulatePrincipalPolicy.into();
-        documents.weigh(reading, caller, ask, target, |weighed| weighed.decision.is_allowed())
+        Ok(Self { names, identity, boundary, session })
     }
 
     /// Decides about one action, and tells the result to `tell`.
@@ -253,9 +209,11 @@ impl Documents {
         tell: impl FnOnce(&Weighed<'_>) -> R,
     ) -> Result<R, ReadError> {
         let cluster = reading.basis.cluster;
+        let region = ask.region.unwrap_or(cluster.region.as_str());
         let (key, resource) = match target {
             Target::Account => (None, "*".to_owned()),
-            Target::Key(key) => (Some(key), cluster.arn(key.id)),
+            Target::Key(key) => (Some(key), cluster.arn_in(region, key.id)),
+            Target::NewKey => (None, cluster.any_key_arn(region)),
             Target::Missing(reference) => (None, reference.arn(cluster)),
             Target::Alias(name) => (None, cluster.alias_arn(name.as_str())),
             Target::Role { arn, .. } | Target::Object { arn, .. } => (None, arn.to_owned()),
@@ -272,7 +230,8 @@ impl Documents {
         let own = own.as_ref();
         let own = own.map(|own| Source { name: "the key policy", document: &own.document });
         let (resource_policy, default) = match target {
-            Target::Role { trust, .. } => {
+            Target::Role { found, .. } => {
+                let trust = found.map(|found| &found.trust.document);
                 (trust.map(|document| Source { name: "the trust policy", document }), None)
             }
             Target::Object { policy, .. } => {
@@ -283,20 +242,22 @@ impl Documents {
         };
         let session = by.session().and_then(|session| session.policy.as_ref());
         let session = session.map(|document| Source { name: "the session policy", document });
+        let session: Vec<_> =
+            session.into_iter().chain(self.session.iter().map(Text::source)).collect();
         let identity: Vec<Source<'_>> = self.identity.iter().map(Text::source).collect();
         let policies = Policies {
             identity: &identity,
             boundary: self.boundary.as_ref().map(Text::source),
-            session: session.as_slice(),
+            session: &session,
             resource: resource_policy,
             grants: &[],
         };
 
         let (reading, failure) = (RefCell::new(reading), RefCell::new(None));
         let caller = self.names.caller();
-        let known = Known { reading: &reading, by, caller, ask, key, failure: &failure };
+        let known = Known { reading: &reading, by, caller, ask, action, target, failure: &failure };
         let request = Request { caller, action, resource: &resource, values: &known };
-        let blank = Known { key: None, ..known };
+        let blank = Known { target: Target::Account, ..known };
         let resource = shown.as_deref().unwrap_or(&resource);
         let unknown = Request { resource, values: &blank, ..request };
         let mut decision = decide(&request, &policies);

@@ -1,14 +1,16 @@
 //! Values of condition keys: read only if a policy names them.
 
-use std::{cell::RefCell, ops::ControlFlow};
+use std::{cell::RefCell, collections::BTreeMap, ops::ControlFlow};
 
-use strongroom_policy::{self as policy, Caller, Value, Values};
+use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_policy::{self as policy, Action, Caller, Value, Values};
 
-use super::Ask;
+use super::{Ask, Target};
 use crate::{
-    access::Authenticated,
+    access::{Authenticated, sessions::user_id},
+    cluster::Cluster,
     decision::Reading,
-    keys::algorithms::Algorithm,
+    keys::{algorithms::Algorithm, schedule::days_ms},
     rows::{Key, KeyAliases, KeyTags, read::ReadError, tables::RowId},
 };
 
@@ -22,8 +24,8 @@ pub(super) struct Known<'a, 'b, 'r> {
     pub(super) by: &'a Authenticated,
     pub(super) caller: Caller<'a>,
     pub(super) ask: Ask<'a>,
-    /// `None`: the request is about no key, or about one that does not exist.
-    pub(super) key: Option<&'a Key>,
+    pub(super) action: Action,
+    pub(super) target: Target<'a>,
     /// Why a row could not be read. Then there is no decision.
     pub(super) failure: &'a RefCell<Option<ReadError>>,
 }
@@ -33,13 +35,25 @@ impl Known<'_, '_, '_> {
         self.ask.context.map_or(&[], |context| context.pairs())
     }
 
+    /// `None`: the request is about no key, or about one that does not exist.
+    fn key(&self) -> Option<&Key> {
+        match self.target {
+            Target::Key(key) => Some(key),
+            _ => None,
+        }
+    }
+
+    /// Whether the caller is the principal. The holder of a provider's token only wants to become it.
+    fn has_principal(&self) -> bool {
+        !matches!(self.caller, Caller::WebIdentity { .. })
+    }
+
     /// Reads something that belongs to the key.
     fn read<R>(
         &self,
-        read: impl FnOnce(&mut Reading<'_>, RowId) -> Result<Option<R>, ReadError>,
+        read: impl FnOnce(&mut Reading<'_>, &Key) -> Result<Option<R>, ReadError>,
     ) -> Option<R> {
-        let row = RowId::key(self.key?.id);
-        read(&mut self.reading.borrow_mut(), row).unwrap_or_else(|error| {
+        read(&mut self.reading.borrow_mut(), self.key()?).unwrap_or_else(|error| {
             *self.failure.borrow_mut() = Some(error);
             None
         })
@@ -54,30 +68,37 @@ impl Known<'_, '_, '_> {
         let cluster = self.reading.borrow().basis.cluster;
         let algorithm = |is: fn(&Algorithm) -> bool| self.ask.algorithm.filter(is);
         Some(match key {
-            Of::CurrentTime | Of::EpochTime => {
-                let mut reading = self.reading.borrow_mut();
-                let now = reading.basis.cluster_time;
-                reading.until(now.plus_ms(PRESENT_MS));
-                Value::Time(now)
-            }
+            Of::CurrentTime | Of::EpochTime => Value::Time(present(&mut self.reading.borrow_mut())),
             Of::SecureTransport => Value::Bool(true),
             Of::SourceIp => Value::Address(self.by.address?),
-            Of::UserId => match self.by.session() {
-                Some(session) => format!("{}:{}", self.by.principal_id(), session.name).into(),
+            Of::UserId if self.has_principal() => match self.by.session() {
+                Some(session) => user_id(self.by.principal_id(), &session.name).into(),
                 None => self.by.principal_id().to_string().into(),
             },
-            Of::TokenIssueTime => Value::Time(self.by.session()?.issued),
+            Of::TokenIssueTime => Value::Time(self.by.issued?),
+            Of::SourceIdentity => self.by.session()?.labels.source_identity.as_deref()?.into(),
+            Of::FederatedProvider => {
+                cluster.provider_arn(self.by.session()?.provider.as_deref()?).into()
+            }
+            // It says who calls, and not who gets the grant.
+            Of::GrantIsForAwsResource if self.action.takes(key) => {
+                Value::Bool(self.by.via.is_some())
+            }
+            Of::BypassPolicyLockoutSafetyCheck if self.action.takes(key) => Value::Bool(false),
+            Of::TrailingDaysWithoutKeyUsage if self.action.takes(key) => {
+                Value::Number(self.read(|reading, key| days_without_use(reading, key).map(Some))?)
+            }
             Of::ViaAwsService => Value::Bool(self.by.via.is_some()),
             Of::ViaService => self.by.via.as_deref()?.into(),
-            Of::RequestedRegion => cluster.region.as_str().into(),
+            Of::RequestedRegion => self.ask.region.unwrap_or(cluster.region.as_str()).into(),
             Of::ResourceAccount => cluster.account.as_str().into(),
             Of::RequestAlias => self.ask.alias?.into(),
-            Of::KeySpec | Of::CustomerMasterKeySpec => self.key?.spec.name().into(),
-            Of::KeyUsage | Of::CustomerMasterKeyUsage => self.key?.usage.name().into(),
-            Of::KeyOrigin => self.key?.origin.name().into(),
-            Of::MultiRegion => Value::Bool(self.key?.multi_region.is_some()),
+            Of::KeySpec | Of::CustomerMasterKeySpec => self.key()?.spec.name().into(),
+            Of::KeyUsage | Of::CustomerMasterKeyUsage => self.key()?.usage.name().into(),
+            Of::KeyOrigin => self.key()?.origin.name().into(),
+            Of::MultiRegion => Value::Bool(self.key()?.multi_region.is_some()),
             Of::MultiRegionKeyType => {
-                let regions = self.key?.multi_region.as_ref()?;
+                let regions = self.key()?.multi_region.as_ref()?;
                 if regions.is_primary() { "PRIMARY" } else { "REPLICA" }.into()
             }
             Of::EncryptionAlgorithm => {
@@ -95,6 +116,36 @@ impl Known<'_, '_, '_> {
     }
 }
 
+/// The time, for a decision that is made again if it is not admitted soon.
+fn present(reading: &mut Reading<'_>) -> UnixMillis {
+    let now = reading.basis.cluster_time;
+    reading.until(now.plus_ms(PRESENT_MS));
+    now
+}
+
+/// Whole days since a key was last used, or was created. A use that is admitted first supersedes the decision.
+/// Whatever is not known counts as a use: so does a restore, which loses the latest ones.
+fn days_without_use(reading: &mut Reading<'_>, key: &Key) -> Result<i64, ReadError> {
+    let basis = reading.basis;
+    if basis.cluster.version < Cluster::VERSION_WITH_STRICT_PERMISSIONS {
+        // An older member would not understand the guard.
+        return Ok(0);
+    }
+    let last = basis.rows.last_use(key.id)?;
+    let restore = basis.cluster.earlier.last().map(|earlier| AuditSequence(earlier.audit_size));
+    let now = present(reading);
+    let mut since = key.created;
+    for record in last.into_iter().chain(restore) {
+        since = since.max(basis.rows.committed_at(record)?.unwrap_or(now));
+    }
+    let days = now.0.saturating_sub(since.0) / days_ms(1);
+    // Further uses don't change a zero, so they must not keep a busy key from being disabled.
+    if days > 0 {
+        reading.expect_last_use(key.id, last);
+    }
+    Ok(days.cast_signed())
+}
+
 impl Values for Known<'_, '_, '_> {
     fn each_value(
         &self,
@@ -103,9 +154,12 @@ impl Values for Known<'_, '_, '_> {
         see: &mut dyn FnMut(&Value<'_>) -> ControlFlow<()>,
     ) {
         let of_name = |known: &str| known.eq_ignore_ascii_case(name);
-        let details = self.ask.details.iter();
-        let mut details = details.filter(|detail| detail.key == key && of_name(detail.name));
-        if details.try_for_each(|detail| see(&detail.value)).is_break() {
+        let given = || self.ask.given(key).filter(|detail| of_name(detail.name));
+        if given().next().is_some() {
+            // Any value of a claim can fit. A token must not help itself to `sub` by having `Sub`.
+            let is_exact = key == policy::Key::Claim && given().any(|detail| detail.name == name);
+            let mut given = given().filter(|detail| !is_exact || detail.name == name);
+            let _done = given.try_for_each(|detail| see(&detail.value));
             return;
         }
         let text = |text: &String| see(&text.as_str().into());
@@ -117,29 +171,38 @@ impl Values for Known<'_, '_, '_> {
             policy::Key::EncryptionContextKeys => {
                 self.pairs().iter().map(|(known, _)| known).try_for_each(text)
             }
-            policy::Key::PrincipalTag => {
-                let tags = self.by.principal.tags.iter().filter(|(known, _)| of_name(known));
-                tags.map(|(_, value)| value).try_for_each(text)
+            policy::Key::PrincipalTag if self.has_principal() => {
+                let of_session = self.by.session().map(|session| &session.labels.tags);
+                let of_session = of_session.filter(|tags| tags.keys().any(|known| of_name(known)));
+                named(of_session.unwrap_or(&self.by.principal.tags), name).try_for_each(text)
+            }
+            policy::Key::ResourceTag | policy::Key::RoleResourceTag
+                if let Target::Role { found: Some(found), .. } = self.target =>
+            {
+                named(&found.role.tags, name).try_for_each(text)
             }
             policy::Key::ResourceTag => {
-                let tags = self.read(|reading, row| reading.find::<KeyTags>(row));
-                let tags = tags.iter().flat_map(|tags| &tags.0).filter(|(known, _)| of_name(known));
-                tags.map(|(_, value)| value).try_for_each(text)
+                let tags = self.read(|reading, key| reading.find::<KeyTags>(RowId::key(key.id)));
+                tags.iter().flat_map(|tags| named(&tags.0, name)).try_for_each(text)
             }
             policy::Key::ResourceAliases => {
-                let aliases = self.read(|reading, row| reading.find::<KeyAliases>(row));
+                let aliases =
+                    self.read(|reading, key| reading.find::<KeyAliases>(RowId::key(key.id)));
                 aliases.iter().flat_map(|aliases| &aliases.0).try_for_each(text)
             }
             _ => self.value(key).iter().try_for_each(see),
         };
     }
 
-    fn context_value(&self, name: &str) -> Option<&str> {
-        let found = self.pairs().iter().find(|(known, _)| known == name);
-        found.map(|(_, value)| value.as_str())
-    }
-
     fn context_len(&self) -> usize {
         self.pairs().len()
     }
+}
+
+/// The values of the tags with a key, in any case.
+fn named<'a>(
+    tags: &'a BTreeMap<String, String>,
+    name: &'a str,
+) -> impl Iterator<Item = &'a String> {
+    tags.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }

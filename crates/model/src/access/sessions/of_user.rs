@@ -5,7 +5,10 @@ use strongroom_base::limits;
 use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
 use strongroom_format::store;
 
-use super::{NewSession, Record, sealed};
+use super::{
+    NewSession,
+    record::{Record, sealed},
+};
 use crate::{
     access::{
         Authenticated, Known, Login, Rejection, access_key_row,
@@ -63,10 +66,13 @@ pub fn get_session_token(
     let mut reading = Reading::by(basis, caller);
     let (Login::AccessKey(access_key), None) = (&caller.login, caller.expires) else {
         let message = "only the access key of a user can begin such a session: neither a session nor a token can";
-        let refusal = Refusal::NotAuthorised { operation: OPERATION, message: message.into() };
+        let (message, cause) = (message.into(), format!("denied: {message}").into());
+        let refusal = Refusal::NotAuthorised { operation: OPERATION, message, cause };
         return Ok(reading.refuse(event, refusal));
     };
-    if let Err(refusal) = require_no_denial(&mut reading, caller, OPERATION, Target::Account)? {
+    if let Err(refusal) =
+        require_no_denial(&mut reading, caller, OPERATION.into(), Target::Account)?
+    {
         return Ok(reading.refuse(event, refusal));
     }
     let mut key = AccessKey::generate_of_session(&mut entropy);
@@ -82,8 +88,8 @@ pub fn get_session_token(
         ..store::SessionRecord::default()
     };
     key.session = Some(sealed(basis, record, &mut entropy));
-    let (arn, role) = (caller.arn(basis.cluster), caller.principal_id());
-    Ok(reading.allow(event, NewSession { key, expires, arn, role }))
+    let (arn, user_id, source_identity) = (caller.arn(basis.cluster), None, None);
+    Ok(reading.allow(event, NewSession { key, expires, arn, user_id, source_identity }))
 }
 
 /// Who has such a session: whoever has the access key that began it, while that is active.
@@ -101,5 +107,10 @@ pub(super) fn holder(
     }
     let known = Known::by_policies(reads, basis, Login::AccessKey(began), record.role)?;
     let (expires, sole_holder) = (Some(record.expires), record.sole_holder);
-    Ok(known.map(|known| Known { expires, sole_holder, ..known }))
+    Ok(known.map(|known| Known {
+        expires,
+        issued: Some(record.session.issued),
+        sole_holder,
+        ..known
+    }))
 }

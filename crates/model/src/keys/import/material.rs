@@ -216,16 +216,22 @@ pub fn import_key_material(
     imports.open.retain(|open| open.row != wrapping_key);
     let row = RowId::material(key.id, version);
     let is_there = reading.find::<KeyMaterial>(row)?.is_some();
-    let until = imports.material(version).and_then(|before| before.valid_to);
-    // That deletes it, too.
-    let ends_earlier = request.valid_to.filter(|end| until.is_none_or(|until| *end < until));
-    if let Some(end) = ends_earlier.filter(|_| is_there) {
+    let known = imports.material(version);
+    // Whoever imports a further material knows what the key encrypts with after its next rotation. An earlier end
+    // deletes a material, and a later one keeps it longer than was agreed.
+    let is_further = known.is_none() && !imports.materials.is_empty();
+    if is_further || known.is_some_and(|known| is_there && known.valid_to != request.valid_to) {
         // Not the exact end: a repetition may count it from a later moment.
-        let days = end.0.saturating_sub(basis.cluster_time.0).div_ceil(days_ms(1));
+        let days = request
+            .valid_to
+            .map(|end| end.0.saturating_sub(basis.cluster_time.0).div_ceil(days_ms(1)));
         let request = ChangeRequest::new(OPERATION)
             .with("key", basis.cluster.arn(key.id))
             .with("material", material.id())
-            .with("ends_within_days", days);
+            .with(
+                "ends_within_days",
+                days.map_or_else(|| "no end".to_owned(), |days| days.to_string()),
+            );
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
             return Ok(reading.refuse(event, refusal));
         }

@@ -9,17 +9,20 @@ use super::Known;
 use crate::{
     access::{
         Authenticated,
+        approvals::ChangeRequest,
         key_policies::NewKeyPolicy,
-        rights::{Ask, permit_call, view},
+        rights::{Ask, permit_synchronization},
     },
     cluster::Cluster,
     decision::{Basis, Decided, Reading, Viewed, Writing},
     errors::{Problem, Refusal},
     events::EventDraft,
-    keys::{Description, KeyView, algorithms::algorithms, schedule::KeyChange, tags::Tags},
+    keys::{
+        Description, KeyReference, KeyView, algorithms::algorithms, schedule::KeyChange, tags::Tags,
+    },
     rows::{
-        Key, KeyManager, KeyState, KeyTags, KeyVersionOrigin, MultiRegion, Origin, OtherRegion,
-        Rotation, RotationType,
+        ApprovalRule, Key, KeyManager, KeyState, KeyTags, KeyVersionOrigin, MultiRegion, Origin,
+        OtherRegion, Rotation, RotationType,
         read::ReadError,
         tables::{RowId, RowTable},
     },
@@ -35,6 +38,16 @@ pub struct Replica {
     pub tags: Tags,
     /// Its policy; `None`: that of every new key.
     pub policy: Option<NewKeyPolicy>,
+}
+
+impl Replica {
+    /// Shows a second person what decides about access to it.
+    pub(super) fn described(&self, request: ChangeRequest) -> ChangeRequest {
+        let policy = self.policy.iter().map(NewKeyPolicy::text);
+        let request = policy.fold(request, |request, policy| request.with("policy", policy));
+        let tags = self.tags.pairs();
+        tags.fold(request, |request, (key, value)| request.with(&format!("tag {key}"), value))
+    }
 }
 
 /// When and why a version came to be; `None` for the first.
@@ -168,22 +181,22 @@ impl ReceivedKey {
 ///
 /// [`ReadError`] if a row can't be read.
 pub fn known_versions(basis: &Basis<'_>, caller: &Authenticated, key: KeyId) -> Viewed<Known> {
-    view(basis, caller, OPERATION, || {
-        let mut reading = Reading::by_itself(basis);
-        let Some(key) = reading.find::<Key>(RowId::key(key))? else {
-            return Ok(Ok(Known::default()));
-        };
-        let versions = key.last_version();
-        let last =
-            reading.must_find::<KeyMaterial>(RowId::material(key.id, KeyVersion(versions)))?;
-        let regions = key.multi_region.as_ref();
-        Ok(Ok(Known {
-            versions,
-            last_material: Some(last.id()),
-            generation: regions.map_or(0, |regions| regions.generation),
-            is_primary: regions.is_some_and(MultiRegion::is_primary),
-        }))
-    })
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_synchronization(&mut reading, caller, &KeyReference::Id(key))? {
+        return Ok(Err(refusal));
+    }
+    let Some(key) = reading.find::<Key>(RowId::key(key))? else {
+        return Ok(Ok(Known::default()));
+    };
+    let versions = key.last_version();
+    let last = reading.must_find::<KeyMaterial>(RowId::material(key.id, KeyVersion(versions)))?;
+    let regions = key.multi_region.as_ref();
+    Ok(Ok(Known {
+        versions,
+        last_material: Some(last.id()),
+        generation: regions.map_or(0, |regions| regions.generation),
+        is_primary: regions.is_some_and(MultiRegion::is_primary),
+    }))
 }
 
 /// Learns about a key from its primary region: creates it, or changes what all regions share. Refuses what is older than
@@ -199,9 +212,15 @@ pub fn synchronize_multi_region_key(
 ) -> Result<Decided<KeyView>, ReadError> {
     let event = EventDraft::by(caller, OPERATION).key(Some(received.key));
     let mut reading = Reading::by(basis, caller);
-    let allowed = permit_call(&mut reading, caller, OPERATION)?;
+    let allowed = permit_synchronization(&mut reading, caller, &KeyReference::Id(received.key))?;
     if let Err(refusal) = allowed.and_then(|()| received.check(basis.cluster)) {
         return Ok(reading.refuse(event, refusal));
+    }
+    // Nothing proves that the caller is a region. One administrator could give a key material of their own.
+    if let Some(role) = caller.ceiling()
+        && reading.find::<ApprovalRule>(RowId::only())?.is_some()
+    {
+        return Ok(reading.refuse(event, Refusal::AccessDenied { role, operation: OPERATION }));
     }
     let event = event.version(KeyVersion(received.told.current_version));
     match reading.find::<Key>(RowId::key(received.key))? {

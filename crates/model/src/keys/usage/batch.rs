@@ -80,6 +80,9 @@ pub(super) fn each<T, R>(
         Some(Err(refusal)) if all_refused => event.refused(refusal),
         _ => event,
     };
+    let mut refusals = results.iter().filter_map(|result| result.as_ref().err());
+    let denial = refusals.find(|refusal| refusal.is_denial());
+    let event = denial.into_iter().fold(event, EventDraft::caused_by);
     Ok(reading.allow(event, Batch { items: results }))
 }
 

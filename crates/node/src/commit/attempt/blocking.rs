@@ -9,7 +9,7 @@ use tonic::Status;
 
 use super::{
     DecisionContext, Effect, authenticate, commit_with_retry, decide_once, read_once,
-    read_with_retry, require_within_denial_limit,
+    read_uncounted, read_with_retry, require_within_denial_limit,
 };
 use crate::{
     commit::{
@@ -73,39 +73,31 @@ async fn run_blocking<T: Send + 'static>(
 /// need it. RSA keys take seconds. They are made without borrowing any secret of the cluster, and
 /// have turns of their own, so that no signature waits for them.
 ///
-/// The caller's rights were checked just before, so this node's state is fresh.
+/// Nothing is denied here: only the decision knows all values of the request, and it records the denial.
 ///
 /// # Errors
 ///
-/// As `run_blocking`; `DENIAL_LIMIT`.
+/// As [`read`](super::read) and `run_blocking`; `DENIAL_LIMIT`.
 pub async fn pregenerate_key(
     core: &Core,
     caller: &Caller,
+    operation: Operation,
     spec: KeySpec,
-    wanted: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
+    wanted: impl Fn(&Basis<'_>, &Authenticated) -> Result<bool, ReadError> + Send + Sync,
     make: impl FnOnce() + Send + 'static,
 ) -> Result<(), Status> {
-    if !holds_locally(core, caller, wanted)? {
+    let is_wanted = read_uncounted(core, caller, operation, None, |basis, by| {
+        Ok(Ok(match require_within_denial_limit(core, by) {
+            Ok(()) => Ok(wanted(basis, by)?),
+            Err(status) => Err(status),
+        }))
+    });
+    if !is_wanted.await?? {
         return Ok(());
     }
     let is_rsa = spec.rsa_modulus_bytes().is_some();
     let turns = if is_rsa { &core.commit.rsa_keys } else { &core.commit.computations };
     compute(core, turns, caller, make).await
-}
-
-/// Whether a condition holds on this node's state. If that can't be read, the decision will report
-/// it.
-fn holds_locally(
-    core: &Core,
-    caller: &Caller,
-    view: impl FnOnce(&Basis<'_>, &Authenticated) -> Result<bool, ReadError>,
-) -> Result<bool, Status> {
-    let context = DecisionContext::new(core, caller, UnixMillis::default())?;
-    let rows = context.rows();
-    let basis = context.basis(&rows);
-    let Ok(Ok(by)) = authenticate(&basis, &rows, caller) else { return Ok(false) };
-    require_within_denial_limit(core, &by)?;
-    Ok(view(&basis, &by).unwrap_or(false))
 }
 
 async fn compute<T: Send + 'static>(

@@ -79,10 +79,6 @@ impl Values for Facts {
         let _done = self.all(key, name).try_for_each(see);
     }
 
-    fn context_value(&self, name: &str) -> Option<&str> {
-        self.context.iter().find(|(own, _)| own == name).map(|(_, value)| value.as_str())
-    }
-
     fn context_len(&self) -> usize {
         self.context.len()
     }

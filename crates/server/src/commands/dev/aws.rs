@@ -68,7 +68,10 @@ async fn create(client: &Client) -> anyhow::Result<Zeroizing<String>> {
     let (policy_name, document) = (NAME.to_owned(), POLICY.to_owned());
     client.put_policy(PutPolicyRequest { policy_name: policy_name.clone(), document }).await?;
     // An interrupted start may have left the user, which is the same one.
-    let request = strongroom_client::proto::CreateUserRequest { principal_name: NAME.to_owned() };
+    let request = strongroom_client::proto::CreateUserRequest {
+        principal_name: NAME.to_owned(),
+        ..Default::default()
+    };
     let _exists = client.create_user(request).await;
     let holder = Some(Holder::Principal(NAME.to_owned()));
     client.attach_policy(AttachPolicyRequest { policy_name, holder }).await?;

@@ -55,7 +55,9 @@ async fn prepare(by: &Caller) -> Result<(), Status> {
     by.policies().put_policy(request).await?;
     for user in [USER, CERTIFIED] {
         let principal_name = user.to_owned();
-        by.policies().create_user(CreateUserRequest { principal_name }).await?;
+        by.policies()
+            .create_user(CreateUserRequest { principal_name, ..Default::default() })
+            .await?;
     }
     let (role_name, trust_policy) = (ROLE.to_owned(), trust(USER));
     let request = CreateRoleRequest { role_name, trust_policy, ..Default::default() };

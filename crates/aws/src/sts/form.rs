@@ -1,0 +1,56 @@
+//! The parameters of a request in AWS's query protocol. Reading one takes it out, so that what is left can be refused.
+
+use std::collections::BTreeMap;
+
+use zeroize::Zeroizing;
+
+use super::{NAME_BYTES_SHOWN, StsFault, invalid};
+use crate::signature::decoded;
+
+/// Values by names. No `Debug`: one may be a token.
+pub(super) struct Form(BTreeMap<String, Zeroizing<String>>);
+
+impl Form {
+    /// Leaves out the parameters of a signature.
+    pub(super) fn parse(text: &str) -> Result<Self, StsFault> {
+        let mut all = BTreeMap::new();
+        for pair in text.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("X-Amz-")) {
+            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+            let value = Zeroizing::new(decoded(&Zeroizing::new(value.replace('+', " "))));
+            if *all.entry(decoded(name)).or_insert_with(|| value.clone()) != value {
+                let name = &name[..name.floor_char_boundary(NAME_BYTES_SHOWN)];
+                return Err(invalid(&format!("the parameter {name} has two values")));
+            }
+        }
+        Ok(Self(all))
+    }
+
+    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+        self.0.remove(name).map(|mut value| std::mem::take(&mut *value))
+    }
+
+    /// Empty if the parameter is missing.
+    pub(super) fn text(&mut self, name: &str) -> String {
+        self.take(name).unwrap_or_default()
+    }
+
+    /// The values of `NAME.member.1PART`, `NAME.member.2PART` and so on, up to the first gap.
+    pub(super) fn list(&mut self, name: &str, part: &str) -> Vec<String> {
+        (1..=self.0.len()).map_while(|at| self.take(&format!("{name}.member.{at}{part}"))).collect()
+    }
+
+    /// A list of keys with values.
+    pub(super) fn pairs(&mut self, name: &str) -> Vec<(String, String)> {
+        let keys = self.list(name, ".Key").into_iter().zip(1_usize..);
+        keys.map(|(key, at)| (key, self.text(&format!("{name}.member.{at}.Value")))).collect()
+    }
+
+    /// A parameter that was not read, and says something. SDKs send an empty list as its name alone.
+    pub(super) fn first_unread(&self) -> Option<&str> {
+        // Every token has that size.
+        let is_met = |name: &str, value: &str| name == "MinimumSessionTokenSize" && value == "0";
+        let mut unread =
+            self.0.iter().filter(|(name, value)| !value.is_empty() && !is_met(name, value));
+        unread.next().map(|(name, _)| name.as_str())
+    }
+}

@@ -1,0 +1,137 @@
+//! The sealed record that the holder of a session sends with each call.
+
+use std::sync::Arc;
+
+use strongroom_base::{PrincipalId, UnixMillis};
+use strongroom_crypto::{AccessKeyId, AccessKeySecret, Entropy, Nonces, SecretBytes};
+use strongroom_format::{self as format, store};
+use strongroom_policy::{Document, Kind};
+
+use super::{Session, SessionLabels, of_user};
+use crate::{
+    Role,
+    access::{AccessKeyProof, Known, Login, Rejection, policies::PolicyName},
+    cluster::RecordError,
+    decision::Basis,
+    rows::{
+        RoleTrust,
+        read::{ReadError, ReadSet},
+        tables::RowId,
+    },
+};
+
+/// Seals the record of a session.
+pub(super) fn sealed(
+    basis: &Basis<'_>,
+    record: store::SessionRecord,
+    mut entropy: &mut dyn Entropy,
+) -> Vec<u8> {
+    let encoded = SecretBytes::take_from(format::encode(&record));
+    // Wipes the copy.
+    drop(SecretBytes::take_from(record.secret));
+    let nonces = Nonces::draw(&mut entropy);
+    basis.index.seal_session(nonces, encoded.expose())
+}
+
+/// A record that opened.
+pub(super) struct Record {
+    secret: AccessKeySecret,
+    pub(super) role: PrincipalId,
+    pub(super) expires: UnixMillis,
+    revocations: u64,
+    pub(super) sole_holder: bool,
+    pub(super) session: Session,
+    /// Only in a session of a user.
+    access_key_of_user: Option<AccessKeyId>,
+}
+
+impl Record {
+    fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        const RECORD: &str = "SessionRecord";
+        let field = |field| RecordError::Field { record: RECORD, field };
+        let record: store::SessionRecord = format::decode(RECORD, bytes)?;
+        let secret = SecretBytes::take_from(record.secret);
+        let policy = match record.policy.as_str() {
+            "" => None,
+            text => {
+                Some(Document::parse(Kind::Session, text.as_bytes()).map_err(|_| field("policy"))?)
+            }
+        };
+        let person = match record.person.as_slice() {
+            [] => None,
+            person => Some(format::principal_id("person", person)?),
+        };
+        Ok(Self {
+            secret: AccessKeySecret::from_slice(secret.expose()).map_err(|_| field("secret"))?,
+            role: format::principal_id("role_id", &record.role_id)?,
+            expires: UnixMillis(record.expires_ms),
+            revocations: record.revocations,
+            sole_holder: record.sole_holder,
+            access_key_of_user: match record.user_access_key_id.as_str() {
+                "" => None,
+                id => Some(AccessKeyId::parse(id).map_err(|_| field("user_access_key_id"))?),
+            },
+            session: Session {
+                name: record.name,
+                access_key: AccessKeyId::parse(&record.access_key_id)
+                    .map_err(|_| field("access_key_id"))?,
+                issued: UnixMillis(record.issued_ms),
+                policy,
+                person,
+                policy_names: record.policy_names,
+                labels: SessionLabels {
+                    tags: record.tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
+                    transitive_keys: record.transitive_tag_keys.into_iter().collect(),
+                    source_identity: Some(record.source_identity).filter(|it| !it.is_empty()),
+                    only_narrow: record.labels_only_narrow,
+                },
+                provider: Some(record.provider).filter(|name| !name.is_empty()),
+                token_role: match record.token_role {
+                    0 => None,
+                    number => Some(Role::from_number(number).ok_or(field("token_role"))?),
+                },
+            },
+        })
+    }
+}
+
+/// Finds out who presents the access key of a session.
+pub(crate) fn by_session(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    key: &dyn AccessKeyProof,
+    sealed: &[u8],
+) -> Result<Result<Known, Rejection>, ReadError> {
+    // A record that another version sealed is as good as none: its caller begins a new session.
+    let record = basis.index.open_session(sealed).and_then(|it| Record::decode(it.expose()).ok());
+    let Some(record) = record else { return Ok(Err(Rejection::Unknown)) };
+    if record.session.access_key != key.id() {
+        return Ok(Err(Rejection::Unknown));
+    }
+    if !key.is_by(&record.secret) {
+        return Ok(Err(Rejection::WrongSecret));
+    }
+    if basis.cluster_time > record.expires {
+        return Ok(Err(Rejection::Expired));
+    }
+    if let Some(began) = record.access_key_of_user {
+        return of_user::holder(reads, basis, &record, began);
+    }
+    match reads.find::<RoleTrust>(basis.rows, RowId::principal(record.role))? {
+        None => return Ok(Err(Rejection::Unknown)),
+        Some(trust) if trust.revocations != record.revocations => {
+            return Ok(Err(Rejection::RevokedByRole));
+        }
+        Some(_) => {}
+    }
+    for name in &record.session.policy_names {
+        // A `Deny` in it must not end silently.
+        if !PolicyName::exists(reads, basis, name)? {
+            return Ok(Err(Rejection::Unknown));
+        }
+    }
+    let (issued, sole_holder) = (Some(record.session.issued), record.sole_holder);
+    let login = Login::Session(Arc::new(record.session));
+    let known = Known::by_policies(reads, basis, login, record.role)?;
+    Ok(known.map(|known| Known { expires: Some(record.expires), issued, sole_holder, ..known }))
+}

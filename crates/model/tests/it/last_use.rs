@@ -1,0 +1,65 @@
+//! Decisions that rely on `kms:TrailingDaysWithoutKeyUsage`.
+
+use strongroom_base::KeyId;
+use strongroom_crypto::TokenSecret;
+use strongroom_model::{Cluster, Decided, PolicyHolder, Role, disable_key};
+use strongroom_state::Verdict;
+
+use crate::{
+    policies::{statement, user},
+    world::{World, key_ref},
+};
+
+const DAY_MS: u64 = 86_400_000;
+
+/// An administrator who can't disable a key that was used within 30 days, a user, and a new key.
+fn protected() -> (World, TokenSecret, TokenSecret, KeyId) {
+    let (mut world, root) = World::new();
+    world.now.cluster.version = Cluster::VERSION_KNOWN;
+    let (key, app) = (world.key(&root), world.token(&root, "app", Role::User, 0));
+    let used =
+        r#", "Condition": {"NumericLessThanEquals": {"kms:TrailingDaysWithoutKeyUsage": "30"}}"#;
+    world.put(&root, "protect", statement("Deny", "kms:DisableKey", used));
+    world.attach(&root, "protect", &PolicyHolder::User(user("root")));
+    (world, root, app, key)
+}
+
+impl World {
+    fn disable_after(&mut self, days: u64, by: &TokenSecret, key: KeyId) -> Decided<()> {
+        self.stamp += days * DAY_MS;
+        self.key(by);
+        disable_key(&self.now.basis(), &self.now.login(by), &key_ref(key)).unwrap()
+    }
+}
+
+#[test]
+fn days_count_from_the_last_use_or_else_from_the_creation() {
+    let (mut world, root, app, key) = protected();
+    assert!(world.disable_after(30, &root, key).result.is_err());
+    assert!(world.disable_after(1, &root, key).result.is_ok());
+    let used = world.data_key(&app, &key_ref(key), &[]);
+    assert_eq!(world.propose(&used.decision), Verdict::Admitted);
+    assert!(world.disable_after(30, &root, key).result.is_err());
+    let disabled = world.disable_after(1, &root, key);
+    assert!(disabled.result.is_ok());
+    assert_eq!(world.propose(&disabled.decision), Verdict::Admitted);
+}
+
+#[test]
+fn a_use_that_commits_first_supersedes_the_decision_also_in_the_same_batch() {
+    let (mut world, root, app, key) = protected();
+    let disabled = world.disable_after(31, &root, key);
+    assert!(disabled.result.is_ok());
+    let used = world.data_key(&app, &key_ref(key), &[]);
+    let together = world.clone().propose_all(&[&used.decision, &disabled.decision]);
+    assert_eq!(together, [Verdict::Admitted, Verdict::Superseded]);
+    assert_eq!(world.propose(&used.decision), Verdict::Admitted);
+    assert_eq!(world.propose(&disabled.decision), Verdict::Superseded);
+}
+
+#[test]
+fn while_an_older_member_would_not_guard_it_the_last_use_counts_as_today() {
+    let (mut world, root, _, key) = protected();
+    world.now.cluster.version = Cluster::VERSION_WITH_STRICT_PERMISSIONS - 1;
+    assert!(world.disable_after(400, &root, key).result.is_err());
+}

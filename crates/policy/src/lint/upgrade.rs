@@ -1,0 +1,95 @@
+//! Statements that version 0.9.0 obeys, and that those before it ignored wholly or in part.
+
+use super::{Advice, Concern};
+use crate::{
+    actions::{Action, Resource},
+    condition::{Condition, Expected},
+    document::{Document, Effect, Kind, Statement},
+    keys::Key,
+};
+
+/// Actions that more calls need, and those calls.
+const FURTHER: [(Action, &str); 8] = [
+    (Action::CreateKey, "ReplicateKey"),
+    (Action::DescribeCustomKeyStores, "DescribeCustomKeyStores"),
+    (Action::RenewToken, "RenewToken"),
+    (Action::SetSourceIdentity, "sessions with a source identity"),
+    (Action::SynchronizeMultiRegionKey, "what other regions tell about a key"),
+    (Action::TagResource, "CreateKey and ReplicateKey with tags"),
+    (Action::TagSession, "sessions with tags"),
+    (Action::UpdatePrimaryRegion, "UpdatePrimaryRegion, for the key in the new region"),
+];
+
+/// What in a document is decided differently after an upgrade to version 0.9.0.
+#[must_use]
+pub fn changed_by_upgrade(document: &Document) -> Vec<Advice> {
+    let mut all = Vec::new();
+    let mut add = |statement, text| {
+        all.push(Advice { statement, concern: Concern::ChangedByUpgrade(text) });
+    };
+    for (index, statement) in document.statements.iter().enumerate() {
+        for condition in statement.conditions.iter().filter(|it| has_new_values(statement, it)) {
+            let key = condition.key_text();
+            add(Some(index), format!("`{key}` has a value in more requests, or another one"));
+        }
+        let denied = FURTHER.iter().filter(|(action, _)| denies(document.kind, statement, *action));
+        let calls: Vec<_> = denied.map(|(_, calls)| *calls).collect();
+        if !calls.is_empty() {
+            add(Some(index), format!("this `Deny` also holds for {}", calls.join("; ")));
+        }
+    }
+    if document.kind.is_of_resource() {
+        return all;
+    }
+    if document.can_allow(Action::RetireGrant) {
+        add(None, "`kms:RetireGrant` lets its holders retire the grants of others, too".to_owned());
+    }
+    for (first, second, calls) in [
+        (Action::CreateKey, Action::TagResource, "CreateKey with tags"),
+        (Action::ReplicateKey, Action::CreateKey, "ReplicateKey"),
+    ] {
+        if document.can_allow(first) && !document.can_allow(second) {
+            add(None, format!("with strict permissions, {calls} also needs `{second}`"));
+        }
+    }
+    all
+}
+
+fn denies(kind: Kind, statement: &Statement, action: Action) -> bool {
+    let has_say = match kind {
+        Kind::Key => action == Action::SynchronizeMultiRegionKey,
+        Kind::Trust => action.resource() == Resource::Role,
+        Kind::Bucket => false,
+        _ => true,
+    };
+    has_say && statement.effect == Effect::Deny && statement.actions.contains(action)
+}
+
+fn has_new_values(statement: &Statement, condition: &Condition) -> bool {
+    let has = |action| statement.actions.contains(action);
+    let is_about_roles = has(Action::AssumeRole) || has(Action::AssumeRoleWithWebIdentity);
+    match condition.key {
+        Key::FederatedProvider
+        | Key::GrantIsForAwsResource
+        | Key::PrimaryRegion
+        | Key::RoleResourceTag
+        | Key::SourceIdentity
+        | Key::StsSourceIdentity
+        | Key::TokenIssueTime
+        | Key::TrailingDaysWithoutKeyUsage
+        | Key::TransitiveTagKeys => true,
+        Key::BypassPolicyLockoutSafetyCheck => {
+            matches!(condition.expected, Expected::Null(_)) || has(Action::CreateKey)
+        }
+        Key::Claim => !condition.name.ends_with(":sub") || !condition.name.contains('.'),
+        Key::EncryptionContext | Key::EncryptionContextKeys => {
+            has(Action::CreateGrant) || has(Action::RetireGrant)
+        }
+        Key::GrantConstraintType => has(Action::RetireGrant),
+        Key::GranteePrincipal | Key::RetiringPrincipal => has(Action::CreateGrant),
+        Key::MultiRegionKeyType => has(Action::CreateKey),
+        Key::PrincipalTag | Key::UserId => has(Action::AssumeRoleWithWebIdentity),
+        Key::RequestTag | Key::ResourceTag | Key::TagKeys => is_about_roles,
+        _ => false,
+    }
+}

@@ -1,0 +1,159 @@
+//! Whether a trust policy says whose tokens of an identity provider it accepts.
+//!
+//! Source: the page "Identity-provider controls for shared OIDC providers" of the IAM User Guide.
+
+use super::{Concern, Gap, reach};
+use crate::{
+    actions::Action,
+    condition::{Condition, Expected},
+    document::{Document, Effect, Kind, Statement},
+    glob::{MANY, ONE},
+    keys::Key,
+    operator::Order,
+    principal::Principal,
+    text::{Part, Text},
+};
+
+const SUBJECT: &[&str] = &["sub"];
+const AUDIENCE: &[&str] = &["aud"];
+const GITHUB: &[&str] = &[
+    "sub",
+    "job_workflow_ref",
+    "repository",
+    "repository_id",
+    "repository_owner",
+    "repository_owner_id",
+];
+const GITLAB: &[&str] = &["sub", "namespace_id", "namespace_path", "project_id", "project_path"];
+
+/// Issuers that sign tokens for all their customers, with the claims that tell customers apart.
+const SHARED: [(&str, &[&str]); 17] = [
+    // Each service account there can choose its audience.
+    ("accounts.google.com", &["sub", "azp", "email", "hd"]),
+    ("agent.buildkite.com", SUBJECT),
+    ("api.pulumi.com/oidc", AUDIENCE),
+    ("app.terraform.io", SUBJECT),
+    ("cognito-identity.amazonaws.com", AUDIENCE),
+    ("gitlab.com", GITLAB),
+    ("oidc-configuration.audit-log.githubusercontent.com", SUBJECT),
+    ("oidc.codefresh.io", SUBJECT),
+    ("oidc.op1.openshiftapps.com/2f785sojlpb85i7402pk3qogugim5nfb", SUBJECT),
+    ("oidc.vercel.com", AUDIENCE),
+    ("proidc.upbound.io", SUBJECT),
+    ("sandboxes.cloud", AUDIENCE),
+    ("scalr.io", SUBJECT),
+    ("studio.datachain.ai/api", SUBJECT),
+    ("token.actions.githubusercontent.com", GITHUB),
+    ("tokens.cloud.shisho.dev", SUBJECT),
+    ("vstoken.actions.githubusercontent.com", GITHUB),
+];
+
+/// Whether the holder of a token can have a claim, `<issuer>:<claim>`, and be meant by a statement.
+pub(super) fn can_have_claim(statement: &Statement, name: &str) -> bool {
+    names_everyone(statement) || providers(statement).any(|it| claim_of(it, name).is_some())
+}
+
+/// How a statement admits the whole world.
+pub(super) fn gap(document: &Document, statement: &Statement) -> Option<Gap> {
+    if !admits_tokens(document, statement) {
+        return None;
+    }
+    if names_everyone(statement) {
+        let mut needed = statement.conditions.iter().filter(|it| reach::needs_value(it));
+        let is_limited = needed.any(|condition| match condition.key {
+            Key::Claim => condition.name.rsplit_once(':').is_some_and(|(provider, claim)| {
+                let claims = shared(provider).unwrap_or(SUBJECT);
+                claims.contains(&claim) && names_somebody(condition, claim)
+            }),
+            key => !Action::AssumeRoleWithWebIdentity.can_have(key),
+        });
+        if !is_limited {
+            return Some(Gap::EveryIssuer);
+        }
+    }
+    providers(statement).find_map(|provider| {
+        let claims = shared(provider).filter(|claims| !compares(statement, provider, claims))?;
+        Some(Gap::SharedIssuer { provider: provider.to_owned(), claim: claims[0] })
+    })
+}
+
+/// The same for issuers that may be the cluster's own: that is only worth a warning.
+pub(super) fn without_subject(document: &Document, statement: &Statement) -> Option<Concern> {
+    let mut providers = providers(statement).filter(|_| admits_tokens(document, statement));
+    let provider = providers.find(|provider| {
+        let is_refused =
+            shared(provider).is_some_and(|claims| !compares(statement, provider, claims));
+        !is_refused && !compares(statement, provider, SUBJECT)
+    })?;
+    Some(Concern::NoSubject { provider: provider.to_owned() })
+}
+
+fn admits_tokens(document: &Document, statement: &Statement) -> bool {
+    document.kind == Kind::Trust
+        && statement.effect == Effect::Allow
+        && statement.actions.contains(Action::AssumeRoleWithWebIdentity)
+}
+
+fn names_everyone(statement: &Statement) -> bool {
+    statement.who.as_ref().is_some_and(|who| who.list.contains(&Principal::Everyone))
+}
+
+/// The names of the statement's providers, also of those that it names by ARN.
+fn providers(statement: &Statement) -> impl Iterator<Item = &str> {
+    statement.who.iter().flat_map(|who| &who.list).filter_map(|principal| match principal {
+        Principal::Provider(text) => {
+            Some(text.split_once(":oidc-provider/").map_or(&**text, |(_, name)| name))
+        }
+        _ => None,
+    })
+}
+
+fn shared(provider: &str) -> Option<&'static [&'static str]> {
+    SHARED.iter().find(|(name, _)| name.eq_ignore_ascii_case(provider)).map(|(_, claims)| *claims)
+}
+
+/// The claim in the name of a condition key, if it is one of this provider.
+fn claim_of<'a>(provider: &str, name: &'a str) -> Option<&'a str> {
+    let (issuer, rest) = name.split_at_checked(provider.len())?;
+    rest.strip_prefix(':').filter(|_| issuer.eq_ignore_ascii_case(provider))
+}
+
+/// Whether a condition of the statement names somebody by one of these claims.
+fn compares(statement: &Statement, provider: &str, claims: &[&str]) -> bool {
+    statement.conditions.iter().filter(|it| it.key == Key::Claim).any(|condition| {
+        let claim = claim_of(provider, &condition.name).unwrap_or_default();
+        let claim = claims.iter().find(|known| known.eq_ignore_ascii_case(claim));
+        claim.is_some_and(|claim| names_somebody(condition, claim))
+    })
+}
+
+/// Whether each value of a condition begins with a name. `*`, `repo:*` and `*:ref:main` don't.
+fn names_somebody(condition: &Condition, claim: &str) -> bool {
+    // Every token has these two.
+    let is_present = matches!(claim, "sub" | "aud") || reach::needs_value(condition);
+    let texts = match &condition.expected {
+        Expected::Text(_, texts) | Expected::Arn(texts) => texts,
+        Expected::Number(order, _) => {
+            return is_present && !condition.operator.negated && *order == Order::Equal;
+        }
+        _ => return false,
+    };
+    let has_name = |text: &Text| {
+        let (start, is_whole) = match text {
+            Text::Fixed(fixed) => (&**fixed, true),
+            Text::Template(parts) => match parts.first() {
+                Some(Part::Fixed(fixed)) => (&**fixed, false),
+                _ => return false,
+            },
+        };
+        let open = start.iter().position(|byte| [MANY, ONE].contains(byte));
+        if is_whole && open.is_none() {
+            return true;
+        }
+        // Subjects begin with a word that all tokens have.
+        let start = &start[..open.unwrap_or(start.len())];
+        let mut parts = start.splitn(2, |byte| *byte == b':');
+        parts.nth(usize::from(claim == "sub")).is_some_and(|name| !name.is_empty())
+    };
+    is_present && !condition.operator.negated && texts.iter().all(has_name)
+}
