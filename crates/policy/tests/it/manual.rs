@@ -89,3 +89,22 @@ fn the_page_describes_every_managed_policy() {
         assert!(page.contains(&row), "{row}");
     }
 }
+
+/// A new operation that changes something must be put on one of the two lists.
+#[test]
+fn the_page_says_of_every_change_whether_it_needs_a_second_person() {
+    use strongroom_operations::{Kind, Operation, Who};
+    let page = page();
+    let table = |title| page.split(title).nth(1).unwrap().split("\n\n").next().unwrap();
+    let (waits, never) = (table("| needs a second person |"), table("| never waits |"));
+    for operation in Operation::ALL {
+        let name = operation.name();
+        let reads = ["Describe", "Get", "List", "Simulate", "Tail", "WhoAmI"];
+        let is_change = operation.kind() != Kind::Use
+            && matches!(operation.who(), Who::Roles { .. })
+            && !reads.iter().any(|start| name.starts_with(start));
+        let is_in = |table: &str| table.contains(&format!("`{name}`"));
+        assert_eq!(is_in(waits), operation.can_need_second_person(), "{name}");
+        assert!(!is_change || is_in(waits) || is_in(never), "{name}");
+    }
+}
