@@ -49,6 +49,7 @@ mod power_cut;
 mod programs;
 mod rekey;
 mod releases;
+mod rights;
 mod saved_summaries;
 mod scheduled_work;
 mod sealed_restart;

@@ -6,6 +6,7 @@ mod resting;
 mod site;
 
 use site::Site;
+pub(crate) use site::ceremony;
 use strongroom_testkit::{
     Clock,
     fixture::{Fixture, objects},

@@ -11,7 +11,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The program of an earlier release. `cargo xtask test upgrade` builds it and sets this.
 const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
 
-fn earlier() -> Option<OsString> {
+pub(crate) fn earlier() -> Option<OsString> {
     let program = std::env::var_os(EARLIER);
     if program.is_none() {
         skip("`cargo xtask test upgrade` builds the program of an earlier release");

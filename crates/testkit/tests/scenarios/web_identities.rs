@@ -28,26 +28,30 @@ use tokio_rustls::TlsAcceptor;
 const LATER: u64 = 4_102_444_800;
 
 /// The key of an identity provider.
-struct Key {
+pub(crate) struct Key {
     id: &'static str,
     key: EncodingKey,
 }
 
 impl Key {
-    fn new(id: &'static str) -> Self {
+    pub(crate) fn new(id: &'static str) -> Self {
         let random = SystemRandom::new();
         let key = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
         Self { id, key: EncodingKey::from_ec_der(key.as_ref()) }
     }
 
-    fn set(&self) -> Value {
+    pub(crate) fn set(&self) -> Value {
         let mut jwk = Jwk::from_encoding_key(&self.key, Algorithm::ES256).unwrap();
         jwk.common.key_id = Some(self.id.to_owned());
         json!({ "keys": [jwk] })
     }
 
     fn token(&self, issuer: &str, subject: &str) -> String {
-        let claims = json!({"iss": issuer, "sub": subject, "aud": "strongroom", "exp": LATER});
+        self.sign(json!({"iss": issuer, "sub": subject, "aud": "strongroom"}))
+    }
+
+    pub(crate) fn sign(&self, mut claims: Value) -> String {
+        claims["exp"] = LATER.into();
         let header = Header { kid: Some(self.id.to_owned()), ..Header::new(Algorithm::ES256) };
         encode(&header, &claims, &self.key).unwrap()
     }

@@ -86,7 +86,7 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[],
     },
-    LongTest { name: UPGRADE, tests: &["upgrades::"], needs: &[] },
+    LongTest { name: UPGRADE, tests: &["upgrades::", "rights::upgraded::lint_names"], needs: &[] },
 ];
 
 pub(crate) fn named(name: &str) -> Option<&'static LongTest> {

@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const ROLES: [As; 3] = [As::Administrator, As::User, As::Auditor];
 
 /// The shares and the administrator's token of a release.
-pub(super) fn ceremony(fixture: &Fixture) -> Ceremony {
+pub(crate) fn ceremony(fixture: &Fixture) -> Ceremony {
     Ceremony {
         shares: fixture.shares.clone(),
         threshold: fixture.shares.len(),

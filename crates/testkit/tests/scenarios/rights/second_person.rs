@@ -1,0 +1,90 @@
+//! With the rule on, nobody destroys something or weakens a protection alone.
+
+use std::time::Duration;
+
+use strongroom_testkit::wait;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
+    let folder = tempfile::tempdir().unwrap();
+    let backups = folder.path().to_str().unwrap();
+    let builder = Cluster::builder("second-person").nodes(1).set("backup", "directory", backups);
+    let site = Site::on(builder.serving().await.unwrap());
+    let schedule = |hours, keep| json!({ "schedule": { "destination": backups, "every_hours": hours, "keep": keep } });
+    let (key, disabled) = (
+        json!({ "key_id": site.key(json!({})).await }),
+        json!({ "key_id": site.key(json!({})).await }),
+    );
+    let rotation = |days: u32| with(key.clone(), "rotation_period_in_days", days);
+    let adopt =
+        format!("cluster ca adopt {}", site.cluster.pki().ca_path().parent().unwrap().display());
+    assert!(site.command(&adopt).0);
+    site.put("unused", &allow("kms:Sign")).await.unwrap();
+    site.create_role("shop", &trust("AWS", ACCOUNT)).await.unwrap();
+    for (method, request) in [
+        ("Backup/SetBackupSchedule", schedule(24, 7)),
+        ("Keys/EnableKeyRotation", rotation(365)),
+        ("Keys/DisableKey", disabled.clone()),
+        ("Policies/CreateUser", json!({ "principal_name": "bob" })),
+        ("Cluster/RotateBarrier", json!({})),
+    ] {
+        site.administer(method, request).await;
+    }
+    let new_token = strongroom_client::Token::generate().expose().to_owned();
+    let ann = site.token("ann", "ROLE_ADMINISTRATOR").await;
+    ann.call("Access/RenewToken", json!({ "new_token": new_token })).await.unwrap();
+    let ann = ann.with_token(&new_token);
+    let with_approval = async |method, request: Value| {
+        let waits = site.root.call(method, request.clone()).await.expect_err(method);
+        let change_id = waits.info("change_id").unwrap_or_else(|| panic!("{method}: {waits:?}"));
+        ann.call("Policies/ApproveChange", json!({ "change_id": change_id })).await.unwrap();
+        site.administer(method, request).await;
+    };
+    with_approval("Policies/SetApprovalRule", json!({ "required": true, "valid_hours": 1 })).await;
+
+    for (method, request) in [
+        ("Backup/SetBackupSchedule", schedule(24, 30)),
+        ("Keys/EnableKeyRotation", rotation(90)),
+        ("Policies/RevokeSessions", json!({ "role": "shop" })),
+    ] {
+        site.administer(method, request).await;
+    }
+    let access_key =
+        site.administer("Access/CreateAccessKey", json!({ "principal": "root" })).await;
+    let active = |active| json!({ "access_key_id": access_key["access_key_id"], "active": active });
+    site.administer("Access/UpdateAccessKey", active(false)).await;
+    with_approval("Access/UpdateAccessKey", active(true)).await;
+    assert!(site.command(&adopt).1.contains("APPROVAL_REQUIRED"));
+    wait::until("no row is under the first epoch", Duration::from_secs(60), || async {
+        let epochs = site.administer("Cluster/ListEpochs", json!({})).await["epochs"].take();
+        let is_empty = |it: &Value| {
+            it["kind"] == "EPOCH_KIND_BARRIER" && it["epoch"] == 1 && it["count"] == "0"
+        };
+        anyhow::ensure!(epochs.as_array().unwrap().iter().any(is_empty), "{epochs}");
+        Ok(())
+    })
+    .await
+    .unwrap();
+    for (method, request) in [
+        ("Backup/SetBackupSchedule", schedule(24, 1)),
+        ("Backup/SetBackupSchedule", schedule(1, 1)),
+        ("Backup/RemoveBackupSchedule", json!({})),
+        ("Keys/EnableKey", disabled),
+        ("Keys/EnableKeyRotation", rotation(2000)),
+        ("Keys/DisableKeyRotation", key.clone()),
+        ("Certificates/RemoveCertificateAuthority", json!({})),
+        ("Cluster/DropEpoch", json!({ "kind": "EPOCH_KIND_BARRIER", "epoch": 1 })),
+        ("Policies/DeletePolicy", json!({ "policy_name": "unused" })),
+        ("Policies/DeleteUser", json!({ "principal": "bob" })),
+        ("Policies/DeleteRole", json!({ "role": "shop" })),
+        ("Policies/SetStrictPermissions", json!({ "enabled": false })),
+    ] {
+        with_approval(method, request).await;
+    }
+    site.administer("Policies/SetStrictPermissions", json!({ "enabled": true })).await;
+    site.administer("Keys/DisableKey", key.clone()).await;
+    site.administer("Seal/SealNode", json!({})).await;
+    site.finish().await;
+}

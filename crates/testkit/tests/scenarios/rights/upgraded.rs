@@ -1,0 +1,112 @@
+//! An upgrade takes away only what was written as forbidden.
+
+use std::time::Duration;
+
+use strongroom_testkit::{
+    fixture::{Fixture, unpack},
+    server_binary, wait,
+};
+
+use super::{keys::protection_of_used_keys, *};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+/// The last release without strict permissions.
+const RELEASE: &str = "0.8.0";
+
+impl Site {
+    async fn has_newest_version(&self) {
+        wait::until("the newest cluster version is in use", PATIENCE, || async {
+            let status = self.root.call("Seal/SealStatus", json!({})).await?;
+            anyhow::ensure!(status["cluster_version"] == status["cluster_version_max"], "{status}");
+            Ok(())
+        })
+        .await
+        .unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_action_needs_an_allow_only_after_an_administrator_says_so() {
+    let folder = Fixture::folders().unwrap().into_iter().find(|it| it.ends_with(RELEASE)).unwrap();
+    let fixture = Fixture::read(&folder).unwrap();
+    let cluster = Cluster::builder("not-strict").cluster(fixture.cluster).prepare().await.unwrap();
+    cluster.remember(crate::releases::ceremony(&fixture));
+    for node in cluster.nodes() {
+        unpack(&Fixture::archive(&folder, node.id), node.data_dir()).unwrap();
+        node.start().await.unwrap();
+    }
+    cluster.unseal_all().await.unwrap();
+    let site = Site::on(cluster);
+    site.has_newest_version().await;
+
+    let by_tag = json!({ "StringEquals": { "aws:PrincipalTag/team": "a" } });
+    let trusted = with(trust("AWS", ACCOUNT), "Action", "sts:AssumeRole");
+    site.role("by-tag", &trusted, &with(allow("kms:ListKeys"), "Condition", by_tag)).await;
+    let creator = site.user("creator", &allow(vec!["kms:CreateKey", "sts:AssumeRole"])).await;
+    let forbidden =
+        site.user("forbidden", &json!([allow("kms:CreateKey"), deny("kms:TagResource")])).await;
+    let tagged = json!({ "Tags": [{ "TagKey": "a", "TagValue": "b" }] });
+    creator.kms(Protocol::Aws, "CreateKey", &tagged).await.unwrap();
+    refused(forbidden.kms(Protocol::Aws, "CreateKey", &tagged).await, DENIED, "kms:TagResource");
+    // A tag that nothing allows gives a session no rights.
+    let assume = json!({ "role": "by-tag", "session_name": "one", "tags": [{ "tag_key": "team", "tag_value": "a" }] });
+    let session =
+        site.person(&creator.grpc.call("Access/AssumeRole", assume.clone()).await.unwrap());
+    refused(session.kms(Protocol::Aws, "ListKeys", &json!({})).await, DENIED, "");
+
+    let (_, advice) = site.command("policy lint");
+    assert!(
+        advice.contains("policy creator: ") && advice.contains("also needs `kms:TagResource`"),
+        "{advice}"
+    );
+    assert!(site.command("policy strict").1.contains("are off"));
+    assert!(site.command("policy strict on").0);
+    refused(creator.kms(Protocol::Aws, "CreateKey", &tagged).await, DENIED, "kms:TagResource");
+    refused(creator.grpc.call("Access/AssumeRole", assume).await, DENIED, "sts:TagSession");
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lint_names_what_an_upgrade_affects_and_stored_documents_and_sessions_go_on() {
+    let Some(earlier) = crate::upgrades::earlier() else { return };
+    let builder = Cluster::builder("lint-upgrade").nodes(1).fixed_ports().program(earlier.into());
+    let site = Site::on(builder.serving().await.unwrap());
+    let key = site.key(json!({ "policy": protection_of_used_keys() })).await;
+    let never = with(
+        deny("kms:Sign"),
+        "Condition",
+        json!({ "StringEquals": { "aws:SourceVpc": "vpc-1" } }),
+    );
+    let ann = site.user("ann", &json!([allow("kms:*"), never])).await;
+    let auditor = site.token("ann", "ROLE_AUDITOR").await;
+    site.role("shop", &trust("AWS", &arn("user/ann")), &allow("kms:*")).await;
+    let begun =
+        auditor.call("Access/AssumeRole", json!({ "role": "shop", "session_name": "one" })).await;
+    let session = site.person(&begun.unwrap());
+
+    let (done, advice) = site.command("policy lint");
+    for (subject, words) in [
+        (&*format!("policy of the key {key}"), "kms:TrailingDaysWithoutKeyUsage"),
+        ("policy ann", "aws:SourceVpc"),
+        ("token ", "sessions of shop can do no more than the role auditor"),
+    ] {
+        let mut lines = advice.lines();
+        assert!(
+            done && lines.any(|line| line.starts_with(subject) && line.contains(words)),
+            "{advice}"
+        );
+    }
+    let limited = site.command("role assume shop --session one --policy-arn ann");
+    assert!(!limited.0, "{}", limited.1);
+
+    let node = site.cluster.node(1);
+    node.stop(PATIENCE).await.unwrap();
+    node.use_program(server_binary().unwrap());
+    site.cluster.revive(node).await.unwrap();
+    site.has_newest_version().await;
+    session.kms(Protocol::Grpc, "CreateKey", &json!({})).await.unwrap();
+    refused(ann.kms(Protocol::Grpc, "DisableKey", &json!({ "KeyId": key })).await, DENIED, "");
+    site.put("ann", &json!([never, allow("kms:Decrypt")])).await.unwrap();
+    refused(site.put("new", &never).await, "MALFORMED_POLICY", "aws:SourceVpc");
+    site.finish().await;
+}
