@@ -67,6 +67,7 @@ tests:
       - { eval_time: 90m, alertname: StrongroomLogSyncHangs, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomScheduleLate, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomBackupLate, exp_alerts: [] }
+      - { eval_time: 90m, alertname: StrongroomWarning, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomStateUnverified, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomCertificateEnds, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomCertificateEndsSoon, exp_alerts: [] }
@@ -414,6 +415,25 @@ tests:
             exp_annotations:
               summary: "a scheduled backup of strongroom has been due for 2h 50m 0s"
               description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
+
+  - name: StrongroomWarning
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_warning{job="strongroom", instance="a", kind="erasure"}', values: '1x100' }
+      - { series: 'strongroom_warning{job="strongroom", instance="a", kind="rewrite"}', values: '1x10 0x90' }
+      - { series: 'strongroom_s3_warning{job="gateway", instance="b", kind="disk_full"}', values: '1x100' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomWarning
+        exp_alerts:
+          - exp_labels: { instance: "a", job: "strongroom", kind: "erasure", severity: "warning" }
+            exp_annotations:
+              summary: "a warns of erasure"
+              description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
+          - exp_labels: { instance: "b", job: "gateway", kind: "disk_full", severity: "warning" }
+            exp_annotations:
+              summary: "b warns of disk_full"
+              description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
 
   - name: StrongroomStateUnverified
     interval: 15s

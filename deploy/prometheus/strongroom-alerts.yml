@@ -197,6 +197,14 @@ groups:
           summary: "a scheduled backup of {{ $labels.job }} has been due for {{ $value | humanizeDuration }}"
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
 
+      - alert: StrongroomWarning
+        expr: strongroom_warning == 1 or strongroom_s3_warning == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} warns of {{ $labels.kind }}"
+          description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
+
       - alert: StrongroomStateUnverified
         expr: strongroom_state_verified == 0
         for: 1h

@@ -150,7 +150,7 @@ impl Access {
             return Err(AccessError::NoKeys);
         }
         self.endpoint()?;
-        crate::http::certificates(&self.ca).map(drop)
+        strongroom_trust::certificates(self.ca.as_bytes()).map(drop).map_err(|_| AccessError::Ca)
     }
 }
 

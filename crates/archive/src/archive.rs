@@ -14,8 +14,8 @@ use crate::{
     head::{Entry, Head},
 };
 
-/// Files that are listed, at most.
-pub(crate) const FILES_MAX: usize = 10_000;
+/// Files that are listed, at most: more than a century of hourly backups.
+pub(crate) const FILES_MAX: usize = 1_000_000;
 /// Bytes that usually contain the beginning of a backup.
 const HEAD_BYTES: u64 = 64 * 1024;
 
@@ -32,8 +32,8 @@ enum Place {
 
 /// A backup that is not there yet.
 enum New {
-    File(NewFile),
-    Object(Upload),
+    File(Box<NewFile>),
+    Object(Box<Upload>),
 }
 
 /// Why a backup was not put into an archive.
@@ -95,13 +95,16 @@ impl Archive {
             }
         };
         let problem = new.finish().await.err();
+        if problem.is_some() {
+            new.give_up().await;
+        }
         Ok(Written { archive: self, name: name.to_owned(), summary, problem })
     }
 
     async fn begin(&self, name: &str) -> Result<New, ArchiveError> {
         Ok(match &self.0 {
-            Place::Directory(directory) => New::File(directory.begin(name).await?),
-            Place::Bucket(bucket) => New::Object(bucket.begin(name).await?),
+            Place::Directory(directory) => New::File(Box::new(directory.begin(name).await?)),
+            Place::Bucket(bucket) => New::Object(Box::new(bucket.begin(name).await?)),
         })
     }
 
@@ -209,16 +212,19 @@ async fn fill<E>(
     while let Some(bytes) = source.next().await {
         let bytes = bytes.map_err(PutError::Source)?;
         check.pass(&bytes).map_err(PutError::Damaged)?;
-        new.write(&bytes).await?;
+        // The header of each block of data adds less than a thousandth, that of each file more.
+        let files = check.opening().map_or(0, |it| it.header.bytes);
+        new.write(&bytes, files + files / 50).await?;
     }
     check.end().map_err(PutError::Damaged)
 }
 
 impl New {
-    async fn write(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
+    /// `expected`: about how many bytes there will be altogether.
+    async fn write(&mut self, bytes: &[u8], expected: u64) -> Result<(), ArchiveError> {
         match self {
             Self::File(file) => file.write(bytes).await,
-            Self::Object(upload) => upload.write(bytes).await,
+            Self::Object(upload) => upload.write(bytes, expected).await,
         }
     }
 
@@ -233,7 +239,7 @@ impl New {
         match self {
             // Its temporary file goes with it.
             Self::File(_) => {}
-            Self::Object(upload) => upload.give_up().await,
+            Self::Object(mut upload) => upload.abort().await,
         }
     }
 }

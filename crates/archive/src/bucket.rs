@@ -1,35 +1,46 @@
 //! Backups in a bucket of an S3-compatible store.
 //!
 //! A backup is uploaded in parts. The store makes an object of them with the last request, or
-//! never. Parts of an upload that was cut off stay in most stores until a rule of the bucket
-//! removes them.
+//! never. An upload that fails is aborted; only if the process ends do its parts stay, until a rule of
+//! the bucket removes them.
+//!
+//! Parts have a checksum, which buckets with Object Lock require. A store that refuses checksums gets
+//! the parts without.
 
 use std::time::Duration;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
-    GetOptions, GetRange, MultipartUpload, ObjectStore, ObjectStoreExt as _, RetryConfig,
-    aws::{AmazonS3, AmazonS3Builder, AwsCredential},
+    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _,
+    PutPayload, RetryConfig,
+    aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum},
     client::StaticCredentialProvider,
+    list::{PaginatedListOptions, PaginatedListStore as _},
     path::Path,
 };
+use tokio::runtime::Handle;
 
 use crate::{
     access::{Access, AccessError, BucketUrl},
     archive::{Bytes, FILES_MAX},
-    error::ArchiveError,
+    error::{ArchiveError, chain},
     head::Entry,
     http::OneServer,
 };
 
 /// A request is repeated for this long.
 const RETRIES: Duration = Duration::from_secs(30);
-/// Bytes of a part. A store takes at most 10,000 parts, so a backup has at most 160 GiB.
+/// Longest pause between two attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(3);
+/// Bytes of a part, unless the backup would have too many.
 const PART_BYTES: usize = 16 * 1024 * 1024;
+/// Parts that a store takes for one object.
+const PARTS_MAX: u64 = 10_000;
 
 /// A prefix in a bucket.
 pub(crate) struct Bucket {
     store: AmazonS3,
+    with_checksums: AmazonS3,
     prefix: Path,
 }
 
@@ -43,7 +54,8 @@ impl Bucket {
             token: keys.session_token.as_ref().map(|token| token.to_string()),
         };
         let endpoint = access.endpoint()?.to_string();
-        let store = AmazonS3Builder::new()
+        let backoff = BackoffConfig { max_backoff: PAUSE_MAX, ..BackoffConfig::default() };
+        let builder = AmazonS3Builder::new()
             .with_endpoint(endpoint.trim_end_matches('/'))
             .with_region(access.region()?)
             .with_bucket_name(&url.bucket)
@@ -51,42 +63,58 @@ impl Bucket {
             .with_disable_bulk_delete(true)
             .with_credentials(std::sync::Arc::new(StaticCredentialProvider::new(credential)))
             .with_http_connector(OneServer::new(access)?)
-            .with_retry(RetryConfig { max_retries: 4, retry_timeout: RETRIES, ..<_>::default() })
-            .build();
-        let store = store.map_err(|_| AccessError::Endpoint)?;
-        Ok(Self { store, prefix: url.prefix.clone() })
+            .with_retry(RetryConfig { max_retries: usize::MAX, retry_timeout: RETRIES, backoff });
+        let build = |builder: AmazonS3Builder| builder.build().map_err(|_| AccessError::Endpoint);
+        Ok(Self {
+            with_checksums: build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?,
+            store: build(builder)?,
+            prefix: url.prefix.clone(),
+        })
     }
 
-    fn path(&self, name: &str) -> Path {
-        self.prefix.parts().chain([name.into()]).collect()
+    /// What the names of the objects in this place begin with.
+    fn folder(&self) -> String {
+        if self.prefix.as_ref().is_empty() { String::new() } else { format!("{}/", self.prefix) }
+    }
+
+    fn path(&self, name: &str) -> Result<Path, ArchiveError> {
+        // The library's other ways to a path escape characters, and so name another object.
+        let path = Path::parse(self.folder() + name);
+        path.map_err(|_| ArchiveError::NotFound { name: name.to_owned() })
     }
 
     pub(crate) async fn begin(&self, name: &str) -> Result<Upload, ArchiveError> {
-        let path = self.path(name);
+        let path = self.path(name)?;
         match self.store.head(&path).await {
             Ok(_) => return Err(ArchiveError::Exists { name: name.to_owned() }),
             Err(object_store::Error::NotFound { .. }) => {}
             Err(error) => return Err(ArchiveError::store(name, &error)),
         }
-        let upload = self.store.put_multipart(&path).await;
-        let upload = upload.map_err(|error| ArchiveError::store(name, &error))?;
-        Ok(Upload { upload, buffer: Vec::new(), name: name.to_owned() })
+        let stores = [self.with_checksums.clone(), self.store.clone()];
+        Ok(Upload { stores, path, begun: None, buffer: Vec::new(), name: name.to_owned() })
     }
 
     pub(crate) async fn entries(&self) -> Result<Vec<Entry>, ArchiveError> {
-        let prefix = Some(&self.prefix).filter(|prefix| !prefix.as_ref().is_empty());
-        let found = self.store.list(prefix).take(FILES_MAX + 1).try_collect::<Vec<_>>().await;
-        let found = found.map_err(|error| ArchiveError::store("", &error))?;
-        if found.len() > FILES_MAX {
-            return Err(ArchiveError::TooMany { max: FILES_MAX });
-        }
-        let entry = |object: object_store::ObjectMeta| {
+        let (folder, mut entries, mut page_token) = (self.folder(), Vec::new(), None);
+        loop {
             // Objects below a further prefix are not in this place.
-            let mut rest = object.location.prefix_match(&self.prefix)?;
-            let name = rest.next()?.as_ref().to_owned();
-            rest.next().is_none().then_some(Entry { name, bytes: object.size })
-        };
-        Ok(found.into_iter().filter_map(entry).collect())
+            let delimiter = Some("/".into());
+            let options = PaginatedListOptions { delimiter, page_token, ..<_>::default() };
+            let prefix = Some(folder.as_str()).filter(|folder| !folder.is_empty());
+            let page = self.store.list_paginated(prefix, options).await;
+            let page = page.map_err(|error| ArchiveError::store("", &error))?;
+            entries.extend(page.result.objects.into_iter().filter_map(|object| {
+                let name = object.location.as_ref().strip_prefix(&folder)?.to_owned();
+                (!name.contains('/')).then_some(Entry { name, bytes: object.size })
+            }));
+            if entries.len() > FILES_MAX {
+                return Err(ArchiveError::TooMany { max: FILES_MAX });
+            }
+            page_token = page.page_token;
+            if page_token.is_none() {
+                return Ok(entries);
+            }
+        }
     }
 
     pub(crate) async fn read(
@@ -101,7 +129,7 @@ impl Bucket {
         };
         let range = Some(range).filter(|_| from > 0 || length.is_some());
         let options = GetOptions { range, ..GetOptions::default() };
-        let object = self.store.get_opts(&self.path(name), options).await;
+        let object = self.store.get_opts(&self.path(name)?, options).await;
         let object = object.map_err(|error| ArchiveError::store(name, &error))?;
         let name = name.to_owned();
         let failed = move |error| ArchiveError::store(&name, &error);
@@ -109,45 +137,95 @@ impl Bucket {
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), ArchiveError> {
-        let deleted = self.store.delete(&self.path(name)).await;
+        let deleted = self.store.delete(&self.path(name)?).await;
         deleted.map_err(|error| ArchiveError::store(name, &error))
     }
 }
 
 /// An object that does not exist yet.
 pub(crate) struct Upload {
-    upload: Box<dyn MultipartUpload>,
+    /// The store, with checksums and without.
+    stores: [AmazonS3; 2],
+    path: Path,
+    /// From the first part on, until it is completed or aborted.
+    begun: Option<Box<dyn MultipartUpload>>,
     buffer: Vec<u8>,
     name: String,
 }
 
 impl Upload {
-    pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), ArchiveError> {
+    /// `expected` must not change once a part is full: some stores want parts of equal length.
+    pub(crate) async fn write(&mut self, bytes: &[u8], expected: u64) -> Result<(), ArchiveError> {
+        let part_bytes = part_bytes(expected);
         self.buffer.extend_from_slice(bytes);
-        while self.buffer.len() >= PART_BYTES {
-            let rest = self.buffer.split_off(PART_BYTES);
+        while self.buffer.len() >= part_bytes {
+            let rest = self.buffer.split_off(part_bytes);
             let part = std::mem::replace(&mut self.buffer, rest);
-            self.send(part).await?;
+            self.send(part.into()).await?;
         }
         Ok(())
     }
 
-    async fn send(&mut self, part: Vec<u8>) -> Result<(), ArchiveError> {
-        let sent = self.upload.put_part(part.into()).await;
+    async fn send(&mut self, part: PutPayload) -> Result<(), ArchiveError> {
+        let sent = if let Some(upload) = &mut self.begun {
+            upload.put_part(part).await
+        } else {
+            let [with_checksums, without] = self.stores.clone();
+            match self.begin(&with_checksums, part.clone()).await {
+                Err(first) if chain(&first).contains("400 Bad Request") => {
+                    self.abort().await;
+                    self.begin(&without, part).await.map_err(|_| first)
+                }
+                begun => begun,
+            }
+        };
         sent.map_err(|error| ArchiveError::store(&self.name, &error))
+    }
+
+    async fn begin(&mut self, store: &AmazonS3, part: PutPayload) -> object_store::Result<()> {
+        self.begun.insert(store.put_multipart(&self.path).await?).put_part(part).await
     }
 
     pub(crate) async fn finish(&mut self) -> Result<(), ArchiveError> {
         let last = std::mem::take(&mut self.buffer);
         if !last.is_empty() {
-            self.send(last).await?;
+            self.send(last.into()).await?;
         }
-        let completed = self.upload.complete().await;
-        completed.map(drop).map_err(|error| ArchiveError::store(&self.name, &error))
+        if let Some(upload) = &mut self.begun {
+            upload.complete().await.map_err(|error| ArchiveError::store(&self.name, &error))?;
+        }
+        self.begun = None;
+        Ok(())
     }
 
     /// Lets the store forget the parts, if it can be reached.
-    pub(crate) async fn give_up(mut self) {
-        let _ = self.upload.abort().await;
+    pub(crate) async fn abort(&mut self) {
+        if let Some(mut upload) = self.begun.take() {
+            let _ = upload.abort().await;
+        }
+    }
+}
+
+impl Drop for Upload {
+    /// For a task that is cancelled.
+    fn drop(&mut self) {
+        if let (Some(mut upload), Ok(runtime)) = (self.begun.take(), Handle::try_current()) {
+            runtime.spawn(async move { upload.abort().await });
+        }
+    }
+}
+
+fn part_bytes(expected: u64) -> usize {
+    usize::try_from(expected.div_ceil(PARTS_MAX)).unwrap_or(usize::MAX).max(PART_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parts_grow_with_a_backup_that_would_have_too_many() {
+        assert_eq!(part_bytes(100 << 30), PART_BYTES);
+        assert!(part_bytes(1 << 40) as u64 * PARTS_MAX >= 1 << 40);
     }
 }

@@ -16,9 +16,12 @@ use object_store::{
         HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     },
 };
-use reqwest::{Certificate, Client, redirect};
+use reqwest::{Client, redirect};
 
-use crate::access::{Access, AccessError};
+use crate::{
+    access::{Access, AccessError},
+    error::chain,
+};
 
 /// A connection is there within this time, or not at all.
 const CONNECT: Duration = Duration::from_secs(10);
@@ -37,28 +40,46 @@ pub(crate) struct OneServer {
 #[error("a request to another server than the configured one was refused")]
 struct OtherServer;
 
-/// Reads certificates.
-pub(crate) fn certificates(pem: &str) -> Result<Vec<Certificate>, AccessError> {
-    if pem.trim().is_empty() {
-        return Ok(Vec::new());
-    }
-    let read = Certificate::from_pem_bundle(pem.as_bytes()).map_err(|_| AccessError::Ca)?;
-    if read.is_empty() { Err(AccessError::Ca) } else { Ok(read) }
-}
+/// A certificate that this client does not accept.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "its certificate is not trusted ({0}): give its CA, or the certificate itself, with --store-ca"
+)]
+struct Untrusted(String);
 
 impl OneServer {
     /// For the server of `access`.
     pub(crate) fn new(access: &Access) -> Result<Self, AccessError> {
         let server = access.endpoint()?;
+        let tls = strongroom_trust::client(access.ca.as_bytes()).map_err(|_| AccessError::Ca)?;
         let client = Client::builder()
             .redirect(redirect::Policy::none())
             .https_only(!access.allow_http)
             .connect_timeout(CONNECT)
             .read_timeout(SILENCE)
             .user_agent("strongroom")
-            .tls_certs_merge(certificates(&access.ca)?);
+            .tls_backend_preconfigured(tls);
         let client = client.build().map_err(|_| AccessError::Ca)?;
         Ok(Self { server, client })
+    }
+
+    /// The library repeats every request that ends with an error of the connection or of the server. This
+    /// takes out those that would end in the same way again.
+    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        match self.client.call(request).await {
+            Ok(mut response) if response.status() == StatusCode::NOT_IMPLEMENTED => {
+                *response.status_mut() = StatusCode::BAD_REQUEST;
+                Ok(response)
+            }
+            Err(error) => {
+                let text = chain(&error);
+                let Some((_, problem)) = text.split_once("invalid peer certificate: ") else {
+                    return Err(error);
+                };
+                Err(HttpError::new(HttpErrorKind::Unknown, Untrusted(problem.to_owned())))
+            }
+            answered => answered,
+        }
     }
 
     fn is_server_of(&self, uri: &Uri) -> bool {
@@ -79,14 +100,14 @@ impl HttpService for OneServer {
             return Err(HttpError::new(HttpErrorKind::Unknown, OtherServer));
         }
         if !completes_upload(request.method(), request.uri()) {
-            return self.client.call(request).await;
+            return self.send(request).await;
         }
         let without = request.clone();
         request.headers_mut().insert(IF_NONE_MATCH, HeaderValue::from_static("*"));
         let response = self.client.call(request).await?;
         // Some stores have no conditional requests. The name was free when the upload began.
         if response.status() == StatusCode::NOT_IMPLEMENTED {
-            return self.client.call(without).await;
+            return self.send(without).await;
         }
         Ok(response)
     }

@@ -212,6 +212,8 @@ reasons! {
 
     /// A scheduled backup was not created.
     BackupFailed = 384, "BACKUP_FAILED";
+    /// A scheduled backup was created, but older ones were not deleted.
+    BackupsNotDeleted = 385, "BACKUPS_NOT_DELETED";
 }
 
 impl Reason {

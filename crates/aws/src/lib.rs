@@ -6,6 +6,8 @@
 
 mod answers;
 mod errors;
+#[cfg(test)]
+mod fuzz;
 mod messages;
 mod operations;
 mod rules;

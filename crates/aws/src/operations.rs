@@ -3,7 +3,7 @@
 use crate::{
     errors::Fault,
     shapes::{Kind, SHAPES, Shape},
-    value::Value,
+    value::{NotJson, Value},
 };
 
 /// What the header `X-Amz-Target` begins with.
@@ -59,12 +59,16 @@ impl Operation {
     ///
     /// # Errors
     ///
-    /// `SerializationException` if it is no JSON or a value has another type, and `ValidationException` with all
-    /// values that are out of their bounds.
+    /// `SerializationException` if it is no JSON or a value has another type, and `ValidationException` with the
+    /// first values that are out of their bounds.
     pub fn read(self, body: &[u8]) -> Result<Value, Fault> {
-        let wrong = |message: &str| Fault::new("SerializationException", message);
         let body = if body.is_empty() { b"{}" } else { body };
-        let value = serde_json::from_slice(body).map_err(|_| wrong("the body is not JSON"))?;
+        let value = Value::parse(body).map_err(|error| match error {
+            NotJson::Malformed => Fault::new("SerializationException", "the body is not JSON"),
+            NotJson::TooManyValues => {
+                Fault::new("ValidationException", "the request has too many values")
+            }
+        })?;
         let input = SHAPES.operations[self.0].input;
         let mut problems = Vec::new();
         check(&value, SHAPES.get(input), "", &mut problems)?;
@@ -82,6 +86,8 @@ impl Operation {
 
 /// A longer value is not repeated in an error.
 const SHOWN_BYTES_MAX: usize = 512;
+/// No further values are checked after this many problems.
+const PROBLEMS_MAX: usize = 10;
 
 /// Adds what is wrong with a value to `problems`. `path` is where it is, as AWS writes it.
 fn check(
@@ -91,6 +97,7 @@ fn check(
     problems: &mut Vec<String>,
 ) -> Result<(), Fault> {
     match (&shape.kind, value) {
+        _ if problems.len() >= PROBLEMS_MAX => {}
         (Kind::Structure(members), Value::Map(_)) => {
             for member in members {
                 let path = joined(path, &lower_camel(member.name));
@@ -112,6 +119,9 @@ fn check(
         }
         (Kind::Map(key, of), Value::Map(members)) => {
             for (name, value) in members {
+                if problems.len() >= PROBLEMS_MAX {
+                    break;
+                }
                 if let Some(problem) = text_problem(name, SHAPES.get(key)) {
                     problems.push(failed(&Value::Text(name.clone().into()), shape, path, &problem));
                 }
@@ -259,6 +269,19 @@ mod tests {
         let message = "1 validation error detected: Value at 'plaintext' failed to satisfy constraint: Member \
                        must have length less than or equal to 4096";
         assert_eq!(fault.message.as_deref(), Some(message));
+    }
+
+    #[test]
+    fn a_request_of_many_small_values_is_refused_before_it_is_parsed_or_after_few_problems() {
+        let grant = |operations: usize| {
+            let list = vec![r#""""#; operations].join(",");
+            let body = format!(r#"{{"KeyId":"a","GranteePrincipal":"b","Operations":[{list}]}}"#);
+            refused("CreateGrant", &body).message.unwrap()
+        };
+        assert_eq!(grant(170_000), "the request has too many values");
+        assert!(grant(2000).starts_with("10 validation errors"));
+        let commas = format!(r#"{{"Description":"\"{}"}}"#, ",".repeat(5000));
+        assert!(Operation::named("CreateKey").unwrap().read(commas.as_bytes()).is_ok());
     }
 
     #[test]

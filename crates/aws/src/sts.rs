@@ -69,6 +69,25 @@ impl StsRequest {
         !form.split('&').any(|pair| pair == "Action=AssumeRoleWithWebIdentity")
     }
 
+    /// Refuses a request for another service of AWS that takes forms, such as IAM. Each has a version of its own.
+    /// This comes before the signature, which such a request has for that service.
+    ///
+    /// # Errors
+    ///
+    /// `InvalidAction`.
+    pub fn require_service(form: &str) -> Result<(), StsFault> {
+        let value = |name: &str| {
+            let found = form.split('&').find_map(|pair| pair.strip_prefix(name))?;
+            Some(&found[..found.floor_char_boundary(NAME_BYTES_SHOWN)])
+        };
+        let Some(version) = value("Version=").filter(|version| *version != VERSION) else {
+            return Ok(());
+        };
+        let mut fault = unknown(value("Action=").unwrap_or_default(), version);
+        fault.message.push_str(": this server has only the services KMS and STS");
+        Err(fault)
+    }
+
     /// Reads a form. Whatever a request for a session says is obeyed or refused: it may be meant as a limit.
     ///
     /// # Errors
@@ -176,16 +195,18 @@ fn unknown(action: &str, version: &str) -> StsFault {
 }
 
 impl StsFault {
-    /// The error that a client of AWS expects for a refusal of the cluster.
+    /// The error that a client of AWS expects for a refusal of the cluster. `may_pass`: the gRPC code says that
+    /// the request is not at fault. SDKs then try again, which never harms: a session changes nothing.
     #[must_use]
-    pub fn of(about: About<'_>) -> Self {
+    pub fn of(about: About<'_>, may_pass: bool) -> Self {
         let code = match about.reason {
             "ACCESS_DENIED" | "APPROVAL_REQUIRED" => "AccessDenied",
             "UNAUTHENTICATED" => "InvalidClientTokenId",
             "INVALID_IDENTITY_TOKEN" => "InvalidIdentityToken",
             "MALFORMED_POLICY" => "MalformedPolicyDocument",
             "CALLER_LIMIT" | "DENIAL_LIMIT" | "OVERLOADED" => "Throttling",
-            "SEALED" | "NO_QUORUM" | "SHUTTING_DOWN" | "INTERNAL" => "ServiceUnavailable",
+            "SEALED" | "UNINITIALISED" | "DISK_RESERVE" => "ServiceUnavailable",
+            _ if may_pass => "ServiceUnavailable",
             _ => "ValidationError",
         };
         Self { code, message: about.message.to_owned() }
@@ -208,7 +229,7 @@ impl StsFault {
     /// The body, XML.
     #[must_use]
     pub fn body(&self, request_id: &str) -> String {
-        let error = element("Type", "Sender")
+        let error = element("Type", if self.status() < 500 { "Sender" } else { "Receiver" })
             + &element("Code", self.code)
             + &element("Message", &self.message);
         let id = element("RequestId", request_id);

@@ -24,7 +24,40 @@ pub enum Value {
     Map(BTreeMap<String, Value>),
 }
 
+/// Values of one request. Each costs far more memory than its bytes; AWS KMS has use for some hundred.
+const VALUES_MAX: usize = 2048;
+
+/// Why a body is no request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NotJson {
+    Malformed,
+    TooManyValues,
+}
+
+/// Items of lists and members of objects, counted without parsing them.
+fn values(json: &[u8]) -> usize {
+    let (mut count, mut in_text, mut escaped) = (0, false, false);
+    for byte in json {
+        match (in_text, byte) {
+            _ if escaped => escaped = false,
+            (true, b'\\') => escaped = true,
+            (_, b'"') => in_text = !in_text,
+            (false, b',' | b'[' | b'{') => count += 1,
+            _ => {}
+        }
+    }
+    count
+}
+
 impl Value {
+    pub(crate) fn parse(json: &[u8]) -> Result<Self, NotJson> {
+        // Most requests are too short to have so many.
+        if json.len() > VALUES_MAX && values(json) > VALUES_MAX {
+            return Err(NotJson::TooManyValues);
+        }
+        serde_json::from_slice(json).map_err(|_| NotJson::Malformed)
+    }
+
     /// The member of an object with this name, unless it is `null`.
     #[must_use]
     pub fn get(&self, name: &str) -> Option<&Self> {

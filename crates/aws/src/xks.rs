@@ -78,8 +78,7 @@ impl XksOperation {
     ///
     /// `ValidationException` if something is missing or has another form.
     pub fn read(self, body: &[u8]) -> Result<XksRequest, Fault> {
-        let value: Value =
-            serde_json::from_slice(body).map_err(|_| invalid("the body is not JSON"))?;
+        let value = Value::parse(body).map_err(|_| invalid("the body is not JSON, or too long"))?;
         let metadata = value.get("requestMetadata");
         let id = metadata.and_then(|metadata| metadata.text("kmsRequestId"));
         let id = id.ok_or_else(|| invalid("requestMetadata.kmsRequestId is missing"))?.to_owned();

@@ -2,7 +2,7 @@
 
 use sha2::{Digest, Sha256};
 
-/// Most bytes of the content of any block: manifests of a tebibyte fit.
+/// Most bytes of the content of any block: the largest manifest fits.
 pub const CONTENT_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Most bytes of a block of data.
 pub const DATA_BYTES_MAX: usize = 256 * 1024;

@@ -4,7 +4,7 @@ use std::fmt;
 
 use sha2::{Digest as _, Sha256};
 use strongroom_format::{
-    decode,
+    SNAPSHOT_FORMAT, STATE_FORMAT, check_files, decode,
     store::{SnapshotFile, SnapshotManifest},
 };
 
@@ -305,9 +305,15 @@ impl Decoder {
         let wrong = |problem| Err(Damage::Contradiction { at, problem });
         match (std::mem::take(&mut self.stage), kind) {
             (Stage::Manifest(header), Kind::Manifest) => {
-                let Ok(manifest) = decode("SnapshotManifest", &content) else {
+                let Ok(manifest) = decode::<SnapshotManifest>("SnapshotManifest", &content) else {
                     return wrong("its list of files can't be read");
                 };
+                if manifest.format > SNAPSHOT_FORMAT || manifest.state_format > STATE_FORMAT {
+                    return Err(Damage::NewerFormat);
+                }
+                if let Err(problem) = check_files(&manifest) {
+                    return wrong(problem);
+                }
                 self.signed = self.digest;
                 self.stage = Stage::Signature(header, manifest);
                 Ok(None)
@@ -410,6 +416,23 @@ mod tests {
         decoder.finish().map(|()| lengths)
     }
 
+    mod fuzz {
+        use strongroom_fuzz::{Random, Target};
+
+        use super::*;
+
+        #[test]
+        fn what_is_read_does_not_depend_on_the_pieces_in_which_it_arrives() {
+            let make = |random: &mut Random| backup(&[random.below(2), random.below(400)]);
+            let target = Target { name: "backup", words: &[b"\n", b"\r\n"], bytes_max: 2048 };
+            target.run(make, |bytes| {
+                let whole = read(bytes, bytes.len() + 1);
+                assert_eq!(read(bytes, 7).ok(), whole.clone().ok());
+                whole.is_ok()
+            });
+        }
+    }
+
     #[test]
     fn every_changed_byte_is_found_and_its_place_named() {
         let whole = backup(&[0, 350, 0, 20]);
@@ -455,6 +478,18 @@ mod tests {
             bytes.extend(encoder.end());
             assert_eq!(read(&bytes, 4096), Err(Damage::File { name: "1".to_owned() }));
         }
+    }
+
+    #[test]
+    fn what_a_node_would_not_restore_is_no_backup() {
+        let told = |name: &str, state_format| {
+            let file = SnapshotFile { name: name.to_owned(), length: 0, sha256: vec![0; 32] };
+            let manifest =
+                SnapshotManifest { files: vec![file], state_format, ..Default::default() };
+            read(&Encoder::begin(&header(), &manifest, |_| Vec::new()).1, 4096).unwrap_err()
+        };
+        assert!(matches!(told("../x", STATE_FORMAT), Damage::Contradiction { .. }));
+        assert_eq!(told("x", STATE_FORMAT + 1), Damage::NewerFormat);
     }
 
     #[test]

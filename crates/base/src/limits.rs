@@ -290,6 +290,8 @@ pub const APPEND_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub const PEER_MESSAGE_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// Bytes of one chunk of a snapshot.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 256 * 1024;
+/// Bytes of the list of a snapshot's files, for whoever writes or reads one: about 77,000 files.
+pub const SNAPSHOT_MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Backups that a node streams at a time: each reads the disk as fast as its caller takes them.
 pub const BACKUPS_MAX: usize = 2;
 /// Bytes of a backup in one call that restores it: half of the largest request.
@@ -348,6 +350,13 @@ pub const ROW_CACHE_ROWS_MAX: usize = 65_536;
 /// Bytes of a row that count as one place in the cache: 64 MiB in total.
 pub const ROW_CACHE_UNIT_BYTES: usize = 1024;
 
+/// What expires is announced this long before, milliseconds: 30 days.
+pub const EXPIRY_NOTICE_MS: u64 = 30 * 24 * 3_600_000;
+/// An expired token is still listed for this long, milliseconds, so that people can find out why an
+/// application stopped working. Then it is deleted.
+pub const EXPIRED_TOKEN_KEPT_MS: u64 = 30 * 24 * 3_600_000;
+/// Operators whose certificates a node remembers, to announce when these expire.
+pub const OPERATORS_SEEN_MAX: usize = 256;
 /// Longest life of a bearer token: ten years.
 pub const TOKEN_TTL_SECONDS_MAX: u64 = 10 * 366 * 86_400;
 /// Access keys of one user (AWS IAM, quotas): the new one and the old one during a change.

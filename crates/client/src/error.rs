@@ -44,6 +44,8 @@ pub mod reason {
     pub const UNREACHABLE: &str = "UNREACHABLE";
     /// Created here: the server at the address is not a node of the cluster; nothing was sent.
     pub const UNTRUSTED_SERVER: &str = "UNTRUSTED_SERVER";
+    /// Created here: the client's certificate has expired, or the server refused it; nothing was done.
+    pub const CERTIFICATE_REFUSED: &str = "CERTIFICATE_REFUSED";
     /// No answer in time; also created here. The call may have taken effect, or not.
     pub const DEADLINE_EXCEEDED: &str = "DEADLINE_EXCEEDED";
     /// Created here: the client's configuration can't be used; nothing was sent.
@@ -147,7 +149,9 @@ impl Error {
             reason::OUTCOME_UNKNOWN => return ErrorKind::OutcomeUnknown,
             reason::DEADLINE_EXCEEDED => return ErrorKind::Deadline,
             reason::SEALED | reason::UNINITIALISED => return ErrorKind::Unavailable,
-            reason::CLIENT_CONFIGURATION | reason::UNTRUSTED_SERVER => {
+            reason::CLIENT_CONFIGURATION
+            | reason::CERTIFICATE_REFUSED
+            | reason::UNTRUSTED_SERVER => {
                 return ErrorKind::Configuration;
             }
             "" => return ErrorKind::Other,
@@ -292,6 +296,7 @@ impl Error {
             ConnectionError::Connect(connect) => {
                 let reason = match **connect {
                     ConnectError::Untrusted { .. } => reason::UNTRUSTED_SERVER,
+                    ConnectError::Expired { .. } => reason::CERTIFICATE_REFUSED,
                     _ => reason::UNREACHABLE,
                 };
                 (reason, connect.chain())
@@ -324,6 +329,10 @@ impl Error {
                 error.0.retry_after = retry_after(status);
                 error.0.status = Some(status.clone());
                 error
+            }
+            None if let Some(alert) = certificate_alert(status) => {
+                let message = format!("the server refused this client's certificate: {alert}");
+                Self::new(Code::Unavailable, reason::CERTIFICATE_REFUSED, message, Origin::NoAnswer)
             }
             None if lost_on_the_way(status) => {
                 let message = format!("the connection broke before the answer came: {message}");
@@ -386,6 +395,22 @@ impl From<ConfigError> for Error {
         let reason = reason::CLIENT_CONFIGURATION;
         Self::new(Code::InvalidArgument, reason, message, Origin::NotSent)
     }
+}
+
+/// Why the server ended the handshake, if it said that the client's certificate is the reason. HTTP/2 keeps
+/// only the text of that error.
+fn certificate_alert(status: &Status) -> Option<&'static str> {
+    let text = chain(status.source()?);
+    let (_, alert) = text.split_once("received fatal alert: ")?;
+    let reasons = [
+        ("CertificateExpired", "by the server's clock it is not valid now"),
+        ("UnknownCA", "the server does not trust its CA"),
+        ("DecryptError", "the server does not trust its CA"),
+        ("BadCertificate", "it is not valid"),
+        ("CertificateUnknown", "it is not one of this cluster"),
+        ("UnsupportedCertificate", "it was issued for another purpose"),
+    ];
+    reasons.into_iter().find(|(name, _)| alert.starts_with(name)).map(|(_, words)| words)
 }
 
 /// An error and its causes in one line.

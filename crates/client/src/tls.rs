@@ -5,14 +5,15 @@ use std::{error::Error as StdError, fmt, io, sync::Arc, time::Duration};
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
 use rustls::{
-    ClientConfig, RootCertStore,
+    CertificateError, ClientConfig, RootCertStore,
     client::Resumption,
     crypto::CryptoProvider,
     version::{TLS12, TLS13},
 };
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use strongroom_base::UnixMillis;
 use strongroom_files::pem::{self, PemError};
-use strongroom_identity::{PeerIdentity, ServerVerifier};
+use strongroom_identity::{Expiry, PeerIdentity, ServerVerifier, day};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower::Service;
@@ -57,6 +58,12 @@ pub enum ConnectError {
         /// The finding of the TLS library, or of the check of the node's identity.
         source: io::Error,
     },
+    /// The server would refuse our certificate.
+    #[error("{notice}")]
+    Expired {
+        /// Which certificate expired, and when.
+        notice: String,
+    },
     /// HTTP/2 was not agreed on.
     #[error("{address} doesn't speak HTTP/2: is it the client port of a node?")]
     NoHttp2 {
@@ -81,6 +88,8 @@ pub(crate) struct Connector {
     nodes_only: Arc<ClientConfig>,
     tcp: HttpConnector,
     timeout: Duration,
+    /// Of our own certificate, with its chain.
+    expiry: Option<Expiry>,
 }
 
 impl Connector {
@@ -91,7 +100,11 @@ impl Connector {
         // Several addresses of one name share the time.
         tcp.set_connect_timeout(Some(config.connect_timeout));
         let [tls, nodes_only] = client_configs(config)?.map(Arc::new);
-        Ok(Self { tls, nodes_only, tcp, timeout: config.connect_timeout })
+        let expiry = config.identity.as_ref().and_then(|identity| {
+            let chain = pem::certificates(&identity.certificate_pem).ok()?;
+            Expiry::of_chain(&chain, &pem::certificates(&config.ca_pem).ok()?)
+        });
+        Ok(Self { tls, nodes_only, tcp, timeout: config.connect_timeout, expiry })
     }
 
     /// The same, for data that no front may see: shares, and all calls that act on one node.
@@ -103,6 +116,12 @@ impl Connector {
         mut self,
         uri: Uri,
     ) -> Result<TokioIo<TlsStream<TcpStream>>, ConnectError> {
+        // With TLS 1.3, a server's refusal of a certificate looks like a connection that broke.
+        let now = UnixMillis(UnixTime::now().as_secs().saturating_mul(1000));
+        let expired = self.expiry.filter(|expiry| expiry.at < now);
+        if let Some(notice) = expired.and_then(|it| it.notice("this client's certificate", now)) {
+            return Err(ConnectError::Expired { notice });
+        }
         let address = uri.authority().map(ToString::to_string).unwrap_or_default();
         match tokio::time::timeout(self.timeout, self.dial(&uri, &address)).await {
             Ok(result) => result.map(TokioIo::new),
@@ -125,7 +144,7 @@ impl Connector {
             // A connection that ends by itself says nothing about the server's identity.
             .map_err(|source| match source.kind() {
                 io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput => {
-                    ConnectError::Untrusted { address: at.to_owned(), source }
+                    ConnectError::Untrusted { address: at.to_owned(), source: in_words(source) }
                 }
                 _ => dial(source.into()),
             })?;
@@ -140,6 +159,33 @@ impl fmt::Debug for Connector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Connector").field("timeout", &self.timeout).finish_non_exhaustive()
     }
+}
+
+/// Why a server's certificate is refused. The TLS library prints most reasons as they are named in its code.
+fn in_words(error: io::Error) -> io::Error {
+    let Some(rustls::Error::InvalidCertificate(reason)) =
+        error.get_ref().and_then(|inner| inner.downcast_ref())
+    else {
+        return error;
+    };
+    let date = |time: &UnixTime| day(UnixMillis(time.as_secs().saturating_mul(1000)));
+    let words = match reason {
+        CertificateError::Other(other) => other.0.to_string(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            "the server's certificate is not from the CA that was given".to_owned()
+        }
+        CertificateError::ExpiredContext { not_after, .. } => {
+            format!("the server's certificate, or one of its chain, expired on {}", date(not_after))
+        }
+        CertificateError::NotValidYetContext { not_before, .. } => {
+            format!(
+                "the server's certificate is not valid before {}: check the clocks",
+                date(not_before)
+            )
+        }
+        _ => return error,
+    };
+    io::Error::new(error.kind(), words)
 }
 
 /// The requirements for dialling nodes or fronts, and those for dialling nodes only.

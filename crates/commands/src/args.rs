@@ -94,7 +94,7 @@ pub(crate) enum Command {
     /// Seal nodes: wipe every secret from their memory
     Seal(commands::unseal::SealArgs),
     /// Show every node's state; exit code 0: all unsealed, 2: not all, 1: error
-    Status,
+    Status(commands::status::StatusArgs),
     /// Manage keys
     #[command(subcommand)]
     Key(commands::key::KeyCommand),

@@ -85,7 +85,7 @@ pub(crate) fn run(
         Command::Front(args) => serve(ServerCommand::Front(args)),
         Command::S3(args) => serve(ServerCommand::Gateway(args)),
         Command::Dev(args) => serve(ServerCommand::Dev(args)),
-        Command::Tls(command) => tls::run(&command, local()),
+        Command::Tls(command) => tls::run(&command, global, environment, local()),
         Command::Completions { shell } => completions(shell),
         Command::ManPages { dir } => man_pages(&dir),
         Command::Init(args) => {
@@ -103,7 +103,9 @@ pub(crate) fn run(
         Command::Rekey(command) => {
             with_session(global, environment, |session| rekey::run(command, session))
         }
-        Command::Status => with_session(global, environment, status::run),
+        Command::Status(args) => {
+            with_session(global, environment, |session| status::run(args, session, environment))
+        }
         Command::Key(command) => {
             with_session(global, environment, |session| key::run(command, session))
         }

@@ -4,12 +4,14 @@ use std::{future::Future, path::Path};
 
 use anyhow::{Context as _, bail};
 use futures::future::LocalBoxFuture;
-use strongroom_client::{Client, ClientIdentity, Config, ConfigError, Error, ErrorKind, Node};
+use strongroom_client::{
+    Client, ClientIdentity, Config, ConfigError, Error, ErrorKind, Node, reason,
+};
 
 use crate::{
     args::GlobalArgs,
-    failure, files,
-    output::Output,
+    expiry, failure, files,
+    output::{Output, printable},
     settings::{Environment, Settings, TokenSource},
 };
 
@@ -32,6 +34,10 @@ impl Session {
         let client = Client::new(&config(&settings, environment)?)
             .map_err(|error| with_file(error, &settings))?;
         let output = Output::new(settings.format);
+        // Programs read standard error as one JSON document.
+        for notice in expiry::of(&settings).iter().filter(|_| !output.is_json()) {
+            eprintln!("warning: {}", printable(notice));
+        }
         Ok(Self { settings, client, output })
     }
 }
@@ -72,7 +78,10 @@ pub(crate) async fn on_one<T, F: Future<Output = Result<T, Error>>>(
     let mut refusal = None;
     for node in client.nodes() {
         match call(node.clone()).await {
-            Err(error) if error.kind() == ErrorKind::Unavailable => {
+            Err(error)
+                if error.kind() == ErrorKind::Unavailable
+                    || error.reason() == reason::UNTRUSTED_SERVER =>
+            {
                 refusal = refusal.or(Some(error));
             }
             answer => return answer,

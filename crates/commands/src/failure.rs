@@ -192,8 +192,16 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
             "check that the server is running and that --address is its client address; see \
              `strongroom status`"
         }
+        reason::UNTRUSTED_SERVER if error.message().contains("is a front") => return None,
+        reason::UNTRUSTED_SERVER if error.message().contains("expired on") => {
+            "renew the node's certificate; it uses new files within seconds"
+        }
         reason::UNTRUSTED_SERVER => {
             "--ca must be the CA of the cluster, and --cert a certificate of the same cluster"
+        }
+        reason::CERTIFICATE_REFUSED => {
+            "get a new certificate from the cluster's CA; if that is the one of `tls init`, use the same \
+             profile with `strongroom tls operator --renew --dir DIR-OF-THE-CA`"
         }
         reason::NO_SERVING_NODE => "start or unseal the nodes that the message names",
         "NOT_THROUGH_A_FRONT" => "give the nodes' own addresses with --address",

@@ -164,6 +164,6 @@ mod tests {
         assert_eq!(signing_algorithm(4), "RSASSA_PKCS1_V1_5_SHA_256");
         assert_eq!((key_usage(0), key_usage(99)), (UNKNOWN, UNKNOWN));
         let parser = data_key_pair_spec_arg();
-        assert_eq!(parser.possible_values().unwrap().count(), 11);
+        assert_eq!(parser.possible_values().unwrap().count(), 14);
     }
 }

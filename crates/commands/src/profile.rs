@@ -93,6 +93,14 @@ pub(crate) fn load(asked_for: Option<&str>, environment: &Environment) -> anyhow
     })
 }
 
+/// Every profile with its name; none if the file can't be read.
+pub(crate) fn all(environment: &Environment) -> Vec<(String, Profile)> {
+    let text = path(environment).and_then(|path| read::text(&path, FILE_BYTES_MAX).ok());
+    let file: ProfileFile = text.and_then(|text| toml::from_str(&text).ok()).unwrap_or_default();
+    let loaded = |name: String| load(Some(&name), environment).ok().map(|profile| (name, profile));
+    file.profiles.into_keys().filter_map(loaded).collect()
+}
+
 /// The path of the file: `STRONGROOM_CLIENT_CONFIG`, otherwise
 /// `$XDG_CONFIG_HOME/strongroom/config.toml`, otherwise the same under `~/.config`.
 fn path(environment: &Environment) -> Option<PathBuf> {

@@ -355,6 +355,19 @@ pub(crate) struct NodeStatus<'a> {
     uses_refused: &'a str,
     clock_ms: u64,
     cluster_time_ahead_ms: u64,
+    warnings: Vec<Warning<'a>>,
+}
+
+#[derive(Serialize)]
+struct Warning<'a> {
+    kind: &'a str,
+    message: &'a str,
+}
+
+impl<'a> From<&'a proto::Warning> for Warning<'a> {
+    fn from(warning: &'a proto::Warning) -> Self {
+        Self { kind: &warning.kind, message: &warning.message }
+    }
 }
 
 impl<'a> From<&'a proto::NodeStatusResponse> for NodeStatus<'a> {
@@ -385,6 +398,7 @@ impl<'a> From<&'a proto::NodeStatusResponse> for NodeStatus<'a> {
             uses_refused: &status.uses_refused,
             clock_ms: status.clock_ms,
             cluster_time_ahead_ms: status.cluster_time_ahead_ms,
+            warnings: status.warnings.iter().map(Into::into).collect(),
         }
     }
 }
@@ -414,6 +428,7 @@ pub(crate) struct Member<'a> {
     heard_ms_ago: u64,
     clock_offset_ms: i64,
     change: &'static str,
+    unreachable: bool,
 }
 
 impl<'a> From<&'a proto::Member> for Member<'a> {
@@ -428,6 +443,7 @@ impl<'a> From<&'a proto::Member> for Member<'a> {
             applied_index: member.applied_index,
             heard_ms_ago: member.heard_ms_ago,
             clock_offset_ms: member.clock_offset_ms,
+            unreachable: member.unreachable,
             change: names::member_change(member.change()),
         }
     }

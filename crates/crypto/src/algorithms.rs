@@ -54,6 +54,8 @@ named! {
         Digest = 2, "DIGEST";
         /// The message representative µ of ML-DSA (FIPS 204, section 6.2).
         ExternalMu = 3, "EXTERNAL_MU";
+        /// The SHA-512 digest that Ed25519ph signs (FIPS 186-5, section 7.8).
+        PreHash = 4, "PRE_HASH";
     }
 }
 
@@ -108,12 +110,13 @@ impl SigningAlgorithm {
     /// The permitted lengths of a message of this type.
     #[must_use]
     pub const fn message_length(self, message_type: MessageType) -> MessageLength {
-        use MessageType::{Digest, ExternalMu, Raw};
+        use MessageType::{Digest, ExternalMu, PreHash, Raw};
         match (self, message_type) {
-            (Self::Ed25519PhSha512, Raw) => MessageLength::Never,
             (Self::Ed25519Sha512 | Self::MlDsaShake256, Digest) => MessageLength::Never,
-            (Self::MlDsaShake256, ExternalMu) => MessageLength::Exactly(64),
-            (_, ExternalMu) => MessageLength::Never,
+            (Self::MlDsaShake256, ExternalMu) | (Self::Ed25519PhSha512, PreHash) => {
+                MessageLength::Exactly(64)
+            }
+            (_, ExternalMu | PreHash) => MessageLength::Never,
             (_, Raw) => MessageLength::Any,
             (Self::RsassaPssSha256 | Self::RsassaPkcs1V15Sha256 | Self::EcdsaSha256, Digest) => {
                 MessageLength::Exactly(32)
@@ -171,8 +174,12 @@ mod tests {
             let taken = MessageType::ALL.iter().filter(|message_type| {
                 algorithm.message_length(**message_type) != MessageLength::Never
             });
-            let ed25519 = algorithm.name().starts_with("ED25519");
-            assert_eq!(taken.count(), if ed25519 { 1 } else { 2 }, "{algorithm:?}");
+            let types = match algorithm {
+                SigningAlgorithm::Ed25519Sha512 => 1,
+                SigningAlgorithm::Ed25519PhSha512 => 3,
+                _ => 2,
+            };
+            assert_eq!(taken.count(), types, "{algorithm:?}");
         }
     }
 }

@@ -102,7 +102,7 @@ pub(crate) fn sign(
         }
         Algorithm::Ed25519Sha512 | Algorithm::Ed25519PhSha512 => {
             let fits = spec == KeySpec::EccNistEdwards25519;
-            fits.then(|| ed25519::sign(private, algorithm, message))
+            fits.then(|| ed25519::sign(private, algorithm, message_type, message))
         }
         Algorithm::MlDsaShake256 => ml_dsa::sign(spec, private, message_type, message, entropy),
         _ => rsa::sign(spec, private, algorithm, message_type, message),
@@ -126,7 +126,7 @@ pub(crate) fn verify(
         }
         Algorithm::Ed25519Sha512 | Algorithm::Ed25519PhSha512 => {
             let fits = spec == KeySpec::EccNistEdwards25519;
-            fits.then(|| ed25519::verify(public, algorithm, message, signature))
+            fits.then(|| ed25519::verify(public, algorithm, message_type, message, signature))
         }
         Algorithm::MlDsaShake256 => ml_dsa::verify(spec, public, message_type, message, signature),
         _ => rsa::verify(spec, public, algorithm, message_type, message, signature),
@@ -145,7 +145,7 @@ fn verify_with(
     let key = aws_lc_rs::signature::UnparsedPublicKey::new(algorithm, public);
     let verdict = match message_type {
         MessageType::Raw => key.verify(message, signature),
-        MessageType::Digest | MessageType::ExternalMu => {
+        MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {
             aws_lc_rs::digest::Digest::import_less_safe(message, digest)
                 .and_then(|digest| key.verify_digest(&digest, signature))
         }

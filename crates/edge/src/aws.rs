@@ -136,7 +136,20 @@ impl Asked {
                 answer(fault.status(), JSON, fault.body())
             }
             Self::Sts => {
-                let fault = own.map_or_else(|| StsFault::of(about), StsFault::from);
+                use Code::{
+                    Aborted, Cancelled, DataLoss, DeadlineExceeded, Internal, Unavailable, Unknown,
+                };
+                let may_pass = matches!(
+                    status.code(),
+                    Aborted
+                        | Cancelled
+                        | DataLoss
+                        | DeadlineExceeded
+                        | Internal
+                        | Unavailable
+                        | Unknown
+                );
+                let fault = own.map_or_else(|| StsFault::of(about, may_pass), StsFault::from);
                 answer(fault.status(), XML, fault.body(id))
             }
             Self::Xks(_) => {
@@ -326,6 +339,26 @@ pub fn finish(asked: Asked, response: Response<Body>) -> Response<Body> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn sts_reports_every_outage_so_that_sdks_try_again() {
+        let told = |code, reason| {
+            let status =
+                statuses::status(code, reason, String::new(), Vec::<(&str, String)>::new(), None);
+            Asked::Sts.refused(&status, "").status().as_u16()
+        };
+        for (code, reason) in [
+            (Code::Unavailable, "NO_SERVING_NODE"),
+            (Code::Unavailable, "OUTCOME_UNKNOWN"),
+            (Code::DeadlineExceeded, "DEADLINE_EXCEEDED"),
+            (Code::Aborted, "CONTENTION"),
+            (Code::ResourceExhausted, "DISK_RESERVE"),
+            (Code::FailedPrecondition, "SEALED"),
+        ] {
+            assert_eq!(told(code, reason), 503, "{reason}");
+        }
+        assert_eq!(told(Code::InvalidArgument, "INVALID_ARGUMENT"), 400);
+    }
 
     #[test]
     fn the_longest_message_fits_into_the_headers_of_an_answer() {

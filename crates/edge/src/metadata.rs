@@ -4,9 +4,6 @@ use std::time::Duration;
 
 use http::HeaderMap;
 use strongroom_base::{RequestId, limits};
-use tonic::Status;
-
-use crate::statuses;
 
 /// The id of a call.
 pub const REQUEST_ID: &str = "x-request-id";
@@ -21,15 +18,14 @@ pub const FORWARDED_LINE: &str = "strongroom-forwarded-line";
 /// How long the caller waits.
 pub const TIMEOUT: &str = "grpc-timeout";
 
-/// The id that the caller gave, if any.
-///
-/// # Errors
-///
-/// `INVALID_ARGUMENT` for one that is no UUID.
-pub fn request_id(headers: &HeaderMap) -> Result<Option<RequestId>, Status> {
-    let Some(value) = headers.get(REQUEST_ID) else { return Ok(None) };
-    let id = value.to_str().ok().and_then(|text| text.parse().ok());
-    id.map(Some).ok_or_else(|| statuses::invalid_argument(REQUEST_ID, "must be a UUID"))
+/// The id that the caller or a proxy gave, if it is a UUID, with or without hyphens. Proxies add ids of every
+/// form, which callers can't prevent: such a call gets an id of its own, and the answer names it.
+#[must_use]
+pub fn request_id(headers: &HeaderMap) -> Option<RequestId> {
+    let text = headers.get(REQUEST_ID)?.to_str().ok()?;
+    let is_bare = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let bare = u128::from_str_radix(text, 16).ok().filter(|_| is_bare);
+    bare.map(|id| RequestId::from_bytes(id.to_be_bytes())).or_else(|| text.parse().ok())
 }
 
 /// Whether a front reports a caller, or somebody claims to be a front.
@@ -105,10 +101,11 @@ mod tests {
     #[test]
     fn a_request_id_is_a_uuid() {
         let id = "0195f3a0-0000-4000-8000-000000000001";
-        let read = request_id(&headers(REQUEST_ID, id)).unwrap();
-        assert_eq!(read.unwrap().to_string(), id);
-        assert!(request_id(&headers(REQUEST_ID, "mine")).is_err());
-        assert_eq!(request_id(&HeaderMap::new()).unwrap(), None);
+        for given in [id, "0195f3a0000040008000000000000001"] {
+            assert_eq!(request_id(&headers(REQUEST_ID, given)).unwrap().to_string(), id);
+        }
+        assert_eq!(request_id(&headers(REQUEST_ID, "7F000001:B2A4_7F000001:1CE8")), None);
+        assert_eq!(request_id(&HeaderMap::new()), None);
     }
 
     #[test]

@@ -36,13 +36,8 @@ const OF_ONE_HOP: [HeaderName; 11] = [
 ];
 
 /// The id of a call: the caller's, or a new one.
-///
-/// # Errors
-///
-/// `INVALID_ARGUMENT` for one that is no UUID.
-pub(crate) fn request_id(headers: &HeaderMap) -> Result<RequestId, Status> {
-    let given = metadata::request_id(headers)?;
-    Ok(given.unwrap_or_else(|| RequestId::from_random(random())))
+pub(crate) fn request_id(headers: &HeaderMap) -> RequestId {
+    metadata::request_id(headers).unwrap_or_else(|| RequestId::from_random(random()))
 }
 
 /// # Errors
@@ -160,9 +155,9 @@ mod tests {
     #[test]
     fn a_request_id_is_kept_or_drawn_and_never_anything_else() {
         let id = "0195f3a0-0000-4000-8000-000000000001";
-        assert_eq!(request_id(&headers(&[("x-request-id", id)])).unwrap().to_string(), id);
-        assert!(request_id(&headers(&[("x-request-id", "mine")])).is_err());
-        let drawn = || request_id(&HeaderMap::new()).unwrap();
+        assert_eq!(request_id(&headers(&[("x-request-id", id)])).to_string(), id);
+        assert_eq!(request_id(&headers(&[("x-request-id", "mine")])).to_string().len(), 36);
+        let drawn = || request_id(&HeaderMap::new());
         assert_ne!(drawn(), drawn());
     }
 }

@@ -68,6 +68,9 @@ async fn status(State(front): State<Arc<Shared>>) -> Json<Value> {
         "ready": why_not_ready(&front).is_none(),
         "draining": *front.draining.borrow(),
         "nodes": nodes,
+        "warnings": (front.certificates.notices().into_iter())
+            .map(|message| json!({ "kind": "certificate_expiry", "message": message }))
+            .collect::<Vec<_>>(),
         "connections": counts.open,
         "requests_in_flight": admission.requests_held(),
         "streams": admission.streams_held(),

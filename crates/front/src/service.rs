@@ -128,28 +128,18 @@ impl Service {
         let metrics = Arc::clone(&self.metrics);
         let mut record = Record::begin(metrics, self.access_log, route, source, now);
         let id = metadata::request_id(request.headers());
-        let known = id.as_ref().ok().copied();
-        if let Some(id) = known {
-            record.is_known_as(id);
-        }
-        let admitted = match id {
-            Ok(id) => self.admit(&connection, class, request.headers(), now).map(|it| (id, it)),
-            Err(refusal) => Err(refusal),
-        };
-        let permit = admitted.as_ref().ok().map(|(_, permit)| Arc::clone(permit));
+        record.is_known_as(id);
+        let admitted = self.admit(&connection, class, request.headers(), now);
+        let permit = admitted.as_ref().ok().map(Arc::clone);
         let mut response = match admitted {
-            Ok((id, permit)) => {
-                self.route(route, id, permit, connection, request, record, now).await
-            }
+            Ok(permit) => self.route(route, id, permit, connection, request, record, now).await,
             Err(refusal) => {
                 record.refused(&refusal);
                 read_rest(request.into_body());
                 refusal.into_http()
             }
         };
-        if let Some(id) = known {
-            metadata::returned(response.headers_mut(), id);
-        }
+        metadata::returned(response.headers_mut(), id);
         if let Some(asked) = asked {
             response = aws::finish(asked, response);
         }

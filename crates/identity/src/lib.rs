@@ -3,8 +3,10 @@
 //!
 //! Does no I/O, and reads no clock: the TLS library passes the time.
 
+mod expiry;
 mod peer;
 mod server;
 
+pub use expiry::{Expiry, Link, day, notice, validity};
 pub use peer::{IdentityError, PeerIdentity, Role};
 pub use server::{ServerRule, ServerVerifier, refusal, require_server_chain};

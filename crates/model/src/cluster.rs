@@ -121,7 +121,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 10;
+    pub const VERSION_KNOWN: u32 = 11;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -143,6 +143,9 @@ impl Cluster {
     /// Version from which on there are paths, strict permissions, further limits of sessions, and decisions that
     /// rely on the last use of a key (ADR 0056).
     pub const VERSION_WITH_STRICT_PERMISSIONS: u32 = 10;
+    /// Version from which on the state says which shares open the latest backup, and whether older ones were
+    /// deleted (ADR 0057).
+    pub const VERSION_WITH_WARNINGS: u32 = 11;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

@@ -80,6 +80,8 @@ pub struct KeyView {
     pub current_version: KeyVersion,
     /// Identity of that version's material; `None`: it never had any.
     pub current_material: Option<MaterialId>,
+    /// Whether that material is there. Imported material can be deleted, or expire.
+    pub holds_material: bool,
     /// When the first of the imported materials that it needs expires.
     pub valid_to: Option<UnixMillis>,
     /// When it may be deleted, by cluster time: only in state [`KeyState::PendingDeletion`].
@@ -125,6 +127,7 @@ impl KeyView {
             origin: key.origin,
             current_version: key.current_version,
             current_material,
+            holds_material: current_material.is_some() && key.state != KeyState::PendingImport,
             valid_to: key.valid_to,
             deletion: key.deletion.map(|deletion| deletion.date),
             manager: key.manager,
@@ -479,7 +482,15 @@ fn look_at(
 ) -> Viewed<KeyView> {
     view_key(basis, caller, operation, reference, |reading, key| {
         let material = reading.current_material(&key)?;
-        Ok(Ok(KeyView::new(basis.cluster, &key, material)))
+        let mut view = KeyView::new(basis.cluster, &key, material);
+        // This state does not tell.
+        if key.origin == Origin::External && key.state == KeyState::PendingDeletion {
+            let imports = reading.find::<KeyImports>(RowId::key(key.id))?;
+            view.holds_material &= imports.is_some_and(|imports| {
+                imports.needed(key.current_version).iter().all(|material| material.imported)
+            });
+        }
+        Ok(Ok(view))
     })
 }
 

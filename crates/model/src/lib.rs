@@ -55,8 +55,8 @@ pub use access::sessions::{
 pub use access::simulate::{Simulate, Simulated, simulate};
 pub use access::strict::{set_strict_permissions, strict_permissions};
 pub use access::tokens::{
-    CreateToken, CreatedToken, RevokeToken, TokenView, create_token, renew_token, revoke_token,
-    role_field, view_token,
+    CreateToken, CreatedToken, RevokeToken, TokenView, create_token, delete_expired_token,
+    renew_token, revoke_token, role_field, view_token,
 };
 pub use access::trust::{
     RoleSettings, RoleView, create_role, delete_role, get_role, revoke_sessions, update_role,
@@ -68,8 +68,9 @@ pub use access::users::{
 };
 pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
 pub use cluster::backups::{
-    BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, remove_backup_schedule,
-    scheduled_backups, set_backup_schedule, view_backup_schedule,
+    BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, record_first_backup,
+    remove_backup_schedule, saved_seal_epoch, scheduled_backups, set_backup_schedule,
+    view_backup_schedule,
 };
 pub use cluster::care::{
     RotatedKeyring, drop_epoch, record_act, rewrite_rows, rotate_barrier, upgrade_cluster,

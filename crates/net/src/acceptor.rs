@@ -14,7 +14,7 @@ use strongroom_base::limits::{
     CLIENT_CONNECTIONS_MAX, HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX, MEMBERS_MAX,
     SILENT_CONNECTIONS_MAX,
 };
-use strongroom_identity::PeerIdentity;
+use strongroom_identity::{PeerIdentity, Role};
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -321,10 +321,14 @@ pub(crate) async fn shake_hands(
     }
     // The verifier read the same bytes; a listener that requires a certificate
     // does not get here without one.
-    let (identity, not_after, end) = match session.peer_certificates().and_then(<[_]>::first) {
+    let certificate = session.peer_certificates().and_then(<[_]>::first);
+    let (identity, not_after, end) = match certificate.filter(|it| !listener.ignores(it)) {
         Some(certificate) => {
             let identity = PeerIdentity::from_certificate(certificate)?;
             let (_, not_after) = validity(certificate)?;
+            if let Role::Operator(name) = &identity.role {
+                open.saw_operator(name, not_after);
+            }
             (Some(Arc::new(identity)), Some(not_after), credentials.trust().child_token())
         }
         None => (None, None, CancellationToken::new()),

@@ -13,7 +13,8 @@ use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude
 
 use crate::{
     clock::{date, now},
-    credentials::times_of,
+    credentials::not_after,
+    handshake::provider,
     issue::{IssueError, Names, Validity},
     signing_request::SigningRequest,
 };
@@ -65,7 +66,7 @@ impl Authority {
             return Err(AuthorityError::KeyMismatch);
         }
         let cluster = ca_cluster(&parsed).ok_or(AuthorityError::NotOurs)?;
-        let (_, not_after) = times_of(&parsed);
+        let not_after = not_after(certificate);
         let issuer = Issuer::from_ca_cert_der(&CertificateDer::from(certificate), key)
             .map_err(|_| AuthorityError::NotOurs)?;
         let authority = Self { cluster, not_after, issuer };
@@ -166,6 +167,12 @@ pub(crate) fn params(
 ) -> Result<CertificateParams, IssueError> {
     let (from, to) = validity.seconds()?;
     let mut params = CertificateParams::default();
+    // The library would derive it from the public key, which a renewal keeps. Firefox refuses a second
+    // certificate with the same issuer and number (RFC 5280, section 4.1.2.2).
+    let mut serial = [0; 16];
+    provider().secure_random.fill(&mut serial).expect("the system has random bytes");
+    serial[0] = serial[0] & 0x7f | 0x40;
+    params.serial_number = Some(serial.to_vec().into());
     params.not_before = date_time_ymd(1970, 1, 1) + from;
     params.not_after = date_time_ymd(1970, 1, 1) + to;
     params.distinguished_name = DistinguishedName::new();

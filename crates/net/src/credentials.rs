@@ -22,9 +22,9 @@ use strongroom_files::{
     pem::{self, PemError},
     read,
 };
-use strongroom_identity::{IdentityError, PeerIdentity, require_server_chain};
+pub(crate) use strongroom_identity::validity;
+use strongroom_identity::{Expiry, IdentityError, Link, PeerIdentity, require_server_chain};
 use tokio_util::sync::CancellationToken;
-use x509_parser::{certificate::X509Certificate, prelude::FromDer as _};
 use zeroize::Zeroizing;
 
 use crate::{acceptor::Listener, handshake, roots::Roots, verify};
@@ -187,6 +187,7 @@ pub struct Credentials {
     identity: PeerIdentity,
     not_before: UnixMillis,
     not_after: UnixMillis,
+    expiry: Expiry,
     key: Arc<CertifiedKey>,
     roots: Arc<Roots>,
     /// Cancelled when one of the CAs is no longer trusted.
@@ -213,7 +214,9 @@ impl Credentials {
     pub fn load(paths: &TlsPaths) -> Result<Self, LoadError> {
         let chain = read_certificates(&paths.cert)?;
         let key = read_key(&paths.key)?;
-        let roots = Arc::new(read_roots(&paths.ca)?);
+        let authorities = read_certificates(&paths.ca)?;
+        let expiry = Expiry::of_chain(&chain, &authorities);
+        let roots = Arc::new(roots(authorities, &paths.ca)?);
         let key = Arc::new(pair(chain, &key, paths)?);
         let leaf = &key.cert[0];
         let identity = PeerIdentity::from_certificate(leaf)
@@ -238,6 +241,7 @@ impl Credentials {
             identity,
             not_before,
             not_after,
+            expiry: expiry.unwrap_or(Expiry { at: not_after, link: Link::Leaf }),
             key,
             roots,
             trust: CancellationToken::new(),
@@ -266,6 +270,18 @@ impl Credentials {
     #[must_use]
     pub fn not_after(&self) -> UnixMillis {
         self.not_after
+    }
+
+    /// The first certificate to expire on the way from this one to its CA.
+    #[must_use]
+    pub fn expiry(&self) -> Expiry {
+        self.expiry
+    }
+
+    /// When each of the trusted CAs expires.
+    #[must_use]
+    pub fn ca_expiries(&self) -> &[UnixMillis] {
+        self.roots.ends()
     }
 
     /// Whether the certificate is valid at `time`.
@@ -342,11 +358,11 @@ pub(crate) fn read_key(path: &Path) -> Result<Zeroizing<PrivateKeyDer<'static>>,
     Ok(Zeroizing::new(key.clone_key()))
 }
 
-/// Reads the CA certificates: at least one.
-fn read_roots(path: &Path) -> Result<Roots, LoadError> {
+/// The CA certificates of the file at `path`.
+fn roots(certificates: Vec<CertificateDer<'static>>, path: &Path) -> Result<Roots, LoadError> {
     let refused = |source| LoadError::Ca { path: path.to_owned(), source };
     let (mut roots, mut ends) = (RootCertStore::empty(), Vec::new());
-    for certificate in read_certificates(path)? {
+    for certificate in certificates {
         let (_, not_after) =
             validity(&certificate).map_err(|_| refused(CertificateError::BadEncoding.into()))?;
         roots.add(certificate).map_err(refused)?;
@@ -372,28 +388,17 @@ pub(crate) fn pair(
     Ok(pair)
 }
 
-/// First and last moment at which a certificate is valid.
-pub(crate) fn validity(
-    certificate: &CertificateDer<'_>,
-) -> Result<(UnixMillis, UnixMillis), IdentityError> {
-    let (_, parsed) =
-        X509Certificate::from_der(certificate).map_err(|_| IdentityError::Unparsable)?;
-    Ok(times_of(&parsed))
-}
-
 /// Last moment at which a certificate, DER, is valid; the epoch if it can't be read.
 #[must_use]
 pub fn not_after(certificate: &[u8]) -> UnixMillis {
-    validity(&CertificateDer::from(certificate)).map_or(UnixMillis(0), |(_, to)| to)
+    validity(certificate).map_or(UnixMillis(0), |(_, to)| to)
 }
 
-/// As [`validity`], of a certificate already parsed.
-pub(crate) fn times_of(certificate: &X509Certificate<'_>) -> (UnixMillis, UnixMillis) {
-    let validity = certificate.validity();
-    // Years before 1970 count as 1970: no clock here shows them.
-    let millis =
-        |seconds: i64| UnixMillis(u64::try_from(seconds).unwrap_or(0).saturating_mul(1000));
-    (millis(validity.not_before.timestamp()), millis(validity.not_after.timestamp()))
+/// When the last of some CA certificates, PEM, expires; `None` if there is none. A file with many of them
+/// always has some that nobody needs any more.
+#[must_use]
+pub fn last_expiry(certificates: &[u8]) -> Option<UnixMillis> {
+    pem::certificates(certificates).ok()?.iter().map(|der| not_after(der)).max()
 }
 
 /// Detects mistakes of the installation (another CA's certificate, a server certificate without

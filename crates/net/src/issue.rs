@@ -6,7 +6,7 @@
 //!
 //! Keys are ECDSA P-256. Certificates are valid from 24 hours before their issue, so that clocks
 //! that disagree don't refuse them, and expire with the CA at the latest. Files are either complete
-//! or absent, private keys have mode 0600, and nothing is overwritten.
+//! or absent, private keys have mode 0600, and only a renewal replaces a file.
 
 use std::{
     fs, io,
@@ -30,6 +30,7 @@ use crate::{
     authority::{Authority, AuthorityError, CA_URI, params, purposes, stem, uri},
     clock::date,
     credentials::FILE_BYTES_MAX,
+    signing_request::{CertificateKey, SigningRequest},
 };
 
 const CA_CERT: &str = "ca.pem";
@@ -41,7 +42,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 #[non_exhaustive]
 pub enum IssueError {
     /// The file exists already and is left unchanged.
-    #[error("{} already exists, and is not overwritten", path.display())]
+    #[error("{} already exists, and is not overwritten. To renew a certificate, add --renew", path.display())]
     Exists {
         /// The file.
         path: PathBuf,
@@ -79,6 +80,18 @@ pub enum IssueError {
     /// The CA's key belongs to another CA.
     #[error("the private key in {} does not belong to the CA certificate beside it", path.display())]
     KeyMismatch {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A certificate to renew has no identity in the cluster of this CA.
+    #[error("{} is no certificate of this CA's cluster", path.display())]
+    OtherCluster {
+        /// The file.
+        path: PathBuf,
+    },
+    /// A certificate to renew is in the file of its private key, which would be lost.
+    #[error("{} has the private key, too: put them into two files", path.display())]
+    OneFile {
         /// The file.
         path: PathBuf,
     },
@@ -148,6 +161,21 @@ pub struct IssuedFiles {
     pub cert: PathBuf,
     /// Its private key, PKCS #8 in PEM, mode 0600.
     pub key: PathBuf,
+}
+
+impl IssuedFiles {
+    /// The usual files of an identity in `directory`.
+    #[must_use]
+    pub fn of(directory: &Path, identity: &PeerIdentity) -> Self {
+        Self::named(directory, &stem(identity))
+    }
+
+    /// `STEM.pem` and `STEM-key.pem` in `directory`.
+    #[must_use]
+    pub fn named(directory: &Path, stem: &str) -> Self {
+        let cert = directory.join(format!("{stem}.pem"));
+        Self { cert, key: directory.join(format!("{stem}-key.pem")) }
+    }
 }
 
 /// A CA of one cluster, kept in a directory (`ca.pem`, `ca-key.pem`).
@@ -292,11 +320,7 @@ impl DevelopmentCa {
         names: &Names,
         validity: Validity,
     ) -> Result<IssuedFiles, IssueError> {
-        let stem = stem(identity);
-        let files = IssuedFiles {
-            cert: directory.join(format!("{stem}.pem")),
-            key: directory.join(format!("{stem}-key.pem")),
-        };
+        let files = IssuedFiles::of(directory, identity);
         self.issue_to(&files, identity, names, validity)?;
         Ok(files)
     }
@@ -323,6 +347,38 @@ impl DevelopmentCa {
         let validity = self.authority.within(validity)?;
         let purposes = purposes(&identity.role);
         self.issue_with(files, &stem(identity), vec![text], purposes, names, validity)
+    }
+
+    /// Replaces a certificate of this cluster, from this CA or an earlier one, by a new one with the same
+    /// identity and private key. It keeps its host names unless `names` are given.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError`]: nothing was changed.
+    pub fn renew(
+        &self,
+        files: &IssuedFiles,
+        names: Option<Names>,
+        validity: Validity,
+    ) -> Result<(), IssueError> {
+        let read =
+            |path: &Path| read::file(path, FILE_BYTES_MAX).map_err(|error| io_error(path, error));
+        let refused = |path: &Path, source| IssueError::Pem { path: path.to_owned(), source };
+        let (text, path) = (read(&files.cert)?, files.cert.clone());
+        if pem::private_key(&text).is_ok() {
+            return Err(IssueError::OneFile { path });
+        }
+        let old = pem::certificates(&text).map_err(|error| refused(&files.cert, error))?;
+        let key = pem::private_key(&read(&files.key)?).map_err(|it| refused(&files.key, it))?;
+        let identity = PeerIdentity::from_certificate(&old[0].as_slice().into()).ok();
+        let identity = identity.filter(|identity| identity.cluster == self.cluster());
+        let identity = identity.ok_or(IssueError::OtherCluster { path })?;
+        let names = names.unwrap_or_else(|| Names::of_certificate(&old[0]));
+        let request = SigningRequest::parse(&CertificateKey::from_der(&key)?.request(&names)?)?;
+        let new = self.authority.issue(&request, &identity, validity)?;
+        Target::open(&files.cert, Privacy::Usual, Existing::Replace)
+            .and_then(|target| target.write(new.as_bytes()))
+            .map_err(|error| io_error(&files.cert, io::Error::other(error)))
     }
 
     /// Issues any certificate, even with a malformed identity or from an expired CA.

@@ -34,6 +34,11 @@ impl Roots {
         &self.all
     }
 
+    /// When each expires.
+    pub(crate) fn ends(&self) -> &[UnixMillis] {
+        &self.ends
+    }
+
     /// Those that have not expired at `time`. If none has, this is the same set as [`Roots::all`].
     pub(crate) fn at(&self, time: UnixTime) -> Arc<RootCertStore> {
         let now = UnixMillis(time.as_secs().saturating_mul(1000));

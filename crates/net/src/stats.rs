@@ -1,9 +1,15 @@
 //! Counters of a listener, kept in atomics for metrics.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
+
+use parking_lot::Mutex;
+use strongroom_base::{UnixMillis, limits::OPERATORS_SEEN_MAX};
 
 /// Counters of one listener, shared with the code that exports them.
 #[derive(Debug, Default)]
@@ -14,6 +20,7 @@ pub struct AcceptorStats {
     pub(crate) handshake_timeout: AtomicU64,
     pub(crate) accept_failed: AtomicU64,
     open: AtomicU64,
+    operators: Mutex<BTreeMap<String, UnixMillis>>,
 }
 
 /// [`AcceptorStats`] at one moment. All except `open` only grow.
@@ -48,6 +55,12 @@ impl AcceptorStats {
         }
     }
 
+    /// The operators that connected since the last call, and when their certificates expire.
+    #[must_use]
+    pub fn take_operators(&self) -> BTreeMap<String, UnixMillis> {
+        std::mem::take(&mut self.operators.lock())
+    }
+
     pub(crate) fn add(counter: &AtomicU64) {
         counter.fetch_add(1, Relaxed);
     }
@@ -66,6 +79,15 @@ impl OpenGuard {
             .fetch_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1))
             .ok()
             .map(|_| Self(Arc::clone(stats)))
+    }
+
+    /// Notes that this connection is an operator's.
+    pub(crate) fn saw_operator(&self, name: &str, expires: UnixMillis) {
+        let mut operators = self.0.operators.lock();
+        if operators.len() < OPERATORS_SEEN_MAX {
+            let known = operators.entry(name.to_owned()).or_default();
+            *known = expires.max(*known);
+        }
     }
 }
 

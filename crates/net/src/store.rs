@@ -11,7 +11,7 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -19,7 +19,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use strongroom_base::UnixMillis;
-use strongroom_identity::PeerIdentity;
+use strongroom_identity::{PeerIdentity, notice};
 use tokio::time::MissedTickBehavior;
 
 use crate::{
@@ -39,6 +39,7 @@ pub struct CertStore {
     watch: Mutex<Watch>,
     reloads: AtomicU64,
     failures: AtomicU64,
+    refuses: AtomicBool,
 }
 
 /// Reloads so far.
@@ -60,6 +61,8 @@ struct Watch {
     refused: Option<String>,
     /// CA certificates that had expired at the last check.
     cas_ended: usize,
+    /// What was last logged about expiry.
+    notices: Vec<String>,
 }
 
 /// Distinguishes one state of a file from another without reading it.
@@ -98,10 +101,11 @@ impl CertStore {
         Ok(Arc::new(Self {
             identity: credentials.identity().clone(),
             current: ArcSwap::from_pointee(credentials),
-            watch: Mutex::new(Watch { seen, refused: None, cas_ended }),
+            watch: Mutex::new(Watch { seen, refused: None, cas_ended, notices: Vec::new() }),
             paths,
             reloads: AtomicU64::new(0),
             failures: AtomicU64::new(0),
+            refuses: AtomicBool::new(false),
         }))
     }
 
@@ -117,10 +121,27 @@ impl CertStore {
         self.current.load_full()
     }
 
-    /// Last moment at which the certificate in use is valid.
+    /// Last moment at which the certificate in use is valid, and with it every one on the way to its CA.
     #[must_use]
     pub fn not_after(&self) -> UnixMillis {
-        self.current.load().not_after()
+        self.current.load().expiry().at
+    }
+
+    /// What is about to expire or has expired, as sentences: the own certificate with its chain, and any other
+    /// CA that is trusted.
+    #[must_use]
+    pub fn notices(&self) -> Vec<String> {
+        let (current, now) = (self.current(), now());
+        let own = current.expiry();
+        let others = current.ca_expiries().iter().filter(|at| **at != own.at).min();
+        let other = others.and_then(|at| notice("a CA in tls.ca", *at, now));
+        own.notice("its certificate", now).into_iter().chain(other).collect()
+    }
+
+    /// Whether the files were refused when they were last read, so that older ones are in use.
+    #[must_use]
+    pub fn refuses_files(&self) -> bool {
+        self.refuses.load(Relaxed)
     }
 
     /// Reloads so far.
@@ -150,6 +171,11 @@ impl CertStore {
         if cas_ended != std::mem::replace(&mut watch.cas_ended, cas_ended) {
             warn_if_cas_ended(&self.paths.ca, cas_ended);
         }
+        let notices = self.notices();
+        for notice in notices.iter().filter(|notice| !watch.notices.contains(notice)) {
+            tracing::warn!("{notice}");
+        }
+        watch.notices = notices;
         let changed = stamps(&self.paths) != watch.seen;
         if !changed && watch.refused.is_none() {
             return;
@@ -193,7 +219,9 @@ impl CertStore {
     fn reload_locked(&self, watch: &mut Watch) -> Result<(), LoadError> {
         // Take the stamps first, so that the next check notices a change during the reading.
         watch.seen = stamps(&self.paths);
-        match self.read() {
+        let read = self.read();
+        self.refuses.store(read.is_err(), Relaxed);
+        match read {
             Ok(credentials) => {
                 watch.refused = None;
                 self.replace(Arc::new(credentials));

@@ -75,6 +75,15 @@ impl ServerRule for NodeRule {
     }
 }
 
+impl Listener {
+    /// Whether a caller with this certificate counts as one without any. AWS KMS and some proxies present
+    /// a certificate of their own whenever a server asks. It claims no identity here, so it proves none.
+    pub(crate) fn ignores(self, certificate: &CertificateDer<'_>) -> bool {
+        self == Self::Client
+            && matches!(PeerIdentity::from_certificate(certificate), Err(IdentityError::Missing))
+    }
+}
+
 /// Accepts what `listener` allows, of `cluster` only.
 #[derive(Debug)]
 pub(crate) struct ClusterClientVerifier {
@@ -118,6 +127,9 @@ impl ClientCertVerifier for ClusterClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        if self.listener.ignores(end_entity) {
+            return Ok(ClientCertVerified::assertion());
+        }
         let verified = self.webpki.verify_client_cert(end_entity, intermediates, now)?;
         let roots = self.roots.at(now);
         if roots.is_empty() {

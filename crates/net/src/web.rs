@@ -8,6 +8,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider, sign::SingleCertAndKey};
+use strongroom_identity::Expiry;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
@@ -17,6 +18,7 @@ use crate::credentials::{LoadError, TlsPaths, pair, read_certificates, read_key}
 pub struct WebCertificate {
     paths: TlsPaths,
     current: ArcSwap<ServerConfig>,
+    expiry: ArcSwap<Option<Expiry>>,
 }
 
 impl WebCertificate {
@@ -27,7 +29,12 @@ impl WebCertificate {
     /// [`LoadError`] names the file.
     pub fn load(certificate: &Path, key: &Path) -> Result<Self, LoadError> {
         let paths = TlsPaths { cert: certificate.into(), key: key.into(), ca: PathBuf::new() };
-        Ok(Self { current: ArcSwap::from_pointee(server_config(&paths)?), paths })
+        let (config, expiry) = server_config(&paths)?;
+        Ok(Self {
+            current: ArcSwap::from_pointee(config),
+            expiry: ArcSwap::from_pointee(expiry),
+            paths,
+        })
     }
 
     /// Reads them again, for new connections.
@@ -36,8 +43,16 @@ impl WebCertificate {
     ///
     /// [`LoadError`]; the certificate in use stays.
     pub fn reload(&self) -> Result<(), LoadError> {
-        self.current.store(Arc::new(server_config(&self.paths)?));
+        let (config, expiry) = server_config(&self.paths)?;
+        self.current.store(Arc::new(config));
+        self.expiry.store(Arc::new(expiry));
         Ok(())
+    }
+
+    /// The first certificate of the chain in use to expire.
+    #[must_use]
+    pub fn expiry(&self) -> Option<Expiry> {
+        **self.expiry.load()
     }
 
     /// Does the server's part of a handshake. The caller must limit its time.
@@ -50,13 +65,14 @@ impl WebCertificate {
     }
 }
 
-fn server_config(paths: &TlsPaths) -> Result<ServerConfig, LoadError> {
+fn server_config(paths: &TlsPaths) -> Result<(ServerConfig, Option<Expiry>), LoadError> {
     let key = pair(read_certificates(&paths.cert)?, &*read_key(&paths.key)?, paths)?;
+    let expiry = Expiry::of_chain(&key.cert, &[]);
     let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
         .map_err(|source| LoadError::Config { source })?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
-    Ok(config)
+    Ok((config, expiry))
 }

@@ -3,6 +3,8 @@
 pub mod access_key_uses;
 pub mod backup;
 pub mod erasure;
+pub mod expired_tokens;
+pub mod merge;
 pub(crate) mod pace;
 pub mod regions;
 pub mod rewrite;

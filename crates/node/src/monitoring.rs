@@ -1,15 +1,19 @@
 //! What a node reports about itself: metrics, status and readiness.
 
+mod expiries;
 pub mod lag;
 pub mod latencies;
 pub mod metrics;
 pub mod readiness;
 pub mod samples;
 pub mod status;
+pub mod warnings;
 
 use std::sync::Arc;
 
-use self::{metrics::Metrics, samples::Samples};
+use strongroom_net::AcceptorStats;
+
+use self::{metrics::Metrics, samples::Samples, warnings::Warnings};
 
 /// What this node measures.
 pub struct MonitoringParts {
@@ -17,4 +21,15 @@ pub struct MonitoringParts {
     pub metrics: Arc<Metrics>,
     /// Values that are sampled periodically, for metrics.
     pub samples: Samples,
+    /// What jobs report of failures and expiry.
+    pub warnings: Warnings,
+    /// Connections of the client listener.
+    pub client_stats: Arc<AcceptorStats>,
+}
+
+impl MonitoringParts {
+    pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
+        let (samples, warnings, client_stats) = Default::default();
+        Self { metrics, samples, warnings, client_stats }
+    }
 }

@@ -31,7 +31,7 @@ use crate::{
     entropy::{random_id, random_u64},
     fatal::{self, Fatal},
     jobs::JobParts,
-    monitoring::{MonitoringParts, metrics::Metrics, samples::Samples},
+    monitoring::{MonitoringParts, metrics::Metrics},
     replica::{
         ReplicaParts, disk::Disk, observer::Observer, outcomes::Outcomes, read_index::ReadIndex,
     },
@@ -274,7 +274,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         seal: SealParts::new(lifecycle, backlog),
         commit: CommitParts::new(proposer, admission, rates(&config)?),
         jobs: JobParts::default(),
-        monitoring: MonitoringParts { metrics, samples: Samples::default() },
+        monitoring: MonitoringParts::new(metrics),
         config,
     });
     Ok(Parts { core, authority })

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use reqwest::{Certificate, Client, RequestBuilder, Response, redirect};
+use reqwest::{Client, RequestBuilder, Response, redirect};
 use serde_json::Value;
 
 use crate::{KeySet, NoKeys};
@@ -76,16 +76,13 @@ pub async fn fetch(source: Source<'_>) -> Result<KeySet, FetchError> {
 
 /// A client that trusts the system's CAs and those in `ca`, PEM.
 pub(crate) fn client(ca: &str) -> Result<Client, FetchError> {
-    let certificates = match ca.trim() {
-        "" => Vec::new(),
-        pem => Certificate::from_pem_bundle(pem.as_bytes()).map_err(|_| FetchError::Ca)?,
-    };
+    let tls = strongroom_trust::client(ca.as_bytes()).map_err(|_| FetchError::Ca)?;
     Client::builder()
         .redirect(redirect::Policy::none())
         .https_only(true)
         .timeout(PATIENCE)
         .user_agent("strongroom")
-        .tls_certs_merge(certificates)
+        .tls_backend_preconfigured(tls)
         .build()
         .map_err(|_| FetchError::Ca)
 }

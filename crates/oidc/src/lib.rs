@@ -5,6 +5,8 @@
 
 mod cache;
 mod fetch;
+#[cfg(test)]
+mod fuzz;
 mod keys;
 mod login;
 mod token;

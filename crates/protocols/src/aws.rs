@@ -194,9 +194,11 @@ impl Arrived {
             headers: &headers,
             body_sha256: <sha2::Sha256 as sha2::Digest>::digest(&self.body).into(),
         };
-        // AWS KMS names the region from which it calls.
+        // AWS KMS names the region from which it calls. STS has no regions of its own: clients of its global
+        // endpoint sign for us-east-1.
+        let has_region = service != XKS_SERVICE && service != sts::SERVICE;
         let region = Some(self.core.config.cluster.region.as_str());
-        let scope = Scope { region: region.filter(|_| service != XKS_SERVICE), service };
+        let scope = Scope { region: region.filter(|_| has_region), service };
         let signed =
             Signed::read(&request, scope, clock::wall_now().0 / 1000).map_err(Fault::from)?;
         let unknown = || rejected(Rejection::Unknown);

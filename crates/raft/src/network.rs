@@ -30,6 +30,7 @@ use crate::{
     pipeline::{self, Destination},
     retention::Transfers,
     snapshot_send,
+    snapshots::Held,
     state_machine::Snapshot,
     types::{AppendRequest, AppendResult, LeaderId, LogId, PeerNode, TypeConfig, Vote},
     validate,
@@ -290,16 +291,17 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let (meta, files) = (snapshot.meta, Held::new(snapshot.snapshot));
         let client = self.client().map_err(StreamingError::from)?;
         let remember = self.remember().map_err(StreamingError::from)?;
-        let covered = snapshot.meta.last_log_id.map_or(0, |last| last.index);
+        let covered = meta.last_log_id.map_or(0, |last| last.index);
         let transfer = self.transfers.begin(remember.peer, LogIndex(covered));
         let timeout = |after| self.timeout(RPCTypes::InstallSnapshot, after);
-        let signature = self.snapshots.sign(&snapshot.snapshot.manifest().encode_to_vec());
-        let (leader, last) = (vote.leader_id, snapshot.meta.last_log_id);
+        let signature = self.snapshots.sign(&files.manifest().encode_to_vec());
+        let (leader, last) = (vote.leader_id, meta.last_log_id);
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
-            result = snapshot_send::send(client, signature, vote, snapshot.snapshot, timeout) => result?,
+            result = snapshot_send::send(client, signature, vote, &files, timeout) => result?,
         };
         require_credible(leader.term, &answer.vote).map_err(StreamingError::from)?;
         // The answer has a higher vote, possibly of the same term: the entries were not accepted.

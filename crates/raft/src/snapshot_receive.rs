@@ -4,7 +4,8 @@
 //!
 //! A newer stream replaces one that is still in progress, whose sender gave up or no longer leads.
 //! This happens only after the newer stream has shown that it comes from a leader that this node
-//! would follow.
+//! would follow. A stream that has arrived completely is installed all the same, and a snapshot that
+//! brings nothing new is acknowledged without being sent.
 
 use std::{sync::Arc, time::Duration};
 
@@ -13,7 +14,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use strongroom_base::limits::{PEER_MESSAGE_BYTES_MAX, SNAPSHOT_CHUNK_BYTES};
 use strongroom_storage::{SnapshotDir, SnapshotManifest, SnapshotWriter, StateDb};
-use strongroom_wire::peer::{SnapshotHeader, SnapshotPart, snapshot_part::Part};
+use strongroom_wire::peer::{SnapshotChunk, SnapshotHeader, SnapshotPart, snapshot_part::Part};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
@@ -25,6 +26,7 @@ use crate::{
     log_store::blocking,
     node::Library,
     service::require_own,
+    snapshots::Held,
     state_machine::Snapshot,
     state_thread::is_described_by,
     types::{LogId, SnapshotMeta, TypeConfig, Vote},
@@ -42,7 +44,7 @@ pub(crate) struct Receiver {
     /// Cancels the one under way.
     under_way: Mutex<CancellationToken>,
     /// Held by the one under way.
-    turn: tokio::sync::Mutex<()>,
+    turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Receiver {
@@ -51,7 +53,7 @@ impl Receiver {
         members: KnownMembers,
         proofs: Arc<dyn SnapshotProofs>,
     ) -> Self {
-        let (under_way, turn) = (Mutex::default(), tokio::sync::Mutex::default());
+        let (under_way, turn) = (Mutex::default(), Arc::default());
         Self { state, members, proofs, under_way, turn }
     }
 
@@ -83,12 +85,18 @@ impl Receiver {
         }
         let cancel = CancellationToken::new();
         std::mem::replace(&mut *self.under_way.lock(), cancel.clone()).cancel();
-        let _turn = self.turn.lock().await;
-        tokio::select! {
-            () = cancel.cancelled() => Err(Status::aborted("a newer snapshot stream replaced this \
-                                                            one")),
-            result = self.receive_alone(raft, offer, parts) => result,
+        let turn = Arc::clone(&self.turn).lock_owned().await;
+        if has_applied(raft, vote, meta) {
+            return Ok(SnapshotResponse::new(*vote));
         }
+        // A task of its own keeps the turn until its files are gone, also if the sender gives up.
+        let transfer = Transfer { state: self.state.clone(), parts, cancel };
+        let raft = raft.clone();
+        let received = tokio::spawn(async move {
+            let _turn = turn;
+            transfer.receive(&raft, offer).await
+        });
+        received.await.map_err(|error| Status::internal(error.to_string()))?
     }
 
     /// The membership of a snapshot must be one that the administrators asked for.
@@ -107,58 +115,83 @@ impl Receiver {
         let judged = tokio::task::spawn_blocking(judge).await;
         judged.map_err(|error| Status::internal(error.to_string()))
     }
+}
 
-    async fn receive_alone(
-        &self,
+/// The one snapshot that is being received.
+struct Transfer {
+    state: StateDb,
+    parts: Streaming<SnapshotPart>,
+    /// Cancelled by a newer stream.
+    cancel: CancellationToken,
+}
+
+impl Transfer {
+    async fn receive(
+        mut self,
         raft: &Library,
         (vote, meta, manifest): Offer,
-        mut parts: Streaming<SnapshotPart>,
     ) -> Result<SnapshotResponse<TypeConfig>, Status> {
         tracing::info!(
             applied_index = manifest.applied_index,
             files = manifest.files.len(),
             "receiving a snapshot"
         );
-        let dir = self.write(manifest, &mut parts).await?;
-        let dir = self.verify(dir, meta.clone()).await?;
+        let dir = self.write(manifest).await?;
+        let (state, described) = (self.state, meta.clone());
+        let verify =
+            move || state.verify(&dir, |view| is_described_by(view, &described)).map(|()| dir);
+        let dir = Held::new(blocking(verify).await.map_err(refused)?);
         // Checked against the data that is known by now, not when the first part arrived.
         validate::snapshot(&vote, &meta, known_here(raft).1)?;
-        raft.install_full_snapshot(vote, Snapshot { meta, snapshot: dir })
+        raft.install_full_snapshot(vote, Snapshot { meta, snapshot: dir.clone() })
             .await
             .map_err(|error| Status::unavailable(error.to_string()))
     }
 
-    async fn write(
-        &self,
-        manifest: SnapshotManifest,
-        parts: &mut Streaming<SnapshotPart>,
-    ) -> Result<SnapshotDir, Status> {
+    async fn write(&mut self, manifest: SnapshotManifest) -> Result<SnapshotDir, Status> {
         let names: Vec<String> = manifest.files.iter().map(|file| file.name.clone()).collect();
         let state = self.state.clone();
         let begin = move || state.receive(manifest);
         let mut writer: SnapshotWriter = blocking(begin).await.map_err(refused)?;
-        while let Some(part) = next(parts).await? {
-            let Part::Chunk(chunk) = part else {
-                return Err(Status::invalid_argument("a snapshot must have one header"));
-            };
-            if chunk.data.is_empty() || chunk.data.len() > SNAPSHOT_CHUNK_BYTES {
-                return Err(Status::invalid_argument("a chunk must have 1 to 262144 bytes"));
+        loop {
+            match self.chunk(&names).await {
+                Ok(Some((name, chunk))) => {
+                    let write =
+                        move || writer.chunk(&name, chunk.offset, &chunk.data).map(|()| writer);
+                    writer = blocking(write).await.map_err(refused)?;
+                }
+                Ok(None) => return blocking(move || writer.finish()).await.map_err(refused),
+                Err(status) => {
+                    drop(tokio::task::spawn_blocking(move || drop(writer)).await);
+                    return Err(status);
+                }
             }
-            let name = usize::try_from(chunk.file).ok().and_then(|file| names.get(file)).cloned();
-            let name = name
-                .ok_or_else(|| Status::invalid_argument("the chunk does not belong to a file"))?;
-            let write = move || writer.chunk(&name, chunk.offset, &chunk.data).map(|()| writer);
-            writer = blocking(write).await.map_err(refused)?;
         }
-        blocking(move || writer.finish()).await.map_err(refused)
     }
 
-    /// Refuses a snapshot whose state `meta` doesn't describe.
-    async fn verify(&self, dir: SnapshotDir, meta: SnapshotMeta) -> Result<SnapshotDir, Status> {
-        let state = self.state.clone();
-        let verify = move || state.verify(&dir, |view| is_described_by(view, &meta)).map(|()| dir);
-        blocking(verify).await.map_err(refused)
+    /// The next chunk, and the name of its file; `None` at the end.
+    async fn chunk(&mut self, names: &[String]) -> Result<Option<(String, SnapshotChunk)>, Status> {
+        let part = self.cancel.run_until_cancelled(next(&mut self.parts)).await;
+        let replaced = || Status::aborted("a newer snapshot stream replaced this one");
+        let Some(part) = part.ok_or_else(replaced)?? else { return Ok(None) };
+        let Part::Chunk(chunk) = part else {
+            return Err(Status::invalid_argument("a snapshot must have one header"));
+        };
+        if chunk.data.is_empty() || chunk.data.len() > SNAPSHOT_CHUNK_BYTES {
+            return Err(Status::invalid_argument("a chunk must have 1 to 262144 bytes"));
+        }
+        let name = usize::try_from(chunk.file).ok().and_then(|file| names.get(file));
+        let name =
+            name.ok_or_else(|| Status::invalid_argument("the chunk does not belong to a file"))?;
+        Ok(Some((name.clone(), chunk)))
     }
+}
+
+/// Whether this node follows the sender, and has applied all that its snapshot has.
+fn has_applied(raft: &Library, sender: &Vote, meta: &SnapshotMeta) -> bool {
+    let metrics = raft.metrics();
+    let metrics = metrics.borrow_watched();
+    metrics.vote == *sender && metrics.last_applied >= meta.last_log_id
 }
 
 /// This node's vote, and the newest entry that it knows to be committed.

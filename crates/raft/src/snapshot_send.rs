@@ -38,7 +38,7 @@ pub(crate) async fn send(
     mut client: Client,
     signature: Vec<u8>,
     vote: Vote,
-    snapshot: SnapshotDir,
+    snapshot: &SnapshotDir,
     timeout: impl Fn(Duration) -> Timeout<TypeConfig>,
 ) -> Result<SnapshotResponse<TypeConfig>, SendError> {
     let (parts, outgoing) = mpsc::channel(CHUNKS_AHEAD);
@@ -49,7 +49,7 @@ pub(crate) async fn send(
         }
     };
     tokio::pin!(answer);
-    let feed = feed(&vote, signature, &snapshot, parts);
+    let feed = feed(&vote, signature, snapshot, parts);
     // An answer before the last chunk is a refusal.
     tokio::select! {
         fed = feed => match fed {

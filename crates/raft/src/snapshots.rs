@@ -4,9 +4,10 @@
 //! telling the caller. So this module counts the builders of snapshots. A caller that needs a
 //! snapshot waits for the one in progress, or repeats its request until one is begun.
 
-use std::{sync::Arc, time::Duration};
+use std::{ops::Deref, sync::Arc, time::Duration};
 
 use strongroom_base::LogIndex;
+use strongroom_storage::SnapshotDir;
 use tokio::sync::watch;
 
 /// The library begins a snapshot within this time, unless it has not yet learned that the previous
@@ -85,6 +86,33 @@ impl Snapshots {
             if let Some(covered) = known.covered.filter(|covered| *covered >= wanted) {
                 return Ok(covered);
             }
+        }
+    }
+}
+
+/// A snapshot that an async task holds. Its last holder removes its files, which must not block a thread
+/// of the runtime: Raft's own tasks could be waiting for that thread.
+pub(crate) struct Held(Option<SnapshotDir>);
+
+impl Held {
+    pub(crate) fn new(snapshot: SnapshotDir) -> Self {
+        Self(Some(snapshot))
+    }
+}
+
+impl Deref for Held {
+    type Target = SnapshotDir;
+
+    fn deref(&self) -> &SnapshotDir {
+        self.0.as_ref().expect("it is taken only by drop")
+    }
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        let snapshot = self.0.take();
+        if let Ok(runtime) = tokio::runtime::Handle::try_current() {
+            runtime.spawn_blocking(move || drop(snapshot));
         }
     }
 }

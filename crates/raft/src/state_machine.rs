@@ -146,7 +146,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         // Most of the data is written to disk while `apply` continues. So freezing blocks it only
         // briefly, and hashing not at all.
         let state = self.state.clone();
-        blocking(move || state.flush()).await?;
+        blocking(move || state.flush().and_then(|()| state.merge_small_files())).await?;
         let (meta, checkpoint) = self.thread.freeze().await?;
         let snapshot = blocking(move || checkpoint.finish()).await?;
         self.taking.finished(index_of(meta.last_log_id));

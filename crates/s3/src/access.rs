@@ -1,15 +1,16 @@
 //! Asks the cluster whether a request is allowed, and for its data keys: one call for both.
 //!
-//! Records are read before, because they say which keys are needed. What is wrong with an object or a
-//! request is told only after the cluster has allowed it.
+//! Records are read before, because they say which keys are needed, but only once the cluster has verified
+//! the signature. What is wrong with an object or a request is told only after the cluster has allowed it.
 
 use std::sync::Arc;
 
 use data_encoding::BASE64;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_aws::s3::{Signature, SigningKey};
-use strongroom_client::proto::{
-    AccessObjectRequest, AccessObjectResponse, ObjectKeyUse, ObjectSignature,
+use strongroom_client::{
+    Error, ErrorKind,
+    proto::{AccessObjectRequest, AccessObjectResponse, ObjectKeyUse, ObjectSignature},
 };
 use strongroom_policy::Action;
 use zeroize::Zeroizing;
@@ -32,12 +33,22 @@ pub(crate) struct Access<'a> {
     call: &'a Call,
     name: &'a str,
     pub(crate) bucket: Option<Found<Bucket>>,
-    /// The record of the bucket is damaged, so its policy is not known and nothing is allowed.
+    /// The record of the bucket is damaged, so its policy is not known. It can only be deleted.
     damage: Option<S3Error>,
     pub(crate) values: Pairs,
 }
 
 impl Gateway {
+    /// Has the signature verified, so that a stranger causes no request to the store.
+    pub(crate) async fn verify(&self, call: &Call) -> S3Result<()> {
+        let request = AccessObjectRequest { signature_only: true, ..signed(call) };
+        match self.client.access_object(request).await {
+            // An older node verifies it only together with the action.
+            Err(error) if error.kind() == ErrorKind::Invalid => Ok(()),
+            answer => accepted(call, answer).map(drop),
+        }
+    }
+
     /// Reads the record of the bucket, unless `name` is empty.
     pub(crate) async fn access<'a>(
         &'a self,
@@ -50,6 +61,9 @@ impl Gateway {
             Err(error) if errors::is_damage(&error) => (None, Some(error)),
             read => (read?, None),
         };
+        if bucket.is_none() && damage.is_none() && !name.is_empty() {
+            self.store.require_present().await?;
+        }
         Ok(Access { gateway: self, call, name, bucket, damage, values: call.values() })
     }
 
@@ -78,7 +92,33 @@ pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "The bucket does not exist.")
 }
 
+fn signed(call: &Call) -> AccessObjectRequest {
+    let Signature { access_key_id, session_token, scope, string_to_sign, signature } =
+        call.signature.clone();
+    let signature =
+        ObjectSignature { access_key_id, session_token, scope, string_to_sign, signature };
+    AccessObjectRequest { signature: Some(signature), ..Default::default() }
+}
+
+/// The cluster's answer, unless it rejects the signature.
+fn accepted(
+    call: &Call,
+    answer: Result<AccessObjectResponse, Error>,
+) -> S3Result<AccessObjectResponse> {
+    let answer = answer.map_err(|error| errors::cluster(&error))?;
+    // By its number: a newer cluster may have more kinds.
+    if answer.rejection == 0 {
+        return Ok(answer);
+    }
+    Err(errors::rejected(answer.rejection(), !call.signature.session_token.is_empty()))
+}
+
 impl Access<'_> {
+    /// Whether entity tags of new objects have Amazon's form.
+    pub(crate) fn has_amazon_etags(&self) -> bool {
+        self.bucket.as_ref().is_some_and(|it| it.record.amazon_etags)
+    }
+
     /// Has an action allowed, whether the bucket exists or not.
     pub(crate) async fn ask(
         &self,
@@ -86,16 +126,7 @@ impl Access<'_> {
         object: &str,
         key_uses: Vec<ObjectKeyUse>,
     ) -> S3Result<AccessObjectResponse> {
-        let Signature { access_key_id, session_token, scope, string_to_sign, signature } =
-            self.call.signature.clone();
         let request = AccessObjectRequest {
-            signature: Some(ObjectSignature {
-                access_key_id,
-                session_token,
-                scope,
-                string_to_sign,
-                signature,
-            }),
             source_address: self.call.address.to_string(),
             action: action.name().to_owned(),
             bucket: self.name.to_owned(),
@@ -108,16 +139,9 @@ impl Access<'_> {
             values: self.values.clone(),
             key_uses,
             signed_chunks: self.call.has_signed_chunks(),
+            ..signed(self.call)
         };
-        let answer = self.gateway.client.access_object(request).await;
-        let mut answer = answer.map_err(|error| errors::cluster(&error))?;
-        // By its number: a newer cluster may have more kinds.
-        if answer.rejection != 0 {
-            return Err(errors::rejected(
-                answer.rejection(),
-                !self.call.signature.session_token.is_empty(),
-            ));
-        }
+        let mut answer = accepted(self.call, self.gateway.client.access_object(request).await)?;
         if let Some(refusal) = answer.refusal {
             return Err(errors::refused(refusal));
         }
@@ -128,7 +152,8 @@ impl Access<'_> {
         {
             return Err(s3_error!(AccessDenied, "The bucket belongs to another account."));
         }
-        if let Some(damage) = &self.damage {
+        // An empty bucket has nothing that its policy could protect.
+        if let Some(damage) = self.damage.as_ref().filter(|_| action != Action::DeleteBucket) {
             return Err(errors::again(damage));
         }
         let key = Some(std::mem::take(&mut answer.signing_key)).filter(|key| !key.is_empty());

@@ -2,6 +2,7 @@
 //!
 //! Each function has its action allowed by the cluster before it changes or returns anything.
 
+mod acl;
 mod attributes;
 mod buckets;
 mod completion;
@@ -32,6 +33,7 @@ macro_rules! operations {
                     let call: &Arc<Call> = request.extensions.get().ok_or_else(|| s3_error!(AccessDenied))?;
                     call.progress.operation.get_or_init(|| stringify!($input).trim_end_matches("Input"));
                     require_no_version(call.query.get("versionId").map(String::as_str))?;
+                    self.0.verify(call).await?;
                     $module::$name(&self.0, call, request.input).await.map(S3Response::new)
                 }
             )+
@@ -45,7 +47,6 @@ operations! {
     buckets::head_bucket(HeadBucketInput) -> HeadBucketOutput;
     buckets::get_bucket_location(GetBucketLocationInput) -> GetBucketLocationOutput;
     buckets::get_bucket_versioning(GetBucketVersioningInput) -> GetBucketVersioningOutput;
-    buckets::get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
     buckets::get_bucket_encryption(GetBucketEncryptionInput) -> GetBucketEncryptionOutput;
     buckets::put_bucket_encryption(PutBucketEncryptionInput) -> PutBucketEncryptionOutput;
     buckets::delete_bucket_encryption(DeleteBucketEncryptionInput) -> DeleteBucketEncryptionOutput;
@@ -59,7 +60,10 @@ operations! {
     lists::list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput;
     download::get_object(GetObjectInput) -> GetObjectOutput;
     download::head_object(HeadObjectInput) -> HeadObjectOutput;
-    download::get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
+    acl::get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
+    acl::put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
+    acl::get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;
+    acl::put_object_acl(PutObjectAclInput) -> PutObjectAclOutput;
     attributes::get_object_attributes(GetObjectAttributesInput) -> GetObjectAttributesOutput;
     upload::put_object(PutObjectInput) -> PutObjectOutput;
     upload::copy_object(CopyObjectInput) -> CopyObjectOutput;
@@ -88,17 +92,6 @@ fn require_no_version(version: Option<&str>) -> S3Result<()> {
 /// The account owns everything.
 fn owner(account: &str) -> dto::Owner {
     dto::Owner { id: Some(account.to_owned()), display_name: Some(account.to_owned()) }
-}
-
-/// The only access control list that there is.
-fn private(account: &str) -> Vec<dto::Grant> {
-    let dto::Owner { id, display_name } = owner(account);
-    let type_ = dto::Type::from_static(dto::Type::CANONICAL_USER);
-    let grantee = Some(dto::Grantee { id, display_name, type_, email_address: None, uri: None });
-    vec![dto::Grant {
-        grantee,
-        permission: Some(dto::Permission::from_static(dto::Permission::FULL_CONTROL)),
-    }]
 }
 
 /// Entries of a page: at most 1,000, as in Amazon S3.

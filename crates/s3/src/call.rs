@@ -1,6 +1,12 @@
 //! A request whose signature has the right form. Whether it is allowed is still open.
 
-use std::{net::IpAddr, sync::OnceLock};
+use std::{
+    net::IpAddr,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
@@ -54,6 +60,10 @@ pub(crate) struct Progress {
     pub(crate) failure: Mutex<Option<S3Error>>,
     /// Headers of the answer, unless it is an error.
     pub(crate) answer: Mutex<HeaderMap>,
+    /// The header whose condition did not hold.
+    pub(crate) condition: OnceLock<String>,
+    /// Whether the answer may begin before its outcome is known.
+    pub(crate) is_long: AtomicBool,
 }
 
 impl Call {
@@ -68,6 +78,11 @@ impl Call {
         {
             self.progress.answer.lock().insert(name, value);
         }
+    }
+
+    /// The request is allowed and the headers of the answer are set, but the work may take minutes.
+    pub(crate) fn may_take_long(&self) {
+        self.progress.is_long.store(true, Relaxed);
     }
 
     pub(crate) fn has_signed_chunks(&self) -> bool {
@@ -92,26 +107,36 @@ impl Call {
     /// Refuses a write that asks for something that the gateway does not do. `s3s` takes an operation
     /// that it does not know for a plain PUT or DELETE, which would destroy the object.
     pub(crate) fn require_plain_write(&self) -> S3Result<()> {
-        let of_other_operation = self.query.iter().filter(|(name, value)| {
+        let mut of_other_operation = self.query.iter().filter(|(name, value)| {
             (value.is_empty() && *name != "uploads")
                 || matches!(name.as_str(), "uploadId" | "partNumber")
         });
-        let of_missing_feature = self.headers.iter().filter(|(name, value)| match name.as_str() {
-            "x-amz-acl" => !matches!(value.as_str(), "" | "private" | "bucket-owner-full-control"),
-            "x-amz-bucket-object-lock-enabled" => value.eq_ignore_ascii_case("true"),
-            name => {
-                ["x-amz-grant-", "x-amz-if-match-", "x-amz-object-lock-", "x-amz-write-offset-"]
-                    .iter()
-                    .any(|start| name.starts_with(start))
-            }
-        });
-        match of_other_operation.chain(of_missing_feature).next() {
-            Some((name, _)) => {
-                Err(s3_error!(NotImplemented, "The gateway does not support this use of {name}."))
-            }
-            None => Ok(()),
-        }
+        refuse(of_other_operation.next())?;
+        self.require_known_features()
     }
+
+    /// Refuses headers that ask for something that the gateway does not do.
+    pub(crate) fn require_known_features(&self) -> S3Result<()> {
+        let mut of_missing_feature =
+            self.headers.iter().filter(|(name, value)| match name.as_str() {
+                "x-amz-acl" => {
+                    !matches!(value.as_str(), "" | "private" | "bucket-owner-full-control")
+                }
+                "x-amz-bucket-object-lock-enabled" => value.eq_ignore_ascii_case("true"),
+                name => {
+                    ["x-amz-grant-", "x-amz-if-match-", "x-amz-object-lock-", "x-amz-write-offset-"]
+                        .iter()
+                        .any(|start| name.starts_with(start))
+                }
+            });
+        refuse(of_missing_feature.next())
+    }
+}
+
+fn refuse(unsupported: Option<(&String, &String)>) -> S3Result<()> {
+    unsupported.map_or(Ok(()), |(name, _)| {
+        Err(s3_error!(NotImplemented, "The gateway does not support this use of {name}."))
+    })
 }
 
 /// A text with one character for each byte.

@@ -75,14 +75,28 @@ impl Catalog {
         Ok(Some(Found { record: self.open(path, &version).await?, version }))
     }
 
-    /// The records whose paths begin with `prefix`, in their order.
+    /// The records whose paths begin with `prefix`, in their order, with their paths. `None` is one that is
+    /// damaged.
     pub(crate) fn all<T: DeserializeOwned + Send>(
         &self,
         prefix: String,
-    ) -> impl Stream<Item = S3Result<T>> + Send {
-        let read = move |path: String| async move { self.read::<T>(&path).await };
+    ) -> impl Stream<Item = S3Result<(String, Option<T>)>> + Send {
+        let read = move |path: String| async move {
+            match self.read::<T>(&path).await {
+                Err(error) if errors::is_damage(&error) => Ok(Some((path, None))),
+                found => Ok(found?.map(|found| (path, Some(found.record)))),
+            }
+        };
         let found = self.store.paths(prefix).into_stream().map_ok(read).try_buffered(READS_AT_ONCE);
-        found.try_filter_map(|found| std::future::ready(Ok(found.map(|found| found.record))))
+        found.try_filter_map(|found| std::future::ready(Ok(found)))
+    }
+
+    /// Those of them that are not damaged.
+    pub(crate) fn intact<T: DeserializeOwned + Send>(
+        &self,
+        prefix: String,
+    ) -> impl Stream<Item = S3Result<T>> + Send {
+        self.all(prefix).try_filter_map(|(_, record)| std::future::ready(Ok(record)))
     }
 
     pub(crate) async fn open<T: DeserializeOwned>(

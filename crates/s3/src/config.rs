@@ -88,7 +88,7 @@ pub struct TlsConfig {
 }
 
 /// Where objects are kept.
-#[derive(Clone, Default, Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StoreConfig {
     /// A local directory. Without it and without `url`: `objects`, beside the configuration.
@@ -101,6 +101,27 @@ pub struct StoreConfig {
     pub ca: Option<PathBuf>,
     /// Whether credentials may come from the environment, and from the cloud's metadata service.
     pub instance_credentials: bool,
+    /// Whether the gateway begins a new store where it finds none.
+    pub create: bool,
+    /// Whether no other process writes to a remote store, which then needs no conditional writes.
+    pub only_gateway: bool,
+    /// The content of a replaced or deleted object stays for so many hours, for copies in progress.
+    pub keep_replaced_hours: u32,
+}
+
+impl Default for StoreConfig {
+    fn default() -> Self {
+        Self {
+            directory: None,
+            url: None,
+            options: BTreeMap::new(),
+            ca: None,
+            instance_credentials: false,
+            create: true,
+            only_gateway: false,
+            keep_replaced_hours: 24,
+        }
+    }
 }
 
 /// Bounds.
@@ -163,6 +184,7 @@ impl Config {
             )?;
         } else {
             need(store.options.is_empty(), "store.options", "have no meaning without store.url")?;
+            need(!store.only_gateway, "store.only_gateway", "has no meaning without store.url")?;
             let directory = store.directory.get_or_insert_with(|| "objects".into());
             let is_url = directory.to_string_lossy().contains("://");
             need(!is_url, "store.directory", "is a URL: put it into store.url")?;

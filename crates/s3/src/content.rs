@@ -20,7 +20,7 @@ pub(crate) use self::{
     read::read,
     write::{too_large, write},
 };
-use crate::records::Id;
+use crate::records::{Body, Id};
 
 /// A stored format.
 const CHUNK_BYTES: usize = 128 * 1024;
@@ -29,6 +29,12 @@ const CHUNK_BYTES: usize = 128 * 1024;
 pub(crate) type DataKeys = Vec<Arc<EnvelopeDataKey>>;
 /// Content on its way. It is complete only if it ends without an error.
 pub(crate) type Plaintext = BoxStream<'static, S3Result<Bytes>>;
+
+/// Bytes in the store of a body with so many layers of encryption.
+pub(crate) fn stored_bytes(body: Body, layers: usize) -> u64 {
+    let overhead = layers * (ChunkCipher::HEAD_BYTES + ChunkCipher::TAG_BYTES);
+    body.bytes + body.bytes.div_ceil(CHUNK_BYTES as u64).max(1) * overhead as u64
+}
 
 /// The ciphers of one body, the outermost first.
 struct Layers(Vec<ChunkCipher>);

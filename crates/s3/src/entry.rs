@@ -7,8 +7,13 @@
 mod body;
 mod chunks;
 mod form;
+pub(crate) mod xml;
 
-use std::{borrow::Cow, net::IpAddr, sync::Arc};
+use std::{
+    borrow::Cow,
+    net::IpAddr,
+    sync::{Arc, OnceLock},
+};
 
 use futures::TryStreamExt as _;
 use http::{Method, Request, Response, StatusCode, header, request::Parts};
@@ -88,12 +93,13 @@ impl Entry {
         Self { operations: builder.build(), domain }
     }
 
-    /// The answer, and the name of the operation if one was reached.
+    /// The answer. `known` gets the request as soon as it is read.
     pub(crate) async fn answer(
         &self,
         request: Request<Incoming>,
         address: IpAddr,
-    ) -> (Response<Body>, Option<&'static str>) {
+        known: &OnceLock<Arc<Call>>,
+    ) -> Response<Body> {
         let (parts, body) = request.into_parts();
         let (path, body) = (self.path(&parts), body::arriving(body));
         let read = match form::boundary(&parts, &path) {
@@ -104,14 +110,14 @@ impl Entry {
         };
         match read {
             Ok((routed, form)) => {
-                let call = Arc::clone(&routed.call);
+                known.get_or_init(|| Arc::clone(&routed.call));
                 let mut answer = self.route(routed).await.unwrap_or_else(refusal);
                 if let Some(form) = form.filter(|_| answer.status().is_success()) {
                     form.confirm(&mut answer);
                 }
-                (answer, call.progress.operation.get().copied())
+                answer
             }
-            Err(error) => (refusal(error), None),
+            Err(error) => refusal(error),
         }
     }
 
@@ -129,20 +135,28 @@ impl Entry {
 
     async fn route(&self, routed: Routed) -> S3Result<Response<Body>> {
         let Routed { call, method, path, body } = routed;
+        let is_xml = xml::is_sent(&method, &path, &call.query);
         let own = call.query.iter().filter(|(name, _)| !name.starts_with("response-"));
         let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(own).finish();
         let mut request = Request::builder().method(method).uri(format!("{path}?{query}"));
         for (name, value) in ROUTING.iter().filter_map(|name| Some((*name, call.header(name)?))) {
-            request = request.header(name, value);
+            request = match name {
+                // As in a query. Programs in Go encode a space so.
+                "x-amz-copy-source" => request.header(name, value.replace('+', "%20")),
+                _ => request.header(name, value),
+            };
         }
-        let failing = Arc::clone(&call);
-        let frames = body.map_ok(Frame::data).map_err(move |error| {
-            *failing.progress.failure.lock() = Some(error);
-            s3_error!(IncompleteBody)
-        });
-        let request = request
-            .extension(Arc::clone(&call))
-            .body(Body::http_body_unsync(StreamBody::new(frames)));
+        let body = if is_xml {
+            xml::read(body).await?.into()
+        } else {
+            let failing = Arc::clone(&call);
+            let frames = body.map_ok(Frame::data).map_err(move |error| {
+                *failing.progress.failure.lock() = Some(error);
+                s3_error!(IncompleteBody)
+            });
+            Body::http_body_unsync(StreamBody::new(frames))
+        };
+        let request = request.extension(Arc::clone(&call)).body(body);
         let request = request.map_err(|_| s3_error!(InvalidURI))?;
         let mut answer =
             self.operations.call(request).await.map_err(|_| s3_error!(InternalError))?;

@@ -10,6 +10,8 @@ use strongroom_client::{
     proto::{ItemError, SignatureRejection},
 };
 
+use crate::layout;
+
 const DAMAGED: &str = "ObjectDamaged";
 
 /// An error whose code `s3s` does not have.
@@ -25,7 +27,8 @@ pub(crate) fn custom(
 
 /// What is in the store is not what a gateway wrote there.
 pub(crate) fn damaged(path: &str, why: impl Display) -> S3Error {
-    tracing::error!(path, %why, "stored data is refused");
+    let shown = layout::without_names(path);
+    tracing::error!(path = shown, %why, "stored data is refused; `strongroom s3 check` names it");
     let message = format!("The stored data was changed or lost: {why}. Restore it from a backup.");
     let mut error = custom(StatusCode::INTERNAL_SERVER_ERROR, DAMAGED, message);
     error.set_source(format!("({path})").into());
@@ -43,8 +46,14 @@ pub(crate) fn is_damage(error: &S3Error) -> bool {
 
 /// The store failed. Its words stay in the log: they name servers and files.
 pub(crate) fn store(error: impl std::error::Error + Send + Sync + 'static) -> S3Error {
-    tracing::error!(%error, "the store failed");
+    tracing::error!(error = layout::without_names(&error.to_string()), "the store failed");
     s3_error!(error, ServiceUnavailable, "The store behind the gateway failed.")
+}
+
+/// The store has neither its mark nor a bucket. Without this error, it would look empty.
+pub(crate) fn vanished() -> S3Error {
+    tracing::error!("the store has vanished: is its disk mounted, and does its bucket exist?");
+    s3_error!(ServiceUnavailable, "The store behind the gateway has vanished.")
 }
 
 /// Another process has changed a record since it was read.

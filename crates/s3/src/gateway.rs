@@ -23,13 +23,12 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// Opens the store. The cluster does not need to be running.
-    pub(crate) async fn open(config: Config) -> anyhow::Result<Self> {
-        let client = client(&config)?;
-        let store = Arc::new(Store::open(&config.store).await.context("can't use the store")?);
+    /// The cluster does not need to be running.
+    pub(crate) fn new(config: Config, client: Client, store: Store) -> Self {
+        let store = Arc::new(store);
         let catalog = Catalog::new(Arc::clone(&store), client.clone());
         let (bucket_keys, locks) = Default::default();
-        Ok(Self { config, client, store, catalog, bucket_keys, locks })
+        Self { config, client, store, catalog, bucket_keys, locks }
     }
 }
 

@@ -7,7 +7,10 @@
 //! | `uploads/<bucket>/<name>.<upload id>` | record of a multipart upload |
 //! | `parts/<upload id>/<number, 5 digits>` | record of one of its parts |
 //! | `bodies/<2 digits of the id>/<id>` | content of an object or part; never changed |
-//! | `clock` | nothing: the sweep writes it to learn the time of a remote store |
+//! | `replaced/<hour, 8 digits>/<object id>` | record of the bodies that an object had until that hour |
+//! | `strongroom-s3-store` | a line of text that marks the store as a gateway's |
+//!
+//! Every other file is somebody else's. It is neither read nor changed.
 //!
 //! Names of objects can be what no file can be called: `a` beside `a/b`, `..`, 1,024 bytes. So
 //! `<name>` is a *stem* and `-`. The stem has the name's bytes in hexadecimal digits, with `/` after
@@ -16,6 +19,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
+use s3s::path::check_bucket_name;
 
 use crate::records::Id;
 
@@ -24,7 +28,9 @@ pub(crate) const OBJECTS: &str = "objects/";
 pub(crate) const UPLOADS: &str = "uploads/";
 pub(crate) const PARTS: &str = "parts/";
 pub(crate) const BODIES: &str = "bodies/";
-pub(crate) const CLOCK: &str = "clock";
+pub(crate) const REPLACED: &str = "replaced/";
+pub(crate) const FOLDERS: [&str; 6] = [BODIES, BUCKETS, OBJECTS, PARTS, REPLACED, UPLOADS];
+pub(crate) const MARK: &str = "strongroom-s3-store";
 /// With bucket, hash, upload id and a prefix of the store, a path stays below 1,024 bytes.
 const STEM_CHARS_MAX: usize = 700;
 /// With hash and upload id, the name of a file stays below 255 bytes.
@@ -57,6 +63,80 @@ pub(crate) fn part(upload: Id, number: i32) -> String {
 
 pub(crate) fn body(id: Id) -> String {
     format!("{BODIES}{:02x}/{id}", id.0[0])
+}
+
+pub(crate) fn replaced(hour: u64, object: Id) -> String {
+    format!("{REPLACED}{hour:08}/{object}")
+}
+
+/// The id at the end of the path of a body, an upload, or replaced bodies.
+pub(crate) fn id(path: &str) -> Option<Id> {
+    Id::parse(path.rsplit(['/', '.']).next()?)
+}
+
+/// The bucket and the name in the path of an object or upload; no name if it was cut.
+pub(crate) fn named(path: &str) -> Option<(&str, Option<String>)> {
+    let (bucket, own) =
+        path.strip_prefix(OBJECTS).or(path.strip_prefix(UPLOADS))?.split_once('/')?;
+    Some((bucket, own.split('.').next().and_then(decoded)))
+}
+
+/// Whether a gateway can have written a file with this path.
+pub(crate) fn is_own(path: &str) -> bool {
+    let is_id = |text| Id::parse(text).is_some();
+    let is_number =
+        |text: &str, len| text.len() == len && text.bytes().all(|it| it.is_ascii_digit());
+    let is_name = |text: &str| {
+        text.split_once('-').is_some_and(|(stem, hash)| {
+            stem.split('/').chain([hash]).all(|part| hexadecimal(part) == part.len())
+                && matches!(hash.len(), 0 | 32)
+        })
+    };
+    let Some((folder, rest)) = FOLDERS.iter().find_map(|it| Some((*it, path.strip_prefix(it)?)))
+    else {
+        return false;
+    };
+    match (folder, rest.split_once('/')) {
+        (BUCKETS, None) => check_bucket_name(rest),
+        (OBJECTS, Some((bucket, name))) => check_bucket_name(bucket) && is_name(name),
+        (UPLOADS, Some((bucket, own))) => {
+            check_bucket_name(bucket)
+                && own.split_once('.').is_some_and(|(name, id)| is_name(name) && is_id(id))
+        }
+        (PARTS, Some((upload, number))) => is_id(upload) && is_number(number, 5),
+        (BODIES, Some((start, id))) => is_id(id) && start.len() == 2 && id.starts_with(start),
+        (REPLACED, Some((hour, id))) => is_number(hour, 8) && is_id(id),
+        _ => false,
+    }
+}
+
+/// How many bytes `text` begins with that are pairs of hexadecimal digits.
+fn hexadecimal(text: &str) -> usize {
+    text.bytes().take_while(|it| matches!(it, b'0'..=b'9' | b'a'..=b'f')).count() & !1
+}
+
+/// A message without the names of objects that its paths and URLs have.
+pub(crate) fn without_names(message: &str) -> String {
+    let word = |word: &str| {
+        // The query of a listing has names in several encodings.
+        let word = word.split_once('?').filter(|_| word.contains("://")).map_or(word, |it| it.0);
+        let (segments, mut shown): (Vec<_>, String) = (word.split('/').collect(), String::new());
+        let mut is_in_name = false;
+        for (at, segment) in segments.iter().enumerate() {
+            let folder = at.checked_sub(2).map_or("", |at| segments[at]);
+            let may_be = is_in_name || folder.ends_with("objects") || folder.ends_with("uploads");
+            let rest = &segment[hexadecimal(segment)..];
+            if !may_be || rest.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+                shown.extend([if at == 0 { "" } else { "/" }, segment]);
+                is_in_name = false;
+            } else {
+                shown.extend([if is_in_name { "" } else { "/…" }, rest]);
+                is_in_name = rest.is_empty();
+            }
+        }
+        shown
+    };
+    message.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
 /// The stem of a name, and whether all of the name is in it.
@@ -104,7 +184,37 @@ mod tests {
         names.sort_unstable();
         assert!(names.iter().map(|name| encoded(name)).is_sorted());
         for name in names {
+            assert!(is_own(&object("data", &name)) && is_own(&upload("data", &name, Id([1; 32]))));
             assert_eq!(decoded(&encoded(&name)), Some(name));
+        }
+    }
+
+    #[test]
+    fn files_of_others_are_told_from_ours() {
+        let id = Id([0xab; 32]);
+        let long = object("a.b", &"x".repeat(1000));
+        for own in [bucket("a.b"), long, part(id, 7), body(id), replaced(500_000, id)] {
+            let (folder, file) = own.rsplit_once('/').unwrap();
+            assert!(is_own(&own), "{own}");
+            for other in [".DS_Store", "Thumbs.db", &format!("._{file}"), &format!("{file} (1)")] {
+                assert!(!is_own(&format!("{folder}/{other}")), "{folder}/{other}");
+            }
+        }
+    }
+
+    #[test]
+    fn messages_lose_the_names_of_objects() {
+        let path = object("objects", "payroll/2026/ann");
+        for (message, shown) in [
+            (
+                format!("open /srv/objects/{path}#1: full"),
+                "open /srv/objects/objects/objects/…-#1: full",
+            ),
+            (format!("<Key>{path}</Key>"), "<Key>objects/objects/…-</Key>"),
+            ("GET https://a/b?prefix=objects%2Fdata%2F61 in 2s".into(), "GET https://a/b in 2s"),
+            ("read uploads/data/612f/62: denied".into(), "read uploads/data/…: denied"),
+        ] {
+            assert_eq!(without_names(&message), shown);
         }
     }
 

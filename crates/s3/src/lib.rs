@@ -5,11 +5,11 @@
 //!
 //! | modules | purpose |
 //! |---|---|
-//! | [`config`], `server`, `listener`, `monitor` | the process |
+//! | [`config`], `server`, `listener`, `monitor`, `chores` | the process |
 //! | `entry`, `call` | from HTTP to a request with a signature and a verified body |
 //! | `api` | the operations of S3 |
 //! | `access`, `bucket_keys`, `encryption` | decisions and data keys of the cluster |
-//! | `objects`, `listing` | replacing and finding objects |
+//! | `objects`, `replaced`, `listing` | replacing and finding objects |
 //! | `content`, `checksum` | bodies |
 //! | `catalog`, `records`, `layout`, `store` | what is stored, and where |
 //! | [`Maintenance`] | work that an operator starts |
@@ -22,11 +22,14 @@ mod bucket_keys;
 mod call;
 mod catalog;
 mod checksum;
+mod chores;
 pub mod config;
 mod content;
 mod encryption;
 mod entry;
 mod errors;
+#[cfg(test)]
+mod fuzz;
 mod gateway;
 mod layout;
 mod listener;
@@ -35,8 +38,9 @@ mod maintenance;
 mod monitor;
 mod objects;
 mod records;
+mod replaced;
 mod server;
 mod store;
 
-pub use maintenance::{Maintenance, Rewrapped, Swept};
+pub use maintenance::{Checked, Finding, Maintenance, Rewrapped, Sweep, Swept};
 pub use server::{Server, check, run_blocking};

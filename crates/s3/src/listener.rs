@@ -1,21 +1,13 @@
 //! Connections of clients: HTTP/1.1 over TLS, as Amazon S3 has it.
 
+mod answer;
 mod sources;
 
-use std::{
-    convert::Infallible,
-    io,
-    net::IpAddr,
-    pin::pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, time::Duration};
 
-use http::{HeaderValue, Request, Response, StatusCode, header};
-use http_body::Body as _;
-use hyper::{body::Incoming, server::conn::http1::Builder, service::service_fn};
+use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use s3s::{Body, s3_error};
+use s3s::s3_error;
 use socket2::SockRef;
 use strongroom_base::limits::HANDSHAKE_TIMEOUT_MS;
 use strongroom_base::limits::gateway::HEADERS_MAX;
@@ -23,7 +15,7 @@ use strongroom_net::WebCertificate;
 use tokio::{
     io::AsyncWriteExt as _,
     net::{TcpListener, TcpStream},
-    sync::Semaphore,
+    sync::{Semaphore, oneshot},
     time::timeout,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -33,7 +25,6 @@ use crate::{
     config::LimitsConfig,
     entry::{self, Entry, STALL},
     monitor::Metrics,
-    records::Id,
 };
 
 /// A client that was refused may go on sending for this long. If the connection were closed at once, a
@@ -108,12 +99,10 @@ impl Listener {
         {
             let answer = service_fn(|request| {
                 // A task of its own: a write must not stop in the middle because its client has left.
-                let task = requests.spawn(Arc::clone(&self).answer(request, address));
-                async {
-                    Ok::<_, Infallible>(
-                        task.await.unwrap_or_else(|_| entry::refusal(s3_error!(InternalError))),
-                    )
-                }
+                let (respond, response) = oneshot::channel();
+                requests.spawn(Arc::clone(&self).answer(request, address, respond));
+                let failed = |_| entry::refusal(s3_error!(InternalError));
+                async move { Ok::<_, Infallible>(response.await.unwrap_or_else(failed)) }
             });
             let mut http = Builder::new();
             http.timer(TokioTimer::new()).max_headers(HEADERS_MAX);
@@ -137,29 +126,5 @@ impl Listener {
             .run_until_cancelled(timeout(LINGER, tokio::io::copy(&mut tcp, &mut sink)))
             .await;
         Ok(())
-    }
-
-    async fn answer(
-        self: Arc<Self>,
-        request: Request<Incoming>,
-        address: IpAddr,
-    ) -> Response<Body> {
-        let (began, has_body) = (Instant::now(), !request.body().is_end_stream());
-        let (mut answer, operation) = self.entry.answer(request, address).await;
-        let (status, operation, id) =
-            (answer.status(), operation.unwrap_or("other"), &Id::random().to_string()[..16]);
-        let headers = answer.headers_mut();
-        headers.insert("x-amz-request-id", HeaderValue::from_str(id).expect("digits"));
-        if status == StatusCode::SERVICE_UNAVAILABLE {
-            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        // The rest of its body may still be on the way.
-        if has_body && status.as_u16() >= 400 {
-            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        self.metrics.answered(operation, status, began.elapsed());
-        let ms = began.elapsed().as_secs_f64() * 1000.0;
-        tracing::info!(target: "access", request_id = id, %address, operation, status = status.as_u16(), ms);
-        answer
     }
 }

@@ -111,13 +111,8 @@ impl Names<'_> {
             let Some((stem, _)) = own.split_once('-') else { continue };
             let stem = format!("{}{stem}-", self.folder);
             self.paths.skip_through(format!("{stem}{END}"));
-            let mut records = self.gateway.catalog.all::<Object>(stem).boxed();
-            while let Some(record) = records.next().await {
-                match record {
-                    Err(error) if errors::is_damage(&error) => {}
-                    record => self.long.push(record?.name),
-                }
-            }
+            let records = self.gateway.catalog.intact::<Object>(stem).boxed();
+            self.long = records.map_ok(|record| record.name).try_collect().await?;
             self.long.sort_unstable_by(|one, other| other.cmp(one));
         }
         Ok(self.long.pop())

@@ -1,36 +1,91 @@
 //! Work on the store that an operator starts. Gateways can serve meanwhile.
 
+mod check;
 mod rewrap;
 mod sweep;
 
 use std::os::unix::fs::MetadataExt as _;
 
 use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, TryStreamExt as _};
+use serde::de::IgnoredAny;
 
-pub use self::{rewrap::Rewrapped, sweep::Swept};
-use crate::{config::Config, errors, gateway::Gateway, layout};
+pub use self::{
+    check::{Checked, Finding},
+    rewrap::Rewrapped,
+    sweep::{Sweep, Swept},
+};
+use crate::{
+    config::Config,
+    errors,
+    gateway::{self, Gateway},
+    layout,
+    store::Store,
+};
+
+/// Records of each kind that are read to find out whose store it is.
+const TRIED_MAX: usize = 100;
 
 /// The store of a gateway, opened with the gateway's own credentials.
 pub struct Maintenance(Gateway);
 
 impl Maintenance {
-    /// Opens a store that exists.
+    /// Opens a store that exists, for work that changes nothing.
     ///
     /// # Errors
     ///
-    /// If it can't be used, or if the gateway could not use what this user writes there.
+    /// If it can't be used, or is not the store of a gateway of this cluster.
+    pub async fn read(config: Config) -> anyhow::Result<Self> {
+        let client = gateway::client(&config)?;
+        let store = Store::open(&config.store).await.context("can't use the store")?;
+        let gateway = Gateway::new(config, client, store);
+        let (mut is_own, mut has_records) = (false, false);
+        for folder in [layout::BUCKETS, layout::OBJECTS] {
+            let records = gateway.catalog.all::<IgnoredAny>(folder.to_owned());
+            let mut records = records.take(TRIED_MAX).boxed();
+            while !is_own && let Some((_, it)) = records.try_next().await.map_err(errors::told)? {
+                (is_own, has_records) = (it.is_some(), true);
+            }
+        }
+        ensure!(
+            is_own || !has_records,
+            "no record can be read: this is not the store of a gateway of this cluster"
+        );
+        ensure!(
+            is_own || gateway.store.is_marked().await.map_err(errors::told)?,
+            "this is not the store of a gateway: check store.directory or store.url"
+        );
+        Ok(Self(gateway))
+    }
+
+    /// Opens a store that exists, to change it.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::read`], or if the gateway could not use what this user writes there.
     pub async fn open(config: Config) -> anyhow::Result<Self> {
-        if let Some(path) = &config.store.directory {
-            let found = path.join("locks").metadata();
-            let owner = found
-                .with_context(|| format!("{} is not the store of a gateway", path.display()))?
-                .uid();
+        if let Some(path) = &config.store.directory
+            && let Ok(found) = path.join("locks").metadata().or_else(|_| path.metadata())
+        {
+            let owner = found.uid();
             ensure!(
                 owner == rustix::process::geteuid().as_raw(),
                 "the store belongs to the user with id {owner}: run this command with `sudo -u '#{owner}'`"
             );
         }
-        Gateway::open(config).await.map(Self)
+        let Gateway { config, client, .. } = Self::read(config).await?.0;
+        let store = Store::adopt(&config.store).await.context("can't use the store")?;
+        Ok(Self(Gateway::new(config, client, store)))
+    }
+
+    /// Sets the form of the entity tags that a bucket gives new objects: Amazon's, or with `-1`.
+    ///
+    /// # Errors
+    ///
+    /// If there is no such bucket, or the store or the cluster fails.
+    pub async fn set_etags(&self, bucket: &str, as_amazon: bool) -> anyhow::Result<()> {
+        self.require_bucket(bucket).await?;
+        self.0.change_bucket(bucket, |it| it.amazon_etags = as_amazon).await.map_err(errors::told)
     }
 
     /// Removes the policy of a bucket, for one that locks everybody out.

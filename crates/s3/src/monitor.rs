@@ -1,22 +1,53 @@
-//! The monitor listener: `/metrics`, `/livez`, `/readyz`. It reveals no name of a bucket, object or caller.
+//! The monitor listener: `/metrics`, `/livez`, `/readyz`, `/status`. It reveals no name of a bucket, object
+//! or caller.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{Router, routing::get};
-use http::StatusCode;
+use http::{StatusCode, header};
+use parking_lot::Mutex;
 use prometheus::{
-    HistogramVec, IntCounter, IntCounterVec, Registry, TextEncoder, histogram_opts, opts,
+    HistogramVec, IntCounter, IntCounterVec, IntGaugeVec, Registry, TextEncoder, histogram_opts,
+    opts,
 };
-use s3s::S3Result;
+use s3s::{S3Result, s3_error};
+use serde_json::json;
 use strongroom_client::proto::WhoAmIRequest;
 
 use crate::{errors, gateway::Gateway};
+
+const STORE_PATIENCE: Duration = Duration::from_secs(5);
+
+/// What needs an operator.
+#[derive(Clone, Copy)]
+pub(crate) enum Warning {
+    CertificateExpiry,
+    CertificateFilesRefused,
+    DiskFull,
+    ReplacedNotDeleted,
+    StoreUnconditional,
+}
+
+impl Warning {
+    fn kind(self) -> &'static str {
+        match self {
+            Self::CertificateExpiry => "certificate_expiry",
+            Self::CertificateFilesRefused => "certificate_files_refused",
+            Self::DiskFull => "disk_full",
+            Self::ReplacedNotDeleted => "replaced_not_deleted",
+            Self::StoreUnconditional => "store_unconditional",
+        }
+    }
+}
 
 pub(crate) struct Metrics {
     registry: Registry,
     requests: IntCounterVec,
     durations: HistogramVec,
     pub(crate) refused_connections: IntCounter,
+    warning: IntGaugeVec,
+    /// Messages by kind.
+    warnings: Mutex<BTreeMap<&'static str, String>>,
 }
 
 impl Metrics {
@@ -32,11 +63,40 @@ impl Metrics {
             "strongroom_s3_connections_refused_total",
             "Connections that were closed because their address had too many.",
         )?;
+        let warning = opts!("strongroom_s3_warning", "1 while something needs an operator.");
+        let warning = IntGaugeVec::new(warning, &["kind"])?;
         let registry = Registry::new();
+        registry.register(Box::new(warning.clone()))?;
         registry.register(Box::new(refused_connections.clone()))?;
         registry.register(Box::new(requests.clone()))?;
         registry.register(Box::new(durations.clone()))?;
-        Ok(Self { registry, requests, durations, refused_connections })
+        Ok(Self {
+            registry,
+            requests,
+            durations,
+            refused_connections,
+            warning,
+            warnings: Mutex::default(),
+        })
+    }
+
+    /// Raises a warning, or ends it. A new message is logged.
+    pub(crate) fn warn(&self, warning: Warning, message: Option<String>) {
+        let (kind, mut warnings) = (warning.kind(), self.warnings.lock());
+        self.warning.with_label_values(&[kind]).set(message.is_some().into());
+        let before = warnings.remove(kind);
+        if let Some(message) = message {
+            if before.as_ref() != Some(&message) {
+                tracing::warn!(kind, "{message}");
+            }
+            warnings.insert(kind, message);
+        }
+    }
+
+    fn status(&self) -> String {
+        let shown = |(kind, message)| json!({ "kind": kind, "message": message });
+        json!({ "warnings": self.warnings.lock().iter().map(shown).collect::<Vec<_>>() })
+            .to_string()
     }
 
     pub(crate) fn answered(&self, operation: &str, status: StatusCode, time: Duration) {
@@ -46,17 +106,26 @@ impl Metrics {
 }
 
 pub(crate) fn router(gateway: Arc<Gateway>, metrics: Arc<Metrics>) -> Router {
+    let warned = Arc::clone(&metrics);
+    let status =
+        move || async move { ([(header::CONTENT_TYPE, "application/json")], warned.status()) };
     let text = move || TextEncoder::new().encode_to_string(&metrics.registry.gather());
     let ready = move || async move {
         let refused =
             |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", errors::told(error)));
         ready(&gateway).await.map(|()| "ok\n").map_err(refused)
     };
-    strongroom_edge::monitor::router(text).route("/readyz", get(ready))
+    strongroom_edge::monitor::router(text)
+        .route("/readyz", get(ready))
+        .route("/status", get(status))
 }
 
-/// Whether the cluster has a quorum, and accepts the gateway.
+/// Whether the store is there, and the cluster has a quorum and accepts the gateway.
 pub(crate) async fn ready(gateway: &Gateway) -> S3Result<()> {
+    let silent = |_| s3_error!(ServiceUnavailable, "The store behind the gateway does not answer.");
+    tokio::time::timeout(STORE_PATIENCE, gateway.store.require_present())
+        .await
+        .map_err(silent)??;
     gateway
         .client
         .who_am_i(WhoAmIRequest::default())
@@ -76,6 +145,7 @@ mod tests {
         let metrics = Metrics::new().unwrap();
         // A metric with labels appears once it has values for them.
         metrics.answered("GetObject", StatusCode::OK, Duration::ZERO);
+        metrics.warn(Warning::DiskFull, None);
         let items = metrics.registry.gather().into_iter().map(|family| {
             let labels = family.get_metric()[0].get_label().iter();
             labels.fold(Item::new(family.name()), |item, it| item.with(format!("by {}", it.name())))

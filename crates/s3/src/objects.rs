@@ -19,6 +19,7 @@ use crate::{
     gateway::Gateway,
     layout,
     records::{Body, Id, Object},
+    replaced,
     store::{Store, Version},
 };
 
@@ -46,6 +47,11 @@ impl Default for Locks {
 }
 
 impl Locks {
+    /// Whether a request of this process reads the object.
+    pub(crate) fn is_read(&self, object: Id) -> bool {
+        self.leases.lock().get(&object).is_some_and(|lease| lease.strong_count() > 0)
+    }
+
     /// The lock of an object and of the uploads to its name; without a name, of the bucket's record.
     pub(crate) fn of(&self, bucket: &str, name: &str) -> &RwLock<()> {
         &self.names[self.hasher.hash_one((bucket, name)) as usize % LOCKS]
@@ -122,7 +128,10 @@ impl Gateway {
         let (path, of_bucket) = (layout::object(bucket, name), layout::bucket(bucket));
         let (version, exists) =
             tokio::try_join!(self.store.read(&path), self.store.describe(&of_bucket))?;
-        exists.ok_or_else(no_such_bucket)?;
+        if exists.is_none() {
+            self.store.require_present().await?;
+            return Err(no_such_bucket());
+        }
         let present = match &version {
             Some(version) => match self.catalog.open(&path, version).await {
                 Err(error) if errors::is_damage(&error) => None,
@@ -152,7 +161,9 @@ impl Slot<'_> {
             (None, None) => {}
             (None, version) => store.remove(&self.path, version).await?,
         }
-        if let Some(old) = old {
+        if let Some(old) = old
+            && !replaced::keep(self.gateway, &self.path, &old).await
+        {
             *self.gateway.lease(old.id).obsolete.lock() = old.bodies;
         }
         Ok(())

@@ -82,6 +82,9 @@ pub(crate) struct Bucket {
     pub(crate) created: Time,
     pub(crate) encryption: Option<BucketEncryption>,
     pub(crate) policy: Option<String>,
+    /// Whether an entity tag that is no MD5 looks like one, as in Amazon S3. Otherwise it ends with `-1`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) amazon_etags: bool,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -130,6 +133,15 @@ impl Object {
     pub(crate) fn e_tag(&self) -> ETag {
         ETag::Strong(self.etag.clone())
     }
+}
+
+/// What an object consisted of until it was replaced or deleted.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Replaced {
+    /// Of the object's record.
+    pub(crate) path: String,
+    pub(crate) bodies: Vec<Body>,
 }
 
 /// One message of chunks.

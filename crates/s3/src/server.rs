@@ -8,9 +8,9 @@ use strongroom_net::{WebCertificate, listen};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    chores,
     config::Config,
     entry::Entry,
-    errors,
     gateway::{self, Gateway},
     listener::Listener,
     monitor::{self, Metrics},
@@ -19,8 +19,6 @@ use crate::{
 
 /// Requests in progress have this long at the end.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two reads of the certificate, and two looks for old bucket keys.
-const CHORES_EVERY: Duration = Duration::from_secs(30);
 
 /// A running gateway. If it is dropped, it continues until its runtime ends.
 pub struct Server {
@@ -49,7 +47,8 @@ pub fn run_blocking(config: Config) -> anyhow::Result<()> {
     ended
 }
 
-/// Checks the files that a configuration names, and that a remote store answers. Writes nothing.
+/// Checks the files that a configuration names, and that a remote store answers and has conditional
+/// writes. Writes nothing, unless the store ignores conditions.
 ///
 /// # Errors
 ///
@@ -61,7 +60,8 @@ pub async fn check(config: &Config) -> anyhow::Result<()> {
     certificate(config)?;
     gateway::client(config)?;
     if config.store.url.is_some() {
-        Store::open(&config.store).await.context("can't use the store")?;
+        let tried = async { Store::open(&config.store).await?.try_conditions(&config.store).await };
+        tried.await.context("can't use the store")?;
     }
     Ok(())
 }
@@ -84,8 +84,10 @@ impl Server {
         let certificate = certificate(&config)?;
         let (client, monitor) =
             (bind(config.listen.client).await?, bind(config.listen.monitor).await?);
+        let cluster = gateway::client(&config)?;
+        let store = Store::adopt(&config.store).await.context("can't use the store")?;
         let (gateway, metrics) =
-            (Arc::new(Gateway::open(config).await?), Arc::new(Metrics::new()?));
+            (Arc::new(Gateway::new(config, cluster, store)), Arc::new(Metrics::new()?));
         let address = client.local_addr()?;
         tracing::info!(client = %address, monitor = %monitor.local_addr()?, "listening");
         let router = monitor::router(Arc::clone(&gateway), Arc::clone(&metrics));
@@ -98,7 +100,7 @@ impl Server {
             tasks: TaskTracker::new(),
         });
         let serving = Arc::clone(&listener).run(client, gateway.config.limits.clone());
-        let chores = chores(gateway, Arc::clone(&listener));
+        let chores = chores::run(gateway, Arc::clone(&listener));
         let all =
             async { tokio::join!(serving, chores, axum::serve(monitor, router).into_future()) };
         tokio::spawn(closing.run_until_cancelled_owned(all));
@@ -109,21 +111,5 @@ impl Server {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
-    }
-}
-
-async fn chores(gateway: Arc<Gateway>, listener: Arc<Listener>) {
-    if let Err(error) = monitor::ready(&gateway).await {
-        tracing::warn!("not ready yet: {}", errors::told(error));
-    }
-    loop {
-        tokio::time::sleep(CHORES_EVERY).await;
-        gateway.bucket_keys.expire();
-        let listener = Arc::clone(&listener);
-        if let Ok(Err(error)) =
-            tokio::task::spawn_blocking(move || listener.certificate.reload()).await
-        {
-            tracing::warn!(%error, "can't reload the certificate; the current one stays in use");
-        }
     }
 }

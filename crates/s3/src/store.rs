@@ -1,10 +1,11 @@
 //! The store: files that appear whole or not at all, conditional writes, and sorted listings.
 
 mod directory;
+mod mark;
 mod paths;
 mod remote;
 
-use std::{ops::Range, sync::Arc, time::SystemTime};
+use std::{ops::Range, sync::Arc};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -16,7 +17,7 @@ use s3s::S3Result;
 use strongroom_base::limits::gateway::RECORD_BYTES_MAX;
 
 pub(crate) use self::{directory::Directory, paths::Paths};
-use crate::{config::StoreConfig, errors, layout};
+use crate::{config::StoreConfig, errors};
 
 /// Bytes that are written at once. Remote stores take no parts below 5 MiB.
 const LOCAL_PART_BYTES: usize = 1 << 20;
@@ -29,6 +30,8 @@ pub(crate) struct Store {
     /// Before each path: empty, or ends with `/`.
     root: String,
     kind: Kind,
+    /// Whether a write compares first and then overwrites, which is safe only within one process.
+    is_unconditional: bool,
 }
 
 enum Kind {
@@ -43,13 +46,13 @@ pub(crate) struct Version {
 }
 
 impl Store {
-    /// Opens the store, and checks that it answers.
+    /// Opens the store, and checks that it answers. A directory must exist.
     pub(crate) async fn open(config: &StoreConfig) -> anyhow::Result<Self> {
         let store = match &config.directory {
             Some(path) => directory::open(path).with_context(|| path.display().to_string())?,
             None => remote::open(config)?,
         };
-        store.paths(layout::BUCKETS.to_owned()).next().await.map_err(errors::told)?;
+        store.has_buckets().await.map_err(errors::told)?;
         Ok(store)
     }
 
@@ -99,7 +102,12 @@ impl Store {
                 tokio::spawn(directory::put(Arc::clone(&self.files), location, bytes, locked));
             return writing.await.map_err(errors::store)?;
         }
-        let mode = replaces.map_or(PutMode::Create, |it| PutMode::Update(it.tag.clone()));
+        let mode = if self.is_unconditional {
+            self.require(path, replaces.map(|it| &it.bytes)).await?;
+            PutMode::Overwrite
+        } else {
+            replaces.map_or(PutMode::Create, |it| PutMode::Update(it.tag.clone()))
+        };
         match self.files.put_opts(&location, bytes.clone().into(), mode.into()).await {
             Ok(_) => Ok(()),
             // The library repeats a request whose answer was lost, which then meets its own write.
@@ -127,17 +135,6 @@ impl Store {
 
     pub(crate) async fn describe(&self, path: &str) -> S3Result<Option<ObjectMeta>> {
         found(self.files.head(&self.location(path)).await)
-    }
-
-    /// The time that the store gives a file that is written now.
-    pub(crate) async fn now(&self) -> S3Result<SystemTime> {
-        // A directory has the clock of this machine, and its disk may be full.
-        if self.directory().is_some() {
-            return Ok(SystemTime::now());
-        }
-        let location = self.location(layout::CLOCK);
-        self.files.put(&location, Bytes::from_static(b"\n").into()).await.map_err(errors::store)?;
-        Ok(self.files.head(&location).await.map_err(errors::store)?.last_modified.into())
     }
 
     /// Begins to read a range of a body, which must have `bytes` in all.
@@ -185,6 +182,7 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) fn local(folder: &tempfile::TempDir) -> Arc<Store> {
+        directory::create(folder.path()).unwrap();
         Arc::new(directory::open(folder.path()).unwrap())
     }
 
@@ -203,17 +201,20 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn paths_come_sorted_and_without_unfinished_files() {
+    async fn paths_come_sorted_and_without_unfinished_and_foreign_files() {
         let folder = tempfile::tempdir().unwrap();
         let store = local(&folder);
-        let all = ["a/1-", "a/1/2-", "a/1/3/4-", "a/10-", "a/2-"];
+        let path = |end: &str| format!("objects/data/{end}");
+        let all = ["11-", "11/22-", "11/33/44-", "1100-", "22-"].map(path);
         for path in all.iter().rev() {
             store.write(path, vec![1].into(), None).await.unwrap();
         }
-        std::fs::write(folder.path().join("a/11-#1"), "").unwrap();
-        for (after, expected) in [("", &all[..4]), ("a/1/2-", &all[2..4]), ("a/1/g", &all[3..4])] {
-            let mut paths = store.paths("a/1".to_owned());
-            paths.skip_through(after.to_owned());
+        for other in ["1111-#1", "11/.DS_Store"] {
+            std::fs::write(folder.path().join(path(other)), "").unwrap();
+        }
+        for (after, expected) in [("", &all[..4]), ("11/22-", &all[2..4]), ("11/g", &all[3..4])] {
+            let mut paths = store.paths(path("11"));
+            paths.skip_through(path(after));
             assert_eq!(paths.into_stream().try_collect::<Vec<_>>().await.unwrap(), expected);
         }
     }

@@ -27,7 +27,7 @@ use strongroom_node::{
     config::Config,
     core::Core,
     fatal::{EXIT_CLEAN, EXIT_START},
-    jobs::{access_key_uses, backup, erasure, regions, rewrite, schedule},
+    jobs::{access_key_uses, backup, erasure, expired_tokens, merge, regions, rewrite, schedule},
     monitoring::{metrics, readiness, samples},
     open,
     replica::{key_index, recall},
@@ -139,7 +139,7 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     let node = Arc::new(Running {
         core: Arc::clone(&core),
         calls,
-        client_stats: Arc::default(),
+        client_stats: Arc::clone(&core.monitoring.client_stats),
         peer_stats: Arc::default(),
         tasks: TaskTracker::new(),
         serving: CancellationToken::new(),
@@ -202,6 +202,9 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(schedule::run(Arc::clone(core)));
     node.spawn(backup::run_schedule(Arc::clone(core)));
     node.spawn(erasure::run(Arc::clone(core)));
+    node.spawn(expired_tokens::run(Arc::clone(core)));
+    node.spawn(merge::run(Arc::clone(core)));
+    node.spawn(members::seal_when_removed(Arc::clone(core)));
     node.spawn(verify::scrub_rows(Arc::clone(core)));
     node.spawn(verify::scrub_audit(Arc::clone(core)));
     node.spawn(samples::watch(Arc::clone(core)));

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use strongroom_node::{
     cluster::clock,
     core::Core,
-    monitoring::{readiness, status},
+    monitoring::{readiness, status, warnings},
     seal::{lifecycle::Phase, unseal},
 };
 
@@ -72,7 +72,9 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
             })
         })
         .collect();
+    let warning = |it: warnings::Warning| json!({ "kind": it.kind.name(), "message": it.message });
     Json(json!({
+        "warnings": warnings::of(core).into_iter().map(warning).collect::<Value>(),
         "version": strongroom_node::VERSION,
         "commit": strongroom_node::version::commit(),
         "cluster_version": records.as_ref().map_or(0, |records| records.cluster.version),

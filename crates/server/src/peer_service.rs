@@ -15,6 +15,7 @@ use strongroom_node::{
     cluster::{certificates, clock, form, members},
     commit::admission::Admitted,
     core::Core,
+    monitoring::warnings,
     replica::read_index::ReadPoint,
     seal::rekey,
 };
@@ -145,7 +146,13 @@ impl Node for PeerService {
         request: Request<peer::ReportRequest>,
     ) -> Result<Response<peer::ReportResponse>, Status> {
         let core = &self.core;
-        core.cluster.peers.tell(from(&request)?, &request.get_ref().address);
+        let caller = from(&request)?;
+        core.cluster.peers.tell(caller, &request.get_ref().address);
+        core.cluster.reports.called_by(caller);
+        let warning = |it: warnings::Warning| peer::Warning {
+            kind: it.kind.name().into(),
+            message: it.message,
+        };
         let own = core.config.peer_address().map(|address| (core.node, address.to_owned()));
         let members = core.cluster.peers.addresses().into_iter().chain(own);
         let address = |(node, address): (NodeId, String)| peer::PeerAddress {
@@ -166,6 +173,7 @@ impl Node for PeerService {
             members: members.map(address).collect(),
             client_address: core.config.client_address(),
             certificate_not_after_ms: core.cluster.certificates.not_after().0,
+            warnings: warnings::of(core).into_iter().map(warning).collect(),
             voters: members::voters(&core.cluster).into_iter().map(NodeId::value).collect(),
         }))
     }

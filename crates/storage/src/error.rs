@@ -137,6 +137,19 @@ pub enum StorageError {
         /// What was being done.
         operation: &'static str,
     },
+    /// The process may not use a file. Nothing is wrong with its content.
+    #[error(
+        "{}: {cause} while {operation}. The data is not damaged. Remedy: {}, and start the node \
+         again", .path.display(), allow(*.cause)
+    )]
+    Denied {
+        /// The file or directory.
+        path: PathBuf,
+        /// What was done.
+        operation: &'static str,
+        /// What the system said.
+        cause: io::ErrorKind,
+    },
     /// Any other error of the file system.
     #[error(
         "{}: input or output error while {operation}. Remedy: check the disk and the kernel's \
@@ -204,6 +217,9 @@ impl StorageError {
     pub(crate) fn io(path: &Path, operation: &'static str, source: io::Error) -> Self {
         let path = path.to_owned();
         match source.kind() {
+            io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => {
+                Self::Denied { path, operation, cause: source.kind() }
+            }
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 Self::Full { path, operation }
             }
@@ -219,6 +235,15 @@ impl StorageError {
         if text.contains("No space left on device") || text.contains("Disk quota exceeded") {
             return Self::Full { path: path.to_owned(), operation };
         }
+        let causes = [
+            ("Permission denied", io::ErrorKind::PermissionDenied),
+            ("Operation not permitted", io::ErrorKind::PermissionDenied),
+            ("Read-only file system", io::ErrorKind::ReadOnlyFilesystem),
+        ];
+        if let Some((_, cause)) = causes.into_iter().find(|(words, _)| text.contains(words)) {
+            let path = file_named_in(text, path).unwrap_or_else(|| path.to_owned());
+            return Self::Denied { path, operation, cause };
+        }
         let missing = text.contains("No such file or directory");
         if missing || source.kind() == rocksdb::ErrorKind::Corruption {
             let file = file_named_in(text, path).unwrap_or_else(|| path.to_owned());
@@ -231,6 +256,16 @@ impl StorageError {
     pub(crate) fn corrupt(file: &Path, damage: Damage) -> Self {
         Self::Corrupt { file: file.to_owned(), damage }
     }
+}
+
+/// How the process gets to use its files.
+fn allow(cause: io::ErrorKind) -> &'static str {
+    if cause == io::ErrorKind::ReadOnlyFilesystem {
+        return "mount the disk for writing (the kernel's log says if a fault made it read-only), or \
+                allow the directory in the service's ReadWritePaths";
+    }
+    "give the whole data directory to the user that runs the node (`chown -R USER: DIRECTORY`); a \
+     start as another user, such as root, leaves files of that user"
 }
 
 /// The first file below `directory` that a message of RocksDB names.

@@ -18,6 +18,7 @@ mod erasure;
 #[cfg(test)]
 mod fuzz;
 mod generation;
+mod merge;
 mod reader;
 mod resources;
 mod rewrite;

@@ -1,16 +1,23 @@
-//! `fuzz`: gives the parsers of foreign bytes many inputs.
+//! `fuzz`: runs libFuzzer on the parsers of untrusted bytes.
 //!
-//! The search runs in the tests of modules `fuzz` (crate `fuzz` drives them). A target is a folder
-//! of stored inputs, `crates/<crate>/testdata/fuzz/<target>`.
+//! A target is a test in a module `fuzz` (crate `fuzz` drives it), with a folder of stored inputs,
+//! `crates/<crate>/testdata/fuzz/<target>`. `cargo fuzz` would compile all dependencies again,
+//! RocksDB too. So cargo calls this program as the compiler of our own crates, and only they get
+//! coverage counters.
 
 use std::{
     collections::BTreeSet,
-    ffi::OsString,
-    fs, io,
+    env,
+    ffi::{OsStr, OsString},
+    fs::{self, File},
+    io,
+    os::unix::process::CommandExt as _,
+    path::Path,
+    process::Command,
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 
 use crate::{
     cargo::cargo,
@@ -18,9 +25,19 @@ use crate::{
     steps::{self, Steps},
 };
 
-/// Tells the tests which target to search, for how long, and from which seed.
+/// Tells the tests which target to search, for how long, from which seed, and in which folder.
 const ORDER: &str = "STRONGROOM_FUZZ";
+/// The folder of libFuzzer. With this variable, the program is cargo's compiler.
+pub(crate) const RUNTIME: &str = "STRONGROOM_FUZZ_RUNTIME";
 const USAGE: &str = "usage: cargo xtask fuzz [target] [--seconds N] [--seed N]";
+const COUNTERS: [&str; 6] = [
+    "--cfg=fuzzing",
+    "-Cpasses=sancov-module",
+    "-Cllvm-args=-sanitizer-coverage-level=4",
+    "-Cllvm-args=-sanitizer-coverage-inline-8bit-counters",
+    "-Cllvm-args=-sanitizer-coverage-pc-table",
+    "-Cllvm-args=-sanitizer-coverage-trace-compares",
+];
 
 /// The requested search.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,18 +59,61 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     }
     let search = parse(args, &targets)?;
     prerequisites::ensure()?;
-    let seed = search.seed.map_or_else(clock, Ok)?;
-    let order = format!("{}:{}:{seed}", search.target, search.seconds);
+    let runtime = prerequisites::ensure_libfuzzer()?;
+    let (seed, compiler) = (search.seed.map_or_else(clock, Ok)?, env::current_exe()?);
+    let tests = |args: &[&str]| {
+        let mut command = cargo(["test", "--workspace", "--lib"]);
+        command.args(args).env("RUSTC_WORKSPACE_WRAPPER", &compiler).env(RUNTIME, &runtime);
+        command
+    };
     let mut steps = Steps::new();
-    if steps.step("build tests", || steps::run(cargo(["test", "--workspace", "--lib", "--no-run"])))
-    {
-        steps.step("search", || {
-            let mut test = cargo(["test", "--workspace", "--lib", "--no-fail-fast"]);
-            test.args(["--", "--nocapture", "fuzz::"]).env(ORDER, &order);
-            steps::run(test)
-        });
+    if steps.step("build tests", || steps::run(tests(&["--no-run"]))) {
+        for target in targets.iter().filter(|it| search.target.is_empty() || **it == search.target)
+        {
+            let folder = root().join("target/fuzz").join(target);
+            // libFuzzer's timer needs the main thread.
+            let mut test = tests(&["--", "--nocapture", "--test-threads=1", "fuzz::"]);
+            test.env(ORDER, format!("{target}:{}:{seed}:{}", search.seconds, folder.display()));
+            steps.step(target, || report(test, &folder));
+        }
     }
     Ok(steps.finish())
+}
+
+/// Runs a search, and prints its last figures, or the end of its log.
+fn report(mut test: Command, folder: &Path) -> anyhow::Result<()> {
+    fs::create_dir_all(folder)?;
+    let path = folder.join("log");
+    let log = File::create(&path)?;
+    let status = test.stdout(log.try_clone()?).stderr(log).status()?;
+    let log = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
+    let figures = log.lines().find(|line| line.contains("\tDONE "));
+    let lines: Vec<&str> = log.lines().collect();
+    let end = lines[lines.len().saturating_sub(30)..].join("\n");
+    ensure!(status.success(), "the search failed. {} ends with:\n{end}", path.display());
+    println!("    {}", figures.context("no test has this target")?);
+    Ok(())
+}
+
+/// Becomes the compiler that `command` names, with coverage counters for our crates.
+pub(crate) fn compile(runtime: &Path, compiler: &OsStr, args: &[OsString]) -> io::Error {
+    let is_ours = |pair: &[OsString]| {
+        pair[0] == "--crate-name" && pair[1].to_string_lossy().starts_with("strongroom")
+    };
+    let mut command = Command::new(compiler);
+    command.args(args);
+    if args.windows(2).any(is_ours) {
+        let library = |name| {
+            let file = format!("libclang_rt.fuzzer_{name}-{}.a", env::consts::ARCH);
+            runtime.join(file).display().to_string()
+        };
+        // The interceptors tell libFuzzer which texts are compared.
+        let (fuzzer, interceptors) = (library("no_main"), library("interceptors"));
+        let whole = format!("-Wl,--whole-archive,{interceptors},--no-whole-archive");
+        let linked = [&whole, &fuzzer, "-lstdc++", "-lm", "-lc"];
+        command.args(COUNTERS).args(linked.map(|it| format!("-Clink-arg={it}")));
+    }
+    command.exec()
 }
 
 /// A seed that is another one each time.

@@ -67,7 +67,7 @@ Tasks:
                  --all (the whole matrix), --prove (checks that planted bugs are found), --list
   simulate       builds the workspace and runs a million short simulations of the pure
                  crates: --lives N; --seed N repeats one simulation and prints its steps
-  fuzz [target]  fuzzes each parser of untrusted bytes, or only one, for a minute:
+  fuzz [target]  runs libFuzzer on each parser of untrusted bytes, or only one, for a minute:
                  --seconds N, --seed N, --list
   record         adds new items to the recorded interfaces, `interface/*.txt`
   pictures       takes the pictures in docs/images anew, with a browser
@@ -85,6 +85,11 @@ fn main() -> ExitCode {
     let mut args = env::args_os().skip(1);
     let task = args.next().unwrap_or_default();
     let rest: Vec<OsString> = args.collect();
+    if let Some(runtime) = env::var_os(fuzz::RUNTIME) {
+        let error = fuzz::compile(runtime.as_ref(), &task, &rest);
+        eprintln!("xtask: can't start the compiler: {error}");
+        return ExitCode::FAILURE;
+    }
     let result = match task.to_str() {
         Some("test") => test::run(&rest),
         Some("demo") => demo::run(&rest),

@@ -57,6 +57,23 @@ fn ensure_packages() -> anyhow::Result<()> {
     bail!("still missing after the installation: {}", still.join(", "))
 }
 
+/// The folder with libFuzzer, a part of clang's runtime.
+///
+/// # Errors
+///
+/// As for [`ensure`].
+pub(crate) fn ensure_libfuzzer() -> anyhow::Result<PathBuf> {
+    let file = format!("libclang_rt.fuzzer_no_main-{}.a", env::consts::ARCH);
+    let find = || {
+        let patterns = ["/usr/lib/llvm-*/lib/clang/*/lib/linux", "/usr/lib*/clang/*/lib/linux"];
+        patterns.into_iter().flat_map(expand).find(|folder| folder.join(&file).is_file())
+    };
+    if find().is_none() {
+        install(&["libclang-rt-dev"])?;
+    }
+    find().with_context(|| format!("{file} is missing: install clang's runtime"))
+}
+
 /// What only some long tests need.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Program {

@@ -108,7 +108,7 @@ impl CallLayer {
     /// The refusal.
     fn admit(&self, request: &Request<Body>, now: Instant) -> Result<Admitted, tonic::Status> {
         let (headers, path) = (request.headers(), request.uri().path());
-        let request_id = metadata::request_id(headers)?;
+        let request_id = metadata::request_id(headers);
         let request_id = request_id.unwrap_or_else(|| RequestId::from_random(entropy::pooled_id()));
         if metadata::is_forwarded(headers) && acts_on_one_node(path) {
             return Err(errors::denied("a front can't make this call for another caller"));

@@ -94,7 +94,7 @@ impl Backup for BackupService {
         // Operators can also save what is left when no majority is running, and what a sealed node has.
         let by_operator = caller.operator().is_some();
         let complete = !(by_operator && request.get_ref().allow_incomplete);
-        let wanted = backup::Wanted { complete, signed: !by_operator };
+        let wanted = backup::Wanted { complete, signed: !by_operator, scheduled: false };
         Ok(Response::new(backup::create(Arc::clone(&self.core), Some(place), wanted)))
     }
 
@@ -133,7 +133,7 @@ impl Backup for BackupService {
     ) -> Result<Response<v1::GetBackupScheduleResponse>, Status> {
         let (caller, operation) = (Caller::of(&request)?, Operation::GetBackupSchedule);
         let view = read(&self.core, &caller, operation, None, model::view_backup_schedule);
-        Ok(Response::new(schedule::shown(view.await?.as_ref())))
+        Ok(Response::new(schedule::shown(view.await?.as_ref(), backup::rekeyed(&self.core))))
     }
 
     async fn remove_backup_schedule(

@@ -159,6 +159,8 @@ impl Cluster for ClusterService {
                 version: member.version,
                 client_address: member.client_address,
                 certificate_not_after_ms: member.certificate_not_after.0,
+                unreachable: member.unreachable,
+                warnings: member.warnings,
             });
             Ok(Ok(v1::ListMembersResponse {
                 members: members.collect(),
@@ -245,6 +247,7 @@ impl Cluster for ClusterService {
             uses_refused: readiness::why_no_uses(core).unwrap_or_default().to_owned(),
             clock_ms: clock::wall_now().0,
             cluster_time_ahead_ms: core.cluster.ahead.ms(),
+            warnings: status::own_warnings(core),
         }))
     }
 

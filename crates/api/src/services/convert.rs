@@ -143,8 +143,8 @@ pub(super) fn key_metadata(view: &KeyView) -> v1::KeyMetadata {
         mac_algorithms: algorithms.mac,
         key_agreement_algorithms: algorithms.key_agreement,
         encapsulation_algorithms: algorithms.encapsulation,
-        expiration_model: match (view.origin, view.current_material) {
-            (model::Origin::External, Some(_)) => expiration_model(view.valid_to).into(),
+        expiration_model: match (view.origin, view.holds_material) {
+            (model::Origin::External, true) => expiration_model(view.valid_to).into(),
             _ => v1::ExpirationModel::Unspecified.into(),
         },
         valid_to_ms: view.valid_to.map_or(0, |end| end.0),

@@ -61,8 +61,15 @@ async fn access(
         Ok(proof) => Arc::new(proof),
         Err(rejection) => return Ok(Err(rejection)),
     };
-    let asked = checked(request, Arc::clone(&proof))?;
-    let signer = match known(core, &gateway.relaying(Arc::clone(&asked.proof))).await? {
+    let asked = if request.signature_only {
+        if request != (v1::AccessObjectRequest { signature_only: true, ..Default::default() }) {
+            return Err(errors::invalid_argument("signature_only", "allows no other field"));
+        }
+        None
+    } else {
+        Some(checked(request, Arc::clone(&proof))?)
+    };
+    let signer = match known(core, &gateway.relaying(Arc::clone(&proof) as _)).await? {
         Ok(signer) => signer,
         Err(Rejection::WrongSecret) => return Ok(Err(SignatureRejection::Mismatch)),
         Err(Rejection::Expired) => return Ok(Err(SignatureRejection::Expired)),
@@ -72,6 +79,7 @@ async fn access(
         core.monitoring.metrics.hit(Bound::Denials);
         return Ok(Err(SignatureRejection::Throttled));
     }
+    let Some(asked) = asked else { return Ok(Ok(v1::AccessObjectResponse::default())) };
     if proof.session.is_none() {
         core.jobs.access_key_uses.used(proof.id, Instant::now());
     }

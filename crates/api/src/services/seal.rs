@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use strongroom_node::{
-    cluster::form,
+    cluster::{form, members},
     commit::{
         attempt::{Effect, commit},
         caller::Caller,
@@ -179,6 +179,9 @@ impl SealService {
         if malformed.is_none() && !self.core.seal.lifecycle.phase().has_secrets() {
             self.hear_of_seal(caller).await;
         }
+        if self.core.cluster.reports.was_removed() {
+            return Err(errors::precondition("NODE_REMOVED", members::REMOVED));
+        }
         let phase = self.core.seal.lifecycle.phase();
         if phase == Phase::Uninitialised {
             form::require_new(&self.core)?;
@@ -187,12 +190,21 @@ impl SealService {
                 "the cluster is not initialised: run `strongroom init` first",
             ));
         }
-        // An unneeded share succeeds, so that the operator sees the state of the node. A malformed
-        // one is refused in any case.
         match malformed {
             Some(error) => Err(self.refuse_share(Operation::SubmitShare, &error.into()).await),
-            None if phase.has_secrets() => Ok(()),
+            None if phase.has_secrets() => {
+                self.check_share(share, &self.records(caller).await?).await
+            }
             None => self.take_share(share, self.records(caller).await?).await,
+        }
+    }
+
+    /// Checks a share that this node does not need: its holder learns whether it would unseal.
+    async fn check_share(&self, share: &str, records: &unseal::Records) -> Result<(), Status> {
+        let config = unseal::barrier_config(records).map_err(|error| errors::internal(&error))?;
+        match config.check_text(share) {
+            Ok(_) => Ok(()),
+            Err(refusal) => Err(self.refuse_share(Operation::SubmitShare, &refusal).await),
         }
     }
 

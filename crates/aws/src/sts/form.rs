@@ -7,6 +7,9 @@ use zeroize::Zeroizing;
 use super::{NAME_BYTES_SHOWN, StsFault, invalid};
 use crate::signature::decoded;
 
+/// Tags and policies of a session need a third of this.
+const PARAMETERS_MAX: usize = 512;
+
 /// Values by names. No `Debug`: one may be a token.
 pub(super) struct Form(BTreeMap<String, Zeroizing<String>>);
 
@@ -15,6 +18,9 @@ impl Form {
     pub(super) fn parse(text: &str) -> Result<Self, StsFault> {
         let mut all = BTreeMap::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("X-Amz-")) {
+            if all.len() == PARAMETERS_MAX {
+                return Err(invalid("the request has too many parameters"));
+            }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let value = Zeroizing::new(decoded(&Zeroizing::new(value.replace('+', " "))));
             if *all.entry(decoded(name)).or_insert_with(|| value.clone()) != value {

@@ -64,7 +64,6 @@ fn a_message_gives_its_whole_text_or_none() {
     target.run(make, |bytes| {
         let (text, outcome) = decrypt(bytes);
         assert_eq!(text, if outcome.is_ok() { &TEXT[..] } else { &[] });
-        // Each kind of message is an answer of its own, so that it is changed further.
         let kind =
             |it: Description| (it.suite.is_committing(), it.suite.is_signed(), it.frame_bytes);
         outcome.map(|()| kind(block_on(Description::read(&mut &*bytes)).unwrap()))

@@ -79,6 +79,10 @@ fn show(output: Output, summary: &Summary, written_to: Option<&str>) -> anyhow::
         output.say(format!("written to:     {place}"))?;
     }
     output.say(format!("cluster id:     {cluster}"))?;
+    let Header { account, region, partition, .. } = shown.header;
+    output.say(format!(
+        "keys of:        account {account}, region {region}, partition {partition}"
+    ))?;
     output.say(format!("created:        {created} by node {node}, version {program}"))?;
     output
         .say(format!("opened by:      {threshold} of {shares} shares, seal epoch {seal_epoch}"))?;

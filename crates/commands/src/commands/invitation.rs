@@ -6,13 +6,14 @@ use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use strongroom_client::{
     ClusterId,
-    proto::{GetCertificateAuthorityRequest, InviteNodeRequest},
+    proto::{GetCertificateAuthorityRequest, InviteNodeRequest, Member},
 };
 use strongroom_files::text;
 
 use crate::{
     connect::{Session, on_one},
     files::{self, Existing, Privacy, Target},
+    output::shell_word,
     progress::waiting,
     times::time_text,
 };
@@ -59,7 +60,12 @@ pub(crate) async fn prepare(session: &Session, path: &Path) -> anyhow::Result<Ta
 }
 
 /// Invites a node that was added, and writes the file.
-pub(crate) async fn write(session: &Session, node_id: u64, to: Target) -> anyhow::Result<()> {
+pub(crate) async fn write(
+    session: &Session,
+    node_id: u64,
+    members: &[Member],
+    to: Target,
+) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct Invited<'a> {
         node_id: u64,
@@ -71,6 +77,9 @@ pub(crate) async fn write(session: &Session, node_id: u64, to: Target) -> anyhow
         node.invite_node(InviteNodeRequest { node_id }).await
     });
     let invited = waiting(output, "inviting the node", invited).await?;
+    // The addresses of this command may be valid only on this machine.
+    let mut address: Vec<_> = members.iter().map(|it| it.client_address.clone()).collect();
+    address.retain(|it| !it.is_empty() && !session.settings.addresses.contains(it));
     let invitation = Invitation {
         node_id,
         cluster_id: invited.cluster_id.parse().context("the node named no cluster id")?,
@@ -78,7 +87,7 @@ pub(crate) async fn write(session: &Session, node_id: u64, to: Target) -> anyhow
         region: invited.region,
         partition: invited.partition,
         secret: invited.secret,
-        address: session.settings.addresses.clone(),
+        address: [session.settings.addresses.clone(), address].concat(),
         join: invited.join,
         ca: invited.ca,
     };
@@ -100,9 +109,11 @@ pub(crate) async fn write(session: &Session, node_id: u64, to: Target) -> anyhow
     }
     output.say(format!("node {node_id} can join the cluster until {until}"))?;
     eprintln!(
-        "Next:\n  1. Copy {} to the new machine, and run there:\n       strongroom join {0}\n  2. Start \
-         the node as that command says, and unseal it. `strongroom cluster members` shows its progress.",
-        path.display()
+        "Next:\n  1. Copy {} to the new machine, and run in its directory there:\n       strongroom join {}\n     \
+         The other nodes will call it at its IP address; add --host NAME for a name.\n  2. Start the node as \
+         that command says, and unseal it. `strongroom cluster members` shows its progress.",
+        path.display(),
+        shell_word(path.file_name().map_or(path.as_path(), Path::new))
     );
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    net::{IpAddr, ToSocketAddrs as _, UdpSocket},
     path::{Path, PathBuf},
 };
 
@@ -20,7 +21,7 @@ use crate::{
     },
     connect::on_one,
     files::{self, Existing, Privacy},
-    output::Output,
+    output::{Output, shell_word},
     progress::waiting,
 };
 
@@ -42,7 +43,7 @@ pub(crate) struct JoinArgs {
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
     /// Host names and IP addresses of the new node. The others reach it at the first one [default:
-    /// this machine]
+    /// the address with which this machine reaches them]
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host: Vec<String>,
     /// Port for callers. The next two ports are for members and monitoring [default: as `tls init`
@@ -68,16 +69,18 @@ pub(crate) async fn run(
     let invitation = invitation::read(&args.invitation)?;
     let id = NodeId::new(invitation.node_id)?;
     let name = format!("node-{id}");
-    let host = args.host.first().map(|host| tls::bare(host)).filter(|host| *host != "localhost");
+    let hosts =
+        if args.host.is_empty() { own_address(&invitation.join)? } else { args.host.clone() };
+    let host = hosts.first().map(|host| tls::bare(host)).filter(|host| *host != "localhost");
     let node = Node { id, name: name.clone(), host: host.map(str::to_owned) };
     files::private_directory(&args.dir)?;
     // Whole paths: the configuration can be moved to where a service looks for it.
     let folder = args.dir.canonicalize().with_context(|| format!("{}", args.dir.display()))?;
     let cluster = invitation.cluster_id;
     let settings = [
-        ("account", invitation.account.as_str()),
-        ("region", &invitation.region),
-        ("partition", &invitation.partition),
+        ("account", invitation.account.clone()),
+        ("region", invitation.region.clone()),
+        ("partition", invitation.partition.clone()),
     ];
     let (config_name, config) =
         config::joining(cluster, &node, &invitation.join, &settings, Some(&folder), args.port);
@@ -92,7 +95,7 @@ pub(crate) async fn run(
         require_free(path, text)?;
     }
     let key = private_key(&paths.key)?;
-    let request = key.request(&tls::host_names(&args.host))?;
+    let request = key.request(&tls::host_names(&hosts))?;
     let certificate = ask(&invitation, addresses, request, output).await?;
     let write = |path: &Path, text: &str| {
         files::write(path, text.as_bytes(), Privacy::Usual, Existing::Replace)
@@ -102,6 +105,20 @@ pub(crate) async fn run(
     write(&paths.config, &config)?;
     show(output, id, &paths, &address(&node, &config))?;
     Ok(DONE)
+}
+
+/// The address with which this machine reaches the members; none if they are on its loopback interface.
+fn own_address(members: &[String]) -> anyhow::Result<Vec<String>> {
+    let resolved = members.iter().filter_map(|member| member.to_socket_addrs().ok()).flatten();
+    // A datagram socket learns its route without sending anything.
+    let routes = resolved.filter_map(|member| {
+        let socket = UdpSocket::bind(if member.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" }).ok()?;
+        socket.connect(member).and_then(|()| socket.local_addr()).ok()
+    });
+    let own = routes.map(|own| own.ip()).min_by_key(IpAddr::is_loopback).with_context(|| {
+        format!("this machine has no route to {}: name its address with --host", members.join(", "))
+    })?;
+    Ok(if own.is_loopback() { Vec::new() } else { vec![own.to_string()] })
 }
 
 /// A file that has other content is another cluster's or node's.
@@ -179,8 +196,9 @@ fn show(output: Output, node: NodeId, files: &Files, address: &str) -> anyhow::R
     output.say(format!("node {node} has its certificate: {}", files.certificate.display()))?;
     eprintln!(
         "Next:\n  1. Copy further settings, such as [backup] and [limits], from another node to {0}.\n  \
-         2. strongroom server --config {0}\n  3. strongroom --address {address} unseal",
-        files.config.display()
+         2. strongroom server --config {0}\n  3. strongroom --address {address} --ca {1} unseal",
+        shell_word(&files.config),
+        shell_word(&files.ca)
     );
     Ok(())
 }

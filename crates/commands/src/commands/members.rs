@@ -56,6 +56,8 @@ fn show(output: Output, answer: &ListMembersResponse) -> anyhow::Result<()> {
     right(&mut table, &[5, 6, 7]);
     for member in &answer.members {
         let state = match names::node_state(member.state) {
+            "UNKNOWN" if member.unreachable => output
+                .cell(format!("running, but unreachable at {}", member.peer_address), Tone::Bad),
             "UNKNOWN" => output.cell("not heard of", Tone::Bad),
             name => output.cell(name, names::node_state_tone(member.state)),
         };
@@ -81,6 +83,7 @@ fn show(output: Output, answer: &ListMembersResponse) -> anyhow::Result<()> {
 
 fn role(member: &Member) -> &'static str {
     match (member.change(), member.leader, member.voter) {
+        (MemberChange::Awaited, ..) if member.unreachable => "joining",
         (MemberChange::Awaited, ..) => "not started yet",
         (MemberChange::Leaving, true, _) => "leader, leaving",
         (MemberChange::Leaving, false, _) => "leaving",
@@ -123,7 +126,7 @@ pub(crate) async fn add(
     let request = AddMemberRequest { node_id, replaces: old.unwrap_or_default() };
     waiting(session.output, "adding the member", session.client.add_member(request)).await?;
     if let Some(target) = invitation {
-        invitation::write(session, node_id, target).await?;
+        invitation::write(session, node_id, &present.members, target).await?;
         if let Some(old) = old {
             eprintln!("Node {old} leaves when node {node_id} has taken its place.");
         }
@@ -139,7 +142,9 @@ pub(crate) async fn add(
     session.output.say(format!("node {node_id} can join the cluster"))?;
     eprintln!(
         "Next:\n  1. Create a certificate for node id {node_id}.\n  2. Start the node with an empty \
-         data directory and this in its configuration:\n       [cluster]\n       join = [{}]\n  3. \
+         data directory and this in its configuration:\n       [node]\n       id = {node_id}\n       address = \
+         \"ITS-HOST:7401\"\n       [cluster]\n       join = [{}]\n     listen.peer must be an address \
+         that the others can reach, such as \"0.0.0.0:7401\".\n  3. \
          Unseal it. `strongroom cluster members` shows its progress.",
         quoted.join(", ")
     );
@@ -197,6 +202,6 @@ pub(crate) async fn remove(
         return session.output.json(&Removed { node_id });
     }
     session.output.say(format!("node {node_id} is no longer a member"))?;
-    eprintln!("Stop it, and delete its data directory.");
+    eprintln!("It seals itself when it hears of this. Stop it, and delete its data directory.");
     Ok(())
 }

@@ -282,7 +282,9 @@ fn show_entered(output: Output, answer: &SubmitRekeyShareResponse) -> anyhow::Re
             );
         }
         RekeyStage::Done => eprintln!(
-            "The new shares are in force. Backups made before still need the earlier ones: destroy these together."
+            "The new shares are in force, but no backup opens with them yet. Keep the earlier shares and \
+             backups until one does.\nA schedule creates it now; without one, run `strongroom backup \
+             create`. `strongroom status` warns until it exists."
         ),
         _ => {}
     }

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
 use strongroom_edge::configuration::Sources;
 
 use crate::{files, settings::Environment};
@@ -58,9 +58,22 @@ pub enum S3Command {
     },
     /// Delete what interrupted writes left in the store more than a day ago
     Sweep {
-        /// Only count it
+        /// Only count it, and change nothing
         #[arg(long)]
         dry_run: bool,
+        /// Also delete content that may belong to objects whose records are damaged
+        #[arg(long)]
+        give_up_damaged: bool,
+    },
+    /// Find objects that the store, or a copy of it, has lost; changes nothing
+    Check,
+    /// Choose the ETags that a bucket gives new objects with SSE-KMS, DSSE-KMS and SSE-C
+    Etags {
+        /// Name of the bucket
+        #[arg(value_parser = bucket)]
+        bucket: String,
+        /// Their form
+        form: EtagForm,
     },
     /// Remove the policy of a bucket that locks everybody out
     RemovePolicy {
@@ -68,6 +81,14 @@ pub enum S3Command {
         #[arg(value_parser = bucket)]
         bucket: String,
     },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum EtagForm {
+    /// 32 digits, as in Amazon S3
+    Amazon,
+    /// The same, and -1
+    Suffixed,
 }
 
 /// Also as the command line of AWS writes it.

@@ -2,6 +2,7 @@
 
 use std::iter;
 
+use clap::Args;
 use futures::future::join_all;
 use serde::Serialize;
 use strongroom_client::{
@@ -11,9 +12,10 @@ use strongroom_client::{
 
 use crate::{
     connect::Session,
-    names,
-    output::{Output, Tone, right},
+    expiry, names,
+    output::{Output, Tone, printable, right},
     progress::waiting,
+    settings::Environment,
     times::{span_text, time_text, unix_ms},
     views,
 };
@@ -27,32 +29,81 @@ pub(crate) const NOT_UNSEALED: u8 = 2;
 
 type Answer<'a> = (&'a Node, Result<NodeStatusResponse, Error>);
 
+#[derive(Args)]
+pub(crate) struct StatusArgs {
+    /// For scripts: exit with 0 if any of the nodes answers uses of keys, and with 2 if none does
+    #[arg(long)]
+    require_serving: bool,
+}
+
 /// Shows the state of every configured node.
-pub(crate) async fn run(session: Session) -> anyhow::Result<u8> {
+pub(crate) async fn run(
+    args: StatusArgs,
+    session: Session,
+    environment: &Environment,
+) -> anyhow::Result<u8> {
     let asked =
         session.client.nodes().iter().map(|node| async move { (node, node.status().await) });
     let answers = waiting(session.output, "asking the nodes", join_all(asked)).await;
+    let serving = answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(serves));
+    // An operator's profile is needed only in emergencies.
+    let own = expiry::of_all_profiles(&session.settings, environment);
     if session.output.is_json() {
-        show_json(session.output, &answers)?;
+        show_json(session.output, &answers, serving, &own)?;
     } else {
         show_table(session.output, &answers)?;
+        own.iter()
+            .try_for_each(|line| session.output.say(format!("Warning: {}", printable(line))))?;
     }
-    Ok(exit_code(answers.iter().map(|(_, answer)| answer.as_ref().ok())))
+    Ok(match (args.require_serving, serving) {
+        (true, true) => UNSEALED,
+        (true, false) => NOT_UNSEALED,
+        (false, _) => exit_code(answers.iter().map(|(_, answer)| answer.as_ref().ok())),
+    })
+}
+
+fn is_unsealed(status: &NodeStatusResponse) -> bool {
+    status.seal.as_ref().is_some_and(|seal| seal.state() == NodeState::Unsealed)
+}
+
+/// Whether a node answers uses of keys.
+fn serves(status: &NodeStatusResponse) -> bool {
+    is_unsealed(status) && status.not_ready.is_empty() && status.uses_refused.is_empty()
+}
+
+/// Each warning once, with the nodes that have it; first of all, whether no key can be used.
+fn warnings(answered: &[&NodeStatusResponse]) -> Vec<String> {
+    let mut nodes = std::collections::BTreeMap::<&str, Vec<&str>>::new();
+    for status in answered {
+        let name = status.seal.as_ref().map_or("", |seal| seal.node_name.as_str());
+        status.warnings.iter().for_each(|it| nodes.entry(&it.message).or_default().push(name));
+    }
+    // The table says so if they are sealed.
+    let refuse = answered.iter().any(|it| is_unsealed(it)) && !answered.iter().any(|it| serves(it));
+    let refusal = refuse.then(|| "NOT SERVING: these nodes refuse every use of a key".to_owned());
+    let line = |(message, names): (&str, Vec<&str>)| {
+        printable(&format!("Warning of {}: {message}", names.join(", "))).to_string()
+    };
+    refusal.into_iter().chain(nodes.into_iter().map(line)).collect()
 }
 
 fn exit_code<'a>(answers: impl Iterator<Item = Option<&'a NodeStatusResponse>>) -> u8 {
     let mut code = UNSEALED;
     for answer in answers {
         let Some(status) = answer else { return FAILED };
-        let state = status.seal.as_ref().map_or(NodeState::Unspecified, |seal| seal.state());
-        if state != NodeState::Unsealed {
+        if !is_unsealed(status) {
             code = NOT_UNSEALED;
         }
     }
     code
 }
 
-fn show_json(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
+fn show_json(
+    output: Output,
+    answers: &[Answer<'_>],
+    serving: bool,
+    warnings: &[String],
+) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct Entry<'a> {
         address: String,
@@ -64,13 +115,16 @@ fn show_json(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct All<'a> {
         nodes: Vec<Entry<'a>>,
+        serving: bool,
+        /// Of this machine's profiles.
+        warnings: &'a [String],
     }
     let nodes = answers.iter().map(|(node, answer)| Entry {
         address: node.address().to_string(),
         status: answer.as_ref().ok().map(Into::into),
         error: answer.as_ref().err().map(Into::into),
     });
-    output.json(&All { nodes: nodes.collect() })
+    output.json(&All { nodes: nodes.collect(), serving, warnings })
 }
 
 fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
@@ -111,11 +165,16 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     }
     output.show(&table)?;
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
-    let lines = [versions(&answered), troubles(&answered, unix_ms()), housekeeping(&answered)];
+    let lines = [
+        versions(&answered),
+        troubles(&answered, unix_ms()),
+        housekeeping(&answered),
+        warnings(&answered),
+    ];
     lines.into_iter().flatten().try_for_each(|line| output.say(line))?;
     for (node, answer) in answers {
         if let Err(error) = answer {
-            eprintln!("{}: {}", node.address(), crate::output::printable(error.message()));
+            eprintln!("{}: {}", node.address(), printable(error.message()));
         }
     }
     Ok(())
@@ -134,7 +193,7 @@ fn versions(answered: &[&NodeStatusResponse]) -> Vec<String> {
     let programs = nodes.into_iter().map(|((version, commit, known), names)| {
         let names = names.join(", ");
         let line = format!("Version {version} (commit {commit}, cluster version {known}): {names}");
-        crate::output::printable(&line).to_string()
+        printable(&line).to_string()
     });
     let in_use = seals.map(|seal| seal.cluster_version).max().filter(|version| *version != 0);
     programs.chain(in_use.map(|version| format!("Cluster version in use: {version}"))).collect()

@@ -10,13 +10,16 @@ use std::{
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use strongroom_base::AccountId;
 use strongroom_client::{ClusterId, NodeId, limits};
-use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
+use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
 
 use crate::{
+    args::GlobalArgs,
     commands::DONE,
     files::{self, Existing, Privacy},
-    output::Output,
+    output::{Output, shell_word},
+    settings::{Environment, Settings},
 };
 
 pub(crate) mod config;
@@ -59,6 +62,8 @@ pub(crate) struct InitArgs {
     /// Id of an existing cluster, such as one that is to be restored from a backup [default: a new one]
     #[arg(long, value_name = "ID")]
     cluster_id: Option<ClusterId>,
+    #[command(flatten)]
+    place: PlaceArgs,
     /// Names of the nodes, in order [default: node-1, node-2 …]
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     names: Vec<String>,
@@ -77,6 +82,45 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
     days: u32,
 }
+
+/// Where the keys are, as their ARNs say. `backup verify` shows it for a backup.
+#[derive(Args, Default)]
+struct PlaceArgs {
+    /// Account of the keys in the configuration: twelve digits [default: 000000000000]
+    #[arg(long, value_name = "ACCOUNT")]
+    account: Option<AccountId>,
+    /// Region in the configuration [default: local]
+    #[arg(long, value_name = "NAME", value_parser = word)]
+    region: Option<String>,
+    /// Partition in the configuration [default: aws]
+    #[arg(long, value_name = "NAME", value_parser = word)]
+    partition: Option<String>,
+}
+
+fn word(text: &str) -> Result<String, &'static str> {
+    let fits = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    let holds = (1..=32).contains(&text.len()) && text.chars().all(fits);
+    if holds { Ok(text.to_owned()) } else { Err("give 1 to 32 characters: a-z, 0-9 and -") }
+}
+
+impl PlaceArgs {
+    /// Keys of the table `cluster`, if a configuration is written, which `flag` asks for.
+    fn settings(&self, writes: bool, flag: &str) -> anyhow::Result<Vec<(&'static str, String)>> {
+        let all = [
+            ("account", self.account.as_ref().map(ToString::to_string)),
+            ("region", self.region.clone()),
+            ("partition", self.partition.clone()),
+        ];
+        let given: Vec<_> =
+            all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect();
+        match given.first() {
+            Some((key, _)) if !writes => bail!("--{key} goes into a configuration: add {flag}"),
+            _ => Ok(given),
+        }
+    }
+}
+
+const RENEW: &str = "Replace the existing certificate by a new one for the same private key, identity and host names";
 
 #[derive(Args)]
 pub(crate) struct NodeArgs {
@@ -98,6 +142,10 @@ pub(crate) struct NodeArgs {
     #[arg(long, value_name = "PORT", requires = "join",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: Option<u16>,
+    #[command(flatten)]
+    place: PlaceArgs,
+    #[arg(long, help = RENEW, conflicts_with = "join")]
+    renew: bool,
     /// Days that the certificate is valid
     #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
     days: u32,
@@ -114,6 +162,8 @@ pub(crate) struct FrontArgs {
     /// Host names and IP addresses of the front, as callers use them
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     addresses: Vec<String>,
+    #[arg(long, help = RENEW)]
+    renew: bool,
     /// Days that the certificate is valid
     #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
     days: u32,
@@ -124,48 +174,116 @@ pub(crate) struct PersonArgs {
     /// Directory of the CA that `tls init` created
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Name of the application or operator
-    #[arg(long, value_name = "NAME")]
-    name: String,
+    /// Name of the application or operator [default with --renew: the certificate of the profile, or
+    /// else the one that `tls init` created]
+    #[arg(long, value_name = "NAME", required_unless_present = "renew")]
+    name: Option<String>,
+    #[arg(long, help = RENEW)]
+    renew: bool,
     /// Days that the certificate is valid
     #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
     days: u32,
 }
 
-pub(crate) fn run(command: &TlsCommand, output: Output) -> anyhow::Result<u8> {
+pub(crate) fn run(
+    command: &TlsCommand,
+    global: &GlobalArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
     match command {
         TlsCommand::Init(args) => show_init(output, args, &init(args)?)?,
-        TlsCommand::Node(args) => {
-            let ca = DevelopmentCa::load(&args.dir)?;
-            let id = NodeId::new(args.id)?;
-            let names = host_names(&args.addresses);
-            let issued = ca.issue_node(&args.dir, id, &names, validity(args.days)?)?;
-            show(output, &issued)?;
-            if !args.join.is_empty() {
-                let host = args.addresses.first().map(|host| bare(host).to_owned());
-                let node = Node { id, name: format!("node-{id}"), host };
-                let (name, text) =
-                    config::joining(ca.cluster(), &node, &args.join, &[], None, args.port);
-                let path = args.dir.join(name);
-                files::write(&path, text.as_bytes(), Privacy::Usual, Existing::Refuse)?;
-                output.say(format!("configuration: {}", path.display()))?;
-            }
-        }
+        TlsCommand::Node(args) => node(args, output)?,
         TlsCommand::Front(args) => {
-            let ca = DevelopmentCa::load(&args.dir)?;
-            let (names, valid) = (host_names(&args.addresses), validity(args.days)?);
-            show(output, &ca.issue_front(&args.dir, &args.name, &names, valid)?)?;
+            let role = Role::Front(args.name.clone());
+            show(output, &serving(&args.dir, role, &args.addresses, args.days, args.renew)?)?;
         }
         TlsCommand::Client(args) => {
-            let ca = DevelopmentCa::load(&args.dir)?;
-            show(output, &ca.issue_client(&args.dir, &args.name, validity(args.days)?)?)?;
+            show(output, &person(args, Role::Client, "client", global, environment)?)?;
         }
         TlsCommand::Operator(args) => {
-            let ca = DevelopmentCa::load(&args.dir)?;
-            show(output, &ca.issue_operator(&args.dir, &args.name, validity(args.days)?)?)?;
+            show(output, &person(args, Role::Operator, "operator", global, environment)?)?;
         }
     }
     Ok(DONE)
+}
+
+fn node(args: &NodeArgs, output: Output) -> anyhow::Result<()> {
+    let id = NodeId::new(args.id)?;
+    let settings = args.place.settings(!args.join.is_empty(), "--join")?;
+    let hosts = match args.addresses.as_slice() {
+        [] if args.join.iter().any(|member| !is_loopback(member)) => {
+            bail!("the other nodes could not reach this one: name its host with --addresses")
+        }
+        hosts => hosts,
+    };
+    show(output, &serving(&args.dir, Role::Node(id), hosts, args.days, args.renew)?)?;
+    if !args.join.is_empty() {
+        let host = hosts.first().map(|host| bare(host).to_owned());
+        let node = Node { id, name: format!("node-{id}"), host };
+        let cluster = DevelopmentCa::load(&args.dir)?.cluster();
+        let (name, text) = config::joining(cluster, &node, &args.join, &settings, None, args.port);
+        let path = args.dir.join(name);
+        files::write(&path, text.as_bytes(), Privacy::Usual, Existing::Refuse)?;
+        output.say(format!("configuration: {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn is_loopback(address: &str) -> bool {
+    let host = bare(address.rsplit_once(':').map_or(address, |(host, _)| host));
+    host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+}
+
+/// Issues or renews the certificate of a node or front.
+fn serving(
+    folder: &Path,
+    role: Role,
+    hosts: &[String],
+    days: u32,
+    renew: bool,
+) -> anyhow::Result<IssuedFiles> {
+    let ca = DevelopmentCa::load(folder)?;
+    let (identity, names) = (PeerIdentity { cluster: ca.cluster(), role }, host_names(hosts));
+    let files = IssuedFiles::of(folder, &identity);
+    if renew {
+        ca.renew(&files, Some(names).filter(|_| !hosts.is_empty()), validity(days)?)?;
+    } else {
+        ca.issue_to(&files, &identity, &names, validity(days)?)?;
+    }
+    Ok(files)
+}
+
+/// Issues or renews the certificate of an application or operator. The one of `tls init` has the name
+/// `first`, and so have its files.
+fn person(
+    args: &PersonArgs,
+    role: fn(String) -> Role,
+    first: &str,
+    global: &GlobalArgs,
+    environment: &Environment,
+) -> anyhow::Result<IssuedFiles> {
+    let (ca, valid) = (DevelopmentCa::load(&args.dir)?, validity(args.days)?);
+    let name = args.name.as_deref().unwrap_or(first);
+    let identity = PeerIdentity { cluster: ca.cluster(), role: role(name.to_owned()) };
+    let own = IssuedFiles::of(&args.dir, &identity);
+    let of_init =
+        Some(IssuedFiles::named(&args.dir, first)).filter(|it| name == first && it.cert.exists());
+    if !args.renew {
+        ca.issue_to(&own, &identity, &Names::default(), valid)?;
+        if let Some(IssuedFiles { cert, .. }) = of_init {
+            eprintln!(
+                "Profiles that use {} are not changed: --renew renews that one.",
+                cert.display()
+            );
+        }
+        return Ok(own);
+    }
+    let in_use =
+        if args.name.is_some() { None } else { Settings::load(global, environment)?.identity };
+    let files = in_use.map(|(cert, key)| IssuedFiles { cert, key }).or(of_init).unwrap_or(own);
+    ca.renew(&files, None, valid)?;
+    Ok(files)
 }
 
 /// A node to create certificates for.
@@ -185,6 +303,7 @@ struct Made {
 }
 
 fn init(args: &InitArgs) -> anyhow::Result<Made> {
+    let settings = args.place.settings(args.write_config, "--write-config")?;
     let nodes = nodes(args.nodes, &args.names, &args.addresses)?;
     let mut random = [0; 16];
     getrandom::fill(&mut random).context("the system gives no random bytes")?;
@@ -207,7 +326,7 @@ fn init(args: &InitArgs) -> anyhow::Result<Made> {
     }
     written.push(write_identity(&args.dir, ca.cluster())?);
     if args.write_config {
-        for (name, text) in config::files(ca.cluster(), &nodes, args.port) {
+        for (name, text) in config::files(ca.cluster(), &nodes, &settings, args.port) {
             let path = args.dir.join(name);
             files::write(&path, text.as_bytes(), Privacy::Usual, Existing::Refuse)?;
             written.push(path);
@@ -342,10 +461,10 @@ fn show_init(output: Output, args: &InitArgs, made: &Made) -> anyhow::Result<()>
         eprintln!("Next:");
         for node in &made.nodes {
             let path = args.dir.join(format!("node-{}.toml", node.id));
-            eprintln!("  strongroom server --config {}", path.display());
+            eprintln!("  strongroom server --config {}", shell_word(&path));
         }
         let path = args.dir.join("client.toml");
-        eprintln!("  export STRONGROOM_CLIENT_CONFIG={}", absolute(&path).display());
+        eprintln!("  export STRONGROOM_CLIENT_CONFIG={}", shell_word(&absolute(&path)));
         match args.cluster_id {
             // `init` would form an empty cluster.
             Some(_) => eprintln!("  strongroom --profile operator backup restore BACKUP"),
@@ -403,6 +522,7 @@ mod tests {
             dir: folder.path().to_owned(),
             nodes: Some(1),
             cluster_id: Some(ClusterId::from_random([7; 16])),
+            place: PlaceArgs::default(),
             names: vec![],
             addresses: vec![],
             write_config: true,

@@ -31,6 +31,8 @@ use crate::{
 const FAILED: u8 = 1;
 /// Between two checks of a node that compares its state with the others.
 const POLL: Duration = Duration::from_millis(200);
+/// Programs that know this cluster version check a share that they do not need.
+const CHECKS_UNNEEDED_SHARES: u32 = 11;
 /// Largest text that is taken for one share.
 const SHARE_BYTES_MAX: usize = 4096;
 
@@ -68,6 +70,8 @@ pub(crate) async fn unseal(args: UnsealArgs, session: Session) -> anyhow::Result
     let shares = shares(&args.share_file)?;
     let asked = nodes.iter().map(|node| async move { (node, node.seal_status().await) });
     let mut standings = waiting(session.output, "asking the nodes", join_all(asked)).await;
+    let is_unsealed = |it: &SealStatusResponse| it.state() == NodeState::Unsealed;
+    let were_unsealed = standings.iter().all(|(_, status)| status.as_ref().is_ok_and(is_unsealed));
     for share in &shares {
         let given = standings.into_iter().map(|standing| give(standing, share));
         standings = waiting(session.output, "entering the share", join_all(given)).await;
@@ -75,19 +79,26 @@ pub(crate) async fn unseal(args: UnsealArgs, session: Session) -> anyhow::Result
     let until = Instant::now() + Duration::from_secs(args.wait);
     let settled = standings.into_iter().map(|standing| settle(standing, until));
     let standings = waiting(session.output, "checking the state", join_all(settled)).await;
+    if let Some(note) = unneeded(&standings).filter(|_| were_unsealed) {
+        eprintln!("{note}");
+    }
     show(session.output, &standings)
 }
 
-/// Sends a share to a node, unless it needs none or refused the previous one.
+/// Sends a share to a node, unless it refused the previous one. A node that needs none checks it.
 async fn give<'a>(standing: Standing<'a>, share: &str) -> Standing<'a> {
     let (node, status) = standing;
-    match &status {
-        Err(_) => (node, status),
-        Ok(known) => match known.state() {
-            NodeState::Unsealed | NodeState::Verifying => (node, status),
-            _ => (node, node.submit_share(share).await),
-        },
-    }
+    if status.is_err() { (node, status) } else { (node, node.submit_share(share).await) }
+}
+
+/// What became of shares that no node needed.
+fn unneeded(standings: &[Standing<'_>]) -> Option<&'static str> {
+    let all: Option<Vec<_>> = standings.iter().map(|(_, status)| status.as_ref().ok()).collect();
+    Some(if all?.iter().any(|status| status.cluster_version_max >= CHECKS_UNNEEDED_SHARES) {
+        "Every node was unsealed already. The share is correct, and would unseal them."
+    } else {
+        "Every node was unsealed already, and runs a version that does not check the share then."
+    })
 }
 
 /// Waits until a node that has all its shares serves.

@@ -2,6 +2,8 @@
 
 mod shares;
 
+use std::collections::BTreeMap;
+
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use strongroom_wire::v1::{
@@ -177,10 +179,25 @@ fn needs(
             }
         }
         let ends = member.certificate_not_after_ms;
-        if ends != 0 && ends < now + CERTIFICATE_MS {
+        // Programs before 0.9.0 have no warnings.
+        if member.warnings.is_empty() && ends != 0 && ends < now + CERTIFICATE_MS {
             let text = format!("The certificate of {} ends on {}.", member.name, text::date(ends));
             need(true, "/console/cluster", text);
         }
+    }
+    let mut warnings = BTreeMap::<&str, Vec<&str>>::new();
+    for member in members {
+        member
+            .warnings
+            .iter()
+            .for_each(|it| warnings.entry(&it.message).or_default().push(&member.name));
+    }
+    for (message, names) in warnings {
+        need(
+            true,
+            "/console/cluster",
+            format!("{}: {}.", names.join(", "), message.replace('`', "")),
+        );
     }
     if pending > 0 {
         let text = match pending {

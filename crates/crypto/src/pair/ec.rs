@@ -117,7 +117,7 @@ pub(super) fn sign(
         .expect("a stored key was made here");
     let signature = match message_type {
         MessageType::Raw => pair.sign(&SystemRandom::new(), message),
-        MessageType::Digest | MessageType::ExternalMu => {
+        MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {
             pair.sign_digest(&Digest::import_less_safe(message, curve.digest).ok()?)
         }
     };

@@ -8,10 +8,11 @@ use aws_lc_rs::{
     signature::{ED25519, Ed25519KeyPair, KeyPair as _, UnparsedPublicKey},
 };
 use ed25519_dalek::{Digest as _, Sha512, Signature, SigningKey, VerifyingKey};
+use sha2::digest::{FixedOutput, HashMarker, Output, OutputSizeUser, Update};
 use strongroom_secmem::{Secret, SecretBytes, scrubbed};
 
 use super::KeyPair;
-use crate::{Entropy, SigningAlgorithm};
+use crate::{Entropy, MessageType, SigningAlgorithm};
 
 const SEED_BYTES: usize = 32;
 const PUBLIC_KEY_BYTES: usize = 32;
@@ -33,14 +34,55 @@ fn encoded(pair: &Ed25519KeyPair) -> KeyPair {
     KeyPair { private: SecretBytes::copy_from(private.as_ref()), public: public.as_ref().to_vec() }
 }
 
-/// Signs a message, or a digest for Ed25519ph.
-pub(super) fn sign(private: &SecretBytes, algorithm: SigningAlgorithm, message: &[u8]) -> Vec<u8> {
+/// The digest that Ed25519ph signs, in the only form that the library takes: as a hash function at its end.
+struct Prehash(Output<Sha512>);
+
+impl Prehash {
+    /// AWS KMS hashes a message of the type `DIGEST` again.
+    fn of(message_type: MessageType, message: &[u8]) -> Self {
+        Self(match message_type {
+            MessageType::PreHash => message.try_into().expect("its length was checked"),
+            _ => Sha512::digest(message),
+        })
+    }
+}
+
+impl Default for Prehash {
+    fn default() -> Self {
+        unreachable!("the library only finishes the digest that it is given")
+    }
+}
+
+impl HashMarker for Prehash {}
+
+impl OutputSizeUser for Prehash {
+    type OutputSize = <Sha512 as OutputSizeUser>::OutputSize;
+}
+
+impl Update for Prehash {
+    fn update(&mut self, _data: &[u8]) {
+        unreachable!("the library only finishes the digest that it is given")
+    }
+}
+
+impl FixedOutput for Prehash {
+    fn finalize_into(self, out: &mut Output<Self>) {
+        *out = self.0;
+    }
+}
+
+pub(super) fn sign(
+    private: &SecretBytes,
+    algorithm: SigningAlgorithm,
+    message_type: MessageType,
+    message: &[u8],
+) -> Vec<u8> {
     if algorithm == SigningAlgorithm::Ed25519PhSha512 {
         // The seed ends the encoding (RFC 8410, section 7).
         let seed = private.expose().last_chunk().expect("a stored key was made here");
         let signature = scrubbed(|| {
             let pair = SigningKey::from_bytes(seed);
-            pair.sign_prehashed(Sha512::new_with_prefix(message), None)
+            pair.sign_prehashed(Prehash::of(message_type, message), None)
         });
         return signature.expect("only a context can be too long").to_bytes().to_vec();
     }
@@ -52,6 +94,7 @@ pub(super) fn sign(private: &SecretBytes, algorithm: SigningAlgorithm, message: 
 pub(super) fn verify(
     public: &[u8],
     algorithm: SigningAlgorithm,
+    message_type: MessageType,
     message: &[u8],
     signature: &[u8],
 ) -> bool {
@@ -60,7 +103,7 @@ pub(super) fn verify(
     }
     let point: &[u8; PUBLIC_KEY_BYTES] = public.last_chunk().expect("a stored key was made here");
     let key = VerifyingKey::from_bytes(point).expect("a stored key was made here");
-    let hashed = Sha512::new_with_prefix(message);
+    let hashed = Prehash::of(message_type, message);
     Signature::from_slice(signature)
         .is_ok_and(|signature| key.verify_prehashed_strict(hashed, None, &signature).is_ok())
 }

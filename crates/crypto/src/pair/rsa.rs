@@ -119,7 +119,7 @@ pub(super) fn sign(
     let mut signature = vec![0; pair.public_modulus_len()];
     let signed = match message_type {
         MessageType::Raw => pair.sign(signing, &SystemRandom::new(), message, &mut signature),
-        MessageType::Digest | MessageType::ExternalMu => {
+        MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {
             let digest = Digest::import_less_safe(message, digest).ok()?;
             pair.sign_digest(signing, &digest, &mut signature)
         }

@@ -57,7 +57,7 @@ async fn a_request_id_is_the_same_for_every_attempt_and_drawn_where_there_is_non
     assert_eq!(ids, [reply.request_id(), reply.request_id()]);
 
     let reply = caller.call_with("Crypto/Encrypt", &[("x-request-id", "mine")], b"x").await;
-    assert_eq!(reply.code(), Code::InvalidArgument);
+    assert_eq!((&*reply.reason(), reply.request_id().len()), ("NO_SERVING_NODE", 36));
 }
 
 #[tokio::test]

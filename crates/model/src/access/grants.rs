@@ -266,6 +266,13 @@ pub fn create_grant(
         Ok(made) => made,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
+    let is_useless =
+        |name: &&String| !crate::keys::algorithms::can_be_granted(name, key.spec, key.usage);
+    if let Some(name) = request.operations.iter().find(is_useless) {
+        let (spec, usage) = (key.spec.name(), key.usage.name());
+        let problem = format!("{name} is not supported by a key of spec {spec} and usage {usage}");
+        return Ok(reading.refuse(event, Refusal::MalformedGrant(problem.into())));
+    }
 
     let row = grantee_row(basis, key.id, &grantee);
     let before = reading.find::<Grantee>(row)?;

@@ -21,7 +21,7 @@ use crate::{
         rights::{Target, permit_call, require_no_denial, view},
         role_state,
     },
-    decision::{Approval, Basis, Decided, Reading, Viewed, Writing},
+    decision::{Approval, Basis, Decided, Decision, Reading, Viewed, Writing},
     errors::{LockOut, Problem, Refusal},
     events::{EventDraft, facts},
     fresh::fresh_id,
@@ -365,6 +365,27 @@ pub fn revoke_token(
         RevokeToken::One(token) => revoke_one(reading, caller, token, event),
         RevokeToken::Role(role) => revoke_role(reading, caller, role, event),
     }
+}
+
+/// Deletes a token that expired long ago; `None` if there is no such token.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn delete_expired_token(basis: &Basis<'_>, id: TokenId) -> Result<Option<Decision>, ReadError> {
+    let (mut reading, id_row) = (Reading::by_itself(basis), RowId::token_id(id));
+    let Some(found) = reading.find::<TokenById>(id_row)? else { return Ok(None) };
+    let token = reading.must_find::<Token>(found.0)?;
+    if !token.is_long_expired(basis.cluster_time) {
+        return Ok(None);
+    }
+    let event = EventDraft::by_itself(Operation::RevokeToken)
+        .fact(facts::token(id))
+        .fact(facts::principal(token.principal));
+    let mut writing = reading.settle();
+    writing.delete(RowTable::Tokens, found.0);
+    writing.delete(RowTable::TokenIds, id_row);
+    Ok(Some(writing.finish(event)))
 }
 
 fn revoke_one(

@@ -4,7 +4,7 @@
 //! another row, so that every node knows it, and a new leader continues where the old one stopped.
 
 use strongroom_audit::{Operation, Reason};
-use strongroom_base::{LogIndex, NodeId, UnixMillis};
+use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis};
 
 use crate::{
     access::{
@@ -12,6 +12,7 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         rights::{permit_call, view},
     },
+    cluster::Cluster,
     decision::{Approval, Basis, Decided, Decision, Reading, Viewed},
     events::{EventDraft, facts},
     rows::{
@@ -76,7 +77,13 @@ pub fn set_backup_schedule(
     let continues = earlier.as_ref().is_some_and(|earlier| {
         earlier.is_to_same_place(&schedule) && earlier.history == schedule.history
     });
-    let last = runs.as_ref().and_then(|runs| runs.last.clone()).filter(|_| continues);
+    let runs = runs.as_deref().cloned().unwrap_or_default();
+    let runs = if continues {
+        let not_deleted = if schedule.keep.is_some() { runs.not_deleted } else { String::new() };
+        BackupRuns { last: runs.last, saved: runs.saved, not_deleted, ..BackupRuns::default() }
+    } else {
+        BackupRuns { saved: runs.saved, ..BackupRuns::default() }
+    };
     let request = described(basis, &schedule);
     let only_keeps_more = earlier.is_some_and(|earlier| {
         let keeps_more = schedule.keep.is_none_or(|new| earlier.keep.is_some_and(|old| new >= old));
@@ -90,7 +97,7 @@ pub fn set_backup_schedule(
     }
     let mut writing = reading.settle();
     writing.put(RowId::only(), schedule);
-    writing.put(RowId::only(), BackupRuns { last, ..BackupRuns::default() });
+    writing.put(RowId::only(), runs);
     Ok(writing.allow(event, ()))
 }
 
@@ -125,7 +132,7 @@ pub fn remove_backup_schedule(
         return Ok(reading.refuse(event, refusal));
     }
     let schedule = reading.find::<BackupSchedule>(RowId::only())?;
-    let runs = reading.find::<BackupRuns>(RowId::only())?.is_some();
+    let runs = reading.find::<BackupRuns>(RowId::only())?.map(|runs| runs.saved);
     if let Some(schedule) = &schedule {
         let request = ChangeRequest::new(operation).with(DESTINATION, &schedule.destination);
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
@@ -136,10 +143,13 @@ pub fn remove_backup_schedule(
     }
     let schedule = schedule.is_some();
     let mut writing = reading.settle();
-    for (table, exists) in [(RowTable::BackupSchedule, schedule), (RowTable::BackupRuns, runs)] {
-        if exists {
-            writing.delete(table, RowId::only());
-        }
+    if schedule {
+        writing.delete(RowTable::BackupSchedule, RowId::only());
+    }
+    match runs {
+        Some(None) => writing.delete(RowTable::BackupRuns, RowId::only()),
+        Some(saved) => writing.put(RowId::only(), BackupRuns { saved, ..BackupRuns::default() }),
+        None => {}
     }
     Ok(writing.allow(event, ()))
 }
@@ -157,18 +167,20 @@ pub struct ScheduledBackups {
 
 impl ScheduledBackups {
     /// When the next backup is due, by cluster time. Neither a failed attempt nor a rest moves
-    /// this.
+    /// this. `rekeyed` is the seal epoch if it comes from a rekey: unless the latest backup has it, the
+    /// next one is due at once.
     #[must_use]
-    pub fn due(&self) -> UnixMillis {
-        let every = u64::from(self.schedule.every_hours) * 3_600_000;
-        self.runs.last.as_ref().map_or(self.schedule.set, |last| last.began.plus_ms(every))
+    pub fn due(&self, rekeyed: Option<SealEpoch>) -> UnixMillis {
+        let Some(last) = &self.runs.last else { return self.schedule.set };
+        let hours = if last.seal_epoch < rekeyed { 0 } else { self.schedule.every_hours };
+        last.began.plus_ms(u64::from(hours) * 3_600_000)
     }
 
     /// When the next attempt begins: when a backup is due, and after a failure not before a pause
     /// that grows. `None` while the schedule rests.
     #[must_use]
-    pub fn next_attempt(&self) -> Option<UnixMillis> {
-        let due = self.due();
+    pub fn next_attempt(&self, rekeyed: Option<SealEpoch>) -> Option<UnixMillis> {
+        let due = self.due(rekeyed);
         if self.rests || self.runs.failures == 0 {
             return Some(due).filter(|_| !self.rests);
         }
@@ -216,6 +228,8 @@ pub enum BackupRun {
         index: LogIndex,
         /// Number of older backups that were deleted.
         deleted: u64,
+        /// Why further ones were not; empty: there are none. No secret.
+        not_deleted: String,
     },
     /// There is no new backup.
     Failed {
@@ -244,16 +258,27 @@ pub fn record_backup_run(
     let runs = reading.find::<BackupRuns>(RowId::only())?;
     let before = runs.as_deref().cloned().unwrap_or_default();
     let (runs, event) = match run {
-        BackupRun::Good { backup, index, deleted } => {
+        BackupRun::Good { backup, index, deleted, not_deleted } => {
             let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
-            let runs = BackupRuns { last: Some(backup.clone()), ..BackupRuns::default() };
-            (runs, event.parameter(BACKUP, &backup.name))
+            let event = event.parameter(BACKUP, &backup.name);
+            // Older programs know neither the further fields nor the reason.
+            let is_known = basis.cluster.version >= Cluster::VERSION_WITH_WARNINGS;
+            let seal_epoch = backup.seal_epoch.filter(|_| is_known);
+            let runs = BackupRuns {
+                last: Some(LastBackup { seal_epoch, ..backup.clone() }),
+                saved: before.saved.max(seal_epoch),
+                not_deleted: if is_known { shortened(not_deleted) } else { String::new() },
+                ..BackupRuns::default()
+            };
+            if runs.not_deleted.is_empty() {
+                (runs, event)
+            } else {
+                (runs, event.refused_for(Reason::BackupsNotDeleted))
+            }
         }
         BackupRun::Failed { at, problem } => {
-            let mut problem = problem.clone();
-            problem.truncate(problem.floor_char_boundary(PROBLEM_BYTES_MAX));
             let failures = before.failures.saturating_add(1);
-            let runs = BackupRuns { last: before.last, failures, failed: *at, problem };
+            let runs = BackupRuns { failures, failed: *at, problem: shortened(problem), ..before };
             (runs, event.refused_for(Reason::BackupFailed))
         }
     };
@@ -262,4 +287,42 @@ pub fn record_backup_run(
         writing.put(RowId::only(), runs);
     }
     Ok(writing.finish(event))
+}
+
+fn shortened(problem: &str) -> String {
+    problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)].to_owned()
+}
+
+/// The highest seal epoch of any complete backup, if it is known.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn saved_seal_epoch(basis: &Basis<'_>) -> Result<Option<SealEpoch>, ReadError> {
+    let runs = ReadSet::default().find::<BackupRuns>(basis.rows, RowId::only())?;
+    Ok(runs.and_then(|runs| runs.saved))
+}
+
+/// Records that `node` has sent all of a backup that somebody asked for; `None` unless it is the first one
+/// that the shares of `seal_epoch` open.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn record_first_backup(
+    basis: &Basis<'_>,
+    node: NodeId,
+    seal_epoch: SealEpoch,
+) -> Result<Option<Decision>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let runs = reading.find::<BackupRuns>(RowId::only())?.as_deref().cloned().unwrap_or_default();
+    if runs.saved >= Some(seal_epoch) || basis.cluster.version < Cluster::VERSION_WITH_WARNINGS {
+        return Ok(None);
+    }
+    let event = EventDraft::by_itself(Operation::CreateBackup)
+        .fact(facts::node(node))
+        .fact(facts::seal_epoch(seal_epoch));
+    let mut writing = reading.settle();
+    writing.put(RowId::only(), BackupRuns { saved: Some(seal_epoch), ..runs });
+    Ok(Some(writing.finish(event)))
 }

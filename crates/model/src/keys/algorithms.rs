@@ -143,5 +143,16 @@ pub(crate) fn check(
     Ok(())
 }
 
+/// Whether a grant of the operation with this name can be of use for such a key.
+pub(crate) fn can_be_granted(name: &str, spec: KeySpec, usage: KeyUsage) -> bool {
+    let name = if name.starts_with("ReEncrypt") { "ReEncrypt" } else { name };
+    let is_done = |operation| algorithms(spec, usage).iter().any(|it| is_done_with(operation, *it));
+    match name {
+        "CreateGrant" | "DescribeKey" | "RetireGrant" => true,
+        "GetPublicKey" => spec.is_asymmetric(),
+        _ => Operation::ALL.iter().any(|operation| operation.name() == name && is_done(*operation)),
+    }
+}
+
 #[cfg(test)]
 mod tests;

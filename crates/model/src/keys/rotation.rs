@@ -301,10 +301,9 @@ pub fn key_rotation_status(
 ) -> Viewed<RotationStatus> {
     const OPERATION: Operation = Operation::GetKeyRotationStatus;
     view_key(basis, caller, OPERATION, reference, |_, key| {
-        Ok(require_rotation(&key, OPERATION).map(|()| {
-            let rotation = key.rotation.filter(|_| key.state != KeyState::PendingDeletion);
-            RotationStatus { arn: basis.cluster.arn(key.id), rotation }
-        }))
+        // Also for keys that can't rotate: Terraform asks about every key.
+        let rotation = key.rotation.filter(|_| key.state != KeyState::PendingDeletion);
+        Ok(Ok(RotationStatus { arn: basis.cluster.arn(key.id), rotation }))
     })
 }
 

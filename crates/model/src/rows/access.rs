@@ -129,6 +129,13 @@ pub struct Token {
 }
 
 impl Token {
+    /// Whether it expired so long before `now` that it is not worth listing any more.
+    #[must_use]
+    pub fn is_long_expired(&self, now: UnixMillis) -> bool {
+        let kept = strongroom_base::limits::EXPIRED_TOKEN_KEPT_MS;
+        self.expires.is_some_and(|expires| expires.plus_ms(kept) < now)
+    }
+
     /// Whether the token is past its end at cluster time `now`.
     #[must_use]
     pub fn expired(&self, now: UnixMillis) -> bool {

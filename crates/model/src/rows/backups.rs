@@ -1,6 +1,6 @@
 //! Rows of the backups that the cluster creates by itself: their schedule, and how they went.
 
-use strongroom_base::{HistoryId, UnixMillis};
+use strongroom_base::{HistoryId, SealEpoch, UnixMillis};
 use strongroom_crypto::SecretBytes;
 use strongroom_format::{self as format, store};
 
@@ -121,6 +121,10 @@ pub struct BackupRuns {
     pub failed: UnixMillis,
     /// Why.
     pub problem: String,
+    /// Highest seal epoch of any complete backup, scheduled or not, if it is known.
+    pub saved: Option<SealEpoch>,
+    /// Why older backups were not deleted after the latest good one; empty: they were.
+    pub not_deleted: String,
 }
 
 /// A backup that was read back from its place.
@@ -132,6 +136,8 @@ pub struct LastBackup {
     pub name: String,
     /// Its length.
     pub bytes: u64,
+    /// Which shares open it, if that is known.
+    pub seal_epoch: Option<SealEpoch>,
 }
 
 impl BackupRuns {
@@ -144,14 +150,22 @@ impl BackupRuns {
             failures: self.failures,
             failed_ms: self.failed.0,
             problem: self.problem.clone(),
+            last_seal_epoch: last.and_then(|last| last.seal_epoch).map_or(0, |epoch| epoch.0),
+            saved_seal_epoch: self.saved.map_or(0, |epoch| epoch.0),
+            not_deleted: self.not_deleted.clone(),
         })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let row: store::BackupRunsRow = format::decode("BackupRunsRow", bytes)?;
         let (began, name, bytes) = (UnixMillis(row.last_ms), row.last_name, row.last_bytes);
+        let known = |epoch| (epoch > 0).then_some(SealEpoch(epoch));
+        let seal_epoch = known(row.last_seal_epoch);
         Ok(Self {
-            last: Some(LastBackup { began, name, bytes }).filter(|last| last.began.0 > 0),
+            saved: known(row.saved_seal_epoch),
+            not_deleted: row.not_deleted,
+            last: Some(LastBackup { began, name, bytes, seal_epoch })
+                .filter(|last| last.began.0 > 0),
             failures: row.failures,
             failed: UnixMillis(row.failed_ms),
             problem: row.problem,
@@ -208,12 +222,15 @@ mod tests {
 
     #[test]
     fn runs_are_read_as_they_were_written() {
-        let last = LastBackup { began: UnixMillis(7), name: "n".into(), bytes: 9 };
+        let seal_epoch = Some(SealEpoch(2));
+        let last = LastBackup { began: UnixMillis(7), name: "n".into(), bytes: 9, seal_epoch };
         let runs = BackupRuns {
             last: Some(last),
             failures: 2,
             failed: UnixMillis(8),
             problem: "p".into(),
+            saved: Some(SealEpoch(3)),
+            not_deleted: "d".into(),
         };
         assert!(BackupRuns::decode(&runs.encode()).is_ok_and(|read| read == runs));
         let none = BackupRuns::default();

@@ -368,7 +368,9 @@ fn an_encapsulated_secret_is_found_again() {
 fn the_private_key_of_a_data_key_pair_comes_back_by_decrypt() {
     let mut scene = Scene::new();
     let key = scene.create(KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    for spec in [KeySpec::EccNistP256, KeySpec::EccNistEdwards25519, KeySpec::MlKem768] {
+    for spec in
+        [KeySpec::EccNistP256, KeySpec::EccNistEdwards25519, KeySpec::MlKem768, KeySpec::MlDsa44]
+    {
         let bound = context(&[("for", "tests")]);
         let asked = DataKeyPairRequest::new(key_ref(key), Arc::clone(&bound), spec.number());
         let asked = asked.unwrap();
@@ -381,7 +383,7 @@ fn the_private_key_of_a_data_key_pair_comes_back_by_decrypt() {
         assert_eq!(opened.map(|opened| opened.plaintext.expose().to_vec()), Ok(private));
         assert!(made.public_key.starts_with(&[0x30]));
     }
-    for none in [0, 1, 10, 14, 20] {
+    for none in [0, 1, 10, 20] {
         assert!(DataKeyPairRequest::new(key_ref(key), context(&[]), none).is_err(), "{none}");
     }
 }

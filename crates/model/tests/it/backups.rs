@@ -1,11 +1,11 @@
 //! The schedule of the backups that the cluster creates by itself.
 
 use strongroom_audit::{LeafOutcome, Operation, Reason};
-use strongroom_base::{LogIndex, NodeId, UnixMillis};
+use strongroom_base::{LogIndex, NodeId, SealEpoch, UnixMillis};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
-    BackupRun, LastBackup, Refusal, Role, ScheduledBackups, SetBackupSchedule, StoreAccess,
-    record_backup_run, remove_backup_schedule, scheduled_backups, set_backup_schedule,
+    BackupRun, Cluster, LastBackup, Refusal, Role, ScheduledBackups, SetBackupSchedule,
+    StoreAccess, record_backup_run, remove_backup_schedule, scheduled_backups, set_backup_schedule,
 };
 use strongroom_state::Verdict;
 
@@ -38,8 +38,9 @@ fn scheduled(world: &World) -> ScheduledBackups {
 }
 
 fn good(began: u64) -> BackupRun {
-    let backup = LastBackup { began: UnixMillis(began), name: "a".into(), bytes: 5 };
-    BackupRun::Good { backup, index: LogIndex(3), deleted: 1 }
+    let seal_epoch = Some(SealEpoch(1));
+    let backup = LastBackup { began: UnixMillis(began), name: "a".into(), bytes: 5, seal_epoch };
+    BackupRun::Good { backup, index: LogIndex(3), deleted: 1, not_deleted: String::new() }
 }
 
 fn failed(at: u64) -> BackupRun {
@@ -69,19 +70,20 @@ fn only_administrators_set_and_remove_the_schedule() {
 #[test]
 fn a_failure_delays_the_next_attempt_ever_longer_but_never_the_date() {
     let (mut world, root) = World::new();
+    world.now.cluster.version = Cluster::VERSION_KNOWN;
     set(&mut world, &root, "s3://b").unwrap();
     let schedule = scheduled(&world);
     let set = schedule.schedule.set;
-    assert_eq!((schedule.due(), schedule.next_attempt()), (set, Some(set)));
+    assert_eq!((schedule.due(None), schedule.next_attempt(None)), (set, Some(set)));
 
     let mut pauses = Vec::new();
     for number in 1..=12 {
         let at = set.0 + number * HOUR;
         record(&mut world, set, &failed(at));
         let schedule = scheduled(&world);
-        assert_eq!(schedule.due(), set);
+        assert_eq!(schedule.due(None), set);
         assert!(schedule.runs.problem.len() <= 500);
-        pauses.push(schedule.next_attempt().unwrap().0 - at);
+        pauses.push(schedule.next_attempt(None).unwrap().0 - at);
     }
     assert!(pauses.is_sorted() && pauses[0] < pauses[1], "{pauses:?}");
     assert_eq!(pauses.last(), Some(&HOUR));
@@ -91,7 +93,9 @@ fn a_failure_delays_the_next_attempt_ever_longer_but_never_the_date() {
 
     record(&mut world, set, &good(set.0 + 20 * HOUR));
     let schedule = scheduled(&world);
-    assert_eq!(schedule.next_attempt(), Some(UnixMillis(set.0 + 26 * HOUR)));
+    assert_eq!(schedule.next_attempt(None), Some(UnixMillis(set.0 + 26 * HOUR)));
+    assert_eq!(schedule.due(Some(SealEpoch(1))), UnixMillis(set.0 + 26 * HOUR));
+    assert_eq!(schedule.due(Some(SealEpoch(2))), UnixMillis(set.0 + 20 * HOUR), "after a rekey");
     assert_eq!((schedule.runs.failures, &*schedule.runs.problem), (0, ""));
 }
 

@@ -89,7 +89,7 @@ async fn a_certificate_outside_its_validity_is_refused_on_both_listeners() {
 }
 
 #[tokio::test]
-async fn any_number_of_identities_but_one_is_refused_on_both_listeners() {
+async fn several_identities_are_refused_and_a_client_with_none_is_anonymous() {
     let pki = Pki::new(cluster(1));
     let one = pki.node_identity(2).to_string();
     let other = pki.node_identity(3).to_string();
@@ -105,9 +105,14 @@ async fn any_number_of_identities_but_one_is_refused_on_both_listeners() {
         let files = pki.issue_odd(&uris, &client_auth);
         for listener in [Listener::Peer, Listener::Client] {
             let client = Client::with(&files);
-            let error = handshake_at_server(&pki.store(1), listener, &client).await.unwrap_err();
-            let HandshakeError::Identity(got) = error else { panic!("{error:?}") };
-            assert_eq!(got, expected);
+            match handshake_at_server(&pki.store(1), listener, &client).await {
+                Ok(connection) => {
+                    assert_eq!((listener, &expected), (Listener::Client, &IdentityError::Missing));
+                    assert!(connection.info().identity.is_none());
+                }
+                Err(HandshakeError::Identity(got)) => assert_eq!(got, expected),
+                Err(error) => panic!("{error:?}"),
+            }
         }
     }
 }

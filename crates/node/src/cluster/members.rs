@@ -25,6 +25,7 @@ use crate::{
     cluster::{ClusterParts, reports::Report},
     commit::errors,
     core::Core,
+    monitoring::warnings::Kind,
     replica::ReplicaParts,
     seal::{lifecycle::Phase, unseal::RecordsError},
 };
@@ -192,7 +193,7 @@ struct Steward {
 impl Steward {
     async fn step(&mut self, core: &Core, status: &RaftStatus, wanted: &Members) {
         if let Some(moved) = self.moved(&core.cluster, status).await.filter(|_| !status.changing) {
-            self.take(&core.cluster, MembershipStep::Readdress(moved)).await;
+            self.take(core, MembershipStep::Readdress(moved)).await;
             return;
         }
         let candidates = self.candidates(core, status, wanted);
@@ -205,7 +206,7 @@ impl Steward {
         };
         match plan::next(&view) {
             Next::Nothing => self.dead.remove(core, status, wanted).await,
-            Next::Wait(why) => self.say(why),
+            Next::Wait(why) => self.say(core, why),
             Next::HandOver(to) => {
                 tracing::info!(%to, "this leader leaves the cluster; handing leadership over");
                 if let Err(error) = core.cluster.raft.transfer_leader(to).await {
@@ -214,7 +215,7 @@ impl Steward {
             }
             Next::Add(node) => {
                 if let Some(member) = newcomer(core, node) {
-                    self.take(&core.cluster, MembershipStep::AddLearner(member)).await;
+                    self.take(core, MembershipStep::AddLearner(member)).await;
                 }
             }
             Next::Take(step) => {
@@ -224,21 +225,24 @@ impl Steward {
                     let voters: Vec<NodeId> = voters.iter().copied().collect();
                     let answer = phases(core, &voters).await.len();
                     if answer <= voters.len() / 2 && !wanted.without_majority {
-                        self.say("too few of the members that would remain answer".to_owned());
+                        self.say(
+                            core,
+                            "too few of the members that would remain answer".to_owned(),
+                        );
                         return;
                     }
                 }
-                self.take(&core.cluster, step).await;
+                self.take(core, step).await;
             }
         }
     }
 
-    async fn take(&mut self, cluster: &ClusterParts, step: MembershipStep) {
+    async fn take(&mut self, core: &Core, step: MembershipStep) {
         let what = step.to_string();
-        match tokio::time::timeout(STEP, cluster.raft.change_members(step)).await {
+        match tokio::time::timeout(STEP, core.cluster.raft.change_members(step)).await {
             Ok(Ok(())) => tracing::info!(step = what, "the membership has changed"),
-            Ok(Err(error)) => self.say(format!("the membership did not change: {error}")),
-            Err(_) => self.say("no majority agreed to the new membership in time".to_owned()),
+            Ok(Err(error)) => self.say(core, format!("the membership did not change: {error}")),
+            Err(_) => self.say(core, "no majority agreed to the new membership in time".to_owned()),
         }
     }
 
@@ -300,12 +304,28 @@ impl Steward {
     }
 
     /// Logs what the change waits for, at a limited rate.
-    fn say(&mut self, why: String) {
+    fn say(&mut self, core: &Core, why: String) {
+        core.monitoring.warnings.failed(Kind::MemberChange);
         let now = Instant::now();
         let repeated = |(said, at): &(String, Instant)| *said == why && now - *at < SAY_EVERY;
         if !self.said.as_ref().is_some_and(repeated) {
             tracing::warn!(why, "the change of the members waits");
             self.said = Some((why, now));
+        }
+    }
+}
+
+/// What a removed node says.
+pub const REMOVED: &str = "this node was removed from its cluster, and takes no shares any more: stop it, \
+                           and delete its data directory";
+
+/// Seals this node once it is known to be removed: nobody would think of it at the next incident.
+pub async fn seal_when_removed(core: Arc<Core>) {
+    loop {
+        tokio::time::sleep(EVERY).await;
+        if core.cluster.reports.was_removed() && core.seal.lifecycle.phase().has_secrets() {
+            crate::seal::unseal::seal(&core);
+            tracing::warn!("{REMOVED}. It has sealed itself");
         }
     }
 }

@@ -7,6 +7,7 @@
 
 use std::{
     collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
@@ -60,6 +61,8 @@ pub struct Report {
     pub certificate_not_after: UnixMillis,
     /// Whether its disk has less free space than its reserve.
     pub disk_low: bool,
+    /// What fails there in the background, or is about to expire.
+    pub(crate) warnings: Vec<peer::Warning>,
     /// When the report arrived.
     pub(crate) heard: Instant,
 }
@@ -86,6 +89,10 @@ pub struct Reports {
     own: peer::ReportRequest,
     /// Members that say that this node was removed, and when they last did.
     removed: RwLock<BTreeMap<NodeId, Instant>>,
+    /// A member has said so by the signed list of members. A node id is never used again.
+    was_removed: AtomicBool,
+    /// Nodes that ask this one for reports: since when without a pause, and when they last did.
+    callers: RwLock<BTreeMap<NodeId, (Instant, Instant)>>,
 }
 
 impl Reports {
@@ -158,6 +165,9 @@ impl Reports {
             && status.code() == tonic::Code::PermissionDenied
         {
             self.removed.write().insert(node, Instant::now());
+            // Members of every version refuse a removed node in these words.
+            let is_final = status.message().contains("was removed from this cluster");
+            self.was_removed.fetch_or(is_final, Relaxed);
         }
         let answer = answer?;
         for told in &answer.members {
@@ -182,6 +192,7 @@ impl Reports {
             version: answer.version,
             client_address: answer.client_address,
             certificate_not_after: UnixMillis(answer.certificate_not_after_ms),
+            warnings: answer.warnings,
             heard: Instant::now(),
         };
         self.newest.write().insert(node, report.clone());
@@ -216,6 +227,28 @@ impl Reports {
         let answer = self.call(NodeClient::new(channel)).await?;
         answer.members.iter().for_each(|told| learn(peers, told));
         Ok(())
+    }
+
+    /// Notes that `node` asked for a report.
+    pub fn called_by(&self, node: NodeId) {
+        let (mut callers, now) = (self.callers.write(), Instant::now());
+        callers.retain(|_, (_, last)| now - *last < FRESH);
+        callers.entry(node).or_insert((now, now)).1 = now;
+    }
+
+    /// Nodes that have been calling this one for a while without answering its calls, and their addresses.
+    pub(crate) fn unreachable(&self, peers: &PeerPool) -> Vec<(NodeId, String)> {
+        let callers = self.callers.read().clone().into_iter();
+        let calling =
+            callers.filter(|(_, (since, last))| *last - *since > FRESH && last.elapsed() < FRESH);
+        let silent = calling.filter(|(node, _)| !self.of(*node).is_some_and(|it| it.is_fresh()));
+        silent.filter_map(|(node, _)| Some((node, peers.told(node)?))).collect()
+    }
+
+    /// Whether this node is known to have been removed for good.
+    #[must_use]
+    pub fn was_removed(&self) -> bool {
+        self.was_removed.load(Relaxed)
     }
 
     /// Whether most of the members say that this node is none.

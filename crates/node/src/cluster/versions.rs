@@ -17,6 +17,7 @@ use crate::{
         own_acts::{self, OwnActError},
     },
     core::Core,
+    monitoring::warnings::Kind,
     replica::ReplicaParts,
     seal::unseal::{self, RecordsError},
 };
@@ -154,6 +155,7 @@ pub async fn run(core: Arc<Core>) {
         tick.tick().await;
         if let Err(error) = raise(&core).await {
             tracing::warn!(%error, "the cluster version was not raised; it will be tried again");
+            core.monitoring.warnings.failed(Kind::ClusterVersion);
         }
     }
 }

@@ -13,8 +13,27 @@ mod restore;
 mod retention;
 mod scheduled;
 
+use strongroom_base::SealEpoch;
+use strongroom_format::store::PlainName;
+use strongroom_model::{Cluster, UnsealMark};
+
+use crate::{core::Core, seal::unseal};
+
 pub(crate) use contents::Contents;
 pub use create::{Wanted, create};
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
 pub use scheduled::{run as run_schedule, sample as sample_schedule};
+
+/// The seal epoch, if a rekey made it, so that earlier backups need other shares. `None` also while the state
+/// can't say which shares open a backup, and if the cluster was restored since: that took such a backup.
+#[must_use]
+pub fn rekeyed(core: &Core) -> Option<SealEpoch> {
+    let state = &core.replica.state;
+    let unseal::Records { cluster, seal, revisions, .. } = unseal::records(state).ok()?;
+    let first = strongroom_state::plain(&state.latest(), PlainName::UnsealMark).ok()??;
+    let is_later = UnsealMark::decode(&first.value).ok()?.seal_epoch < seal.seal_epoch;
+    let is_recorded = cluster.version >= Cluster::VERSION_WITH_WARNINGS;
+    let was_restored = cluster.history_of_row(revisions.seal_config) != cluster.history;
+    (is_later && is_recorded && !was_restored).then_some(seal.seal_epoch)
+}

@@ -23,7 +23,7 @@ use strongroom_state::TablesError;
 use strongroom_storage::{Erasure, ErasureProgress, StorageError};
 use tokio::{sync::watch, task::JoinError};
 
-use crate::{commit::own_acts, core::Core, replica::ReplicaParts};
+use crate::{commit::own_acts, core::Core, monitoring::warnings::Kind, replica::ReplicaParts};
 
 /// Between two checks for something to erase.
 const EVERY: Duration = Duration::from_secs(10);
@@ -118,6 +118,7 @@ pub async fn run(core: Arc<Core>) {
         tokio::time::sleep(EVERY).await;
         let Ok((deleted, erased)) = standing(&core.replica) else { continue };
         if deleted <= erased {
+            core.monitoring.warnings.succeeded(Kind::Erasure);
             continue;
         }
         core.jobs.erasing.lock().await.settles_in(deleted, Instant::now());
@@ -134,6 +135,7 @@ pub async fn run(core: Arc<Core>) {
                         %error,
                         "deleted key material is not erased from this node's files yet"
                     );
+                    core.monitoring.warnings.failed(Kind::Erasure);
                     AGAIN
                 }
             };

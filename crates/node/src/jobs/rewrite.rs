@@ -21,6 +21,7 @@ use crate::{
     commit::own_acts::{self, OwnActError},
     core::Core,
     jobs::pace::{self, Pace},
+    monitoring::warnings::Kind,
     replica::ReplicaParts,
     seal::lifecycle::Secrets,
 };
@@ -60,6 +61,7 @@ pub async fn run(core: Arc<Core>) {
                         %error,
                         "can't rewrite rows that are encrypted under old barrier epochs"
                     );
+                    core.monitoring.warnings.failed(Kind::Rewrite);
                     break;
                 }
             }

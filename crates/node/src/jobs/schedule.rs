@@ -33,6 +33,7 @@ use crate::{
     entropy::OsEntropy,
     jobs::pace::{self, Pace},
     monitoring::MonitoringParts,
+    monitoring::warnings::Kind,
     replica::{ReplicaParts, rows},
     seal::lifecycle::Secrets,
 };
@@ -85,6 +86,7 @@ pub async fn run(core: Arc<Core>) {
                 Err(error) => {
                     core.monitoring.metrics.tasks.failed();
                     tracing::warn!(%error, "a scheduled task failed; it will be tried again");
+                    core.monitoring.warnings.failed(Kind::ScheduledTasks);
                     if error.concerns_all() {
                         break;
                     }
@@ -204,6 +206,7 @@ impl Pass {
                 Err(error) => {
                     core.monitoring.metrics.tasks.failed();
                     tracing::warn!(%error, "can't read a scheduled task that is due");
+                    core.monitoring.warnings.failed(Kind::ScheduledTasks);
                 }
             }
             through = Some(id);

@@ -6,23 +6,30 @@ use std::{
     path::Path,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use parking_lot::Mutex;
+use prost::Message as _;
 use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_files::read;
+use strongroom_net::last_expiry;
 
 use crate::{
     cluster::clock,
     core::Core,
     jobs::{backup, erasure, rewrite, schedule},
+    monitoring::expiries::Expiries,
     seal::unseal,
 };
 
 /// Between two samples.
 const EVERY: Duration = Duration::from_secs(5);
+
+/// Largest file of CA certificates that is read.
+const CA_BYTES_MAX: usize = 1024 * 1024;
 
 /// Folders of the data directory whose sizes are reported.
 pub const PARTS: [&str; 3] = ["log", "state", "snapshots"];
@@ -41,6 +48,9 @@ pub struct Samples {
     rows_to_rewrite: AtomicU64,
     erasure_pending: AtomicBool,
     backups: Mutex<BackupSample>,
+    manifest_bytes: AtomicUsize,
+    region_ca_expires: Mutex<Option<UnixMillis>>,
+    expiries: Mutex<Expiries>,
 }
 
 /// The cluster's own backups. Zeros: there is no schedule, or this node was not unsealed yet.
@@ -54,6 +64,14 @@ pub struct BackupSample {
     pub failures: u32,
     /// When the next one is or was due.
     pub due: UnixMillis,
+    /// Whether the schedule rests since a restore.
+    pub rests: bool,
+    /// Whether old backups could not be deleted.
+    pub keeps_too_many: bool,
+    /// Whether no backup, scheduled or not, was made since the last rekey.
+    pub lacks_present_shares: bool,
+    /// When the CA that was given for the store expires.
+    pub store_ca_expires: Option<UnixMillis>,
 }
 
 impl Samples {
@@ -118,7 +136,24 @@ impl Samples {
         *self.backups.lock()
     }
 
+    /// Bytes of the list of the newest snapshot's files.
+    pub(super) fn manifest_bytes(&self) -> usize {
+        self.manifest_bytes.load(Relaxed)
+    }
+
+    /// When the first of the other regions has no valid CA any more.
+    pub(super) fn region_ca_expires(&self) -> Option<UnixMillis> {
+        *self.region_ca_expires.lock()
+    }
+
     fn sample(&self, core: &Core) {
+        self.expiries.lock().sample(core);
+        let files =
+            core.config.regions.iter().filter_map(|it| read::file(&it.ca, CA_BYTES_MAX).ok());
+        let first = files.filter_map(|file| last_expiry(&file)).min();
+        *self.region_ca_expires.lock() = first;
+        let snapshot = core.replica.state.newest_snapshot();
+        self.manifest_bytes.store(snapshot.map_or(0, |it| it.manifest().encoded_len()), Relaxed);
         core.monitoring.metrics.latencies.look_at_clock(clock::wall_now());
         for (part, bytes) in PARTS.iter().zip(&self.bytes) {
             match file_bytes(&core.replica.data.path().join(part)) {

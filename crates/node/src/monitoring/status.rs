@@ -1,9 +1,12 @@
 //! What a node reports about itself and its cluster.
 
 use strongroom_base::{LogIndex, NodeId, UnixMillis};
-use strongroom_wire::v1::MemberChange;
+use strongroom_wire::v1::{self, MemberChange};
 
-use crate::{cluster::members, core::Core, replica::ReplicaParts, seal::lifecycle::Phase};
+use crate::{
+    cluster::members, core::Core, monitoring::warnings, replica::ReplicaParts,
+    seal::lifecycle::Phase,
+};
 
 /// A member, as this node sees it.
 pub struct MemberView {
@@ -31,6 +34,10 @@ pub struct MemberView {
     pub client_address: String,
     /// When its certificate expires; 0: not known.
     pub certificate_not_after: UnixMillis,
+    /// It calls this node, but can't be called.
+    pub unreachable: bool,
+    /// What fails there in the background, or is about to expire.
+    pub warnings: Vec<v1::Warning>,
 }
 
 impl MemberView {
@@ -49,6 +56,8 @@ impl MemberView {
             version: String::new(),
             client_address: String::new(),
             certificate_not_after: UnixMillis(0),
+            unreachable: false,
+            warnings: Vec::new(),
         }
     }
 }
@@ -83,6 +92,7 @@ pub fn members(core: &Core) -> Vec<MemberView> {
                 crate::VERSION.clone_into(&mut view.version);
                 view.client_address = core.config.client_address();
                 view.certificate_not_after = core.cluster.certificates.not_after();
+                view.warnings = own_warnings(core);
             } else if let Some(report) = core.cluster.reports.of(node) {
                 let elapsed = report.heard.elapsed().as_millis();
                 view.phase = report.is_fresh().then_some(report.phase);
@@ -92,6 +102,9 @@ pub fn members(core: &Core) -> Vec<MemberView> {
                 view.version = report.version;
                 view.client_address = report.client_address;
                 view.certificate_not_after = report.certificate_not_after;
+                let warnings = report.warnings.into_iter();
+                view.warnings =
+                    warnings.map(|it| v1::Warning { kind: it.kind, message: it.message }).collect();
             }
             view
         })
@@ -107,8 +120,21 @@ pub fn members(core: &Core) -> Vec<MemberView> {
             });
         }
     }
+    let unreachable = core.cluster.reports.unreachable(&core.cluster.peers);
+    for member in &mut members {
+        member.unreachable = unreachable.iter().any(|(node, _)| *node == member.node);
+    }
     members.sort_by_key(|member| member.node);
     members
+}
+
+/// The warnings of this node, for callers.
+#[must_use]
+pub fn own_warnings(core: &Core) -> Vec<v1::Warning> {
+    let warnings = warnings::of(core).into_iter();
+    warnings
+        .map(|it| v1::Warning { kind: it.kind.name().to_owned(), message: it.message })
+        .collect()
 }
 
 /// Size and root of the audit log; the root as 64 hexadecimal digits.

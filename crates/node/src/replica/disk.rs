@@ -15,6 +15,7 @@ pub struct Disk {
     reserve_bytes: u64,
     free_bytes: AtomicU64,
     low: AtomicBool,
+    unmeasured: AtomicBool,
 }
 
 impl Disk {
@@ -29,6 +30,7 @@ impl Disk {
             reserve_bytes,
             free_bytes: AtomicU64::new(0),
             low: AtomicBool::new(false),
+            unmeasured: AtomicBool::new(false),
         };
         disk.measure()?;
         Ok(disk)
@@ -45,12 +47,19 @@ impl Disk {
         self.low.load(Ordering::Relaxed)
     }
 
+    /// Whether the last check failed.
+    pub(crate) fn is_unmeasured(&self) -> bool {
+        self.unmeasured.load(Ordering::Relaxed)
+    }
+
     /// Checks again periodically, for ever.
     pub async fn watch(&self) {
         let mut tick = tokio::time::interval(EVERY);
         loop {
             tick.tick().await;
-            if let Err(error) = self.measure() {
+            let measured = self.measure();
+            self.unmeasured.store(measured.is_err(), Ordering::Relaxed);
+            if let Err(error) = measured {
                 tracing::warn!(%error, "can't read the free space of the data disk");
             }
         }

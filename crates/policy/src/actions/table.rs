@@ -35,6 +35,7 @@ macro_rules! actions {
 }
 
 const ACCOUNT: &[Key] = &[Key::CallerAccount];
+const ACL: &[Key] = &[Key::S3Acl];
 const AGREEMENT: &[Key] = &[Key::KeyAgreementAlgorithm];
 const ATTESTATION: &[Key] = &[Key::RecipientAttestation];
 const BEARER: &[Key] = &[Key::AwsServiceName, Key::DurationSeconds];
@@ -177,9 +178,11 @@ actions! {
     ListBucketMultipartUploads = "s3:ListBucketMultipartUploads": List, Object [];
     ListBucketVersions = "s3:ListBucketVersions": List, Object [LISTING];
     ListMultipartUploadParts = "s3:ListMultipartUploadParts": List, Object [];
+    PutBucketAcl = "s3:PutBucketAcl": PermissionsManagement, Object [ACL];
     PutBucketPolicy = "s3:PutBucketPolicy": PermissionsManagement, Object [];
     PutEncryptionConfiguration = "s3:PutEncryptionConfiguration": Write, Object [];
     PutObject = "s3:PutObject": Write, Object [UPLOAD, MATCH];
+    PutObjectAcl = "s3:PutObjectAcl": PermissionsManagement, Object [ACL];
     PutObjectTagging = "s3:PutObjectTagging": Tagging, Object [];
 
     AssumeRole = "sts:AssumeRole": Write, Role [SESSION, TAGS, EXTERNAL];

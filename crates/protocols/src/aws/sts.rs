@@ -11,7 +11,7 @@ use tonic::{Status, body::Body};
 
 use super::{Arrived, answered};
 
-const SERVICE: &str = "sts";
+pub(super) const SERVICE: &str = "sts";
 const XML: &str = "text/xml";
 
 pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
@@ -20,6 +20,7 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     // Parameters count in both places.
     let form = format!("{query}&{}", String::from_utf8_lossy(&arrived.body));
     let id = arrived.request_id();
+    StsRequest::require_service(&form).map_err(wrong)?;
     if StsRequest::needs_signature(&form) {
         // The form is read only for who signed it.
         let signer = arrived.signer(SERVICE).await?;

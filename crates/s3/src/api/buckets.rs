@@ -5,7 +5,6 @@ use serde_json::Value;
 use strongroom_base::limits::KEY_ID_CHARS_MAX;
 use strongroom_policy::{Action, Concern, Document, Kind, lint, refusal};
 
-use super::{owner, private};
 use crate::{
     access::no_such_bucket,
     call::Call,
@@ -28,7 +27,8 @@ pub(super) async fn create_bucket(
     if gateway.store.describe(&path).await?.is_some() {
         return Err(s3_error!(BucketAlreadyOwnedByYou, "The bucket exists already."));
     }
-    let bucket = Bucket { created: Time::now(), encryption: None, policy: None };
+    let bucket =
+        Bucket { created: Time::now(), encryption: None, policy: None, amazon_etags: true };
     gateway.catalog.write(&path, &bucket, None).await?;
     Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
 }
@@ -39,8 +39,9 @@ pub(super) async fn delete_bucket(
     input: DeleteBucketInput,
 ) -> S3Result<DeleteBucketOutput> {
     call.require_plain_write()?;
-    gateway.allow(call, Action::DeleteBucket, &input.bucket, "").await?;
+    gateway.access(call, &input.bucket).await?.ask(Action::DeleteBucket, "", Vec::new()).await?;
     let (store, _alone) = (&gateway.store, gateway.locks.buckets.write().await);
+    store.describe(&layout::bucket(&input.bucket)).await?.ok_or_else(no_such_bucket)?;
     if store.paths(layout::folder(layout::OBJECTS, &input.bucket)).next().await?.is_some() {
         return Err(s3_error!(BucketNotEmpty, "The bucket has objects. Delete them first."));
     }
@@ -78,15 +79,6 @@ pub(super) async fn get_bucket_versioning(
 ) -> S3Result<GetBucketVersioningOutput> {
     gateway.allow(call, Action::GetBucketVersioning, &input.bucket, "").await?;
     Ok(GetBucketVersioningOutput::default())
-}
-
-pub(super) async fn get_bucket_acl(
-    gateway: &Gateway,
-    call: &Call,
-    input: GetBucketAclInput,
-) -> S3Result<GetBucketAclOutput> {
-    let account = gateway.allow(call, Action::GetBucketAcl, &input.bucket, "").await?.account;
-    Ok(GetBucketAclOutput { grants: Some(private(&account)), owner: Some(owner(&account)) })
 }
 
 pub(super) async fn get_bucket_encryption(

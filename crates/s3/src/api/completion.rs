@@ -1,6 +1,6 @@
 //! The end of a multipart upload. No content is copied: the object's record names the parts' bodies.
 //!
-//! Each end first writes its state into the upload's record. So an abort never deletes the bodies of an
+//! Each end first changes the upload's record, if nobody else has. So an abort never deletes the bodies of an
 //! object, even after a crash in the middle of the completion.
 
 use data_encoding::HEXLOWER;
@@ -23,6 +23,7 @@ use crate::{
     catalog::{Found, READS_AT_ONCE},
     checksum::{field, with_checksum},
     encryption::CUSTOMER,
+    errors,
     gateway::Gateway,
     layout,
     objects::discard,
@@ -54,8 +55,9 @@ pub(super) async fn complete_multipart_upload(
             *part = CompletedPart { part_number, e_tag, ..Default::default() };
         }
     }
+    begun.encryption.announce(call);
+    call.may_take_long();
     let object = named.complete(call, listed).await?;
-    object.encryption.announce(call);
     let output = CompleteMultipartUploadOutput {
         location: Some(format!("/{}/{}", input.bucket, input.key)),
         bucket: Some(input.bucket.clone()),
@@ -75,11 +77,7 @@ pub(super) async fn abort_multipart_upload(
     gateway.allow(call, Action::AbortMultipartUpload, &input.bucket, &input.key).await?;
     let named = Named::new(gateway, &input.bucket, &input.key, &input.upload_id)?;
     let alone = gateway.locks.of(named.bucket, named.name).write().await;
-    let upload = named.read().await?;
-    let is_unused = upload.record.state != UploadState::Completing;
-    if is_unused {
-        named.enter(upload, UploadState::Aborted).await?;
-    }
+    let is_unused = named.abort().await?;
     drop(alone);
     named.remove(|_| is_unused).await.map(|()| Default::default())
 }
@@ -119,12 +117,30 @@ impl Named<'_> {
         }
         conditions::require(call, &slot)?;
         let parts: Vec<Part> =
-            self.gateway.catalog.all(layout::parts(self.id)).boxed().try_collect().await?;
+            self.gateway.catalog.intact(layout::parts(self.id)).boxed().try_collect().await?;
         let object = assemble(call, &upload.record, &parts, listed)?;
         self.enter(upload, UploadState::Completing).await?;
         slot.set(Some(&object)).await?;
         self.remove(|part| !object.bodies.contains(&part.body)).await?;
         Ok(object)
+    }
+
+    /// Returns whether no object can have the bodies of the parts. It needs no space in the store.
+    async fn abort(&self) -> S3Result<bool> {
+        let (store, upload) = match self.read().await {
+            Err(error) if errors::is_damage(&error) => return Ok(false),
+            found => (&self.gateway.store, found?),
+        };
+        if upload.record.state == UploadState::Completing {
+            return Ok(false);
+        }
+        if store.directory().is_some() {
+            return store.remove(&self.path(), Some(&upload.version)).await.map(|()| true);
+        }
+        match self.enter(upload, UploadState::Aborted).await {
+            Err(error) if *error.code() == S3ErrorCode::ServiceUnavailable => Ok(false),
+            entered => entered.map(|()| true),
+        }
     }
 
     async fn enter(&self, upload: Found<Upload>, state: UploadState) -> S3Result<()> {
@@ -144,7 +160,7 @@ impl Named<'_> {
             }
             store.remove(&layout::part(self.id, part.number), None).await
         };
-        let parts = catalog.all::<Part>(layout::parts(self.id)).boxed();
+        let parts = catalog.intact::<Part>(layout::parts(self.id)).boxed();
         let _left_to_the_sweep = parts.try_for_each_concurrent(READS_AT_ONCE, remove).await;
         Ok(())
     }

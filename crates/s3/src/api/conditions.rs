@@ -12,8 +12,16 @@ use crate::{
     records::Object,
 };
 
-pub(super) fn failed() -> S3Error {
-    s3_error!(PreconditionFailed, "A condition of the request does not hold.")
+/// The condition in the header `name`, after `prefix`, does not hold.
+pub(super) fn failed(call: &Call, prefix: &str, name: &str) -> S3Error {
+    // The condition on the date counts only without that on the entity tag.
+    let name = match name {
+        _ if call.header(&format!("{prefix}{}", name.to_ascii_lowercase())).is_some() => name,
+        "If-Match" => "If-Unmodified-Since",
+        _ => "If-Modified-Since",
+    };
+    let name = call.progress.condition.get_or_init(|| format!("{prefix}{name}"));
+    s3_error!(PreconditionFailed, "The condition {name} does not hold.")
 }
 
 /// Whether a list of entity tags names the object. Clients of S3 also send them without quotes.
@@ -36,7 +44,7 @@ pub(super) fn is_known(call: &Call, prefix: &str, object: &Object) -> S3Result<b
         header(tags).map(|list| names(list, object)).or_else(by_date)
     };
     if is_same("if-match", "if-unmodified-since") == Some(false) {
-        return Err(failed());
+        return Err(failed(call, prefix, "If-Match"));
     }
     Ok(is_same("if-none-match", "if-modified-since") == Some(true))
 }
@@ -54,7 +62,8 @@ pub(super) fn require(call: &Call, slot: &Slot<'_>) -> S3Result<()> {
     };
     match (call.header("if-match").map(is_named), call.header("if-none-match").map(is_named)) {
         (Some(_), _) if !slot.is_taken() => Err(no_such_key()),
-        (Some(false), _) | (_, Some(true)) => Err(failed()),
+        (Some(false), _) => Err(failed(call, "", "If-Match")),
+        (_, Some(true)) => Err(failed(call, "", "If-None-Match")),
         _ => Ok(()),
     }
 }

@@ -12,7 +12,7 @@ use s3s::{
 };
 use strongroom_policy::Action;
 
-use super::{conditions, new_object::STANDARD, owner, private, require_no_version};
+use super::{conditions, new_object::STANDARD, require_no_version};
 use crate::{
     call::{Call, bytewise},
     content::{self, DataKeys, Plaintext},
@@ -62,7 +62,7 @@ impl Readable {
         require_no_version(version_id.as_deref())?;
         let source = Self::open(gateway, call, bucket, key, SOURCE_CUSTOMER).await?;
         if conditions::is_known(call, "x-amz-copy-source-", &source.object)? {
-            return Err(conditions::failed());
+            return Err(conditions::failed(call, "x-amz-copy-source-", "If-None-Match"));
         }
         Ok(source)
     }
@@ -106,21 +106,6 @@ pub(super) async fn head_object(
     };
     describe(call, &object, input.part_number)?;
     Ok(HeadObjectOutput::default())
-}
-
-pub(super) async fn get_object_acl(
-    gateway: &Gateway,
-    call: &Call,
-    input: GetObjectAclInput,
-) -> S3Result<GetObjectAclOutput> {
-    let account =
-        gateway.allow(call, Action::GetObjectAcl, &input.bucket, &input.key).await?.account;
-    gateway.object(&input.bucket, &input.key).await?;
-    Ok(GetObjectAclOutput {
-        grants: Some(private(&account)),
-        owner: Some(owner(&account)),
-        request_charged: None,
-    })
 }
 
 fn wants_checksum(call: &Call) -> bool {

@@ -88,6 +88,9 @@ pub(super) async fn list_buckets(
             bucket_region,
         }));
     }
+    if buckets.is_empty() {
+        gateway.store.require_present().await?;
+    }
     Ok(ListBucketsOutput {
         buckets: Some(buckets),
         continuation_token,
@@ -210,14 +213,16 @@ pub(super) async fn list_multipart_uploads(
     // By name and id. A common prefix has no id.
     let (mut page, mut is_truncated) = (BTreeMap::new(), false);
     let mut all = gateway.catalog.all::<Upload>(prefix).boxed();
-    while let Some(Upload { object, .. }) = all.try_next().await? {
-        let (name, id) = query
-            .group(&object.name)
-            .map_or((&*object.name, Some(object.id.to_string())), |it| (it, None));
+    while let Some((path, upload)) = all.try_next().await? {
+        // A damaged one is listed, so that it can be aborted.
+        let damaged = || Some((layout::named(&path)?.1?, layout::id(&path)?, Time(0)));
+        let intact = upload.map(|Upload { object, .. }| (object.name, object.id, object.modified));
+        let Some((name, id, began)) = intact.or_else(damaged) else { continue };
+        let (name, id) = query.group(&name).map_or((&*name, Some(id.to_string())), |it| (it, None));
         let is_later =
             name > query.after || (name == query.after && after_id.is_some() && id > after_id);
         if is_later && name.starts_with(query.prefix) {
-            page.insert((name.to_owned(), id), object.modified);
+            page.insert((name.to_owned(), id), began);
         }
         if page.len() > query.most {
             is_truncated = page.pop_last().is_some();

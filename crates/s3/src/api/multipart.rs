@@ -195,6 +195,7 @@ pub(super) async fn upload_part_copy(
     };
     let allowed = named.allow_part(call, input.part_number).await?;
     let incoming = Incoming::copied(source.content(gateway, range).await?, None);
+    call.may_take_long();
     let part = named.write_part(input.part_number, allowed, incoming).await?;
     let (e_tag, last_modified) = (Some(ETag::Strong(part.etag)), Some(part.modified.shown()));
     let result = CopyPartResult { e_tag, last_modified, ..Default::default() };
@@ -216,7 +217,7 @@ pub(super) async fn list_parts(
     let named = Named::new(gateway, &input.bucket, &input.key, &input.upload_id)?;
     let (upload, most) = (named.read().await?.record, page_size(input.max_parts)?);
     let after = input.part_number_marker.unwrap_or(0);
-    let all = gateway.catalog.all::<Part>(layout::parts(named.id)).boxed();
+    let all = gateway.catalog.intact::<Part>(layout::parts(named.id)).boxed();
     let later = all.try_filter(move |part| std::future::ready(part.number > after));
     let mut parts: Vec<Part> = later.take(most + 1).try_collect().await?;
     let is_truncated = Some(parts.len() > most);

@@ -27,7 +27,7 @@ pub(super) async fn put_object(
     let incoming = Incoming::sent(call, input.body)?;
     let access = gateway.access(call, &input.bucket).await?;
     let new = new_object(gateway, call, &access, input.key).await?;
-    let object = write(gateway, call, &input.bucket, new, incoming).await?;
+    let object = write(gateway, call, (&input.bucket, &access), new, incoming).await?;
     let checksum_type = object.checksum.as_ref().map(|it| ChecksumType::from_static(it.kind()));
     let output =
         PutObjectOutput { e_tag: Some(object.e_tag()), checksum_type, ..Default::default() };
@@ -61,7 +61,8 @@ pub(super) async fn copy_object(
     let algorithm = call.header("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?;
     let algorithm = algorithm.or(source.object.checksum.as_ref().map(|it| it.algorithm));
     let incoming = Incoming::copied(source.content(gateway, 0..bytes).await?, algorithm);
-    let object = write(gateway, call, &input.bucket, (object, keys), incoming).await?;
+    call.may_take_long();
+    let object = write(gateway, call, (&input.bucket, &access), (object, keys), incoming).await?;
     let (e_tag, last_modified) = (Some(object.e_tag()), Some(object.modified.shown()));
     let result = CopyObjectResult { e_tag, last_modified, ..Default::default() };
     Ok(CopyObjectOutput {
@@ -73,14 +74,15 @@ pub(super) async fn copy_object(
 async fn write(
     gateway: &Gateway,
     call: &Call,
-    bucket: &str,
+    (bucket, access): (&str, &Access<'_>),
     (mut object, keys): (Object, DataKeys),
     incoming: Incoming<'_>,
 ) -> S3Result<Object> {
     let mode = object.encryption.mode;
     let received = incoming.store(gateway, &object.encryption, &keys).await?;
-    // Clients take an entity tag without `-` for an MD5.
-    object.etag = if mode.hides_digests() { received.etag + "-1" } else { received.etag };
+    // With `-`, clients don't take it for an MD5.
+    let has_suffix = mode.hides_digests() && !access.has_amazon_etags();
+    object.etag = if has_suffix { received.etag + "-1" } else { received.etag };
     (object.bodies, object.checksum) = (vec![received.body], received.checksum);
     let slot = gateway.slot(bucket, &object.name).await;
     match slot.and_then(|slot| conditions::require(call, &slot).map(|()| slot)) {
@@ -166,6 +168,6 @@ async fn delete_one(
     if slot.present.as_ref().is_none_or(is_meant) {
         slot.set(None).await
     } else {
-        Err(conditions::failed())
+        Err(s3_error!(PreconditionFailed, "The object has another ETag, size or time."))
     }
 }

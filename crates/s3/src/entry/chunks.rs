@@ -190,6 +190,27 @@ mod tests {
         Some((data.concat(), call.progress.trailers.get().unwrap().clone()))
     }
 
+    mod fuzz {
+        use futures::executor::block_on;
+        use strongroom_fuzz::Target;
+
+        use super::*;
+
+        #[test]
+        fn any_body_has_the_announced_length_or_is_refused() {
+            let words = [&b"\r\n"[..], b";chunk-signature=", b"ffffffffffffffff"];
+            let target = Target { name: "chunks", words: &words, bytes_max: 1024 };
+            target.run(
+                |_| BODY.to_vec(),
+                |body| {
+                    let read = block_on(decode(body, 3));
+                    assert_eq!(read, block_on(decode(body, 1024)));
+                    read.map(|(data, _)| assert_eq!(data.len(), 13))
+                },
+            );
+        }
+    }
+
     #[tokio::test]
     async fn a_cut_or_changed_body_never_gives_data_of_another_length() {
         for at in 0..BODY.len() {

@@ -62,7 +62,7 @@ impl Maintenance {
         let mut done = Rewrapped::default();
         // Uploads first: they become objects.
         for kind in [layout::UPLOADS, layout::OBJECTS] {
-            let folder = &layout::folder(kind, bucket);
+            let folder = layout::folder(kind, bucket);
             let one = |path: String| async move {
                 let changed = match kind {
                     layout::UPLOADS => {
@@ -70,9 +70,11 @@ impl Maintenance {
                     }
                     _ => rewrap.record(&path, |it: &mut Object| &mut it.encryption).await,
                 };
-                Ok(changed.with_context(|| layout::decoded(&path[folder.len()..]).unwrap_or(path)))
+                Ok(changed.with_context(|| {
+                    layout::named(&path).and_then(|it| it.1).unwrap_or(path.clone())
+                }))
             };
-            let paths = self.0.store.paths(folder.clone()).into_stream();
+            let paths = self.0.store.paths(folder).into_stream();
             let mut results = pin!(paths.map_ok(one).try_buffer_unordered(READS_AT_ONCE));
             while done.failures.len() < FAILURES_MAX
                 && let Some(result) = results.next().await

@@ -1,9 +1,10 @@
-//! Deletes what writes have left that broke off.
+//! Deletes what writes have left that broke off, and replaced content whose time is over.
 //!
-//! It deletes nothing unless it has read every record: a damaged one may name any body.
+//! The damaged record of an object may name any body, and may yet be restored. So while there is one, bodies
+//! stay, unless the operator gives the object up.
 
 use std::{
-    collections::HashSet,
+    collections::{BTreeSet, HashSet},
     pin::pin,
     time::{Duration, SystemTime},
 };
@@ -19,11 +20,21 @@ use crate::{
     errors,
     gateway::Gateway,
     layout,
-    records::{Id, Object, Part, Upload},
+    records::{Id, Object, Part, Replaced},
+    replaced,
 };
 
 /// Younger files may belong to a write in progress. S3 dates a large file by the start of its upload.
 const AGE_MIN: Duration = Duration::from_millis(2 * BODY_WRITE_MS_MAX);
+
+/// How to sweep.
+#[derive(Clone, Copy)]
+pub struct Sweep {
+    /// Only count, and change nothing.
+    pub dry_run: bool,
+    /// Delete bodies although records of objects are damaged.
+    pub give_up_damaged: bool,
+}
 
 /// What belongs to no object and no upload.
 #[derive(Default, Serialize)]
@@ -32,15 +43,24 @@ pub struct Swept {
     pub files: u64,
     /// Their size.
     pub bytes: u64,
+    /// Paths of the damaged records of objects.
+    pub damaged: BTreeSet<String>,
+}
+
+impl Swept {
+    pub(crate) fn add(&mut self, bytes: u64) {
+        self.files += 1;
+        self.bytes += bytes;
+    }
 }
 
 impl Maintenance {
-    /// Deletes files that are a day old and belong to no object or upload; with `dry_run`, counts them.
+    /// Deletes files that are a day old and belong to no object or upload.
     ///
     /// # Errors
     ///
-    /// If a record can't be read, or the store fails.
-    pub async fn sweep(&self, dry_run: bool) -> anyhow::Result<Swept> {
+    /// If the store or the cluster fails.
+    pub async fn sweep(&self, Sweep { dry_run, give_up_damaged }: Sweep) -> anyhow::Result<Swept> {
         let store = &self.0.store;
         let bucket = store.paths(layout::BUCKETS.to_owned()).next().await.map_err(errors::told)?;
         ensure!(
@@ -48,13 +68,20 @@ impl Maintenance {
             "the store has no bucket, so its records may be missing: nothing was deleted"
         );
         // The store's clock dates the files. Either clock can be ahead.
-        let before = store.now().await.map_err(errors::told)?.min(SystemTime::now()) - AGE_MIN;
-        let mut used = HashSet::new();
+        let now = store.now(dry_run).await.map_err(errors::told)?.min(SystemTime::now());
+        let (before, mut used, mut damaged) = (now - AGE_MIN, HashSet::new(), BTreeSet::new());
         // Twice: a listing can miss a file that is replaced at that moment.
         for _ in 0..2 {
-            mark(&self.0, &mut used).await.map_err(errors::told).context("nothing was deleted")?;
+            let marked = mark(&self.0, &mut used, &mut damaged).await;
+            marked.map_err(errors::told).context("nothing was deleted")?;
         }
-        let mut swept = unused(&self.0, &used, before, dry_run).await.map_err(errors::told)?;
+        let mut swept = replaced::delete_due(&self.0, now, dry_run).await.map_err(errors::told)?;
+        let bodies = (give_up_damaged || damaged.is_empty()).then_some(layout::BODIES);
+        swept.damaged = damaged;
+        for folder in [layout::PARTS].into_iter().chain(bodies) {
+            let done = unused(&self.0, (folder, &used), before, dry_run, &mut swept).await;
+            done.map_err(errors::told)?;
+        }
         if let Some(directory) = store.directory() {
             for (path, bytes) in directory.unfinished(before).await.map_err(errors::told)? {
                 if !dry_run {
@@ -62,53 +89,59 @@ impl Maintenance {
                         .await
                         .with_context(|| format!("can't delete {}", path.display()))?;
                 }
-                swept.files += 1;
-                swept.bytes += bytes;
+                swept.add(bytes);
             }
         }
         Ok(swept)
     }
 }
 
-/// Adds the ids of uploads and bodies. Uploads come first, because their bodies move to objects.
-async fn mark(gateway: &Gateway, used: &mut HashSet<Id>) -> S3Result<()> {
-    let mut uploads = pin!(gateway.catalog.all::<Upload>(layout::UPLOADS.to_owned()));
-    while let Some(upload) = uploads.try_next().await? {
-        used.insert(upload.object.id);
-        let parts: Vec<Part> =
-            gateway.catalog.all(layout::parts(upload.object.id)).try_collect().await?;
-        used.extend(parts.iter().map(|part| part.body.id));
+/// Adds the ids of uploads and bodies, in the order in which bodies move from one record to the next.
+async fn mark(
+    gateway: &Gateway,
+    used: &mut HashSet<Id>,
+    damaged: &mut BTreeSet<String>,
+) -> S3Result<()> {
+    let Gateway { store, catalog, .. } = gateway;
+    let mut uploads = store.paths(layout::UPLOADS.to_owned());
+    while let Some(upload) = uploads.next().await?.as_deref().and_then(layout::id) {
+        let parts: Vec<Part> = catalog.intact(layout::parts(upload)).try_collect().await?;
+        used.extend(parts.iter().map(|part| part.body.id).chain([upload]));
     }
-    let mut objects = pin!(gateway.catalog.all::<Object>(layout::OBJECTS.to_owned()));
-    while let Some(object) = objects.try_next().await? {
-        used.extend(object.bodies.iter().map(|body| body.id));
+    let mut objects = pin!(catalog.all::<Object>(layout::OBJECTS.to_owned()));
+    while let Some((path, object)) = objects.try_next().await? {
+        match object {
+            Some(object) => used.extend(object.bodies.iter().map(|body| body.id)),
+            None => damaged.extend([path]),
+        }
+    }
+    let mut replaced = pin!(catalog.intact::<Replaced>(layout::REPLACED.to_owned()));
+    while let Some(replaced) = replaced.try_next().await? {
+        used.extend(replaced.bodies.iter().map(|body| body.id));
     }
     Ok(())
 }
 
 async fn unused(
-    gateway: &Gateway,
-    used: &HashSet<Id>,
+    Gateway { store, .. }: &Gateway,
+    (folder, used): (&str, &HashSet<Id>),
     before: SystemTime,
     dry_run: bool,
-) -> S3Result<Swept> {
-    let (store, mut swept) = (&gateway.store, Swept::default());
-    for folder in [layout::PARTS, layout::BODIES] {
-        let mut paths = store.paths(folder.to_owned());
-        while let Some(path) = paths.next().await? {
-            if path.split('/').find_map(Id::parse).is_some_and(|id| !used.contains(&id))
-                && let Some(file) = store.describe(&path).await?
-                && SystemTime::from(file.last_modified) < before
-            {
-                match folder {
-                    _ if dry_run => {}
-                    layout::PARTS => store.remove(&path, None).await?,
-                    _ => store.discard(&path).await?,
-                }
-                swept.files += 1;
-                swept.bytes += file.size;
+    swept: &mut Swept,
+) -> S3Result<()> {
+    let mut paths = store.paths(folder.to_owned());
+    while let Some(path) = paths.next().await? {
+        if path.split('/').find_map(Id::parse).is_some_and(|id| !used.contains(&id))
+            && let Some(file) = store.describe(&path).await?
+            && SystemTime::from(file.last_modified) < before
+        {
+            match folder {
+                _ if dry_run => {}
+                layout::PARTS => store.remove(&path, None).await?,
+                _ => store.discard(&path).await?,
             }
+            swept.add(file.size);
         }
     }
-    Ok(swept)
+    Ok(())
 }

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use object_store::{
     ObjectStore, ObjectStoreExt as _, local::LocalFileSystem, path::Path as Location,
 };
+use rustix::fs::{Mode, OFlags, open as open_at, statvfs};
 use s3s::{S3Result, crypto::Crc32};
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -35,14 +36,18 @@ pub(crate) struct Directory {
     turns: [Mutex<()>; LOCKS],
 }
 
-pub(super) fn open(path: &Path) -> anyhow::Result<Store> {
+/// Makes the directory, and the folder of its locks, unless they exist.
+pub(super) fn create(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(path.join("locks"))?;
-    for lock in 0..LOCKS {
-        File::create(path.join(format!("locks/{lock}")))?;
-    }
+    // Later, the disk may be full.
+    (0..LOCKS).try_for_each(|lock| File::create(path.join(format!("locks/{lock}"))).map(drop))
+}
+
+pub(super) fn open(path: &Path) -> anyhow::Result<Store> {
     let files = Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true));
     let directory = Directory { path: path.to_owned(), turns: [const { Mutex::const_new(()) }; _] };
-    Ok(Store { files, root: String::new(), kind: Kind::Local(Box::new(directory)) })
+    let kind = Kind::Local(Box::new(directory));
+    Ok(Store { files, root: String::new(), kind, is_unconditional: false })
 }
 
 /// Writes a record. It owns the lock, which must last as long as the write, even if nobody waits for it.
@@ -81,7 +86,34 @@ fn present<T>(result: io::Result<T>) -> io::Result<Option<T>> {
     }
 }
 
+/// Others leave files and folders that can't even be read, such as `lost+found`.
+fn may_be_own(name: &str) -> bool {
+    let fits = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.');
+    !name.starts_with('.') && name.bytes().all(fits)
+}
+
 impl Directory {
+    /// The time of the file system, which dates the files. It needs no space, for the disk may be full.
+    pub(super) async fn now(&self, dry_run: bool) -> S3Result<SystemTime> {
+        let path = self.path.clone();
+        blocking(move || match open_at(&path, OFlags::TMPFILE | OFlags::WRONLY, Mode::RUSR) {
+            Ok(nameless) => File::from(nameless).metadata()?.modified(),
+            Err(_) if dry_run => Ok(SystemTime::now()),
+            Err(_) => File::create(path.join("locks/0"))?.metadata()?.modified(),
+        })
+        .await
+    }
+
+    /// Whether less than a twentieth of the disk is free, but at least 64 MiB and at most 1 GiB.
+    pub(crate) async fn is_nearly_full(&self) -> bool {
+        let path = self.path.clone();
+        let disk = tokio::task::spawn_blocking(move || statvfs(&path)).await;
+        disk.ok().and_then(Result::ok).is_some_and(|disk| {
+            let [free, all] = [disk.f_bavail, disk.f_blocks].map(|it| it * disk.f_frsize);
+            free < (all / 20).clamp(64 << 20, 1 << 30)
+        })
+    }
+
     /// Excludes other writers of `path`, in every process.
     pub(super) async fn lock(&self, path: &str) -> S3Result<(File, MutexGuard<'_, ()>)> {
         let lock = Crc32::checksum_u32(path.as_bytes()) as usize % LOCKS;
@@ -117,12 +149,11 @@ impl Directory {
             let mut paths = Vec::new();
             for entry in present(fs::read_dir(path))?.into_iter().flatten() {
                 let (entry, kind) = entry.and_then(|it| it.file_type().map(|kind| (it, kind)))?;
+                let name = entry.file_name();
+                let Some(name) = name.to_str().filter(|name| may_be_own(name)) else { continue };
                 let is_folder =
                     kind.is_dir() || (kind.is_symlink() && entry.path().metadata()?.is_dir());
-                if let Some(name) = entry.file_name().to_str().filter(|it| !it.contains(UNFINISHED))
-                {
-                    paths.push(format!("{folder}{name}{}", if is_folder { "/" } else { "" }));
-                }
+                paths.push(format!("{folder}{name}{}", if is_folder { "/" } else { "" }));
             }
             paths.sort_unstable_by(|one, other| other.cmp(one));
             Ok(paths)
@@ -132,17 +163,18 @@ impl Directory {
 
     /// Files whose writing broke off before this time, with their sizes.
     pub(crate) async fn unfinished(&self, before: SystemTime) -> S3Result<Vec<(PathBuf, u64)>> {
-        let own =
-            [layout::BODIES, layout::BUCKETS, layout::OBJECTS, layout::PARTS, layout::UPLOADS];
-        let mut folders = own.map(|folder| self.path.join(folder)).to_vec();
+        let mut folders = layout::FOLDERS.map(|folder| self.path.join(folder)).to_vec();
         blocking(move || {
             let mut files = Vec::new();
             while let Some(folder) = folders.pop() {
                 for entry in present(fs::read_dir(folder))?.into_iter().flatten() {
                     let entry = entry?;
+                    let name = entry.file_name().to_string_lossy().into_owned();
                     if entry.file_type()?.is_dir() {
-                        folders.push(entry.path());
-                    } else if entry.file_name().to_string_lossy().contains(UNFINISHED)
+                        folders.extend(may_be_own(&name).then(|| entry.path()));
+                    } else if let Some((own, number)) = name.split_once(UNFINISHED)
+                        && may_be_own(own)
+                        && number.parse::<u64>().is_ok()
                         && let Some(metadata) = present(entry.metadata())?
                         && metadata.modified()? < before
                     {

@@ -1,11 +1,11 @@
-//! Walks through paths in ascending order, and can jump ahead without reading what it skips.
+//! Walks through the paths of our files in ascending order, and can jump ahead without reading what it skips.
 
 use futures::{Stream, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use s3s::S3Result;
 
 use super::{Kind, Store};
-use crate::errors;
+use crate::{errors, layout};
 
 pub(crate) struct Paths<'a> {
     store: &'a Store,
@@ -52,7 +52,11 @@ impl<'a> Paths<'a> {
                         self.pending.extend(directory.entries(folder).await?);
                     }
                 }
-                (Some(path), _) if path > self.after && path.starts_with(&self.prefix) => {
+                (Some(path), _)
+                    if path > self.after
+                        && path.starts_with(&self.prefix)
+                        && layout::is_own(&path) =>
+                {
                     return Ok(Some(path));
                 }
                 (Some(_), _) => {}

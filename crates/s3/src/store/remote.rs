@@ -4,9 +4,10 @@ use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail, ensure};
 use object_store::{
-    Certificate, ClientOptions, ObjectStore, RetryConfig,
+    Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
     aws::{AmazonS3Builder, AmazonS3ConfigKey as S3},
     azure::{AzureConfigKey as Azure, MicrosoftAzureBuilder},
+    client::{HttpClient, HttpConnector},
     gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Google},
     list::PaginatedListStore,
 };
@@ -21,7 +22,7 @@ const FORM: &str =
 const PREFIX_BYTES_MAX: usize = 127;
 /// A store may be silent for this long. A download as a whole takes as long as its reader does.
 const SILENCE: Duration = Duration::from_secs(120);
-/// A request is repeated for this long. Clients of the gateway repeat theirs, too.
+/// A request is repeated four times, but not after this long. Clients of the gateway repeat theirs, too.
 const RETRIES: Duration = Duration::from_secs(10);
 
 /// A builder with the options of `$config`, among which must be one of `$credentials`. Without any,
@@ -31,6 +32,9 @@ macro_rules! builder {
         let builder = if $config.instance_credentials { $builder::from_env() } else { $builder::new() };
         let retry = RetryConfig { max_retries: 4, retry_timeout: RETRIES, ..RetryConfig::default() };
         let mut builder = builder.with_client_options(client_options($config)?).with_retry(retry);
+        if let Some(connector) = Trusting::new($config)? {
+            builder = builder.with_http_connector(connector);
+        }
         for (name, value) in &$config.options {
             let key = name.parse().with_context(|| format!("store.options.{name}"))?;
             builder = builder.with_config(key, value.trim());
@@ -89,7 +93,7 @@ pub(super) fn open(config: &StoreConfig) -> anyhow::Result<Store> {
 
 fn store(remote: impl ObjectStore + PaginatedListStore, root: String) -> Store {
     let remote = Arc::new(remote);
-    Store { files: remote.clone(), root, kind: Kind::Remote(remote) }
+    Store { files: remote.clone(), root, kind: Kind::Remote(remote), is_unconditional: false }
 }
 
 fn client_options(config: &StoreConfig) -> anyhow::Result<ClientOptions> {
@@ -103,6 +107,49 @@ fn client_options(config: &StoreConfig) -> anyhow::Result<ClientOptions> {
         }
     }
     Ok(options)
+}
+
+/// Connections that also accept a self-signed certificate in `store.ca`, and need no CA of the system.
+#[derive(Debug)]
+struct Trusting(Vec<u8>);
+
+impl Trusting {
+    /// `None` if options are set that only the library's own connections obey.
+    fn new(config: &StoreConfig) -> anyhow::Result<Option<Self>> {
+        let is_of_client = |name: &String| {
+            let prefixes = ["aws_", "azure_", "google_"];
+            let name = prefixes.iter().find_map(|it| name.strip_prefix(it)).unwrap_or(name);
+            name.parse().is_ok_and(|key: ClientConfigKey| key != ClientConfigKey::AllowHttp)
+        };
+        if config.instance_credentials || config.options.keys().any(is_of_client) {
+            return Ok(None);
+        }
+        let ca = config.ca.as_ref().map(|path| read::file(path, FILE_BYTES_MAX)).transpose()?;
+        Ok(Some(Self(ca.map(|ca| ca.to_vec()).unwrap_or_default())))
+    }
+
+    fn client(&self, options: &ClientOptions) -> anyhow::Result<reqwest::Client> {
+        let allowed = options.get_config_value(&ClientConfigKey::AllowHttp).unwrap_or_default();
+        // The words that the library takes for true.
+        let allows_http = ["1", "true", "on", "yes", "y"].contains(&&*allowed.to_lowercase());
+        let client = reqwest::Client::builder()
+            .https_only(!allows_http)
+            .connect_timeout(Duration::from_secs(5))
+            .read_timeout(SILENCE)
+            .user_agent("strongroom")
+            .tls_backend_preconfigured(strongroom_trust::client(&self.0)?);
+        Ok(client.build()?)
+    }
+}
+
+impl HttpConnector for Trusting {
+    fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
+        let failed = |error: anyhow::Error| object_store::Error::Generic {
+            store: "remote",
+            source: error.into(),
+        };
+        self.client(options).map(HttpClient::new).map_err(failed)
+    }
 }
 
 #[cfg(test)]

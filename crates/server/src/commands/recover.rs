@@ -15,7 +15,7 @@ use strongroom_node::{
 use strongroom_commands::{
     commands::{DONE, recover::RecoverArgs},
     files::{self, Privacy},
-    output::Output,
+    output::{Output, shell_word},
     settings::Environment,
     times,
 };
@@ -89,10 +89,11 @@ fn show(output: Output, findings: &Findings, written: Option<PathBuf>) -> anyhow
         Some(path) => {
             output.say(format!("The backup is complete: {}", path.display()))?;
             eprintln!(
-                "Next: make sure that no member of the old cluster will be started again, then restore \
-                 the backup into empty data directories:\n  strongroom --profile operator backup \
-                 restore {} --allow-unsigned",
-                path.display()
+                "Next:\n  1. Make sure that no member of the old cluster will be started again.\n  2. Move the \
+                 data directory of this node away. In its configuration, delete `cluster.join` and every \
+                 entry of `cluster.members` but its own. Start it.\n  3. strongroom --profile operator \
+                 backup restore {} --allow-unsigned",
+                shell_word(&path)
             );
         }
         None => eprintln!("Nothing was changed. --write FILE creates a backup for a new cluster."),

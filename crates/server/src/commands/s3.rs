@@ -2,13 +2,13 @@
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use strongroom_s3::{Maintenance, config::Config};
+use strongroom_s3::{Finding, Maintenance, Sweep, config::Config};
 
 use strongroom_commands::{
     args::GlobalArgs,
     commands::{
         DONE,
-        s3::{S3Args, S3Command},
+        s3::{EtagForm, S3Args, S3Command},
     },
     connect::{Session, with_session, without_session},
     output::{Output, printable},
@@ -38,21 +38,61 @@ pub(crate) fn run(
         Some(S3Command::Rewrap { bucket, key_id }) => {
             with_session(global, environment, |session| rewrap(config, bucket, key_id, session))
         }
-        Some(S3Command::Sweep { dry_run }) => without_session(async {
-            let store = Maintenance::open(config).await?;
-            let swept = waiting(output, "reading the store", store.sweep(dry_run)).await?;
-            let verb = if dry_run { "Would delete" } else { "Deleted" };
-            report(
-                output,
-                &swept,
-                &format!("{verb} {} files with {} bytes.", swept.files, swept.bytes),
-            )
+        Some(S3Command::Sweep { dry_run, give_up_damaged }) => {
+            without_session(sweep(config, Sweep { dry_run, give_up_damaged }, output))
+        }
+        Some(S3Command::Check) => without_session(check(config, output)),
+        Some(S3Command::Etags { bucket, form }) => without_session(async {
+            let as_amazon = form == EtagForm::Amazon;
+            Maintenance::open(config).await?.set_etags(&bucket, as_amazon).await?;
+            let text = "New objects get ETags of this form. Those that are stored keep theirs.";
+            report(output, &json!({ "bucket": bucket, "amazon": as_amazon }), text)
         }),
         Some(S3Command::RemovePolicy { bucket }) => without_session(async {
             Maintenance::open(config).await?.remove_policy(&bucket).await?;
             report(output, &json!({ "bucket": bucket }), "The bucket has no policy now.")
         }),
     }
+}
+
+async fn sweep(config: Config, sweep: Sweep, output: Output) -> anyhow::Result<u8> {
+    let (store, verb) = if sweep.dry_run {
+        (Maintenance::read(config).await?, "Would delete")
+    } else {
+        (Maintenance::open(config).await?, "Deleted")
+    };
+    let swept = waiting(output, "reading the store", store.sweep(sweep)).await?;
+    report(output, &swept, &format!("{verb} {} files with {} bytes.", swept.files, swept.bytes))?;
+    ensure!(
+        swept.damaged.is_empty() || sweep.give_up_damaged,
+        "content without a record was kept, because {} damaged records may name it: `strongroom s3 \
+         check` lists them. Restore them or delete their objects, or add --give-up-damaged",
+        swept.damaged.len()
+    );
+    Ok(DONE)
+}
+
+async fn check(config: Config, output: Output) -> anyhow::Result<u8> {
+    let store = Maintenance::read(config).await?;
+    let checked = waiting(output, "reading the store", store.check()).await?;
+    let line = |kind: &str, Finding { bucket, name, path, message }: &Finding| {
+        let name = name.as_ref().map(|name| format!("/{name}")).unwrap_or_default();
+        format!("{kind}: s3://{bucket}{} ({path}): {message}\n", printable(&name))
+    };
+    let problems = checked.problems.iter().map(|it| line("problem", it));
+    let lines: String =
+        checked.warnings.iter().map(|it| line("warning", it)).chain(problems).collect();
+    let text = format!(
+        "{lines}Checked {} buckets, {} objects and {} uploads.",
+        checked.buckets, checked.objects, checked.uploads
+    );
+    report(output, &checked, &text)?;
+    ensure!(
+        checked.problem_count == 0,
+        "{} of them can't be read: restore their files, or write or delete the objects",
+        checked.problem_count
+    );
+    Ok(DONE)
 }
 
 async fn rewrap(

@@ -10,6 +10,7 @@ use strongroom_node::{
     monitoring::{
         metrics::{Bound, Gauges, Metrics, count},
         readiness, samples,
+        warnings::{self, Kind},
     },
     replica::key_index,
     seal::lifecycle::Phase,
@@ -88,6 +89,11 @@ fn fill_seal(node: &Running, gauges: &Gauges) {
     let core = &node.core;
     gauges.ready.set(readiness::why_not_ready(core).is_none().into());
     gauges.uses_answered.set(readiness::why_no_uses(core).is_none().into());
+    let warnings = warnings::of(core);
+    for kind in Kind::ALL {
+        let holds = warnings.iter().any(|warning| warning.kind == *kind);
+        gauges.warning.with_label_values(&[kind.name()]).set(holds.into());
+    }
     let present = core.seal.lifecycle.phase();
     for phase in [Phase::Uninitialised, Phase::Sealed, Phase::Verifying, Phase::Unsealed] {
         gauges.seal_state.with_label_values(&[phase.name()]).set((phase == present).into());

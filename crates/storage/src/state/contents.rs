@@ -8,7 +8,8 @@ use std::path::Path;
 use strongroom_base::ClusterId;
 pub use strongroom_format::store::SnapshotManifest;
 use strongroom_format::{
-    FormatError, SNAPSHOT_FORMAT, STATE_FORMAT, cluster_id, decode, encode, version,
+    FormatError, MANIFEST_FILE, SNAPSHOT_FORMAT, STATE_FORMAT, check_files, cluster_id, decode,
+    encode, version,
 };
 
 use super::SnapshotError;
@@ -17,15 +18,8 @@ use crate::{
     files::{self, Kind},
 };
 
-/// Name of the manifest's file beside the files that it lists.
-pub(super) const CONTENTS: &str = "CONTENTS";
-/// Format of that file's body, a `SnapshotManifest`.
+/// Format of the body of the manifest's file, a `SnapshotManifest`.
 const CONTENTS_FORMAT: u8 = 1;
-/// Most files that a snapshot may have: a tebibyte of table files of 64 MiB. Empty files are
-/// created and synced without any bytes being sent, so a manifest alone can cost that much.
-const FILES_MAX: usize = 16_384;
-/// Longest name of a file; RocksDB's have some twenty bytes.
-const NAME_BYTES_MAX: usize = 64;
 
 /// Checks a manifest that a peer sent, or that a file held.
 pub(super) fn check(manifest: &SnapshotManifest, expected: ClusterId) -> Result<(), SnapshotError> {
@@ -37,35 +31,11 @@ pub(super) fn check(manifest: &SnapshotManifest, expected: ClusterId) -> Result<
     if found != expected {
         return Err(SnapshotError::ForeignCluster { found, expected });
     }
-    if manifest.files.is_empty() || manifest.files.len() > FILES_MAX {
-        return Err(wrong("no files, or too many"));
-    }
-    if !manifest.files.is_sorted_by(|one, other| one.name < other.name) {
-        return Err(wrong("its files are not sorted by name"));
-    }
-    if manifest.files.iter().any(|file| !is_name(&file.name)) {
-        return Err(wrong("a file has a name that the database never uses"));
-    }
-    if manifest.files.iter().any(|file| file.sha256.len() != 32) {
-        return Err(wrong("a digest does not have 32 bytes"));
-    }
-    let mut lengths = manifest.files.iter().map(|file| file.length);
-    if lengths.try_fold(0_u64, u64::checked_add).is_none() {
-        return Err(wrong("its file lengths are impossible"));
-    }
-    Ok(())
+    check_files(manifest).map_err(wrong)
 }
 
 fn newer(error: FormatError) -> SnapshotError {
     SnapshotError::Format { source: error }
-}
-
-fn is_name(name: &str) -> bool {
-    let allowed = |c: u8| c.is_ascii_alphanumeric() || matches!(c, b'_' | b'-' | b'.');
-    (1..=NAME_BYTES_MAX).contains(&name.len())
-        && name.bytes().all(allowed)
-        && !name.starts_with('.')
-        && name != CONTENTS
 }
 
 /// Bytes of all files; the manifest was checked.
@@ -75,7 +45,7 @@ pub(super) fn bytes(manifest: &SnapshotManifest) -> u64 {
 
 /// Reads and checks the manifest in the directory of a snapshot.
 pub(super) fn read(directory: &Path) -> Result<SnapshotManifest, StorageError> {
-    let path = directory.join(CONTENTS);
+    let path = directory.join(MANIFEST_FILE);
     let corrupt = |damage| StorageError::corrupt(&path, damage);
     let body = files::read_checked(&path, Kind::Manifest, CONTENTS_FORMAT)?
         .ok_or_else(|| corrupt(Damage::Missing))?;
@@ -84,7 +54,7 @@ pub(super) fn read(directory: &Path) -> Result<SnapshotManifest, StorageError> {
 
 /// Writes the manifest into the directory of a snapshot; durable on return.
 pub(super) fn write(directory: &Path, manifest: &SnapshotManifest) -> Result<(), StorageError> {
-    let path = directory.join(CONTENTS);
+    let path = directory.join(MANIFEST_FILE);
     files::write_checked(&path, Kind::Manifest, CONTENTS_FORMAT, &encode(manifest))
 }
 
@@ -120,11 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn more_files_than_a_database_has_are_refused() {
-        let names: Vec<String> = (0..=FILES_MAX).map(|file| format!("{file:06}.sst")).collect();
+    fn only_more_files_than_a_backup_can_list_are_refused() {
+        let names: Vec<String> = (0..100_000).map(|file| format!("{file:06}.sst")).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         assert!(check(&manifest(&names), cluster()).is_err());
-        assert!(check(&manifest(&names[1..]), cluster()).is_ok());
+        assert!(check(&manifest(&names[..80_000]), cluster()).is_ok());
     }
 
     #[test]

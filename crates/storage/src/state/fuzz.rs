@@ -54,7 +54,7 @@ fn a_manifest_that_is_taken_names_files_of_its_own_folder_and_no_other() {
             for file in &manifest.files {
                 let mut parts = Path::new(&file.name).components();
                 assert!(matches!(parts.next(), Some(Component::Normal(_))), "{:?}", file.name);
-                assert!(parts.next().is_none() && file.name != contents::CONTENTS);
+                assert!(parts.next().is_none() && file.name != strongroom_format::MANIFEST_FILE);
             }
             let lengths = manifest.files.iter().map(|file| u128::from(file.length));
             assert_eq!(u128::from(contents::bytes(&manifest)), lengths.sum::<u128>());

@@ -245,7 +245,19 @@ impl Generation {
         Ok(files)
     }
 
-    fn live_files(&self) -> Result<Vec<LiveFile>, StorageError> {
+    /// Rewrites the files with entries of `first..=last` into as few as possible.
+    pub(super) fn merge(
+        &self,
+        table: Table,
+        first: &[u8],
+        last: &[u8],
+    ) -> Result<(), StorageError> {
+        let options = options::whole_compaction();
+        self.db.compact_range_cf_opt(family(&self.db, table), Some(first), Some(last), &options);
+        options::check_background(&self.db)
+    }
+
+    pub(super) fn live_files(&self) -> Result<Vec<LiveFile>, StorageError> {
         self.db.live_files().map_err(|error| self.failed("listing the table files", error))
     }
 

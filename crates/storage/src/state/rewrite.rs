@@ -49,6 +49,7 @@ impl StateDb {
         let (applied, raft_meta) = change(&mut batch)?;
         batch.write_in_place(applied).map_err(failed)?;
         generation.flush().map_err(failed)?;
+        self.merge_in(&generation).map_err(failed)?;
         let frozen = FrozenFiles(frozen);
         generation.checkpoint(&frozen.0).map_err(failed)?;
         let files = self.inner.snapshots.list(generation.number(), &frozen.0).map_err(failed)?;

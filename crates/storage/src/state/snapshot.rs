@@ -408,6 +408,9 @@ mod tests {
     fn a_partly_removed_snapshot_is_no_reason_to_replace_the_node() {
         let directory = tempfile::tempdir().unwrap();
         let cause = cause(&contents::read(directory.path()).unwrap_err());
-        assert!(cause.contains(contents::CONTENTS) && !cause.contains("replace"), "{cause}");
+        assert!(
+            cause.contains(strongroom_format::MANIFEST_FILE) && !cause.contains("replace"),
+            "{cause}"
+        );
     }
 }

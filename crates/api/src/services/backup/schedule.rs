@@ -1,5 +1,6 @@
 //! The schedule of backups, between messages and decisions.
 
+use strongroom_base::SealEpoch;
 use strongroom_crypto::SecretBytes;
 use strongroom_model::{BackupSchedule, ScheduledBackups, SetBackupSchedule, StoreAccess};
 use strongroom_wire::v1;
@@ -77,7 +78,10 @@ pub(super) fn require_place(core: &Core, wanted: &SetBackupSchedule) -> Result<(
 }
 
 /// What a caller sees of the schedule: everything but the secret key.
-pub(super) fn shown(scheduled: Option<&ScheduledBackups>) -> v1::GetBackupScheduleResponse {
+pub(super) fn shown(
+    scheduled: Option<&ScheduledBackups>,
+    rekeyed: Option<SealEpoch>,
+) -> v1::GetBackupScheduleResponse {
     let Some(scheduled) = scheduled else { return v1::GetBackupScheduleResponse::default() };
     let (schedule, runs): (&BackupSchedule, _) = (&scheduled.schedule, &scheduled.runs);
     let store = schedule.store.as_ref().map(|store| v1::ObjectStore {
@@ -102,7 +106,10 @@ pub(super) fn shown(scheduled: Option<&ScheduledBackups>) -> v1::GetBackupSchedu
             failures: runs.failures,
             failed_ms: runs.failed.0,
             problem: runs.problem.clone(),
-            next_ms: scheduled.next_attempt().map_or(0, |next| next.0),
+            next_ms: scheduled.next_attempt(rekeyed).map_or(0, |next| next.0),
+            last_seal_epoch: last.and_then(|last| last.seal_epoch).map_or(0, |epoch| epoch.0),
+            last_needs_earlier_shares: last.is_some_and(|last| last.seal_epoch < rekeyed),
+            not_deleted: runs.not_deleted.clone(),
         }),
     }
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use anyhow::bail;
 use clap::Args;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use jiff::Timestamp;
 use serde::Serialize;
 use strongroom_archive::{ArchiveError, Entry, Head};
@@ -35,8 +35,16 @@ pub(crate) struct ListArgs {
     store: StoreArgs,
 }
 
-/// A file, as it is shown.
+/// The shares that open a backup.
 #[derive(Serialize)]
+struct Shares {
+    seal_epoch: u64,
+    shares: u32,
+    threshold: u32,
+}
+
+/// A file, as it is shown.
+#[derive(Default, Serialize)]
 struct Listed {
     name: String,
     file_bytes: u64,
@@ -46,27 +54,33 @@ struct Listed {
     cluster: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     signed: Option<bool>,
+    #[serde(flatten)]
+    opened_by: Option<Shares>,
     /// Why it is no backup that can be restored.
     #[serde(skip_serializing_if = "Option::is_none")]
     problem: Option<String>,
 }
 
 impl Listed {
-    fn new(entry: Entry, head: Head) -> Self {
-        let Entry { name, bytes: file_bytes } = entry;
-        let none =
-            Self { name, file_bytes, created: None, cluster: None, signed: None, problem: None };
+    fn new(entry: Entry, head: Result<Head, ArchiveError>) -> Self {
+        let none = Self { name: entry.name, file_bytes: entry.bytes, ..Self::default() };
         match head {
-            Head::Backup { header, signed } => Self {
+            Err(error) => Self { problem: Some(format!("can't be read: {error}")), ..none },
+            Ok(Head::Backup { header, signed }) => Self {
+                opened_by: Some(Shares {
+                    seal_epoch: header.seal_epoch,
+                    shares: header.shares,
+                    threshold: header.threshold,
+                }),
                 created: Some(header.created),
                 cluster: Some(header.cluster),
                 signed: Some(signed),
                 ..none
             },
-            Head::Unusable(Damage::NotABackup) => {
+            Ok(Head::Unusable(Damage::NotABackup)) => {
                 Self { problem: Some("not a backup".to_owned()), ..none }
             }
-            Head::Unusable(damage) => Self { problem: Some(damage.to_string()), ..none },
+            Ok(Head::Unusable(damage)) => Self { problem: Some(damage.to_string()), ..none },
         }
     }
 
@@ -87,10 +101,10 @@ pub(crate) async fn list(
     let reading = async {
         let entries = archive.entries().await?;
         let heads = stream::iter(entries).map(|entry| async {
-            let head = archive.head(&entry).await?;
-            Ok::<_, ArchiveError>(Listed::new(entry, head))
+            let head = archive.head(&entry).await;
+            Listed::new(entry, head)
         });
-        heads.buffer_unordered(TOGETHER).try_collect::<Vec<_>>().await
+        Ok::<_, ArchiveError>(heads.buffer_unordered(TOGETHER).collect::<Vec<_>>().await)
     };
     let mut listed = waiting(output, "reading the backups", reading).await?;
     // What has no time comes last.
@@ -105,7 +119,7 @@ fn show(output: Output, listed: &[Listed]) -> anyhow::Result<()> {
     if output.is_json() {
         return output.json(&listed);
     }
-    let mut table = output.table(["NAME", "CREATED", "BYTES", "CLUSTER", "SIGNED"]);
+    let mut table = output.table(["NAME", "CREATED", "BYTES", "CLUSTER", "SIGNED", "OPENED BY"]);
     right(&mut table, &[2]);
     for file in listed {
         let to_second = |time: Timestamp| time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
@@ -115,12 +129,16 @@ fn show(output: Output, listed: &[Listed]) -> anyhow::Result<()> {
             (None, Some(true)) => (plain(output, file.cluster.as_deref()), "yes"),
             (None, _) => (plain(output, file.cluster.as_deref()), "no"),
         };
+        let shares = file.opened_by.as_ref().map(|Shares { seal_epoch, shares, threshold }| {
+            format!("{threshold} of {shares} shares, seal epoch {seal_epoch}")
+        });
         table.add_row([
             output.cell(&file.name, Tone::Plain),
             output.cell(created, Tone::Plain),
             output.cell(file.file_bytes, Tone::Plain),
             what,
             output.cell(signed, Tone::Plain),
+            plain(output, shares.as_deref()),
         ]);
     }
     output.show(&table)

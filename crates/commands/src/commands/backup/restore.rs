@@ -3,16 +3,16 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{Read as _, Seek as _, SeekFrom},
-    path::PathBuf,
+    io::{self, Read, Seek as _, SeekFrom},
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures::TryStreamExt as _;
 use serde::Serialize;
-use strongroom_archive::Archive;
+use strongroom_archive::{Archive, Check};
 use strongroom_client::{
     Error, ErrorKind, Node,
     limits::RESTORE_BYTES_MAX,
@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     connect::Session,
+    files,
     output::Output,
     progress::{Transfer, waiting},
     settings::Environment,
@@ -48,7 +49,7 @@ Make sure that no node of the old cluster is still running: it would go on as a 
 Example:
   strongroom --profile operator backup restore s3://backups/strongroom/NAME.srb")]
 pub(crate) struct RestoreArgs {
-    /// File, or s3://BUCKET/PREFIX/NAME
+    /// File or pipe, or s3://BUCKET/PREFIX/NAME; - is standard input
     #[arg(value_name = "BACKUP")]
     file: OsString,
     /// Accept a backup without a signature, which a sealed node created
@@ -58,28 +59,73 @@ pub(crate) struct RestoreArgs {
     store: StoreArgs,
 }
 
-/// A backup that is read piece by piece, more than once.
+/// A backup that is read piece by piece.
 enum Source {
     File(PathBuf),
     Archived(Archive, String),
+    /// It can be read only once, so it is checked on its way.
+    Pipe(Box<Pipe>),
+}
+
+struct Pipe {
+    reader: Box<dyn Read>,
+    /// Until the end was read.
+    check: Option<Check>,
+    /// The last piece, which the node may ask for again, and where it begins.
+    piece: Vec<u8>,
+    from: u64,
+}
+
+impl Pipe {
+    fn open(path: &Path) -> anyhow::Result<Self> {
+        let reader: Box<dyn Read> = if path == Path::new("-") {
+            Box::new(io::stdin())
+        } else {
+            Box::new(files::open(path)?)
+        };
+        Ok(Self { reader, check: Some(Check::default()), piece: Vec::new(), from: 0 })
+    }
+
+    fn piece(&mut self, from: u64) -> anyhow::Result<Vec<u8>> {
+        if from == self.from + self.piece.len() as u64 {
+            (self.from, self.piece) = (from, Vec::new());
+            if let Some(mut check) = self.check.take() {
+                let mut next = self.reader.by_ref().take(RESTORE_BYTES_MAX as u64);
+                next.read_to_end(&mut self.piece).context("can't read the backup")?;
+                check.pass(&self.piece)?;
+                if self.piece.len() < RESTORE_BYTES_MAX {
+                    check.end()?;
+                } else {
+                    self.check = Some(check);
+                }
+            }
+        }
+        ensure!(
+            from == self.from,
+            "the node asks for earlier bytes again: start the restore again"
+        );
+        Ok(self.piece.clone())
+    }
 }
 
 impl Source {
     fn find(args: &RestoreArgs, environment: &Environment) -> anyhow::Result<Self> {
         match Place::find(&args.file, &args.store, environment)? {
-            Place::File(path) => Ok(Self::File(path)),
+            Place::File(path) if path != Path::new("-") && path.is_file() => Ok(Self::File(path)),
+            Place::File(path) => Ok(Self::Pipe(Box::new(Pipe::open(&path)?))),
             Place::Archive { archive, name: Some(name), .. } => Ok(Self::Archived(archive, name)),
             Place::Archive { folder, .. } => Err(needs_name(&folder)),
         }
     }
 
     /// The bytes of one call.
-    async fn piece(&self, from: u64) -> anyhow::Result<Vec<u8>> {
+    async fn piece(&mut self, from: u64) -> anyhow::Result<Vec<u8>> {
         let mut piece = Vec::new();
         match self {
+            Self::Pipe(pipe) => return pipe.piece(from),
             Self::File(path) => {
                 let shown = || format!("can't read {}", path.display());
-                let mut file = File::open(path).with_context(shown)?;
+                let mut file = File::open(&*path).with_context(shown)?;
                 file.seek(SeekFrom::Start(from)).with_context(shown)?;
                 let mut file = file.take(RESTORE_BYTES_MAX as u64);
                 file.read_to_end(&mut piece).with_context(shown)?;
@@ -105,20 +151,24 @@ pub(super) async fn restore(
     if session.settings.identity.is_none() {
         bail!("a restore needs an operator certificate: give --cert and --key");
     }
-    let source = Source::find(args, environment)?;
+    let mut source = Source::find(args, environment)?;
     let summary = match &source {
-        Source::File(path) => read(path, session.output)?,
-        Source::Archived(archive, name) => read_archived(archive, name, session.output).await?,
+        Source::File(path) => Some(read(path, session.output)?),
+        Source::Archived(archive, name) => {
+            Some(read_archived(archive, name, session.output).await?)
+        }
+        Source::Pipe(_) => None,
     };
-    if summary.opening.signature.is_empty() && !args.allow_unsigned {
+    let length = summary.as_ref().map(|summary| summary.bytes);
+    if summary.is_some_and(|it| it.opening.signature.is_empty()) && !args.allow_unsigned {
         bail!(
             "the backup has no signature, because a sealed node created it. If you trust the place \
              where it was kept, use --allow-unsigned"
         );
     }
     let node = waiting(session.output, "asking the nodes", first_member(session)).await?;
-    let transfer = Transfer::new(session.output, "restoring", Some(summary.bytes));
-    let restored = send(&source, summary.bytes, args.allow_unsigned, &node, &transfer).await;
+    let transfer = Transfer::new(session.output, "restoring", length);
+    let restored = send(&mut source, length, args.allow_unsigned, &node, &transfer).await;
     transfer.end();
     let restored = restored.context("no cluster was formed")?;
     show(session.output, &restored)?;
@@ -151,8 +201,8 @@ async fn first_member(session: &Session) -> anyhow::Result<Node> {
 
 /// Passes the backup to the node, piece by piece, until the cluster is formed.
 async fn send(
-    source: &Source,
-    length: u64,
+    source: &mut Source,
+    length: Option<u64>,
     allow_unsigned: bool,
     node: &Node,
     transfer: &Transfer,
@@ -162,7 +212,8 @@ async fn send(
     let (mut offset, mut until) = (0, Instant::now() + PATIENCE);
     loop {
         // Beyond the end, a store has no range to return.
-        let data = if offset < length { source.piece(offset).await? } else { Vec::new() };
+        let has_more = length.is_none_or(|length| offset < length);
+        let data = if has_more { source.piece(offset).await? } else { Vec::new() };
         let request =
             RestoreBackupRequest { restore_id: restore_id.clone(), offset, data, allow_unsigned };
         match node.restore_backup(request).await {

@@ -151,6 +151,9 @@ fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()
         failed_ms: u64,
         problem: &'a str,
         next_ms: u64,
+        last_seal_epoch: u64,
+        last_needs_earlier_shares: bool,
+        not_deleted: &'a str,
     }
     let Some(schedule) = &answer.schedule else {
         return if output.is_json() {
@@ -176,6 +179,9 @@ fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()
             failed_ms: backups.failed_ms,
             problem: &backups.problem,
             next_ms: backups.next_ms,
+            last_seal_epoch: backups.last_seal_epoch,
+            last_needs_earlier_shares: backups.last_needs_earlier_shares,
+            not_deleted: &backups.not_deleted,
         });
     }
     let cell = |text: String| output.cell(text, Tone::Plain);
@@ -219,6 +225,13 @@ fn went(output: Output, backups: &ScheduledBackups) -> Vec<(&'static str, comfy_
         ms => output.cell(time_text(ms), Tone::Plain),
     };
     let mut facts = vec![("last good backup", last), ("next backup", next)];
+    if backups.last_needs_earlier_shares {
+        let text = "it opens only with the shares from before the last rekey: keep them";
+        facts.insert(1, ("shares", output.cell(text, Tone::Bad)));
+    }
+    if !backups.not_deleted.is_empty() {
+        facts.push(("old backups not deleted", output.cell(&backups.not_deleted, Tone::Bad)));
+    }
     if backups.failures > 0 {
         let (times, at) = (backups.failures, time_text(backups.failed_ms));
         let text = format!("{times} since then, the last at {at}: {}", backups.problem);

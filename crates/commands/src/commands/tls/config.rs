@@ -35,9 +35,14 @@ impl Ports {
 
 /// Names and texts of the files: one for each node, and client profiles. `port` is the first node's
 /// port for callers; the other ports follow it.
-pub(crate) fn files(cluster: ClusterId, nodes: &[Node], port: u16) -> Vec<(String, String)> {
+pub(crate) fn files(
+    cluster: ClusterId,
+    nodes: &[Node],
+    settings: &[(&str, String)],
+    port: u16,
+) -> Vec<(String, String)> {
     let ports = Ports::from(port.into());
-    let members = member_entries(nodes, ports);
+    let members = lines(settings) + &member_entries(nodes, ports);
     let config = |node: &Node| node_config(cluster, node, &members, "", ports.of(node));
     let mut files: Vec<_> =
         nodes.iter().map(|node| (format!("node-{}.toml", node.id), config(node))).collect();
@@ -51,7 +56,7 @@ pub(crate) fn joining(
     cluster: ClusterId,
     node: &Node,
     join: &[String],
-    settings: &[(&str, &str)],
+    settings: &[(&str, String)],
     folder: Option<&Path>,
     port: Option<u16>,
 ) -> (String, String) {
@@ -60,10 +65,17 @@ pub(crate) fn joining(
         None => Ports::from(PORT.into()).of(node),
     };
     let join: Vec<String> = join.iter().map(|address| quoted(address)).collect();
-    let settings = settings.iter().map(|(key, value)| format!("{key} = {}\n", quoted(value)));
-    let members = format!("{}join = [{}]\n", settings.collect::<String>(), join.join(", "));
+    let members = format!("{}join = [{}]\n", lines(settings), join.join(", "));
     let folder = folder.map(|folder| format!("{}/", folder.display())).unwrap_or_default();
     (format!("node-{}.toml", node.id), node_config(cluster, node, &members, &folder, ports))
+}
+
+fn lines(settings: &[(&str, String)]) -> String {
+    settings
+        .iter()
+        .map(|(key, value)| format!("{key} = {}\n", quoted(value)))
+        .collect::<Vec<_>>()
+        .concat()
 }
 
 /// The configuration of a node. `members` is the rest of its table `cluster`; the paths of its files begin
@@ -178,7 +190,7 @@ mod tests {
 
     fn parsed(nodes: &[Node], index: usize) -> toml::Table {
         let cluster = ClusterId::from_random([7; 16]);
-        files(cluster, nodes, PORT)[index].1.parse().unwrap()
+        files(cluster, nodes, &[], PORT)[index].1.parse().unwrap()
     }
 
     #[test]

@@ -67,7 +67,8 @@ fn the_documentation_lists_the_lengths_of_messages() {
         }
         rows.push('\n');
     }
-    let documented = table("| algorithm | `RAW` | `DIGEST` | `EXTERNAL_MU` |").join("\n");
+    let documented =
+        table("| algorithm | `RAW` | `DIGEST` | `EXTERNAL_MU` | `PRE_HASH` |").join("\n");
     assert_eq!(documented, rows.trim_end(), "docs/algorithms.md should have:\n{rows}");
 }
 

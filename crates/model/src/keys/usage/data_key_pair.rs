@@ -38,11 +38,7 @@ impl DataKeyPairRequest {
     ///
     /// [`Refusal::InvalidArgument`] naming field and bound.
     pub fn new(key: KeyReference, context: Arc<Context>, spec: u32) -> Result<Self, Refusal> {
-        // AWS KMS makes no data key pairs of ML-DSA.
-        let offered = |spec: &KeySpec| {
-            let ml_dsa = matches!(spec, KeySpec::MlDsa44 | KeySpec::MlDsa65 | KeySpec::MlDsa87);
-            spec.is_asymmetric() && !ml_dsa
-        };
+        let offered = |spec: &KeySpec| spec.is_asymmetric();
         let spec = required("key_pair_spec", spec, KeySpec::from_number(spec).filter(offered))?;
         let made = OnceLock::new();
         Ok(Self { key, context, spec, with_plaintext: true, dry_run: false, made })

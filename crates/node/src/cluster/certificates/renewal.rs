@@ -18,12 +18,13 @@ use tonic::Code;
 use crate::{
     cluster::{ClusterParts, clock, peers},
     core::Core,
+    monitoring::warnings::Kind,
 };
 
 /// Between two looks at the certificate.
 const EVERY: Duration = Duration::from_secs(5);
-/// After an attempt.
-const PAUSE: Duration = Duration::from_secs(600);
+/// After an attempt, milliseconds.
+const PAUSE_MS: u64 = 600_000;
 /// A node that is asked for a certificate may take this long.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// Largest file of a private key that is read.
@@ -34,19 +35,34 @@ pub async fn renew(core: Arc<Core>) {
     loop {
         tokio::time::sleep(EVERY).await;
         if !is_due(&core.cluster) {
+            core.monitoring.warnings.succeeded(Kind::CertificateRenewal);
             continue;
         }
-        match attempt(&core).await {
+        let waits_for_shares = !can_ask(&core);
+        let renewed = attempt(&core).await;
+        core.monitoring.warnings.succeeded(Kind::CertificateRenewal);
+        match renewed {
             Ok(true) => tracing::info!("this node's certificate is renewed"),
             // Someone else issues the certificates.
             Ok(false) => {}
             Err(error) => {
                 tracing::warn!(error = format!("{error:#}"), "can't renew this node's certificate");
+                core.monitoring.warnings.failed(Kind::CertificateRenewal);
             }
         }
         // Also after a success: near the end of the CA, the next certificate is no longer valid.
-        tokio::time::sleep(PAUSE).await;
+        let at = clock::wall_now();
+        while clock::wall_now().0.abs_diff(at.0) < PAUSE_MS && !(waits_for_shares && can_ask(&core))
+        {
+            tokio::time::sleep(EVERY).await;
+        }
     }
+}
+
+/// Whether any member is unsealed.
+fn can_ask(core: &Core) -> bool {
+    let others = core.cluster.reports.fresh();
+    core.seal.lifecycle.serving().is_ok() || others.iter().any(|(_, it)| it.is_able())
 }
 
 fn is_due(cluster: &ClusterParts) -> bool {

@@ -10,7 +10,7 @@ use strongroom_model::{self as model, Members, Refusal};
 use strongroom_raft::{MemberStatus, RaftStatus};
 
 use super::{SILENCE_MAX, risk_of_removal, voters, wanted};
-use crate::{commit::own_acts, core::Core, jobs::schedule};
+use crate::{commit::own_acts, core::Core, jobs::schedule, monitoring::warnings::Kind};
 
 /// As many members remain at least: with fewer, a removal makes no later loss bearable.
 const REMAIN_MIN: usize = 3;
@@ -32,7 +32,11 @@ impl Silent {
         let Some(node) = self.observe(core.node, &status.members, longest) else { return };
         let pauses = self.tried.is_some_and(|at| at.elapsed() < PAUSE);
         let is_wanted = |it: &&MemberStatus| it.voter && members.contains(it.member.node);
-        if minutes == 0 || pauses || status.members.iter().filter(is_wanted).count() <= REMAIN_MIN {
+        if minutes == 0 || status.members.iter().filter(is_wanted).count() <= REMAIN_MIN {
+            return;
+        }
+        if pauses {
+            core.monitoring.warnings.failed(Kind::MemberChange);
             return;
         }
         self.tried = Some(Instant::now());

@@ -6,15 +6,21 @@ use std::{
 };
 
 use strongroom_backup::Encoder;
-use strongroom_base::{Plant, planted};
+use strongroom_base::{Plant, SealEpoch, planted};
+use strongroom_format::check_files;
+use strongroom_model::{Basis, record_first_backup};
 use strongroom_storage::SnapshotDir;
 use strongroom_wire::v1::CreateBackupResponse;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::contents::Contents;
-use crate::{commit::errors, core::Core, seal::unseal::RecordsError};
+use super::{contents::Contents, rekeyed};
+use crate::{
+    commit::{errors, own_acts},
+    core::Core,
+    seal::unseal::RecordsError,
+};
 
 /// Pieces that wait for the reader.
 const PIECES: usize = 4;
@@ -30,6 +36,8 @@ pub struct Wanted {
     pub complete: bool,
     /// It must have a signature, so the node must be unsealed until it has signed.
     pub signed: bool,
+    /// It is one of the schedule, which records by itself what became of it.
+    pub scheduled: bool,
 }
 
 /// Streams a backup until its end, or until nobody reads it any more; holds `permit` meanwhile.
@@ -43,7 +51,7 @@ pub fn create(
         let _permit = permit;
         let written = match snapshot(&core, wanted.complete).await {
             Ok(snapshot) => {
-                let pieces = pieces.clone();
+                let (core, pieces) = (Arc::clone(&core), pieces.clone());
                 // Reads the disk, and waits for the reader.
                 let written = tokio::task::spawn_blocking(move || {
                     write(&core, &snapshot, &pieces, wanted.signed)
@@ -53,12 +61,28 @@ pub fn create(
             }
             Err(status) => Err(status),
         };
-        if let Err(status) = written {
+        match written {
+            // The reader has taken every piece once there is room for all of them again.
+            Ok(Some(epoch)) if !wanted.scheduled && rekeyed(&core) == Some(epoch) => {
+                if pieces.reserve_many(PIECES).await.is_ok() {
+                    record_first(&core, epoch).await;
+                }
+            }
+            Ok(_) => {}
             // Nobody hears of it if the reader is gone.
-            let _ = pieces.send(Err(status)).await;
+            Err(status) => drop(pieces.send(Err(status)).await),
         }
     });
     ReceiverStream::new(stream)
+}
+
+/// Ends the warning that no backup opens with the present shares. If this fails, the next backup does it.
+async fn record_first(core: &Core, epoch: SealEpoch) {
+    let Ok(secrets) = core.seal.lifecycle.serving() else { return };
+    let decide = |basis: &Basis<'_>| record_first_backup(basis, core.node, epoch);
+    if let Err(error) = own_acts::commit(core, secrets, decide).await {
+        tracing::warn!(%error, "the first backup after a rekey was not recorded");
+    }
 }
 
 /// A snapshot of everything that is applied by now.
@@ -78,8 +102,17 @@ async fn snapshot(core: &Core, complete: bool) -> Result<SnapshotDir, Status> {
     newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
 }
 
-fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> Result<(), Status> {
+/// Returns the seal epoch of the backup; `None` if the reader left before its end.
+fn write(
+    core: &Core,
+    snapshot: &SnapshotDir,
+    pieces: &Pieces,
+    signed: bool,
+) -> Result<Option<SealEpoch>, Status> {
     let manifest = snapshot.manifest();
+    check_files(manifest).map_err(|problem| {
+        errors::unavailable("NO_SNAPSHOT", format!("no node could restore this state: {problem}"))
+    })?;
     // What can't be opened and read is no backup.
     let mut contents = Err(RecordsError::NotFormed);
     let opened = core.replica.state.verify(snapshot, |state| {
@@ -104,7 +137,7 @@ fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> 
     let (mut encoder, first) =
         Encoder::begin(&contents.header(core.node.value(), manifest), manifest, sign);
     if !send(pieces, first) {
-        return Ok(());
+        return Ok(None);
     }
     for file in &manifest.files {
         let mut offset = 0;
@@ -116,12 +149,11 @@ fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> 
             let chunk = chunk.map_err(|error| errors::internal(&error))?;
             offset += chunk.len() as u64;
             if !send(pieces, encoder.data(&chunk)) {
-                return Ok(());
+                return Ok(None);
             }
         }
     }
-    send(pieces, encoder.end());
-    Ok(())
+    Ok(send(pieces, encoder.end()).then_some(contents.seal.seal_epoch))
 }
 
 /// False if nobody reads any more.

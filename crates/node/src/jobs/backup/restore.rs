@@ -207,7 +207,10 @@ fn require_empty(core: &Core) -> Result<(), Status> {
     }
     Err(errors::precondition(
         "NOT_FIRST_MEMBER",
-        format!("restore the backup on node {first}, which has the lowest node id"),
+        format!(
+            "restore the backup on node {first}, which has the lowest node id in cluster.members. If \
+             that node is gone, take it out of cluster.members on the others, and restart them"
+        ),
     ))
 }
 
@@ -283,7 +286,7 @@ impl Receiving {
                 "BACKUP_NOT_SIGNED",
                 "a sealed node created this backup, so it has no signature, and nothing proves \
                  that it was not replaced. If you trust the place where it was kept, allow \
-                 unsigned backups",
+                 unsigned backups (--allow-unsigned)",
             ));
         }
         Ok(())

@@ -5,39 +5,62 @@
 //! a clock can be wrong. The caller has just read back a newer backup completely; that one always
 //! stays.
 
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{StreamExt as _, stream};
 use strongroom_archive::{Archive, ArchiveError, Entry, Head, Summary, name};
 use strongroom_backup::Header;
 
 /// Beginnings of files that are read at a time.
 const TOGETHER: usize = 8;
 
-/// Deletes all but the `keep` newest backups; returns how many. `newest` is among those that stay,
-/// under the name `kept`.
-///
-/// # Errors
-///
-/// [`ArchiveError`]: older backups may be left.
+/// What became of the oldest backups.
+#[derive(Default)]
+pub(super) struct Pruned {
+    pub(super) deleted: u64,
+    /// Why some may be left.
+    pub(super) problem: Option<String>,
+}
+
+impl Pruned {
+    /// What is gone already needs no deletion.
+    fn note(&mut self, name: &str, error: &ArchiveError) {
+        if !matches!(error, ArchiveError::NotFound { .. }) {
+            self.problem.get_or_insert_with(|| format!("{name}: {error}"));
+        }
+    }
+}
+
+/// Deletes all but the `keep` newest backups. `newest` is among those that stay, under the name `kept`.
+/// A file that can't be read or deleted does not keep the others.
 pub(super) async fn prune(
     archive: &Archive,
     keep: u32,
     (kept, newest): (&str, &Summary),
-) -> Result<u64, ArchiveError> {
-    let entries = archive.entries().await?.into_iter().filter(|entry| is_scheduled(&entry.name));
+) -> Pruned {
+    let entries = match archive.entries().await {
+        Ok(entries) => entries.into_iter().filter(|entry| is_scheduled(&entry.name)),
+        Err(error) => return Pruned { deleted: 0, problem: Some(error.to_string()) },
+    };
     let heads = stream::iter(entries.map(|entry| with_head(archive, entry)));
-    let heads: Vec<_> = heads.buffer_unordered(TOGETHER).try_collect().await?;
-    let known = heads.iter().filter_map(|(entry, head)| Some((entry, head.header()?)));
-    let mut deleted = 0;
-    for name in outdated(known, keep, (kept, &newest.opening.header)) {
-        archive.delete(name).await?;
-        deleted += 1;
+    let heads: Vec<_> = heads.buffer_unordered(TOGETHER).collect().await;
+    let (mut pruned, mut known) = (Pruned::default(), Vec::new());
+    for (entry, head) in &heads {
+        match head {
+            Ok(head) => known.extend(head.header().map(|header| (entry, header))),
+            Err(error) => pruned.note(&entry.name, error),
+        }
     }
-    Ok(deleted)
+    for name in outdated(known.into_iter(), keep, (kept, &newest.opening.header)) {
+        match archive.delete(name).await {
+            Ok(()) => pruned.deleted += 1,
+            Err(error) => pruned.note(name, &error),
+        }
+    }
+    pruned
 }
 
-async fn with_head(archive: &Archive, entry: Entry) -> Result<(Entry, Head), ArchiveError> {
-    let head = archive.head(&entry).await?;
-    Ok((entry, head))
+async fn with_head(archive: &Archive, entry: Entry) -> (Entry, Result<Head, ArchiveError>) {
+    let head = archive.head(&entry).await;
+    (entry, head)
 }
 
 fn is_scheduled(name: &str) -> bool {

@@ -11,13 +11,15 @@ use std::{
 
 use futures::{Stream, StreamExt as _};
 use strongroom_archive::{ArchiveError, PutError, Summary, name};
-use strongroom_base::{LogIndex, UnixMillis, limits};
+use strongroom_base::{LogIndex, SealEpoch, UnixMillis, limits};
 use strongroom_model::{self as model, BackupRun, LastBackup, ScheduledBackups};
+use strongroom_net::last_expiry;
 use strongroom_state::Verdict;
 
 use super::{
     create::{Wanted, create},
-    place, retention,
+    place, rekeyed,
+    retention::{self, Pruned},
 };
 use crate::{
     cluster::clock,
@@ -25,7 +27,7 @@ use crate::{
     core::Core,
     entropy::random_u64,
     jobs::schedule,
-    monitoring::samples::BackupSample,
+    monitoring::{samples::BackupSample, warnings::Kind},
 };
 
 /// Between two checks whether a backup is due.
@@ -54,13 +56,21 @@ enum RunError {
 pub fn sample(core: &Core) -> Option<BackupSample> {
     let secrets = core.seal.lifecycle.serving().ok()?;
     let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
-    let Some(scheduled) = scheduled else { return Some(BackupSample::default()) };
+    let saved = own_acts::decide_on(core, &secrets, model::saved_seal_epoch).ok()?;
+    let rekeyed = rekeyed(core);
+    let none = BackupSample { lacks_present_shares: saved < rekeyed, ..BackupSample::default() };
+    let Some(scheduled) = scheduled else { return Some(none) };
     let last = scheduled.runs.last.as_ref();
+    let store = scheduled.schedule.store.as_ref();
     Some(BackupSample {
         last: last.map_or(UnixMillis::default(), |last| last.began),
         last_bytes: last.map_or(0, |last| last.bytes),
         failures: scheduled.runs.failures,
-        due: scheduled.due(),
+        due: scheduled.due(rekeyed),
+        rests: scheduled.rests,
+        keeps_too_many: !scheduled.runs.not_deleted.is_empty(),
+        store_ca_expires: store.and_then(|store| last_expiry(store.ca.as_bytes())),
+        ..none
     })
 }
 
@@ -82,6 +92,7 @@ pub async fn run(core: Arc<Core>) {
             tracing::warn!(%error, "the result of a scheduled backup was not recorded");
         }
         if !recorded.unwrap_or(false) {
+            core.monitoring.warnings.failed(Kind::BackupFailing);
             not_before = Instant::now() + PAUSE;
         }
     }
@@ -93,7 +104,7 @@ fn due(core: &Core) -> Option<ScheduledBackups> {
     match own_acts::decide_on(core, &secrets, model::scheduled_backups) {
         Ok(scheduled) => scheduled.filter(|scheduled| {
             scheduled
-                .next_attempt()
+                .next_attempt(rekeyed(core))
                 .is_some_and(|next| next <= core.commit.admission.cluster_time())
         }),
         Err(error) => {
@@ -114,12 +125,17 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
         _ = phases.wait_for(|phase| !phase.has_secrets()) => Err(RunError::Stopped),
     };
     let problem = match made {
-        Ok((name, summary, deleted)) => {
-            let (bytes, index) = (summary.bytes, summary.opening.header.index);
-            tracing::info!(bytes, index, deleted, "a scheduled backup is complete");
+        Ok((name, summary, Pruned { deleted, problem })) => {
+            let (bytes, header) = (summary.bytes, &summary.opening.header);
+            let (index, seal_epoch) = (LogIndex(header.index), Some(SealEpoch(header.seal_epoch)));
+            tracing::info!(bytes, %index, deleted, "a scheduled backup is complete");
+            if let Some(problem) = &problem {
+                tracing::warn!(problem, "older scheduled backups were not deleted");
+            }
             core.monitoring.metrics.backup_ran(true);
-            let backup = LastBackup { began, name, bytes };
-            return Some(BackupRun::Good { backup, index: LogIndex(index), deleted });
+            let backup = LastBackup { began, name, bytes, seal_epoch };
+            let not_deleted = problem.unwrap_or_default();
+            return Some(BackupRun::Good { backup, index, deleted, not_deleted });
         }
         Err(RunError::Stopped) => {
             tracing::info!("a scheduled backup was given up: another node has to create it");
@@ -135,7 +151,7 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
 async fn back_up(
     core: &Arc<Core>,
     scheduled: ScheduledBackups,
-) -> Result<(String, Summary, u64), RunError> {
+) -> Result<(String, Summary, Pruned), RunError> {
     let (archive, keep) = {
         let row = &scheduled.schedule;
         let config = &core.config.backup;
@@ -158,25 +174,19 @@ async fn back_up(
             return Err(error.into());
         }
     };
-    let Some(keep) = keep else { return Ok((name, summary, 0)) };
+    let Some(keep) = keep else { return Ok((name, summary, Pruned::default())) };
     if schedule::working(core).is_none() {
         return Err(RunError::Stopped);
     }
-    let deleted = match retention::prune(&archive, keep, (&name, &summary)).await {
-        Ok(deleted) => deleted,
-        // The new backup is good all the same.
-        Err(error) => {
-            tracing::warn!(%error, "older scheduled backups were not deleted");
-            0
-        }
-    };
-    Ok((name, summary, deleted))
+    let pruned = retention::prune(&archive, keep, (&name, &summary)).await;
+    Ok((name, summary, pruned))
 }
 
 /// The bytes of a backup, as long as this node leads and serves.
 fn source(core: &Arc<Core>) -> impl Stream<Item = Result<Vec<u8>, RunError>> + use<> {
     let leader = Arc::clone(core);
-    create(Arc::clone(core), None, Wanted { complete: true, signed: true }).map(move |piece| {
+    let wanted = Wanted { complete: true, signed: true, scheduled: true };
+    create(Arc::clone(core), None, wanted).map(move |piece| {
         if schedule::working(&leader).is_none() {
             return Err(RunError::Stopped);
         }

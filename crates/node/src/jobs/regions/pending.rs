@@ -11,7 +11,8 @@ use strongroom_model::{self as model, RowTable, Task, TypedRow};
 
 use super::tell;
 use crate::{
-    commit::own_acts, core::Core, jobs::schedule, replica::rows, seal::lifecycle::Secrets,
+    commit::own_acts, core::Core, jobs::schedule, monitoring::warnings::Kind, replica::rows,
+    seal::lifecycle::Secrets,
 };
 
 /// Between two looks at the schedule.
@@ -74,6 +75,7 @@ async fn tell_those_behind(core: &Core, key: KeyId, resting: &mut Resting) {
     drop(secrets);
     let behind = behind.unwrap_or_else(|error| {
         tracing::warn!(%error, %key, "can't read which regions have to be told about a key");
+        core.monitoring.warnings.failed(Kind::Regions);
         Vec::new()
     });
     for region in behind {
@@ -88,6 +90,7 @@ async fn tell_those_behind(core: &Core, key: KeyId, resting: &mut Resting) {
                     %error, %key, region,
                     "another region could not be told about a key; it will be tried again"
                 );
+                core.monitoring.warnings.failed(Kind::Regions);
                 resting.insert(if error.is_of_region() { all } else { this }, Instant::now());
             }
         }

@@ -17,6 +17,7 @@ pub struct Gauges {
 
     pub ready: IntGauge,
     pub uses_answered: IntGauge,
+    pub warning: IntGaugeVec,
     pub seal_state: IntGaugeVec,
     pub shares_given: IntGauge,
     pub shares_threshold: IntGauge,
@@ -95,6 +96,11 @@ impl Gauges {
             ready: r.gauge("strongroom_ready", "1 if /readyz answers 200"),
             uses_answered: r
                 .gauge("strongroom_uses_answered", "0 while this node refuses every use of a key"),
+            warning: r.gauges(
+                "strongroom_warning",
+                "1 while `strongroom status` shows a warning of this kind for this node",
+                &["kind"],
+            ),
             seal_state: r.gauges(
                 "strongroom_seal_state",
                 "1 for the current seal state",
@@ -234,7 +240,7 @@ impl Gauges {
 
             certificate_not_after: r.seconds(
                 "strongroom_certificate_not_after_timestamp_seconds",
-                "When the node's certificate expires, Unix time",
+                "When the node's certificate expires, or the first one on the way to its CA, Unix time",
             ),
             certificate_reloads: r.counters(
                 "strongroom_certificate_reloads_total",

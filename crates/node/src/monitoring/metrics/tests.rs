@@ -59,7 +59,9 @@ fn of_process(metrics: &Metrics) -> Vec<Description> {
 /// Names of metrics in a text, without the suffixes that a histogram adds.
 fn named(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    let ours = words.filter(|word| word.starts_with("strongroom_"));
+    // The S3 gateway has metrics of its own.
+    let ours =
+        words.filter(|word| word.starts_with("strongroom_") && !word.starts_with("strongroom_s3_"));
     ours.map(|word| {
         let of_histogram = ["_bucket", "_sum", "_count"];
         let base = of_histogram.iter().find_map(|suffix| word.strip_suffix(suffix));

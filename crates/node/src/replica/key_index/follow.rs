@@ -11,7 +11,7 @@ use strongroom_model::ReadError;
 use strongroom_storage::StorageError;
 
 use super::{KeyIndex, KeyReader, ZONES};
-use crate::{core::Core, seal::lifecycle::Phase};
+use crate::{core::Core, monitoring::warnings::Kind, seal::lifecycle::Phase};
 
 /// A step ends after this many keys, which take some milliseconds.
 const STEP: usize = 256;
@@ -104,11 +104,14 @@ async fn save(core: &Arc<Core>) {
         tokio::time::sleep(pause).await;
         let (begin, saving) = (Instant::now(), Arc::clone(core));
         match tokio::task::spawn_blocking(move || save_zones(&saving)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(
-                %error,
-                "can't save summaries of keys; the first search after a start will be slower"
-            ),
+            Ok(Ok(())) => core.monitoring.warnings.succeeded(Kind::Summaries),
+            Ok(Err(error)) => {
+                tracing::warn!(
+                    %error,
+                    "can't save summaries of keys; the first search after a start will be slower"
+                );
+                core.monitoring.warnings.failed(Kind::Summaries);
+            }
             Err(_) => return,
         }
         pause = SAVE_EVERY.max(begin.elapsed() * 50);

@@ -11,7 +11,10 @@ use strongroom_wire::peer::{
     RaftRequest, SnapshotChunk, SnapshotHeader, SnapshotPart, raft_client::RaftClient,
     snapshot_part::Part,
 };
-use tonic::Code;
+use tempfile::TempDir;
+use tokio::{sync::mpsc, task::JoinHandle};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
 
 use super::harness::{Cluster, eventually, id};
 
@@ -139,12 +142,7 @@ async fn a_snapshot_that_is_not_what_it_says_is_refused_and_the_node_goes_on() {
     let cluster = Cluster::formed(3).await;
     cluster.create_many(3).await;
     let mut call = Call::from_leader(&cluster).await;
-    let root = tempfile::tempdir().unwrap();
-    let path = root.path().join("data");
-    let directory = DataDir::open(&path, cluster.id, id(9), [9; 16]).unwrap();
-    let fatal: FatalHook = Arc::new(|error: &StorageError| panic!("storage failed: {error}"));
-    let empty = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
-    let snapshot = empty.checkpoint(call.description(call.term)).unwrap();
+    let (snapshot, _root) = empty_snapshot(&cluster, &call, call.term);
 
     let mut beyond = snapshot.manifest().clone();
     beyond.raft_meta = call.description(call.term + 1);
@@ -165,34 +163,81 @@ async fn a_snapshot_that_is_not_what_it_says_is_refused_and_the_node_goes_on() {
     assert_eq!(*follower.exit.lock(), None);
 }
 
+/// An empty state that claims to end with entry 100 of `term`, and the directory that holds it.
+fn empty_snapshot(cluster: &Cluster, call: &Call, term: u8) -> (SnapshotDir, TempDir) {
+    let root = tempfile::tempdir().unwrap();
+    let directory = DataDir::open(&root.path().join("data"), cluster.id, id(9), [9; 16]).unwrap();
+    let fatal: FatalHook = Arc::new(|error: &StorageError| panic!("storage failed: {error}"));
+    let empty = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
+    (empty.checkpoint(call.description(term)).unwrap(), root)
+}
+
+/// Sends the header of `snapshot`, and waits until the follower waits for its chunks.
+async fn begin(
+    cluster: &Cluster,
+    call: &Call,
+    snapshot: &SnapshotDir,
+) -> (mpsc::Sender<SnapshotPart>, JoinHandle<Status>) {
+    let (parts, sent) = mpsc::channel(4);
+    parts.send(call.header(snapshot.manifest())).await.unwrap();
+    let mut client = call.client.clone();
+    let refusal =
+        async move { client.install_snapshot(ReceiverStream::new(sent)).await.unwrap_err() };
+    let refusal = tokio::spawn(refusal);
+    let follower = &cluster.nodes[usize::try_from(call.follower).unwrap() - 1];
+    let incoming = follower.directory.join("snapshots/incoming");
+    eventually("the snapshot to be received", || incoming.exists().then_some(())).await;
+    (parts, refusal)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_leads_no_more_ends_no_snapshot_that_is_under_way() {
     let cluster = Cluster::formed(3).await;
     cluster.create_many(3).await;
     let mut call = Call::from_leader(&cluster).await;
-    let root = tempfile::tempdir().unwrap();
-    let directory = DataDir::open(&root.path().join("data"), cluster.id, id(9), [9; 16]).unwrap();
-    let fatal: FatalHook = Arc::new(|error: &StorageError| panic!("storage failed: {error}"));
-    let empty = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
-    let snapshot = empty.checkpoint(call.description(call.term - 1)).unwrap();
+    let (snapshot, _root) = empty_snapshot(&cluster, &call, call.term);
+    let (parts, refusal) = begin(&cluster, &call, &snapshot).await;
 
-    let (parts, sent) = tokio::sync::mpsc::channel(4);
-    parts.send(call.header(snapshot.manifest())).await.unwrap();
-    let mut client = call.client.clone();
-    let under_way = tokio::spawn(async move {
-        client.install_snapshot(tokio_stream::wrappers::ReceiverStream::new(sent)).await
-    });
-    let follower = &cluster.nodes[usize::try_from(call.follower).unwrap() - 1];
-    let incoming = follower.directory.join("snapshots/incoming");
-    eventually("the snapshot to be received", || incoming.exists().then_some(())).await;
-
-    let deposed = call.header_from(call.term - 1, snapshot.manifest());
+    let mut older = snapshot.manifest().clone();
+    older.raft_meta = call.description(call.term - 1);
+    let deposed = call.header_from(call.term - 1, &older);
     call.client.install_snapshot(tokio_stream::iter([deposed])).await.unwrap();
     for part in chunks(&snapshot) {
         parts.send(part).await.unwrap();
     }
     drop(parts);
     // Received to its end, and judged.
-    let refused = under_way.await.unwrap().unwrap_err();
+    let refused = refusal.await.unwrap();
     assert!(refused.message().contains("does not match its description"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_newer_stream_replaces_the_one_that_stalls_and_none_is_turned_away() {
+    let cluster = Cluster::formed(3).await;
+    cluster.create_many(3).await;
+    let mut call = Call::from_leader(&cluster).await;
+    let (snapshot, _root) = empty_snapshot(&cluster, &call, call.term);
+    for _ in 0..10 {
+        let (_stalled, refusal) = begin(&cluster, &call, &snapshot).await;
+        let parts = [vec![call.header(snapshot.manifest())], chunks(&snapshot)].concat();
+        let judged = call.client.install_snapshot(tokio_stream::iter(parts)).await.unwrap_err();
+        assert!(judged.message().contains("does not match its description"), "{judged:?}");
+        assert_eq!(refusal.await.unwrap().code(), Code::Aborted);
+        let follower = &cluster.nodes[usize::try_from(call.follower).unwrap() - 1];
+        let incoming = follower.directory.join("snapshots/incoming");
+        eventually("the files to go", || (!incoming.exists()).then_some(())).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_snapshot_that_brings_nothing_new_is_acknowledged_before_its_first_chunk() {
+    let cluster = Cluster::formed(3).await;
+    let index = cluster.create_many(110).await;
+    cluster.agree_at(index).await;
+    let mut call = Call::from_leader(&cluster).await;
+    let (snapshot, _root) = empty_snapshot(&cluster, &call, call.term);
+    let (parts, sent) = mpsc::channel(4);
+    parts.send(call.header(snapshot.manifest())).await.unwrap();
+    call.client.install_snapshot(ReceiverStream::new(sent)).await.unwrap();
+    assert_eq!(cluster.running(call.follower).heard.installed.load(Ordering::SeqCst), 0);
 }

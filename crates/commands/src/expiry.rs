@@ -1,0 +1,51 @@
+//! Announces the end of the certificates that the command line uses.
+
+use std::path::Path;
+
+use strongroom_base::UnixMillis;
+use strongroom_files::pem;
+use strongroom_net::{Expiry, last_expiry, notice};
+
+use crate::{
+    connect::read_pem,
+    profile,
+    settings::{Environment, Settings},
+    times::unix_ms,
+};
+
+/// What expires within a month, or has expired, of a certificate with its chain and of a file of CAs. A file
+/// that can't be read is reported when it is used.
+fn notices(certificate: Option<&Path>, ca: Option<&Path>) -> Vec<String> {
+    let now = UnixMillis(unix_ms());
+    let read = |path: Option<&Path>| {
+        // A pipe can be read only once.
+        path.filter(|path| path.is_file()).and_then(|path| read_pem(path).ok()).unwrap_or_default()
+    };
+    let all = |text: &[u8]| pem::certificates(text).unwrap_or_default();
+    let (chain, authorities) = (read(certificate), read(ca));
+    let own = certificate.zip(Expiry::of_chain(&all(&chain), &all(&authorities)));
+    let own =
+        own.and_then(|(path, it)| it.notice(format!("the certificate {}", path.display()), now));
+    let of_ca = ca.zip(last_expiry(&authorities));
+    let of_ca = of_ca.and_then(|(path, at)| notice(format!("the CA {}", path.display()), at, now));
+    own.into_iter().chain(of_ca).collect()
+}
+
+/// The notices about the files of this command.
+pub(crate) fn of(settings: &Settings) -> Vec<String> {
+    notices(settings.identity.as_ref().map(|(cert, _)| cert.as_path()), settings.ca.as_deref())
+}
+
+/// The same with those about the files of every profile.
+pub(crate) fn of_all_profiles(settings: &Settings, environment: &Environment) -> Vec<String> {
+    let (mut told, mut lines) = (of(settings), of(settings));
+    for (name, profile) in profile::all(environment) {
+        for notice in notices(profile.cert.as_deref(), profile.ca.as_deref()) {
+            if !told.contains(&notice) {
+                lines.push(format!("{notice} (profile {name})"));
+                told.push(notice);
+            }
+        }
+    }
+    lines
+}

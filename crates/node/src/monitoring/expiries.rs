@@ -1,0 +1,87 @@
+//! Finds what expires although nothing uses it at present: the certificates of operators, and imported key
+//! material. Runs with the samples, on a thread that may wait for the disk.
+
+use std::{collections::BTreeMap, path::Path};
+
+use strongroom_base::{
+    UnixMillis,
+    limits::{EXPIRY_NOTICE_MS, OPERATORS_SEEN_MAX},
+};
+use strongroom_files::{Existing, Privacy, Target, read};
+use strongroom_model::{RowId, RowTable, Task, TypedRow};
+
+use crate::{cluster::clock, core::Core, monitoring::warnings::Kind, replica::rows};
+
+/// In the data directory: when the certificate of each operator who connected to this node expires, as a JSON
+/// object of Unix milliseconds. It can be deleted while the node is stopped.
+const OPERATORS: &str = "operators.json";
+const OPERATORS_BYTES_MAX: usize = 128 * OPERATORS_SEEN_MAX;
+/// Scheduled tasks that are read with one sample.
+const TASKS: usize = 1000;
+
+/// How far the search has come.
+#[derive(Default)]
+pub(super) struct Expiries {
+    /// `None` until the file was read.
+    operators: Option<BTreeMap<String, u64>>,
+    /// The last scheduled task that was read.
+    after: Option<Vec<u8>>,
+}
+
+impl Expiries {
+    pub(super) fn sample(&mut self, core: &Core) {
+        self.operators(core);
+        self.material(core);
+    }
+
+    /// An operator's certificate is needed only in emergencies, so nobody would notice its end.
+    fn operators(&mut self, core: &Core) {
+        let path = core.replica.data.path().join(OPERATORS);
+        let known = self.operators.get_or_insert_with(|| saved(&path).unwrap_or_default());
+        let before = known.clone();
+        for (name, expires) in core.monitoring.client_stats.take_operators() {
+            if known.len() < OPERATORS_SEEN_MAX || known.contains_key(&name) {
+                let latest = known.entry(name).or_default();
+                *latest = expires.0.max(*latest);
+            }
+        }
+        // An operator who has left is forgotten. The last one is not: then nobody can seal without a token.
+        let (now, last) = (clock::wall_now(), known.values().max().copied());
+        known.retain(|_, at| Some(*at) == last || UnixMillis(*at).plus_ms(EXPIRY_NOTICE_MS) > now);
+        let first = known.values().min().copied().map(UnixMillis);
+        core.monitoring.warnings.expires(Kind::OperatorCertificateExpiry, first);
+        if *known != before {
+            let text = serde_json::to_vec(known).expect("names and numbers are JSON");
+            let target = Target::open(&path, Privacy::Owner, Existing::Replace);
+            if let Err(error) = target.and_then(|target| target.write(&text)) {
+                tracing::warn!(%error, "can't save when the certificates of operators expire");
+            }
+        }
+    }
+
+    /// Continues a pass over the tasks of the next month, which ends at the first expiry.
+    fn material(&mut self, core: &Core) {
+        let Ok(secrets) = core.seal.lifecycle.serving() else { return };
+        let (table, state) = (RowTable::Schedule, core.replica.state.latest());
+        let page =
+            strongroom_state::rows_page(&state, table.number(), self.after.as_deref(), TASKS);
+        let Ok(mut page) = page else { return };
+        let until = clock::wall_now().plus_ms(EXPIRY_NOTICE_MS);
+        page.retain(|(id, _)| RowId::due_of(id).is_some_and(|due| due <= until));
+        let first = page.iter().find_map(|(id, stored)| {
+            match rows::open(&secrets, table, id, stored).ok()?.row {
+                TypedRow::Scheduled(due) if due.task == Task::DeleteExpired => due.deletes_at(),
+                _ => None,
+            }
+        });
+        let goes_on = first.is_none() && page.len() == TASKS;
+        self.after = page.pop().map(|(id, _)| id).filter(|_| goes_on);
+        if !goes_on {
+            core.monitoring.warnings.expires(Kind::MaterialExpiry, first);
+        }
+    }
+}
+
+fn saved(path: &Path) -> Option<BTreeMap<String, u64>> {
+    serde_json::from_slice(&read::file(path, OPERATORS_BYTES_MAX).ok()?).ok()
+}

@@ -1,0 +1,295 @@
+//! What somebody should look at: everything that fails in the background, or is about to expire.
+//!
+//! `strongroom status`, `/status`, the console and the metric `strongroom_warning` all show this one list. It
+//! needs no login, so a warning names no key, user or place: it says where those are shown. It is made from
+//! memory only.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use parking_lot::Mutex;
+use strongroom_base::{UnixMillis, limits};
+use strongroom_net::notice;
+
+use crate::{cluster::clock, core::Core};
+
+/// Declares [`Kind`], with the name of each.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
+        /// What a warning is about. `docs/operations.md` lists them.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum Kind {
+            $($(#[$doc])* $kind,)*
+        }
+
+        impl Kind {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$kind,)*];
+
+            /// Its name in answers and metrics.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$kind => $name,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    /// Scheduled backups fail, or rest.
+    BackupFailing = "backup_failing",
+    /// No backup was made since the last rekey.
+    BackupNeedsEarlierShares = "backup_needs_earlier_shares",
+    /// Old backups are left.
+    BackupsNotDeleted = "backups_not_deleted",
+    /// This node's own certificate, or a CA that it trusts.
+    CertificateExpiry = "certificate_expiry",
+    /// New certificate files can't be used.
+    CertificateFilesRefused = "certificate_files_refused",
+    /// The cluster's CA does not renew this node's certificate.
+    CertificateRenewal = "certificate_renewal",
+    /// The cluster version is not raised.
+    ClusterVersion = "cluster_version",
+    /// Free space can't be read.
+    DiskUnmeasured = "disk_unmeasured",
+    /// Deleted key material stays in the files.
+    Erasure = "erasure",
+    /// Expired tokens are not deleted.
+    ExpiredTokens = "expired_tokens",
+    /// Imported key material expires.
+    MaterialExpiry = "material_expiry",
+    /// A change of the members does not go on.
+    MemberChange = "member_change",
+    /// A node calls this one, but can't be called.
+    MemberUnreachable = "member_unreachable",
+    /// An operator's certificate expires.
+    OperatorCertificateExpiry = "operator_certificate_expiry",
+    /// Another region is not told about its keys.
+    Regions = "regions",
+    /// This node is no member any more.
+    Removed = "removed",
+    /// Rows stay under old barrier epochs.
+    Rewrite = "rewrite",
+    /// A deletion or rotation fails.
+    ScheduledTasks = "scheduled_tasks",
+    /// The state approaches the number of files that a snapshot can have.
+    SnapshotFiles = "snapshot_files",
+    /// Summaries of keys are not saved.
+    Summaries = "summaries",
+    /// Long-lived tokens expire.
+    TokenExpiry = "token_expiry",
+}
+
+/// One thing to look at.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Warning {
+    /// What it is about.
+    pub kind: Kind,
+    /// What is wrong, and what to do.
+    pub message: String,
+}
+
+/// How a job's failure is shown: for how many seconds after the last one, and in which words. A job that is
+/// tried again within seconds must fail for [`GRACE`] first, because every election interrupts it.
+const FAILURES: &[(Kind, u64, &str)] = &[
+    (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),
+    (Kind::CertificateRenewal, 900, "it can't renew its certificate"),
+    (Kind::ClusterVersion, QUICK, "it can't raise the cluster version"),
+    (Kind::Erasure, 900, "it can't erase deleted key material from its files"),
+    (Kind::ExpiredTokens, 90, "it can't delete expired tokens"),
+    (Kind::MemberChange, QUICK, "a change of the members waits"),
+    (Kind::Regions, 120, "it can't tell another region about a multi-Region key"),
+    (Kind::Rewrite, QUICK, "it can't rewrite rows under the newest barrier epoch"),
+    (Kind::ScheduledTasks, QUICK, "a scheduled deletion or rotation of a key fails"),
+    (Kind::Summaries, 3600, "it can't save the summaries of keys"),
+];
+const QUICK: u64 = 30;
+const GRACE: Duration = Duration::from_secs(10);
+
+/// The first and the last of failures in a row.
+#[derive(Clone, Copy)]
+struct Failing {
+    since: Instant,
+    last: Instant,
+}
+
+/// What jobs have reported.
+#[derive(Default)]
+pub struct Warnings {
+    failing: Mutex<BTreeMap<Kind, Failing>>,
+    expiries: Mutex<BTreeMap<Kind, UnixMillis>>,
+}
+
+impl Warnings {
+    /// A job failed, and has logged why.
+    pub(crate) fn failed(&self, kind: Kind) {
+        self.failed_at(kind, Instant::now());
+    }
+
+    fn failed_at(&self, kind: Kind, now: Instant) {
+        let mut failing = self.failing.lock();
+        let continued = failing.get(&kind).filter(|it| (now - it.last).as_secs() < QUICK);
+        let since = continued.map_or(now, |it| it.since);
+        failing.insert(kind, Failing { since, last: now });
+    }
+
+    /// A job has nothing left that failed.
+    pub(crate) fn succeeded(&self, kind: Kind) {
+        self.failing.lock().remove(&kind);
+    }
+
+    /// When the first thing of this kind expires.
+    pub(crate) fn expires(&self, kind: Kind, at: Option<UnixMillis>) {
+        let mut expiries = self.expiries.lock();
+        match at {
+            Some(at) => expiries.insert(kind, at),
+            None => expiries.remove(&kind),
+        };
+    }
+
+    fn failures(&self, now: Instant) -> Vec<Warning> {
+        let failing = self.failing.lock();
+        let shown = FAILURES.iter().filter(|(kind, seconds, _)| {
+            failing.get(kind).is_some_and(|Failing { since, last }| {
+                (now - *last).as_secs() < *seconds && (*seconds > QUICK || *last - *since >= GRACE)
+            })
+        });
+        let warning = |(kind, _, what): &(Kind, u64, &str)| Warning {
+            kind: *kind,
+            message: format!("{what}: its log has the reason"),
+        };
+        shown.map(warning).collect()
+    }
+}
+
+/// What the jobs report as about to expire, and what to do about it.
+const EXPIRIES: [(Kind, &str, &str); 3] = [
+    (
+        Kind::MaterialExpiry,
+        "imported key material",
+        "the console's overview lists it; import it again with a later date",
+    ),
+    (
+        Kind::OperatorCertificateExpiry,
+        "an operator's certificate",
+        "renew it (`strongroom tls operator --renew`), then run `strongroom status` with it",
+    ),
+    (
+        Kind::TokenExpiry,
+        "a token that was created for more than a month",
+        "see `strongroom token list`; replace it, and revoke it",
+    ),
+];
+
+/// The warnings of this node, by kind.
+#[must_use]
+pub fn of(core: &Core) -> Vec<Warning> {
+    let (reported, now) = (&core.monitoring.warnings, clock::wall_now());
+    let mut warnings = reported.failures(Instant::now());
+    let mut warn = |kind, message: String| warnings.push(Warning { kind, message });
+    for (kind, what, advice) in EXPIRIES {
+        let at = reported.expiries.lock().get(&kind).copied();
+        if let Some(notice) = at.and_then(|at| notice(what, at, now)) {
+            warn(kind, format!("{notice}: {advice}"));
+        }
+    }
+    let samples = &core.monitoring.samples;
+    let of_store = samples.backups().store_ca_expires;
+    let of_store = of_store.and_then(|at| notice("the CA of the store for backups", at, now));
+    let of_region = samples.region_ca_expires();
+    let of_region = of_region.and_then(|at| notice("the CA of another region", at, now));
+    for notice in core.cluster.certificates.notices().into_iter().chain(of_store).chain(of_region) {
+        warn(Kind::CertificateExpiry, notice);
+    }
+    for (node, address) in core.cluster.reports.unreachable(&core.cluster.peers) {
+        let advice = "correct its node.address and listen.peer, or the firewall";
+        let message = format!("node {node} is running, but unreachable at {address}: {advice}");
+        warn(Kind::MemberUnreachable, message);
+    }
+    for (kind, _, message) in states(core).into_iter().filter(|(_, holds, _)| *holds) {
+        warn(kind, message.to_owned());
+    }
+    warnings.sort_by_key(|warning| warning.kind);
+    warnings
+}
+
+/// States that are warnings while they hold.
+fn states(core: &Core) -> [(Kind, bool, &'static str); 8] {
+    let backups = core.monitoring.samples.backups();
+    [
+        (
+            Kind::BackupFailing,
+            backups.failures > 0,
+            "scheduled backups fail: see `strongroom backup schedule show`",
+        ),
+        (
+            Kind::BackupFailing,
+            backups.rests,
+            "scheduled backups rest since the restore: set the schedule again",
+        ),
+        (
+            Kind::BackupNeedsEarlierShares,
+            backups.lacks_present_shares,
+            "no backup opens with the present shares: keep the earlier shares and backups, and run \
+             `strongroom backup create` unless a schedule does it",
+        ),
+        (
+            Kind::BackupsNotDeleted,
+            backups.keeps_too_many,
+            "old backups can't be deleted: see `strongroom backup schedule show`",
+        ),
+        (
+            Kind::CertificateFilesRefused,
+            core.cluster.certificates.refuses_files(),
+            "it can't use its new certificate files, and keeps the old ones: its log has the reason",
+        ),
+        (
+            Kind::DiskUnmeasured,
+            core.replica.disk.is_unmeasured(),
+            "it can't read the free space of its disk: its log has the reason",
+        ),
+        (Kind::Removed, core.cluster.reports.was_removed(), crate::cluster::members::REMOVED),
+        (
+            Kind::SnapshotFiles,
+            core.monitoring.samples.manifest_bytes() > limits::SNAPSHOT_MANIFEST_BYTES_MAX / 2,
+            "its state has more than half the files that a backup or a new member can take",
+        ),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_shown_once_it_lasts_and_until_it_has_ended() {
+        let (warnings, begin) = (Warnings::default(), Instant::now());
+        let at = |seconds| begin + Duration::from_secs(seconds);
+        let shown = |now| warnings.failures(at(now)).iter().map(|it| it.kind).collect::<Vec<_>>();
+        warnings.failed_at(Kind::Rewrite, at(0));
+        warnings.failed_at(Kind::Erasure, at(0));
+        assert_eq!(shown(11), [Kind::Erasure]);
+        warnings.failed_at(Kind::Rewrite, at(12));
+        assert_eq!(shown(12), [Kind::Erasure, Kind::Rewrite]);
+        warnings.succeeded(Kind::Erasure);
+        assert_eq!(shown(12 + QUICK), []);
+        warnings.failed_at(Kind::Rewrite, at(100));
+        assert_eq!(shown(100), [], "it begins anew");
+    }
+
+    #[test]
+    fn the_manual_lists_exactly_these_kinds() {
+        let manual = include_str!("../../../../docs/operations.md");
+        let (_, table) = manual.split_once("| warning |").unwrap();
+        let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
+        let firsts = rows.map(|row| row.split('|').nth(1).unwrap());
+        let mut listed: Vec<_> =
+            firsts.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
+        listed.sort_unstable();
+        assert_eq!(listed, Kind::ALL.iter().map(|kind| kind.name()).collect::<Vec<_>>());
+    }
+}

@@ -1,0 +1,77 @@
+//! Access control lists. Everything is private, and only that can be set.
+
+use s3s::{S3Result, dto::*, s3_error};
+use strongroom_policy::Action;
+
+use super::owner;
+use crate::{call::Call, gateway::Gateway};
+
+pub(super) async fn get_bucket_acl(
+    gateway: &Gateway,
+    call: &Call,
+    input: GetBucketAclInput,
+) -> S3Result<GetBucketAclOutput> {
+    let account = gateway.allow(call, Action::GetBucketAcl, &input.bucket, "").await?.account;
+    Ok(GetBucketAclOutput { grants: Some(private(&account)), owner: Some(owner(&account)) })
+}
+
+pub(super) async fn get_object_acl(
+    gateway: &Gateway,
+    call: &Call,
+    input: GetObjectAclInput,
+) -> S3Result<GetObjectAclOutput> {
+    let account =
+        gateway.allow(call, Action::GetObjectAcl, &input.bucket, &input.key).await?.account;
+    gateway.object(&input.bucket, &input.key).await?;
+    Ok(GetObjectAclOutput {
+        grants: Some(private(&account)),
+        owner: Some(owner(&account)),
+        request_charged: None,
+    })
+}
+
+pub(super) async fn put_bucket_acl(
+    gateway: &Gateway,
+    call: &Call,
+    input: PutBucketAclInput,
+) -> S3Result<PutBucketAclOutput> {
+    let account = gateway.allow(call, Action::PutBucketAcl, &input.bucket, "").await?.account;
+    require_private(call, input.access_control_policy, &account).map(|()| Default::default())
+}
+
+pub(super) async fn put_object_acl(
+    gateway: &Gateway,
+    call: &Call,
+    input: PutObjectAclInput,
+) -> S3Result<PutObjectAclOutput> {
+    let account =
+        gateway.allow(call, Action::PutObjectAcl, &input.bucket, &input.key).await?.account;
+    gateway.object(&input.bucket, &input.key).await?;
+    require_private(call, input.access_control_policy, &account).map(|()| Default::default())
+}
+
+fn require_private(call: &Call, list: Option<AccessControlPolicy>, account: &str) -> S3Result<()> {
+    call.require_known_features()?;
+    let Some(list) = list else {
+        let missing = || s3_error!(MissingSecurityHeader, "Send x-amz-acl, or a list of grants.");
+        return call.header("x-amz-acl").map(drop).ok_or_else(missing);
+    };
+    let is_own = |id: &Option<String>| id.as_deref() == Some(account);
+    let is_private = matches!(
+        list.grants.as_deref(),
+        Some([Grant { grantee: Some(grantee), permission: Some(permission) }])
+            if is_own(&grantee.id) && permission.as_str() == Permission::FULL_CONTROL
+    );
+    if is_private && list.owner.is_none_or(|owner| is_own(&owner.id)) {
+        return Ok(());
+    }
+    Err(s3_error!(NotImplemented, "The gateway has only the ACL private. Use a policy."))
+}
+
+/// The only access control list that there is.
+fn private(account: &str) -> Vec<Grant> {
+    let Owner { id, display_name } = owner(account);
+    let type_ = Type::from_static(Type::CANONICAL_USER);
+    let grantee = Some(Grantee { id, display_name, type_, email_address: None, uri: None });
+    vec![Grant { grantee, permission: Some(Permission::from_static(Permission::FULL_CONTROL)) }]
+}

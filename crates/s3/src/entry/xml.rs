@@ -1,0 +1,66 @@
+//! XML in requests. `s3s` drops CDATA sections, and would act on another name than the one that was sent.
+
+use futures::TryStreamExt as _;
+use http::Method;
+use quick_xml::{Reader, escape::escape, events::Event};
+use s3s::{S3Result, s3_error};
+use strongroom_base::limits::gateway::XML_BYTES_MAX;
+
+use crate::{content::Plaintext, records::Pairs};
+
+/// Whether the body of such a request is XML, and never the content of an object.
+pub(super) fn is_sent(method: &Method, path: &str, query: &Pairs) -> bool {
+    let has = |name| query.contains_key(name);
+    let is_to_bucket = s3s::path::check_bucket_name(path.trim_matches('/'));
+    match *method {
+        Method::POST => has("delete") || has("uploadId"),
+        Method::PUT => {
+            (has("tagging") || has("acl") || (is_to_bucket && has("encryption")))
+                && !has("uploadId")
+        }
+        _ => false,
+    }
+}
+
+/// The body, with plain text in the place of each CDATA section.
+pub(super) async fn read(mut body: Plaintext) -> S3Result<Vec<u8>> {
+    let mut xml = Vec::new();
+    while let Some(piece) = body.try_next().await? {
+        if xml.len() + piece.len() > XML_BYTES_MAX {
+            return Err(s3_error!(MaxMessageLengthExceeded, "The XML is too long."));
+        }
+        xml.extend_from_slice(&piece);
+    }
+    without_cdata(&xml).ok_or_else(|| s3_error!(MalformedXML, "The body is not XML in UTF-8."))
+}
+
+pub(crate) fn without_cdata(xml: &[u8]) -> Option<Vec<u8>> {
+    let xml = str::from_utf8(xml).ok()?.trim_start_matches('\u{feff}');
+    let (mut reader, mut plain) = (Reader::from_str(xml), String::with_capacity(xml.len()));
+    loop {
+        let start = usize::try_from(reader.buffer_position()).ok()?;
+        match reader.read_event().ok()? {
+            Event::Eof => return Some(plain.into()),
+            Event::CData(text) => plain += &escape(str::from_utf8(&text).ok()?),
+            _ => plain += xml.get(start..usize::try_from(reader.buffer_position()).ok()?)?,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_cdata_sections_change() {
+        let same = "<?xml version='1.0'?>\n<a b='>'> &amp; é<!-- <![CDATA[ --><c/>]]&gt; </a>\n";
+        for (sent, read) in [
+            ("<Key>dir/<![CDATA[a&b]]></Key>", "<Key>dir/a&amp;b</Key>"),
+            ("\u{feff}<a><![CDATA[</a>]]]]><![CDATA[>]]>c</a>", "<a>&lt;/a&gt;]]&gt;c</a>"),
+            (same, same),
+        ] {
+            assert_eq!(String::from_utf8(without_cdata(sent.as_bytes()).unwrap()).unwrap(), read);
+        }
+        assert_eq!(without_cdata(b"<a><![CDATA[b</a>"), None);
+    }
+}

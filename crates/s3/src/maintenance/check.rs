@@ -1,0 +1,184 @@
+//! Finds what a store, or a copy of it, has lost. It reads every record, and the size of every body.
+
+use std::{collections::BTreeMap, pin::pin};
+
+use futures::TryStreamExt as _;
+use s3s::S3Result;
+use serde::Serialize;
+
+use super::Maintenance;
+use crate::{
+    catalog::READS_AT_ONCE,
+    content, errors,
+    gateway::Gateway,
+    layout,
+    records::{Body, Bucket, Encryption, Object, Part, Upload},
+};
+
+/// Further problems are only counted.
+const SHOWN_MAX: usize = 1000;
+const DAMAGED: &str = "its record is damaged";
+
+/// What a store has.
+#[derive(Default, Serialize)]
+pub struct Checked {
+    /// Number of buckets.
+    pub buckets: u64,
+    /// Number of objects.
+    pub objects: u64,
+    /// Number of multipart uploads in progress.
+    pub uploads: u64,
+    /// Number of those that can't be read.
+    pub problem_count: u64,
+    /// The first 1,000 of them.
+    pub problems: Vec<Finding>,
+    /// Buckets whose entity tags can mislead a client.
+    pub warnings: Vec<Finding>,
+}
+
+/// What is the matter with a bucket, an object or an upload.
+#[derive(Serialize)]
+pub struct Finding {
+    /// Its bucket.
+    pub bucket: String,
+    /// Its name; none for a bucket, or if only its damaged record has all of the name.
+    pub name: Option<String>,
+    /// The path of its record in the store.
+    pub path: String,
+    /// What is the matter.
+    pub message: String,
+}
+
+impl Finding {
+    fn new(path: &str, name: Option<String>, message: impl Into<String>) -> Self {
+        let of_bucket = || (path.trim_start_matches(layout::BUCKETS), None);
+        let (bucket, in_path) = layout::named(path).unwrap_or_else(of_bucket);
+        let (bucket, path) = (bucket.to_owned(), path.to_owned());
+        Self { bucket, name: name.or(in_path), path, message: message.into() }
+    }
+}
+
+impl Checked {
+    fn add(&mut self, problem: Finding) {
+        self.problem_count += 1;
+        if self.problems.len() < SHOWN_MAX {
+            self.problems.push(problem);
+        }
+    }
+}
+
+impl Maintenance {
+    /// Checks that each record is authentic, and that its bodies are there with their sizes.
+    ///
+    /// # Errors
+    ///
+    /// If the store or the cluster fails.
+    pub async fn check(&self) -> anyhow::Result<Checked> {
+        check(&self.0).await.map_err(errors::told)
+    }
+}
+
+async fn check(gateway: &Gateway) -> S3Result<Checked> {
+    // For each bucket: whether it gives entity tags with `-1`, and how many objects have one.
+    let (mut checked, mut suffixed) = (Checked::default(), BTreeMap::new());
+    let mut buckets = pin!(gateway.catalog.all::<Bucket>(layout::BUCKETS.to_owned()));
+    while let Some((path, bucket)) = buckets.try_next().await? {
+        checked.buckets += 1;
+        if bucket.is_none() {
+            let advice = "restore that file, or delete it and create the bucket again";
+            checked.add(Finding::new(&path, None, format!("{DAMAGED}: {advice}")));
+        }
+        suffixed.insert(path, (bucket.is_some_and(|it| !it.amazon_etags), 0));
+    }
+    let objects = gateway.catalog.all::<Object>(layout::OBJECTS.to_owned());
+    let mut objects =
+        pin!(objects.map_ok(|found| object(gateway, found)).try_buffered(READS_AT_ONCE));
+    while let Some((path, has_suffix, problem)) = objects.try_next().await? {
+        checked.objects += 1;
+        let bucket = layout::bucket(layout::named(&path).unwrap_or_default().0);
+        if !suffixed.contains_key(&bucket) && gateway.store.describe(&bucket).await?.is_none() {
+            checked.add(Finding::new(
+                &bucket,
+                None,
+                "it has objects, but no record: create it again",
+            ));
+        }
+        suffixed.entry(bucket).or_default().1 += u64::from(has_suffix);
+        problem.into_iter().for_each(|problem| checked.add(problem));
+    }
+    let mut uploads = pin!(gateway.catalog.all::<Upload>(layout::UPLOADS.to_owned()));
+    while let Some((path, found)) = uploads.try_next().await? {
+        checked.uploads += 1;
+        if let Some(problem) = upload(gateway, found).await?
+            && gateway.store.describe(&path).await?.is_some()
+        {
+            checked.add(Finding::new(&path, None, format!("abort this upload: {problem}")));
+        }
+    }
+    let warnings = suffixed.iter().filter(|(_, (gives, count))| *gives || *count > 0);
+    checked.warnings = warnings.map(|(path, (gives, count))| etags(path, *gives, *count)).collect();
+    Ok(checked)
+}
+
+fn etags(path: &str, gives: bool, count: u64) -> Finding {
+    let mut warning = Finding::new(path, None, "");
+    let (coming, advice) = if gives {
+        let bucket = &warning.bucket;
+        let advice = format!("run `strongroom s3 etags {bucket} amazon` with this configuration");
+        (", as will new ones with SSE-KMS or SSE-C", advice)
+    } else {
+        ("", "they get Amazon's form when they are written again".to_owned())
+    };
+    warning.message = format!(
+        "{count} objects have an ETag that ends with -1{coming}. `rclone sync --checksum` can skip \
+         such an object although its file has changed: {advice}"
+    );
+    warning
+}
+
+/// The path, whether the entity tag ends with `-1` without being that of parts, and the problem.
+async fn object(
+    gateway: &Gateway,
+    (path, found): (String, Option<Object>),
+) -> S3Result<(String, bool, Option<Finding>)> {
+    let Some(object) = found else {
+        return Ok((path.clone(), false, Some(Finding::new(&path, None, DAMAGED))));
+    };
+    let mut problem = bodies(gateway, &object.encryption, &object.bodies).await?;
+    // It may have been replaced meanwhile.
+    if problem.is_some() {
+        let again = gateway.catalog.read::<Object>(&path).await?;
+        problem = problem.filter(|_| again.is_some_and(|it| it.record.id == object.id));
+    }
+    let has_suffix = object.multipart.is_none() && object.etag.ends_with("-1");
+    let problem = problem.map(|problem| Finding::new(&path, Some(object.name), problem));
+    Ok((path, has_suffix, problem))
+}
+
+async fn upload(gateway: &Gateway, found: Option<Upload>) -> S3Result<Option<String>> {
+    let Some(Upload { object, .. }) = found else { return Ok(Some(DAMAGED.to_owned())) };
+    let parts = gateway.catalog.all::<Part>(layout::parts(object.id));
+    let parts: Vec<_> = parts.map_ok(|(_, part)| part.map(|it| it.body)).try_collect().await?;
+    match parts.into_iter().collect::<Option<Vec<_>>>() {
+        Some(parts) => bodies(gateway, &object.encryption, &parts).await,
+        None => Ok(Some("the record of a part is damaged".to_owned())),
+    }
+}
+
+async fn bodies(
+    gateway: &Gateway,
+    encryption: &Encryption,
+    bodies: &[Body],
+) -> S3Result<Option<String>> {
+    for body in bodies {
+        let path = layout::body(body.id);
+        match gateway.store.describe(&path).await? {
+            None => return Ok(Some(format!("{path} is missing"))),
+            Some(file) if file.size != content::stored_bytes(*body, encryption.layers.len()) => {
+                return Ok(Some(format!("{path} has another length")));
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(None)
+}

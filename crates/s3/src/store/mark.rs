@@ -1,0 +1,105 @@
+//! The file that marks a store as a gateway's. It tells an empty store from one that has vanished, and it
+//! is the only file that is written to try the store out.
+
+use std::time::SystemTime;
+
+use anyhow::{Context as _, bail, ensure};
+use object_store::{Error, ObjectStoreExt as _, PutMode, UpdateVersion};
+use s3s::S3Result;
+
+use super::{Store, directory};
+use crate::{config::StoreConfig, errors, layout};
+
+const TEXT: &str = "This is the store of a Strongroom S3 gateway.\n";
+
+impl Store {
+    /// Opens a store for a gateway: begins a new one, or marks one that has no mark yet.
+    pub(crate) async fn adopt(config: &StoreConfig) -> anyhow::Result<Self> {
+        const NONE: &str = "there is none, and store.create is false: is its disk mounted?";
+        if let Some(path) = &config.directory {
+            let is_there = [layout::MARK, layout::BUCKETS].iter().any(|it| path.join(it).exists());
+            ensure!(config.create || is_there, "{}: {NONE}", path.display());
+            directory::create(path).with_context(|| path.display().to_string())?;
+        }
+        let mut store = Self::open(config).await?;
+        if !store.is_marked().await.map_err(errors::told)? {
+            let has_buckets = store.has_buckets().await.map_err(errors::told)?;
+            ensure!(config.create || has_buckets, NONE);
+            match store.mark().await {
+                // It may be full, or open only for reading.
+                Err(_) if has_buckets => {}
+                marked => marked.map_err(errors::told)?,
+            }
+            tracing::info!(is_new = !has_buckets, "adopted the store");
+        }
+        store.try_conditions(config).await?;
+        Ok(store)
+    }
+
+    pub(crate) async fn is_marked(&self) -> S3Result<bool> {
+        Ok(self.describe(layout::MARK).await?.is_some())
+    }
+
+    pub(super) async fn has_buckets(&self) -> S3Result<bool> {
+        Ok(self.paths(layout::BUCKETS.to_owned()).next().await?.is_some())
+    }
+
+    /// Refuses to go on with a store that has vanished.
+    pub(crate) async fn require_present(&self) -> S3Result<()> {
+        let is_there = self.is_marked().await? || self.has_buckets().await?;
+        if is_there { Ok(()) } else { Err(errors::vanished()) }
+    }
+
+    async fn mark(&self) -> S3Result<()> {
+        let written = self.files.put(&self.location(layout::MARK), TEXT.into()).await;
+        written.map(drop).map_err(errors::store)
+    }
+
+    /// Learns whether a remote store has conditional writes, by writes whose conditions don't hold.
+    pub(crate) async fn try_conditions(&mut self, config: &StoreConfig) -> anyhow::Result<()> {
+        if self.directory().is_some() || config.only_gateway {
+            self.is_unconditional = config.only_gateway;
+            return Ok(());
+        }
+        let other = UpdateVersion { e_tag: Some("\"0x1\"".into()), version: Some("1".into()) };
+        let is_marked = self.is_marked().await.map_err(errors::told)?;
+        for mode in [PutMode::Update(other)].into_iter().chain(is_marked.then_some(PutMode::Create))
+        {
+            match self.files.put_opts(&self.location(layout::MARK), TEXT.into(), mode.into()).await
+            {
+                Ok(_) => self.is_unconditional = true,
+                Err(error) if is_not_implemented(&error) => bail!(
+                    "it has no conditional writes, which gateways need to share a store: if this is \
+                     its only gateway, set store.only_gateway = true"
+                ),
+                Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a write that loses a race with another process is not refused.
+    pub(crate) fn is_unconditional(&self) -> bool {
+        self.is_unconditional
+    }
+
+    /// The time that the store gives a file that is written now. With `dry_run`, nothing is changed, and
+    /// it may be this machine's time instead.
+    pub(crate) async fn now(&self, dry_run: bool) -> S3Result<SystemTime> {
+        match self.directory() {
+            Some(directory) => directory.now(dry_run).await,
+            None if dry_run => Ok(SystemTime::now()),
+            None => {
+                self.mark().await?;
+                let mark = self.describe(layout::MARK).await?.ok_or_else(errors::vanished)?;
+                Ok(mark.last_modified.into())
+            }
+        }
+    }
+}
+
+/// The library has the status of a response only in the text of its error.
+fn is_not_implemented(error: &Error) -> bool {
+    matches!(error, Error::NotImplemented { .. } | Error::NotSupported { .. })
+        || error.to_string().contains("501 Not Implemented")
+}

@@ -1,0 +1,150 @@
+//! TLS to servers of others: object stores and identity providers.
+//!
+//! A server is trusted if its certificate has its name, is valid, and either comes from a CA of the system
+//! or from a given one, or is itself among the given certificates. The last case is for certificates that
+//! are their own CA, as MinIO and `openssl req -x509` make them; WebPKI refuses those for servers.
+
+use std::sync::Arc;
+
+use rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    client::{
+        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        verify_server_name,
+    },
+    crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
+    server::ParsedCertificate,
+};
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use strongroom_files::pem;
+use strongroom_identity::{require_server_chain, validity};
+
+/// The given certificates can't be read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the CA certificates are not valid PEM")]
+pub struct NotCertificates;
+
+/// Reads certificates, PEM; an empty text has none.
+///
+/// # Errors
+///
+/// [`NotCertificates`].
+pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, NotCertificates> {
+    if text.trim_ascii().is_empty() {
+        return Ok(Vec::new());
+    }
+    let read = pem::certificates(text).map_err(|_| NotCertificates)?;
+    Ok(read.into_iter().map(CertificateDer::from).collect())
+}
+
+/// The settings of a client that trusts `given`, PEM, and the CAs of the system, if it has any.
+///
+/// # Errors
+///
+/// [`NotCertificates`].
+pub fn client(given: &[u8]) -> Result<ClientConfig, NotCertificates> {
+    let verifier = Verifier::new(certificates(given)?)?;
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
+    let builder = builder.with_safe_default_protocol_versions().expect("the provider has them");
+    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
+    Ok(builder.with_no_client_auth())
+}
+
+#[derive(Debug)]
+struct Verifier {
+    given: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    provider: Arc<CryptoProvider>,
+}
+
+impl Verifier {
+    fn new(given: Vec<CertificateDer<'static>>) -> Result<Self, NotCertificates> {
+        let mut roots = RootCertStore::empty();
+        for certificate in &given {
+            roots.add(certificate.clone()).map_err(|_| NotCertificates)?;
+        }
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        Ok(Self { given, roots, provider: Arc::new(aws_lc_rs::default_provider()) })
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if self.given.contains(end_entity) {
+            let (from, to) = validity(end_entity)?;
+            match now.as_secs().saturating_mul(1000) {
+                now if now < from.0 => return Err(CertificateError::NotValidYet.into()),
+                now if now > to.0 => return Err(CertificateError::Expired.into()),
+                _ => {}
+            }
+        } else {
+            require_server_chain(end_entity, intermediates, &self.roots, now, &self.provider)?;
+        }
+        verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, cert, dss, &self.provider.signature_verification_algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// As MinIO makes it, valid in 2030.
+    fn its_own_ca() -> CertificateDer<'static> {
+        let mut params = CertificateParams::new(["store.example".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        (params.not_before, params.not_after) =
+            (date_time_ymd(2030, 1, 1), date_time_ymd(2031, 1, 1));
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap().der().clone()
+    }
+
+    #[test]
+    fn a_self_signed_certificate_counts_only_if_it_is_given_valid_and_of_that_server() {
+        let given = its_own_ca();
+        let verifier = Verifier::new(vec![given.clone()]).unwrap();
+        let accepts = |certificate: &CertificateDer<'_>, name: &str, year: u64| {
+            let seconds = (year - 1970) * 31_556_952 + 15_000_000;
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+            let name = ServerName::try_from(name).unwrap();
+            verifier.verify_server_cert(certificate, &[], &name, &[], now).is_ok()
+        };
+        assert!(!accepts(&its_own_ca(), "store.example", 2030));
+        assert!(!accepts(&given, "other.example", 2030));
+        assert!(!accepts(&given, "store.example", 2029));
+        assert!(!accepts(&given, "store.example", 2031));
+        assert!(accepts(&given, "store.example", 2030));
+    }
+}
