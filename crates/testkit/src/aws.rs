@@ -147,8 +147,17 @@ impl AwsClient {
     ///
     /// When no answer arrives.
     pub async fn sts(&self, form: &str) -> reqwest::Result<(u16, String)> {
+        self.query("sts", form).await
+    }
+
+    /// The same for any service that takes forms.
+    ///
+    /// # Errors
+    ///
+    /// When no answer arrives.
+    pub async fn query(&self, service: &str, form: &str) -> reqwest::Result<(u16, String)> {
         let own = [("content-type", "application/x-www-form-urlencoded; charset=utf-8")];
-        let to = Target { service: "sts", path: "/", headers: &own, unsigned: &[] };
+        let to = Target { service, path: "/", headers: &own, unsigned: &[] };
         let response = self.send(to, form, form).await?;
         Ok((response.status().as_u16(), response.text().await?))
     }

@@ -93,6 +93,12 @@ impl Gateway {
         self.ready().await.with_context(|| format!("see {}", log.display()))
     }
 
+    /// Its address for monitors.
+    #[must_use]
+    pub fn monitor_address(&self) -> SocketAddr {
+        self.monitor
+    }
+
     /// Waits until it says that it is ready.
     ///
     /// # Errors

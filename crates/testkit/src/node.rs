@@ -476,6 +476,30 @@ impl Node {
         })
     }
 
+    /// Waits until `/status` and the metrics have a warning of this kind, or until both have none.
+    ///
+    /// # Errors
+    ///
+    /// After two minutes: some are looked for only once a minute.
+    pub async fn wait_warning(&self, kind: &str, wanted: bool) -> anyhow::Result<()> {
+        let what = format!("node {} warns of {kind}: {wanted}", self.id);
+        wait::until(&what, Duration::from_secs(120), || async {
+            let (status, metrics) =
+                (self.fetch("/status").await?.1, self.fetch("/metrics").await?.1);
+            let metric = format!("strongroom_warning{{kind=\"{kind}\"}} {}", u8::from(wanted));
+            anyhow::ensure!(status.contains(&format!("\"{kind}\"")) == wanted, "{status}");
+            anyhow::ensure!(metrics.contains(&metric), "no {metric}");
+            Ok(())
+        })
+        .await
+    }
+
+    /// The file of its network namespace, for `nsenter --net`, if it has its own.
+    #[must_use]
+    pub fn namespace(&self) -> Option<&Path> {
+        self.places.namespace.as_deref()
+    }
+
     /// The last lines of its log.
     #[must_use]
     pub fn last_lines(&self, count: usize) -> String {

@@ -8,13 +8,14 @@ use std::{
     convert::Infallible,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
+    time::Duration,
 };
 
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Method, Request, Response, StatusCode,
     body::{Bytes, Incoming},
-    header::{AUTHORIZATION, CONTENT_RANGE, ETAG, IF_NONE_MATCH, LAST_MODIFIED, RANGE},
+    header::{AUTHORIZATION, CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE},
     server::conn::http1,
     service::service_fn,
 };
@@ -35,6 +36,14 @@ pub enum Mishap {
     Unconditional,
     /// Somebody else takes the name of an upload just before it is completed.
     TakesName,
+    /// It answers every request with 503.
+    Busy,
+    /// It deletes no object.
+    KeepsObjects,
+    /// It takes no part of an upload.
+    RefusesParts,
+    /// Writes wait.
+    HoldsWrites,
 }
 
 #[derive(Default)]
@@ -43,6 +52,7 @@ struct Content {
     /// Parts by number, of each upload in progress.
     uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     uploads_begun: u64,
+    requests: u64,
     mishap: Option<Mishap>,
 }
 
@@ -98,6 +108,12 @@ impl ObjectStore {
         self.content.lock().uploads.len()
     }
 
+    /// Requests that it got.
+    #[must_use]
+    pub fn requests(&self) -> u64 {
+        self.content.lock().requests
+    }
+
     /// From now on, it does this wrong; `None`: nothing.
     pub fn misbehave(&self, mishap: Option<Mishap>) {
         self.content.lock().mishap = mishap;
@@ -119,6 +135,11 @@ async fn serve(listener: TcpListener, content: Arc<Mutex<Content>>) {
                 let (parts, body) = request.into_parts();
                 let body = body.collect().await.map(http_body_util::Collected::to_bytes);
                 let asked = Asked::new(&parts, body.unwrap_or_default());
+                while asked.method == Method::PUT
+                    && content.lock().mishap == Some(Mishap::HoldsWrites)
+                {
+                    tokio::time::sleep(Duration::from_millis(25)).await;
+                }
                 let answer = answer(&mut content.lock(), &asked);
                 Ok::<_, Infallible>(answer.unwrap_or_else(refused))
             }
@@ -162,7 +183,7 @@ impl Asked {
             range: range.and_then(|(from, to)| {
                 Some((from.parse().ok()?, to.parse::<usize>().ok().map(|last| last + 1)))
             }),
-            conditional: header(IF_NONE_MATCH).is_some(),
+            conditional: header(IF_NONE_MATCH).or_else(|| header(IF_MATCH)).is_some(),
             known: header(AUTHORIZATION).is_some_and(|text| text.contains(&credential)),
             body,
         }
@@ -171,13 +192,21 @@ impl Asked {
 
 /// Carries a request out.
 fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
-    if content.mishap == Some(Mishap::Refuses) {
-        return Err((StatusCode::FORBIDDEN, "AccessDenied"));
+    content.requests += 1;
+    let upload = asked.query.get("uploadId");
+    match (content.mishap, &asked.method, upload) {
+        (Some(Mishap::Busy), ..) => return Err((StatusCode::SERVICE_UNAVAILABLE, "SlowDown")),
+        (Some(Mishap::Unconditional), ..) if asked.conditional => return Err(NOT_IMPLEMENTED),
+        (Some(Mishap::Refuses), ..)
+        | (Some(Mishap::KeepsObjects), &Method::DELETE, None)
+        | (Some(Mishap::RefusesParts), &Method::PUT, Some(_)) => {
+            return Err((StatusCode::FORBIDDEN, "AccessDenied"));
+        }
+        _ => {}
     }
     if !asked.known {
         return Err((StatusCode::FORBIDDEN, "InvalidAccessKeyId"));
     }
-    let upload = asked.query.get("uploadId");
     match (&asked.method, upload) {
         (&Method::GET, _) if asked.query.contains_key("list-type") => Ok(list(content, asked)),
         (&Method::GET | &Method::HEAD, _) => read(content, asked),
@@ -196,9 +225,11 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
             let parts = content.uploads.get_mut(upload).zip(number);
             let (parts, number) = parts.ok_or(NO_SUCH_UPLOAD)?;
             parts.insert(number, asked.body.clone());
-            let mut answer = Response::new(Full::default());
-            answer.headers_mut().insert(ETAG, "\"part\"".parse().expect("constant"));
-            Ok(answer)
+            Ok(tagged())
+        }
+        (&Method::PUT, None) if !asked.conditional => {
+            content.objects.insert(asked.name.clone(), asked.body.clone());
+            Ok(tagged())
         }
         (&Method::POST, Some(upload)) => complete(content, asked, upload),
         (&Method::DELETE, Some(upload)) => {
@@ -214,9 +245,6 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
 }
 
 fn complete(content: &mut Content, asked: &Asked, upload: &str) -> Result<Answer, Refusal> {
-    if content.mishap == Some(Mishap::Unconditional) && asked.conditional {
-        return Err(NOT_IMPLEMENTED);
-    }
     if content.mishap == Some(Mishap::TakesName) {
         content.objects.insert(asked.name.clone(), Bytes::from_static(b"another's"));
     }
@@ -277,6 +305,12 @@ fn list(content: &Content, asked: &Asked) -> Answer {
     let xml =
         format!("<ListBucketResult><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>");
     Response::new(Full::from(xml))
+}
+
+fn tagged() -> Answer {
+    let mut answer = Response::new(Full::default());
+    answer.headers_mut().insert(ETAG, "\"whole\"".parse().expect("constant"));
+    answer
 }
 
 fn empty() -> Answer {

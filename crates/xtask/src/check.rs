@@ -21,6 +21,16 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     steps.step("formatting", || run_cargo(&["fmt", "--all", "--check"]));
     steps.step("crate graph", graph::check);
     steps.step("lints", || steps::run(with_clippy(&["check", "--workspace", "--all-targets"])));
+    match tools::RUFF.ensure() {
+        Ok(()) => {
+            steps.step("lints of Python", || {
+                let mut ruff = tools::RUFF.command()?;
+                ruff.args(["check", "--no-cache", "."]);
+                steps::run(ruff)
+            });
+        }
+        Err(error) => steps.skipped("lints of Python", &format!("{error:#}")),
+    }
     if steps.step("documentation", document) {
         steps.step("public items of the client", record::check);
     }

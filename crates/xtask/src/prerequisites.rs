@@ -78,7 +78,10 @@ pub(crate) fn ensure_libfuzzer() -> anyhow::Result<PathBuf> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Program {
     Chromium,
+    Minio,
     NodeJs,
+    OpenTofu,
+    Proxies,
     Python,
     Rclone,
     Sops,
@@ -104,6 +107,14 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         ("nftables", lacks(&["nft", "/usr/sbin/nft"], &version)),
         ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
         ("chromium", more.contains(&Program::Chromium) && lacks(&browsers, &version)),
+        (
+            "nginx",
+            more.contains(&Program::Proxies) && lacks(&["nginx", "/usr/sbin/nginx"], &["-v"]),
+        ),
+        (
+            "haproxy",
+            more.contains(&Program::Proxies) && lacks(&["haproxy", "/usr/sbin/haproxy"], &["-v"]),
+        ),
         ("python3-venv", more.contains(&Program::Python) && lacks(&["python3"], &python)),
         ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
     ];
@@ -113,7 +124,12 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         println!("==> some tests need more programs: {}", missing.join(", "));
         results.push(install(&missing));
     }
-    let tools = [(Program::NodeJs, tools::NODE_JS), (Program::Sops, tools::SOPS)];
+    let tools = [
+        (Program::NodeJs, tools::NODE_JS),
+        (Program::Sops, tools::SOPS),
+        (Program::Minio, tools::MINIO),
+        (Program::OpenTofu, tools::OPENTOFU),
+    ];
     results.extend(tools.iter().filter(|it| more.contains(&it.0)).map(|it| it.1.ensure()));
     for error in results.into_iter().filter_map(Result::err) {
         println!("    continuing without it: {error:#}");

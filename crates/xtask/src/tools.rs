@@ -25,8 +25,8 @@ pub(crate) struct Tool {
 enum Source {
     /// Compiled from the crate with the program's name.
     Crates,
-    /// This package of conda-forge. It needs `micromamba`, which users may lack.
-    CondaForge(&'static str),
+    /// These packages of conda-forge; the first has the program. It needs `micromamba`, which users may lack.
+    CondaForge(&'static [&'static str]),
 }
 
 pub(crate) const NEXTEST: Tool =
@@ -34,9 +34,18 @@ pub(crate) const NEXTEST: Tool =
 pub(crate) const DENY: Tool =
     Tool { program: "cargo-deny", version: "0.22.3", source: Source::Crates };
 pub(crate) const SOPS: Tool =
-    Tool { program: "sops", version: "3.11.0", source: Source::CondaForge("go-sops") };
+    Tool { program: "sops", version: "3.11.0", source: Source::CondaForge(&["go-sops"]) };
 pub(crate) const NODE_JS: Tool =
-    Tool { program: "node", version: "20.0.0", source: Source::CondaForge("nodejs") };
+    Tool { program: "node", version: "20.0.0", source: Source::CondaForge(&["nodejs"]) };
+pub(crate) const MINIO: Tool =
+    Tool { program: "minio", version: "2024.1", source: Source::CondaForge(&["minio-server"]) };
+pub(crate) const OPENTOFU: Tool = Tool {
+    program: "tofu",
+    version: "1.8.0",
+    source: Source::CondaForge(&["opentofu", "terraform-provider-aws>=6.46"]),
+};
+pub(crate) const RUFF: Tool =
+    Tool { program: "ruff", version: "0.12.0", source: Source::CondaForge(&["ruff"]) };
 
 impl Tool {
     /// Installs the program if it is missing or too old.
@@ -59,10 +68,10 @@ impl Tool {
                 install.arg(folder).arg(format!("{program}@{version}"));
                 install.env("CARGO_PROFILE_DEV_DEBUG", "false");
             }
-            Source::CondaForge(package) => {
+            Source::CondaForge(packages) => {
                 install = Command::new("micromamba");
                 install.args(["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"]);
-                install.arg(folder).arg(format!("{package}>={version}"));
+                install.arg(folder).arg(format!("{}>={version}", packages[0])).args(&packages[1..]);
             }
         }
         steps::run(install).with_context(|| format!("install {program} {version} or later by hand"))
@@ -92,7 +101,8 @@ fn folder() -> anyhow::Result<PathBuf> {
 /// The `PATH`, with the tools that were installed here first.
 fn path() -> anyhow::Result<OsString> {
     let folder = folder()?;
-    let own = [NEXTEST, DENY, SOPS, NODE_JS].map(|tool| folder.join(tool.program).join("bin"));
+    let own = [NEXTEST, DENY, SOPS, NODE_JS, MINIO, OPENTOFU, RUFF]
+        .map(|tool| folder.join(tool.program).join("bin"));
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = own.into_iter().filter(|folder| folder.is_dir());
     Ok(env::join_paths(own.chain(env::split_paths(&inherited)))?)
@@ -102,7 +112,7 @@ fn path() -> anyhow::Result<OsString> {
 fn numbers(text: &str) -> Vec<u64> {
     let mut words = text.split(|c: char| !c.is_ascii_digit() && c != '.');
     let version = words.find(|word| word.contains('.')).unwrap_or_default();
-    version.split('.').map_while(|part| part.parse().ok()).collect()
+    version.trim_start_matches('.').split('.').map_while(|part| part.parse().ok()).collect()
 }
 
 #[cfg(test)]
@@ -114,5 +124,6 @@ mod tests {
         assert!(numbers("") < numbers("0.0.1"));
         assert!(numbers("cargo-nextest 0.9.99 (60fa45f63 2026-08-04)") < numbers("0.9.143"));
         assert_eq!(numbers("v20.20.2\n"), [20, 20, 2]);
+        assert_eq!(numbers("minio version RELEASE.2025-01-20T14-49-07Z"), [2025]);
     }
 }

@@ -1,6 +1,6 @@
 //! What a place promises: a backup is there completely or not at all, and replaces nothing.
 
-use std::path::Path;
+use std::{path::Path, time::Duration};
 
 use futures::{Stream, stream};
 use sha2::{Digest as _, Sha256};
@@ -192,4 +192,24 @@ async fn files_that_are_no_backups_are_told_from_damaged_ones() {
         };
         assert!(expected(&damage), "{name}: {damage}");
     }
+}
+
+#[tokio::test]
+async fn a_store_that_is_busy_for_seconds_is_waited_for() {
+    let store = ObjectStore::start().await.unwrap();
+    store.misbehave(Some(Mishap::Busy));
+    let (archive, whole) = (bucket(&store), backup(1_000));
+    let recovers = async {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        store.misbehave(None);
+    };
+    tokio::join!(put(&archive, &whole), recovers).0.unwrap();
+}
+
+#[tokio::test]
+async fn an_upload_that_fails_is_aborted() {
+    let store = ObjectStore::start().await.unwrap();
+    store.misbehave(Some(Mishap::RefusesParts));
+    put(&bucket(&store), &backup(1_000)).await.unwrap_err();
+    assert_eq!((store.names().len(), store.uploads()), (0, 0));
 }

@@ -202,3 +202,19 @@ fn certificates_begin_a_day_early_and_last_as_asked() {
     assert_eq!(parsed.validity().not_before.timestamp(), 1_900_000_000 - 86_400);
     assert_eq!(parsed.validity().not_after.timestamp(), 1_900_000_000 + 397 * 86_400);
 }
+
+#[test]
+fn a_renewed_certificate_has_the_same_key_and_another_serial_number() {
+    let pki = Pki::new(cluster(1));
+    let ca = DevelopmentCa::load(pki.dir.path()).unwrap();
+    let files = ca.issue_node(pki.dir.path(), node(1), &Names::default(), valid()).unwrap();
+    let read = || {
+        let der = CertificateDer::from_pem_file(&files.cert).unwrap();
+        let (_, parsed) = X509Certificate::from_der(&der).unwrap();
+        (parsed.public_key().raw.to_vec(), parsed.raw_serial().to_vec())
+    };
+    let (key, serial) = read();
+    ca.renew(&files, None, valid()).unwrap();
+    assert_eq!(read().0, key);
+    assert_ne!(read().1, serial);
+}

@@ -511,3 +511,18 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn small_files_that_snapshots_left_are_merged_and_lose_no_row() {
+    let (_root, directory) = directory();
+    let state = state(&directory);
+    let files = || state.checkpoint(Vec::new()).unwrap().manifest().files.len();
+    for index in 1..=60 {
+        commit_to(&state, index);
+        files();
+    }
+    assert!(files() > 60 && state.has_files_to_merge());
+    state.merge_small_files().unwrap();
+    assert!(files() < 15 && !state.has_files_to_merge(), "{}", files());
+    assert_eq!(newest(&state.latest()), 60);
+}

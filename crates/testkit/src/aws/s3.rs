@@ -95,11 +95,26 @@ impl AwsClient {
         headers: &[(String, String)],
         body: impl Into<Body>,
     ) -> anyhow::Result<Response> {
+        accepted(self.send_s3(method, target, headers, body).await?).await
+    }
+
+    /// The same, but a refusal is an answer like any other.
+    ///
+    /// # Errors
+    ///
+    /// If no answer arrives.
+    pub async fn send_s3(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(String, String)],
+        body: impl Into<Body>,
+    ) -> anyhow::Result<Response> {
         const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
         let own = headers.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         let headers: Vec<_> = own.chain([("x-amz-content-sha256", UNSIGNED)]).collect();
         let to = Target { service: "s3", path: target, headers: &headers, unsigned: &[] };
-        accepted(self.signed(method.parse()?, to, UNSIGNED).body(body).send().await?).await
+        Ok(self.signed(method.parse()?, to, UNSIGNED).body(body).send().await?)
     }
 
     /// Uploads an object by an HTML form, with these further fields. It is signed by Version 2.

@@ -7,7 +7,7 @@ import tempfile
 
 from s3_common import (
     ACCESS_KEY, CA_BUNDLE, CUSTOMER_KEY, ENDPOINT, PART_BYTES_MIN, REGION, SECRET_KEY, at, body,
-    bucket_name, expect, http, keys, kinds, new_bucket, put, refused, run, shared_key,
+    bucket_name, expect, http, keys, kinds, new_bucket, put, read, refused, run, s3, shared_key,
 )
 
 FILES = {"a b+c": body(), "empty": b"", "large": body(PART_BYTES_MIN + 1000)}
@@ -63,6 +63,22 @@ def sse_c():
     transfer("customer", "--s3-sse-customer-algorithm=AES256", key)
 
 
+def changed_file_of_the_same_size():
+    """Under a default of SSE-KMS, rclone fails until it is told about it. It never skips."""
+    bucket = new_bucket()
+    default = {"SSEAlgorithm": "aws:kms", "KMSMasterKeyID": shared_key()}
+    rules = {"Rules": [{"ApplyServerSideEncryptionByDefault": default}]}
+    s3.put_bucket_encryption(Bucket=bucket, ServerSideEncryptionConfiguration=rules)
+    with tempfile.TemporaryDirectory() as folder:
+        sync = ["sync", "--checksum", folder, f":s3:{bucket}"]
+        for content in (body(), body()):
+            pathlib.Path(folder, "object").write_bytes(content)
+            untold = subprocess.run(["rclone", *sync], env=ENVIRONMENT, capture_output=True)
+            assert untold.returncode != 0 or read(at(bucket)) == content
+            rclone(*sync, "--s3-server-side-encryption=aws:kms")
+            expect(read(at(bucket)), content)
+
+
 def touch_link_and_purge():
     bucket = new_bucket()
     content = put(at(bucket, "a/b"))
@@ -74,4 +90,4 @@ def touch_link_and_purge():
 
 
 if __name__ == "__main__":
-    run(sse_s3, sse_kms, sse_c, touch_link_and_purge)
+    run(sse_s3, sse_kms, sse_c, changed_file_of_the_same_size, touch_link_and_purge)

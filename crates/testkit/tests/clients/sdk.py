@@ -251,6 +251,7 @@ def imports():
     answer = kms.delete_imported_key_material(KeyId=arn)
     check(answer, KeyId=arn, KeyMaterialId=first)
     refused("KMSInvalidStateException", kms.decrypt, CiphertextBlob=blob)
+    assert "ExpirationModel" not in kms.describe_key(KeyId=arn)["KeyMetadata"]
     forever = {"ExpirationModel": "KEY_MATERIAL_DOES_NOT_EXPIRE"}
     other = os.urandom(32)
     with_other = {"arn": arn, "material": other, "algorithm": way[0], "wrap": way[1], **forever}

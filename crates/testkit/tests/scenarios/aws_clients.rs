@@ -1,5 +1,6 @@
 //! Clients of AWS, on nodes and through a front.
 
+mod habits;
 mod key_store;
 mod programs;
 mod rust_sdk;

@@ -19,7 +19,7 @@ const TELL: &str = r#"{"Version": "2012-10-17", "Statement":
 const CAUGHT_UP: Duration = Duration::from_secs(60);
 
 /// How one region reaches the nodes of the other one.
-struct Road {
+pub(crate) struct Road {
     to: &'static str,
     links: Vec<Proxy>,
 }
@@ -65,7 +65,7 @@ impl Road {
 }
 
 /// A client with all rights on keys of a cluster.
-async fn client(cluster: &Cluster, region: &str) -> AwsClient {
+pub(crate) async fn client(cluster: &Cluster, region: &str) -> AwsClient {
     let by = cluster.administrator(cluster.node(1));
     let key = create_access_key(&by, "laptop", ALL).await.unwrap();
     let ca = fs::read(cluster.pki().ca_path()).unwrap();
@@ -117,18 +117,24 @@ async fn pass_message(from: Client, to: Client, primary: &Value, replica: &Value
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn two_regions_have_the_same_key_also_after_rotations_and_a_change_of_the_primary_region() {
-    let files = TempDir::new().unwrap();
+/// The regions `east` and `west`, and the roads to them.
+pub(crate) async fn two_regions(files: &TempDir) -> ([Cluster; 2], [Road; 2]) {
     let (to_east, to_west) = (Road::new("east").await, Road::new("west").await);
     let region = |name: &'static str, other: &Road| -> Builder {
         let builder = Cluster::builder(name).fixed_ports().set("cluster", "region", name);
-        builder.region(other.entry(&files))
+        builder.region(other.entry(files))
     };
     let east = region("east", &to_west).serving().await.unwrap();
     let west = region("west", &to_east).beside(&east).serving().await.unwrap();
-    to_east.open(&east, &files).await;
-    to_west.open(&west, &files).await;
+    to_east.open(&east, files).await;
+    to_west.open(&west, files).await;
+    ([east, west], [to_east, to_west])
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_regions_have_the_same_key_also_after_rotations_and_a_change_of_the_primary_region() {
+    let files = TempDir::new().unwrap();
+    let ([east, west], [_to_east, to_west]) = two_regions(&files).await;
     let (here, there) = (client(&east, "east").await, client(&west, "west").await);
 
     let made = ok(&here, "CreateKey", json!({ "MultiRegion": true })).await;

@@ -1,5 +1,7 @@
 //! The S3 gateway.
 
+mod care;
+mod habits;
 mod kills;
 mod outages;
 mod programs;
@@ -14,7 +16,7 @@ use std::{
 
 use serde_json::Value;
 use strongroom_testkit::{
-    AwsClient, Cluster, Gateway, Sse, Tenant, create_access_key, fixture::Shell,
+    AwsClient, Cluster, Gateway, Headers, Sse, Tenant, create_access_key, fixture::Shell,
 };
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -61,6 +63,13 @@ impl Site {
         Ok(Shell::new(&self.cluster, &self.tenant.user).print(&words)?.output)
     }
 
+    /// Runs a command of `strongroom s3` that must end with `code`, and print `text`.
+    #[track_caller]
+    fn says(&self, line: &str, code: i32, text: &str) -> String {
+        let line = format!("s3 --config {} {line}", self.gateway.config().display());
+        Shell::new(&self.cluster, &self.tenant.user).says(&line, code, text)
+    }
+
     /// The files in a folder of the store, sorted.
     fn files(&self, folder: &str) -> Vec<PathBuf> {
         let mut files = files(&self.gateway.store().join(folder));
@@ -84,6 +93,10 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 /// About so many bytes, different for each `mark`.
 fn content(mark: usize, bytes: usize) -> Vec<u8> {
     format!("{CANARY} {mark:09} ").repeat(bytes / 27 + 1).into_bytes()
+}
+
+fn header(name: &str, value: &str) -> Headers {
+    vec![(name.to_owned(), value.to_owned())]
 }
 
 /// Requires a refusal with this status and code.

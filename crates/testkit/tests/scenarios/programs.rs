@@ -5,16 +5,33 @@
 //! `STRONGROOM_ALONE=1` it is skipped.
 
 use std::{
-    env, fs, io,
+    env, fs,
+    net::SocketAddr,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
-    sync::LazyLock,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use strongroom_testkit::{
-    AwsClient, Cluster, node_js, python, server_binary, skip_if_alone, skip_without,
+    AwsClient, Cluster, node_js, python, server_binary, skip_if_alone, skip_without, wait,
 };
+
+/// The first block of code in `page` that begins with `start`, which includes its language.
+pub(crate) fn block(page: &str, start: &str) -> String {
+    let block = page.split("```").skip(1).step_by(2).find(|block| block.starts_with(start));
+    block.unwrap_or_else(|| panic!("no block {start}")).split_once('\n').unwrap().1.to_owned()
+}
+
+/// Starts a server, which ends with the returned value, and waits until it listens at `address`.
+pub(crate) async fn serve(command: Command, address: SocketAddr) -> tokio::process::Child {
+    let mut command = tokio::process::Command::from(command);
+    let server = command.stdin(Stdio::null()).kill_on_drop(true).spawn().unwrap();
+    let listens = wait::until("the server listens", Duration::from_secs(60), || async {
+        Ok(tokio::net::TcpStream::connect(address).await?)
+    });
+    listens.await.unwrap();
+    server
+}
 
 pub(crate) struct Programs {
     /// Their source.
@@ -25,23 +42,28 @@ pub(crate) struct Programs {
 
 impl Programs {
     /// `None` if the tests are to run without them.
-    pub(crate) fn install() -> Option<&'static Self> {
-        static INSTALLED: LazyLock<io::Result<Programs>> = LazyLock::new(|| {
-            let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/clients");
-            let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("clients");
-            let installed = python::environment(&directory, &source.join("requirements.txt"))?;
-            let path = format!("{}:{}", installed.display(), env::var("PATH").unwrap());
-            Ok(Programs { source, path })
-        });
+    pub(crate) fn install() -> Option<Self> {
+        Self::install_from("clients")
+    }
+
+    /// The same for another folder of `tests`, which has packages of its own.
+    pub(crate) fn install_from(folder: &str) -> Option<Self> {
         if skip_if_alone() {
             return None;
         }
-        Some(INSTALLED.as_ref().unwrap_or_else(|error| {
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests").join(folder);
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(folder);
+        let installed = python::environment(&directory, &source.join("requirements.txt"));
+        let installed = installed.unwrap_or_else(|error| {
             panic!(
                 "programs for AWS can't be had: {error}\nThey need python3 with its module venv, \
                  and PyPI once. STRONGROOM_ALONE=1 runs the tests without them."
             )
-        }))
+        });
+        Some(Self {
+            source,
+            path: format!("{}:{}", installed.display(), env::var("PATH").unwrap()),
+        })
     }
 
     /// The programs whose names begin with `prefix`.
@@ -97,22 +119,31 @@ impl Programs {
         };
         let mut command = Command::new(interpreter);
         command.arg(program).current_dir(folder).stdin(Stdio::null());
-        for (name, _) in env::vars().filter(|(name, _)| name.starts_with("AWS_")) {
-            command.env_remove(name);
-        }
-        command
+        as_client(&mut command, cluster, client)
             .env("PATH", &self.path)
             .env("PYTHONDONTWRITEBYTECODE", "1")
-            .env("AWS_ENDPOINT_URL_KMS", &client.endpoint)
-            .env("AWS_ENDPOINT_URL_STS", &client.endpoint)
-            .env("AWS_ACCESS_KEY_ID", &client.id)
-            .env("AWS_SECRET_ACCESS_KEY", &client.secret)
-            .env("AWS_REGION", &client.region)
-            .env("AWS_DEFAULT_REGION", &client.region)
-            .env("AWS_EC2_METADATA_DISABLED", "true")
-            .env("AWS_CA_BUNDLE", cluster.pki().ca_path())
             .env("NODE_EXTRA_CA_CERTS", cluster.pki().ca_path())
             .env("TEST_PROGRAM", server_binary().unwrap());
         command
     }
+}
+
+/// Gives a program the usual variables of `client`, and no others of AWS.
+pub(crate) fn as_client<'a>(
+    command: &'a mut Command,
+    cluster: &Cluster,
+    client: &AwsClient,
+) -> &'a mut Command {
+    for (name, _) in env::vars().filter(|(name, _)| name.starts_with("AWS_")) {
+        command.env_remove(name);
+    }
+    command
+        .env("AWS_ENDPOINT_URL_KMS", &client.endpoint)
+        .env("AWS_ENDPOINT_URL_STS", &client.endpoint)
+        .env("AWS_ACCESS_KEY_ID", &client.id)
+        .env("AWS_SECRET_ACCESS_KEY", &client.secret)
+        .env("AWS_REGION", &client.region)
+        .env("AWS_DEFAULT_REGION", &client.region)
+        .env("AWS_EC2_METADATA_DISABLED", "true")
+        .env("AWS_CA_BUNDLE", cluster.pki().ca_path())
 }

@@ -52,6 +52,21 @@ async fn agreed(cluster: &Cluster, node: &Node, shares: u32, threshold: u32) -> 
     begun
 }
 
+/// A whole rekey; returns the new shares.
+pub(crate) async fn rekey(cluster: &Cluster, shares: u32, threshold: u32) -> Vec<String> {
+    let node = cluster.node(1);
+    let begun = agreed(cluster, node, shares, threshold).await;
+    for share in &begun.new_shares {
+        submit(node, (&begun.rekey_id, shares, threshold), share).await.explain("a share").unwrap();
+    }
+    cluster.remember(Ceremony {
+        shares: begun.new_shares.clone(),
+        threshold: threshold as usize,
+        ..cluster.ceremony()
+    });
+    begun.new_shares
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn new_shares_replace_the_present_ones_while_the_cluster_serves() {
     let cluster = Cluster::builder("rekey").serving().await.unwrap();

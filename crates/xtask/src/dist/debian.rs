@@ -127,3 +127,29 @@ fn runs(program: &str) -> bool {
     command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
     command.status().is_ok_and(|status| status.success())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::{fs, os::unix::fs::symlink, process::Command};
+
+    #[test]
+    fn the_package_is_configured_although_a_configuration_file_was_deleted() {
+        let root = tempfile::tempdir().unwrap();
+        let (root, programs) = (root.path(), root.path().join("bin"));
+        fs::create_dir_all(root.join("etc/strongroom-front")).unwrap();
+        fs::create_dir(&programs).unwrap();
+        // Nothing of this machine is changed. Like the real one, `chgrp` fails for a missing file.
+        for name in ["getent", "systemctl"] {
+            symlink("/bin/true", programs.join(name)).unwrap();
+        }
+        let script = format!(
+            "chgrp() {{ /bin/ls -d \"$2\"; }}; . '{}'",
+            crate::root().join("deploy/debian/postinst").display()
+        );
+        let mut postinst = Command::new("/bin/sh");
+        postinst.args(["-c", &script, "postinst", "configure"]);
+        let done = postinst.env("PATH", programs).env("DPKG_ROOT", root).output().unwrap();
+        assert!(done.status.success(), "{done:?}");
+        assert!(String::from_utf8_lossy(&done.stdout).contains("etc/strongroom-front\n"));
+    }
+}

@@ -24,8 +24,13 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "backups",
-        tests: &["backup_schedule::", "killed_steps::", "releases::what_every_release_backed_up"],
-        needs: &[],
+        tests: &[
+            "backup_schedule::",
+            "killed_steps::",
+            "minio::",
+            "releases::what_every_release_backed_up",
+        ],
+        needs: &[Program::Minio],
     },
     LongTest {
         name: "command-line",
@@ -67,6 +72,8 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest { name: "membership", tests: &["membership::", "multi_region::"], needs: &[] },
     LongTest { name: "no-failed-calls", tests: &["no_failed_calls::"], needs: &[] },
+    LongTest { name: "opentofu", tests: &["opentofu::"], needs: &[Program::OpenTofu] },
+    LongTest { name: "proxies", tests: &["proxies::"], needs: &[Program::Proxies] },
     LongTest {
         name: "s3",
         tests: &["objects::kills::", "objects::outages::", "objects::programs::"],
@@ -81,6 +88,7 @@ pub(crate) const ALL: &[LongTest] = &[
         name: "time",
         tests: &[
             "clock_ahead::",
+            "growth::ten_years",
             "releases::what_every_release_stored_opens_years_later",
             "scheduled_work::",
         ],

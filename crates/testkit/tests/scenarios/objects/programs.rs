@@ -21,6 +21,15 @@ async fn clients_of_s3_work_with_each_kind_of_encryption_and_leave_only_cipherte
         ("AWS_ENDPOINT_URL_S3", &site.client.endpoint),
     );
 
+    // It needs another release of botocore.
+    let endpoint = ("AWS_ENDPOINT_URL_S3", &*site.client.endpoint);
+    Programs::install_from("fsspec").unwrap().run_all(
+        &["main.py"],
+        &site.cluster,
+        &at_node,
+        endpoint,
+    );
+
     site.gateway.kill();
     let scanner = Scanner::new(&[
         Canary::new("content", CANARY.as_bytes()),

@@ -30,7 +30,7 @@ async fn bodies_come_to(site: &Site, count: usize) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn swapped_and_changed_files_are_refused_and_a_sweep_takes_only_leftovers() {
-    let site = Site::new("s3-store", 1, "").await;
+    let site = Site::new("s3-store", 1, "store.keep_replaced_hours = 0").await;
     let client = &site.client;
     for sse in Sse::ALL {
         for (mark, path) in ["/data/a", "/data/b"].into_iter().enumerate() {
@@ -79,11 +79,12 @@ async fn swapped_and_changed_files_are_refused_and_a_sweep_takes_only_leftovers(
     for file in site.files("") {
         fs::File::open(file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
     }
-    swap(&site.files("objects"));
-    assert!(site.command(&["sweep"]).is_err());
-    swap(&site.files("objects"));
     assert_eq!(site.command(&["sweep", "--dry-run"]).unwrap()["files"], 2);
-    assert_eq!(site.command(&["sweep"]).unwrap()["files"], 2);
+    // While records are damaged, every body stays.
+    swap(&site.files("objects"));
+    site.says("sweep", 1, "Deleted 1 files with 0 bytes");
+    swap(&site.files("objects"));
+    assert_eq!(site.command(&["sweep"]).unwrap()["files"], 1);
     assert_eq!(site.files("bodies").len(), 3);
     client.complete(&upload).await.unwrap();
     assert_eq!(client.download("/data/c", Sse::S3).await.unwrap(), "second");

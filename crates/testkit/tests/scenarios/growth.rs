@@ -1,0 +1,107 @@
+//! Nothing but the audit log grows with the years of a quiet cluster, and its last backup restores.
+
+use std::{fs, path::Path, time::Duration};
+
+use anyhow::ensure;
+use strongroom_testkit::{
+    Clock, Cluster, Explain as _, Node, Who, faults::files_under, fixture::Shell, skip, wait,
+};
+
+use crate::backups::{backup, restore};
+
+const PATIENCE: Duration = Duration::from_secs(120);
+/// Ten years, in steps of two months.
+const STEPS: i64 = 60;
+const STEP_SECONDS: i64 = 61 * 86_400;
+/// Each table can have 16 small files before they are merged.
+const TABLE_FILES_MAX: usize = 100;
+
+fn table_files(node: &Node) -> usize {
+    let files = files_under(node.data_dir()).unwrap();
+    let live = files.iter().filter(|it| !it.starts_with(node.data_dir().join("snapshots")));
+    live.filter(|file| file.extension().is_some_and(|it| it == "sst")).count()
+}
+
+/// What is in a folder, and what it takes.
+fn size(folder: &Path) -> (usize, u64) {
+    let files = files_under(folder).unwrap();
+    (files.len(), files.iter().filter_map(|it| fs::metadata(it).ok()).map(|it| it.len()).sum())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backups_of_a_quiet_cluster_leave_no_files_behind() {
+    let cluster = Cluster::builder("quiet").nodes(1).serving().await.unwrap();
+    let (node, administrator) = (cluster.node(1), cluster.administrator(cluster.node(1)));
+    for _ in 0..50 {
+        administrator.create_key("between two backups").await.unwrap();
+        backup(&administrator).await.unwrap();
+    }
+    assert!(table_files(node) < TABLE_FILES_MAX, "{}", table_files(node));
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ten_years_of_backups_rotations_tokens_and_renewals() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(clock) = Clock::create(folder.path().join("clock")).unwrap() else {
+        return skip("libfaketime is not installed");
+    };
+    let place = folder.path().join("backups");
+    fs::create_dir(&place).unwrap();
+    let mut builder = Cluster::builder("ten-years").nodes(1).certificate_days(4400);
+    builder = builder.set("backup", "directory", place.to_str().unwrap());
+    for (name, value) in clock.environment() {
+        builder = builder.environment(1, name, value);
+    }
+    let cluster = builder.serving().await.unwrap();
+    let (node, tenant) = (cluster.node(1), cluster.tenant().await.unwrap());
+    let user = node.caller().with_token(&tenant.user);
+    let (blob, key) = user.data_key(&tenant.key_id, &[]).await.unwrap();
+    let shell = Shell::new(&cluster, &tenant.administrator).with(clock.environment());
+    shell.says("cluster ca adopt pki", 0, "");
+    shell.says("tls node --renew --dir pki --id 1", 0, "");
+    shell.says(&format!("key enable-rotation {} --days 90", tenant.key_id), 0, "");
+    shell.says(&format!("backup schedule set {} --every 1h --keep 5", place.display()), 0, "");
+
+    let mut halfway = (0, 0);
+    for step in 1..=STEPS {
+        shell.says("token create --principal job --role user --ttl 1h", 0, "");
+        let before = files_under(&place).unwrap();
+        clock.set(step * STEP_SECONDS).unwrap();
+        let backed_up = wait::until("a backup is made", PATIENCE, || async {
+            ensure!(files_under(&place)?.iter().any(|it| !before.contains(it)), "in step {step}");
+            Ok(())
+        });
+        backed_up.await.unwrap();
+        assert!(table_files(node) < TABLE_FILES_MAX, "{} in step {step}", table_files(node));
+        if step == STEPS / 2 {
+            halfway = size(node.data_dir());
+        }
+    }
+    let tidy = wait::until("tokens and backups are deleted", PATIENCE, || async {
+        let tokens = shell.print(&["token", "list"])?.output;
+        ensure!(!tokens.to_string().contains("\"job\"") && size(&place).0 == 5, "{tokens}");
+        Ok(())
+    });
+    tidy.await.unwrap();
+    for kind in ["certificate_expiry", "certificate_renewal", "backup_failing", "scheduled_tasks"] {
+        node.wait_warning(kind, false).await.unwrap();
+    }
+    let (files, bytes) = size(node.data_dir());
+    println!("after five years {halfway:?} files and bytes, after ten {:?}", (files, bytes));
+    assert!(files < 3 * TABLE_FILES_MAX && bytes < 64 << 20);
+    let versions = shell.says(&format!("key rotations {}", tenant.key_id), 0, "");
+    assert!(versions.lines().count() > 30, "{versions}");
+
+    let last = fs::read(files_under(&place).unwrap().into_iter().max().unwrap()).unwrap();
+    let (id, ceremony) = (cluster.pki().cluster(), cluster.ceremony());
+    cluster.finish().await.unwrap();
+    let restored = Cluster::builder("restored").nodes(1).cluster(id).start().await.unwrap();
+    let operator = restored.node(1).caller_as(Who::Operator).unwrap();
+    restore(&operator, &last, false).await.explain("a restore").unwrap();
+    restored.remember(ceremony);
+    restored.unseal_all().await.unwrap();
+    let user = restored.node(1).caller().with_token(&tenant.user);
+    assert_eq!(user.decrypt(&blob, &[]).await.unwrap(), key);
+    restored.finish().await.unwrap();
+}
