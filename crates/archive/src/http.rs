@@ -9,12 +9,16 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use http::{HeaderValue, Method, StatusCode, Uri, header::IF_NONE_MATCH};
+use http::{
+    HeaderValue, Method, StatusCode, Uri,
+    header::{CONTENT_LENGTH, IF_NONE_MATCH},
+};
 use object_store::{
     ClientOptions,
     client::{
         HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     },
+    path::Path,
 };
 use reqwest::{Client, redirect};
 
@@ -99,6 +103,12 @@ impl HttpService for OneServer {
         if !self.is_server_of(request.uri()) {
             return Err(HttpError::new(HttpErrorKind::Unknown, OtherServer));
         }
+        if request.uri().query().is_some_and(|query| query.contains("list-type=2")) {
+            let (mut parts, body) = self.send(request).await?.into_parts();
+            parts.headers.remove(CONTENT_LENGTH);
+            let listing = without_odd_names(&String::from_utf8_lossy(&body.bytes().await?));
+            return Ok(HttpResponse::from_parts(parts, listing.into()));
+        }
         if !completes_upload(request.method(), request.uri()) {
             return self.send(request).await;
         }
@@ -111,6 +121,24 @@ impl HttpService for OneServer {
         }
         Ok(response)
     }
+}
+
+/// A listing without the names that the library can't represent, such as `a//b`: it would refuse all of it.
+fn without_odd_names(listing: &str) -> String {
+    let without = |listing: &str, (entry, name): (&str, &str)| {
+        let (start, end) = (format!("<{entry}>"), format!("</{entry}>"));
+        let is_odd = |text: &str| {
+            let name = text.split_once(&format!("<{name}>")).and_then(|it| it.1.split('<').next());
+            let name = name.map(quick_xml::escape::unescape);
+            name.is_some_and(|name| name.ok().is_none_or(|name| Path::parse(name).is_err()))
+        };
+        let kept = listing.split_inclusive(&end).map(|piece| match piece.split_once(&start) {
+            Some((before, text)) if is_odd(text) => before,
+            _ => piece,
+        });
+        kept.collect::<String>()
+    };
+    without(&without(listing, ("Contents", "Key")), ("CommonPrefixes", "Prefix"))
 }
 
 /// Whether a request makes an object of the parts that were sent.

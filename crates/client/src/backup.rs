@@ -11,8 +11,8 @@ use crate::{
     error::Error,
     node::Node,
     proto::{
-        CreateBackupRequest, CreateBackupResponse, RestoreBackupRequest, RestoreBackupResponse,
-        backup_client::BackupClient,
+        ConfirmBackupRequest, CreateBackupRequest, CreateBackupResponse, RestoreBackupRequest,
+        RestoreBackupResponse, backup_client::BackupClient,
     },
 };
 
@@ -70,6 +70,19 @@ impl Node {
     /// [`Error`].
     pub async fn create_incomplete_backup(&self) -> Result<BackupStream, Error> {
         self.stream_backup(CreateBackupRequest { allow_incomplete: true }).await
+    }
+
+    /// Says that a backup with this seal epoch is stored completely.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`].
+    pub async fn confirm_backup(&self, seal_epoch: u64) -> Result<(), Error> {
+        self.send(ConfirmBackupRequest { seal_epoch }, |connection, request| async move {
+            stub!(BackupClient, connection).confirm_backup(request).await
+        })
+        .await
+        .map(drop)
     }
 
     async fn stream_backup(&self, request: CreateBackupRequest) -> Result<BackupStream, Error> {

@@ -45,6 +45,10 @@ const STRONGROOM_REASON: HeaderName = HeaderName::from_static("x-strongroom-reas
 const JSON: &str = "application/x-amz-json-1.1";
 const PLAIN_JSON: &str = "application/json";
 const XML: &str = "text/xml";
+/// Beginnings of the paths of gRPC.
+const GRPC: [&str; 3] = ["/strongroom.v1.", "/grpc.health.", "/grpc.reflection."];
+const OTHER_SERVICE: &str = "<Error><Code>InvalidAction</Code><Message>This address serves AWS KMS and \
+    AWS STS only. S3 is served by a gateway.</Message></Error>";
 
 /// A request line as its client signed it.
 #[derive(Clone, Debug)]
@@ -97,7 +101,9 @@ impl Asked {
             });
         }
         if uri.path() != "/" {
-            return None;
+            // gRPC would refuse it with status 200, which clients of other services take for a success.
+            let is_grpc = GRPC.iter().any(|package| uri.path().starts_with(package));
+            return (!is_grpc).then(|| Err(Box::new(answer(400, XML, OTHER_SERVICE.to_owned()))));
         }
         let target = text("x-amz-target");
         let in_url = uri.query().is_some_and(|query| query.contains("Action="));

@@ -416,6 +416,7 @@ operations! {
 /// Calls that leave no event.
 pub(crate) const UNRECORDED: &[Call] = &[
     Call { name: "Keys/PrepareKeyTransfer", effect: Reads, place: Place::OneNode },
+    Call { name: "Backup/ConfirmBackup", effect: Changes, place: Place::OneNode },
     Call { name: "Cluster/NodeStatus", effect: Reads, place: Place::OneNode },
     Call { name: "Seal/SealStatus", effect: Reads, place: Place::OneNode },
 ];

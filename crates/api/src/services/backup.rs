@@ -5,7 +5,7 @@ mod schedule;
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
-use strongroom_base::limits;
+use strongroom_base::{SealEpoch, limits};
 use strongroom_model::{self as model, Cluster, facts};
 use strongroom_wire::v1::{self, backup_server::Backup};
 use tokio::sync::Semaphore;
@@ -94,8 +94,24 @@ impl Backup for BackupService {
         // Operators can also save what is left when no majority is running, and what a sealed node has.
         let by_operator = caller.operator().is_some();
         let complete = !(by_operator && request.get_ref().allow_incomplete);
-        let wanted = backup::Wanted { complete, signed: !by_operator, scheduled: false };
+        let wanted = backup::Wanted { complete, signed: !by_operator };
         Ok(Response::new(backup::create(Arc::clone(&self.core), Some(place), wanted)))
+    }
+
+    async fn confirm_backup(
+        &self,
+        request: Request<v1::ConfirmBackupRequest>,
+    ) -> Result<Response<v1::ConfirmBackupResponse>, Status> {
+        const OPERATION: Operation = Operation::CreateBackup;
+        let caller = Caller::of(&request)?;
+        if caller.operator().is_none() {
+            read(&self.core, &caller, OPERATION, None, |basis, by| {
+                model::allows(basis, by, OPERATION, None)
+            })
+            .await?;
+        }
+        backup::confirm(&self.core, SealEpoch(request.get_ref().seal_epoch)).await?;
+        Ok(Response::new(v1::ConfirmBackupResponse {}))
     }
 
     async fn restore_backup(

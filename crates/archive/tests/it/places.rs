@@ -111,7 +111,9 @@ async fn what_is_cut_off_or_incomplete_leaves_nothing_behind() {
 async fn a_complete_backup_is_there_under_its_name_and_is_never_replaced() {
     let (first, second) = (backup(300_000), backup(400_000));
     let (folder, store) = (tempfile::tempdir().unwrap(), ObjectStore::start().await.unwrap());
-    store.put("bucket/some/prefix/deeper/other.srb", "not in this place");
+    for name in ["deeper/other.srb", "/a", "..", "Icon&#13;", "a\tb"] {
+        store.put(&format!("bucket/some/prefix/{name}"), "not in this place");
+    }
     for archive in [Archive::directory(folder.path()), bucket(&store)] {
         let summary = put(&archive, &first).await.unwrap();
         assert_eq!(summary.bytes, first.len() as u64);

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    mem::discriminant,
     net::IpAddr,
     path::{Path, PathBuf},
     time::SystemTime,
@@ -12,6 +13,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_base::AccountId;
 use strongroom_client::{ClusterId, NodeId, limits};
+use strongroom_files::pem;
 use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
 
 use crate::{
@@ -281,7 +283,18 @@ fn person(
     }
     let in_use =
         if args.name.is_some() { None } else { Settings::load(global, environment)?.identity };
-    let files = in_use.map(|(cert, key)| IssuedFiles { cert, key }).or(of_init).unwrap_or(own);
+    let is_of_role = |(cert, _): &(PathBuf, PathBuf)| {
+        let chain = fs::read(cert).ok().and_then(|file| pem::certificates(&file).ok());
+        let found = chain
+            .and_then(|chain| PeerIdentity::from_certificate(&chain.first()?.clone().into()).ok());
+        // What can't be read is reported by the renewal.
+        found.is_none_or(|found| discriminant(&found.role) == discriminant(&identity.role))
+    };
+    let files = in_use
+        .filter(is_of_role)
+        .map(|(cert, key)| IssuedFiles { cert, key })
+        .or(of_init)
+        .unwrap_or(own);
     ca.renew(&files, None, valid)?;
     Ok(files)
 }

@@ -303,7 +303,7 @@ pub fn saved_seal_epoch(basis: &Basis<'_>) -> Result<Option<SealEpoch>, ReadErro
     Ok(runs.and_then(|runs| runs.saved))
 }
 
-/// Records that `node` has sent all of a backup that somebody asked for; `None` unless it is the first one
+/// Records that somebody has stored a backup, as `node` was told; `None` unless it is the first one
 /// that the shares of `seal_epoch` open.
 ///
 /// # Errors

@@ -327,6 +327,12 @@ pub async fn seal_when_removed(core: Arc<Core>) {
             crate::seal::unseal::seal(&core);
             tracing::warn!("{REMOVED}. It has sealed itself");
         }
+        // After a restart, no member may be there to tell it again.
+        let mark = core.config.data_dir.join(super::reports::REMOVED_MARK);
+        if core.cluster.reports.was_removed() && !tokio::fs::try_exists(&mark).await.unwrap_or(true)
+        {
+            drop(tokio::fs::write(mark, "").await);
+        }
     }
 }
 

@@ -95,12 +95,16 @@ pub struct Reports {
     callers: RwLock<BTreeMap<NodeId, (Instant, Instant)>>,
 }
 
+/// An empty file in the data directory of a node that knows that it was removed.
+pub(super) const REMOVED_MARK: &str = "removed";
+
 impl Reports {
     /// None yet. The node introduces itself as its configuration says.
     #[must_use]
     pub(crate) fn introducing(config: &Config) -> Self {
         let (address, name) = (config.told_address().to_owned(), config.node_name());
-        Self { own: peer::ReportRequest { address, name }, ..Self::default() }
+        let was_removed = config.data_dir.join(REMOVED_MARK).exists().into();
+        Self { own: peer::ReportRequest { address, name }, was_removed, ..Self::default() }
     }
 
     /// The newest report of `node`.

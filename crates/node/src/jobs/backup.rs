@@ -20,7 +20,7 @@ use strongroom_model::{Cluster, UnsealMark};
 use crate::{core::Core, seal::unseal};
 
 pub(crate) use contents::Contents;
-pub use create::{Wanted, create};
+pub use create::{Wanted, confirm, create};
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
 pub use scheduled::{run as run_schedule, sample as sample_schedule};

@@ -13,7 +13,7 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message as _;
-use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_base::{AuditSequence, SealEpoch, UnixMillis};
 use strongroom_files::read;
 use strongroom_net::last_expiry;
 
@@ -68,8 +68,8 @@ pub struct BackupSample {
     pub rests: bool,
     /// Whether old backups could not be deleted.
     pub keeps_too_many: bool,
-    /// Whether no backup, scheduled or not, was made since the last rekey.
-    pub lacks_present_shares: bool,
+    /// The highest seal epoch of any backup, scheduled or not; the outer `None` until it is known.
+    pub saved: Option<Option<SealEpoch>>,
     /// When the CA that was given for the store expires.
     pub store_ca_expires: Option<UnixMillis>,
 }

@@ -1,8 +1,7 @@
 //! What somebody should look at: everything that fails in the background, or is about to expire.
 //!
 //! `strongroom status`, `/status`, the console and the metric `strongroom_warning` all show this one list. It
-//! needs no login, so a warning names no key, user or place: it says where those are shown. It is made from
-//! memory only.
+//! needs no login, so a warning names no key, user or place: it says where those are shown.
 
 use std::{
     collections::BTreeMap,
@@ -176,7 +175,8 @@ const EXPIRIES: [(Kind, &str, &str); 3] = [
     (
         Kind::OperatorCertificateExpiry,
         "an operator's certificate",
-        "renew it (`strongroom tls operator --renew`), then run `strongroom status` with it",
+        "renew it (`strongroom --profile operator tls operator --renew --dir DIR-OF-THE-CA`), then run \
+         `strongroom --profile operator status`",
     ),
     (
         Kind::TokenExpiry,
@@ -233,7 +233,8 @@ fn states(core: &Core) -> [(Kind, bool, &'static str); 8] {
         ),
         (
             Kind::BackupNeedsEarlierShares,
-            backups.lacks_present_shares,
+            // Not by the sample: the holders look right after the last share.
+            backups.saved.is_some_and(|saved| saved < crate::jobs::backup::rekeyed(core)),
             "no backup opens with the present shares: keep the earlier shares and backups, and run \
              `strongroom backup create` unless a schedule does it",
         ),

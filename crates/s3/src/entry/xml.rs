@@ -8,6 +8,11 @@ use strongroom_base::limits::gateway::XML_BYTES_MAX;
 
 use crate::{content::Plaintext, records::Pairs};
 
+/// Elements of the longest list of objects to delete.
+const ELEMENTS_FREE: usize = 2_100;
+/// Enough for the elements of 10,000 parts with two checksums.
+const PARTS_BYTES: usize = 1_250_000;
+
 /// Whether the body of such a request is XML, and never the content of an object.
 pub(super) fn is_sent(method: &Method, path: &str, query: &Pairs) -> bool {
     let has = |name| query.contains_key(name);
@@ -31,15 +36,24 @@ pub(super) async fn read(mut body: Plaintext) -> S3Result<Vec<u8>> {
         }
         xml.extend_from_slice(&piece);
     }
-    without_cdata(&xml).ok_or_else(|| s3_error!(MalformedXML, "The body is not XML in UTF-8."))
+    without_cdata(&xml).ok_or_else(|| {
+        s3_error!(MalformedXML, "The body is not XML in UTF-8, or has too many elements.")
+    })
 }
 
 pub(crate) fn without_cdata(xml: &[u8]) -> Option<Vec<u8>> {
     let xml = str::from_utf8(xml).ok()?.trim_start_matches('\u{feff}');
     let (mut reader, mut plain) = (Reader::from_str(xml), String::with_capacity(xml.len()));
+    // Each element takes far more memory than its bytes, and nobody has verified the signature yet.
+    // The densest request has three elements in 83 bytes.
+    let mut elements = ELEMENTS_FREE + xml.len().min(PARTS_BYTES) / 25;
     loop {
         let start = usize::try_from(reader.buffer_position()).ok()?;
-        match reader.read_event().ok()? {
+        let event = reader.read_event().ok()?;
+        if matches!(event, Event::Start(_) | Event::Empty(_)) {
+            elements = elements.checked_sub(1)?;
+        }
+        match event {
             Event::Eof => return Some(plain.into()),
             Event::CData(text) => plain += &escape(str::from_utf8(&text).ok()?),
             _ => plain += xml.get(start..usize::try_from(reader.buffer_position()).ok()?)?,
@@ -50,6 +64,13 @@ pub(crate) fn without_cdata(xml: &[u8]) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_longest_list_of_parts_is_read_and_a_denser_one_is_not() {
+        let part = format!("<Part><PartNumber>1</PartNumber><ETag>{:032}</ETag></Part>", 0);
+        assert!(without_cdata(part.repeat(10_000).as_bytes()).is_some());
+        assert!(without_cdata("<Part/>".repeat(10_000).as_bytes()).is_none());
+    }
 
     #[test]
     fn only_cdata_sections_change() {

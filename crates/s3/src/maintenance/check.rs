@@ -6,7 +6,10 @@ use futures::TryStreamExt as _;
 use s3s::S3Result;
 use serde::Serialize;
 
-use super::Maintenance;
+use super::{
+    Maintenance,
+    sweep::{ONLY_CONTENT, has_only_content},
+};
 use crate::{
     catalog::READS_AT_ONCE,
     content, errors,
@@ -114,6 +117,9 @@ async fn check(gateway: &Gateway) -> S3Result<Checked> {
         {
             checked.add(Finding::new(&path, None, format!("abort this upload: {problem}")));
         }
+    }
+    if has_only_content(gateway).await? {
+        checked.add(Finding::new(layout::OBJECTS, None, ONLY_CONTENT));
     }
     let warnings = suffixed.iter().filter(|(_, (gives, count))| *gives || *count > 0);
     checked.warnings = warnings.map(|(path, (gives, count))| etags(path, *gives, *count)).collect();

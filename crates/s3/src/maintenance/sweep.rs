@@ -76,6 +76,10 @@ impl Maintenance {
             marked.map_err(errors::told).context("nothing was deleted")?;
         }
         let mut swept = replaced::delete_due(&self.0, now, dry_run).await.map_err(errors::told)?;
+        ensure!(
+            give_up_damaged || !has_only_content(&self.0).await.map_err(errors::told)?,
+            "{ONLY_CONTENT}. If no object is left, add --give-up-damaged"
+        );
         let bodies = (give_up_damaged || damaged.is_empty()).then_some(layout::BODIES);
         swept.damaged = damaged;
         for folder in [layout::PARTS].into_iter().chain(bodies) {
@@ -94,6 +98,26 @@ impl Maintenance {
         }
         Ok(swept)
     }
+}
+
+pub(super) const ONLY_CONTENT: &str =
+    "the store has content, but no record of any object: is the folder objects/ missing?";
+
+/// Whether there is no object, but a body that nothing names.
+pub(super) async fn has_only_content(gateway: &Gateway) -> S3Result<bool> {
+    let store = &gateway.store;
+    if store.paths(layout::OBJECTS.to_owned()).next().await?.is_some() {
+        return Ok(false);
+    }
+    let mut used = HashSet::new();
+    mark(gateway, &mut used, &mut BTreeSet::new()).await?;
+    let mut bodies = store.paths(layout::BODIES.to_owned());
+    while let Some(path) = bodies.next().await? {
+        if layout::id(&path).is_some_and(|id| !used.contains(&id)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Adds the ids of uploads and bodies, in the order in which bodies move from one record to the next.

@@ -151,8 +151,11 @@ impl Directory {
                 let (entry, kind) = entry.and_then(|it| it.file_type().map(|kind| (it, kind)))?;
                 let name = entry.file_name();
                 let Some(name) = name.to_str().filter(|name| may_be_own(name)) else { continue };
-                let is_folder =
-                    kind.is_dir() || (kind.is_symlink() && entry.path().metadata()?.is_dir());
+                // A link to nothing in the place of our own folder may be a disk that is not mounted.
+                let may_be_folder = folder.matches('/').count() < 2
+                    || name.bytes().all(|byte| byte.is_ascii_hexdigit());
+                let is_folder = kind.is_dir()
+                    || (kind.is_symlink() && may_be_folder && entry.path().metadata()?.is_dir());
                 paths.push(format!("{folder}{name}{}", if is_folder { "/" } else { "" }));
             }
             paths.sort_unstable_by(|one, other| other.cmp(one));

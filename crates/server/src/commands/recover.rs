@@ -52,11 +52,16 @@ pub(crate) fn run(
         }
         None => None,
     };
-    show(output, &findings, written)?;
+    show(output, &config, &findings, written)?;
     Ok(DONE)
 }
 
-fn show(output: Output, findings: &Findings, written: Option<PathBuf>) -> anyhow::Result<()> {
+fn show(
+    output: Output,
+    config: &Config,
+    findings: &Findings,
+    written: Option<PathBuf>,
+) -> anyhow::Result<()> {
     if output.is_json() {
         return output.json(&Report {
             last_index: findings.last,
@@ -90,9 +95,12 @@ fn show(output: Output, findings: &Findings, written: Option<PathBuf>) -> anyhow
             output.say(format!("The backup is complete: {}", path.display()))?;
             eprintln!(
                 "Next:\n  1. Make sure that no member of the old cluster will be started again.\n  2. Move the \
-                 data directory of this node away. In its configuration, delete `cluster.join` and every \
-                 entry of `cluster.members` but its own. Start it.\n  3. strongroom --profile operator \
-                 backup restore {} --allow-unsigned",
+                 data directory of this node away. In its configuration, delete `cluster.join` and \
+                 `cluster.members`, put this at the end, and start it:\n       [[cluster.members]]\n       id = {}\n       \
+                 address = {:?}\n  3. strongroom --profile operator --address {} backup restore {} --allow-unsigned",
+                config.node.id,
+                config.peer_address().unwrap_or_else(|| config.told_address()),
+                config.client_address(),
                 shell_word(&path)
             );
         }

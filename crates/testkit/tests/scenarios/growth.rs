@@ -3,6 +3,8 @@
 use std::{fs, path::Path, time::Duration};
 
 use anyhow::ensure;
+use jiff::Timestamp;
+use strongroom_net::last_expiry;
 use strongroom_testkit::{
     Clock, Cluster, Explain as _, Node, Who, faults::files_under, fixture::Shell, skip, wait,
 };
@@ -48,7 +50,7 @@ async fn ten_years_of_backups_rotations_tokens_and_renewals() {
     };
     let place = folder.path().join("backups");
     fs::create_dir(&place).unwrap();
-    let mut builder = Cluster::builder("ten-years").nodes(1).certificate_days(4400);
+    let mut builder = Cluster::builder("ten-years").nodes(1).shares(1, 1).certificate_days(4400);
     builder = builder.set("backup", "directory", place.to_str().unwrap());
     for (name, value) in clock.environment() {
         builder = builder.environment(1, name, value);
@@ -65,13 +67,29 @@ async fn ten_years_of_backups_rotations_tokens_and_renewals() {
 
     let mut halfway = (0, 0);
     for step in 1..=STEPS {
+        // A running node gets only one certificate in a real minute.
+        if step % 4 == 0 {
+            node.restart().await.unwrap();
+            node.wait_seal("sealed").await.unwrap();
+            fs::write(cluster.folder().join("share"), &cluster.ceremony().shares[0]).unwrap();
+            shell.says("unseal --share-file share", 0, "");
+            node.wait_seal("unsealed").await.unwrap();
+        }
         shell.says("token create --principal job --role user --ttl 1h", 0, "");
         let before = files_under(&place).unwrap();
         clock.set(step * STEP_SECONDS).unwrap();
-        let backed_up = wait::until("a backup is made", PATIENCE, || async {
-            ensure!(files_under(&place)?.iter().any(|it| !before.contains(it)), "in step {step}");
-            Ok(())
-        });
+        let backed_up =
+            wait::until("a backup is made, and the certificate lasts", PATIENCE, || async {
+                ensure!(
+                    files_under(&place)?.iter().any(|it| !before.contains(it)),
+                    "in step {step}"
+                );
+                let expires =
+                    last_expiry(&fs::read(cluster.pki().files(Who::Node(1)).cert)?).unwrap();
+                let next = Timestamp::now().as_second() + (step + 2) * STEP_SECONDS;
+                ensure!(expires.0 / 1000 > u64::try_from(next)?, "no renewal in step {step}");
+                Ok(())
+            });
         backed_up.await.unwrap();
         assert!(table_files(node) < TABLE_FILES_MAX, "{} in step {step}", table_files(node));
         if step == STEPS / 2 {

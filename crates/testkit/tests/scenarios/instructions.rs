@@ -84,7 +84,7 @@ async fn a_node_on_another_machine_joins_by_the_commands_as_they_are_printed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_quorum_is_recovered_from_a_pipe_on_a_node_that_is_not_the_first() {
-    let cluster = Cluster::builder("survivor").serving().await.unwrap();
+    let cluster = Cluster::builder("survivor").fixed_ports().serving().await.unwrap();
     let (survivor, tenant) = (cluster.node(3), cluster.tenant().await.unwrap());
     let user = survivor.caller().with_token(&tenant.user);
     let (blob, key) = user.data_key(&tenant.key_id, &[]).await.unwrap();
@@ -94,14 +94,17 @@ async fn a_lost_quorum_is_recovered_from_a_pipe_on_a_node_that_is_not_the_first(
         (survivor.folder().join("server.toml"), cluster.folder().join("left.srb"));
     let mut recover = Command::new(server_binary().unwrap());
     let recovered = recover.arg("recover").arg("--config").arg(&config).arg("--write").arg(&backup);
-    assert!(recovered.output().unwrap().status.success());
+    let next = text(&recovered.output().unwrap());
     fs::rename(survivor.data_dir(), survivor.folder().join("away")).unwrap();
     let mut settings: toml::Table = fs::read_to_string(&config).unwrap().parse().unwrap();
-    settings["cluster"]["members"].as_array_mut().unwrap().drain(..2);
-    fs::write(config, settings.to_string()).unwrap();
+    settings["cluster"].as_table_mut().unwrap().remove("members");
+    let entry = &next[next.find("[[cluster.members]]").unwrap()..next.find("  3. ").unwrap()];
+    fs::write(config, format!("{settings}{entry}")).unwrap();
     survivor.start().await.unwrap();
 
     let shell = Shell::new(&cluster, &tenant.user).as_operator();
+    let address = format!("--address {} ", survivor.client_address().unwrap());
+    assert!(printed(&next, "restore").contains(&address), "{next}");
     let mut restore = shell.command(&["backup", "restore", "-", "--allow-unsigned"]).unwrap();
     let mut restore = restore.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     restore.stdin.take().unwrap().write_all(&fs::read(&backup).unwrap()).unwrap();

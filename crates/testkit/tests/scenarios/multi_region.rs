@@ -117,15 +117,18 @@ async fn pass_message(from: Client, to: Client, primary: &Value, replica: &Value
     }
 }
 
-/// The regions `east` and `west`, and the roads to them.
-pub(crate) async fn two_regions(files: &TempDir) -> ([Cluster; 2], [Road; 2]) {
-    let (to_east, to_west) = (Road::new("east").await, Road::new("west").await);
+/// Two regions, and the roads to them.
+pub(crate) async fn two_regions(
+    files: &TempDir,
+    [east, west]: [&'static str; 2],
+) -> ([Cluster; 2], [Road; 2]) {
+    let (to_east, to_west) = (Road::new(east).await, Road::new(west).await);
     let region = |name: &'static str, other: &Road| -> Builder {
         let builder = Cluster::builder(name).fixed_ports().set("cluster", "region", name);
         builder.region(other.entry(files))
     };
-    let east = region("east", &to_west).serving().await.unwrap();
-    let west = region("west", &to_east).beside(&east).serving().await.unwrap();
+    let east = region(east, &to_west).serving().await.unwrap();
+    let west = region(west, &to_east).beside(&east).serving().await.unwrap();
     to_east.open(&east, files).await;
     to_west.open(&west, files).await;
     ([east, west], [to_east, to_west])
@@ -134,7 +137,7 @@ pub(crate) async fn two_regions(files: &TempDir) -> ([Cluster; 2], [Road; 2]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_regions_have_the_same_key_also_after_rotations_and_a_change_of_the_primary_region() {
     let files = TempDir::new().unwrap();
-    let ([east, west], [_to_east, to_west]) = two_regions(&files).await;
+    let ([east, west], [_to_east, to_west]) = two_regions(&files, ["east", "west"]).await;
     let (here, there) = (client(&east, "east").await, client(&west, "west").await);
 
     let made = ok(&here, "CreateKey", json!({ "MultiRegion": true })).await;

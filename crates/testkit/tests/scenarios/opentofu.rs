@@ -101,8 +101,8 @@ async fn replicas_are_imported_and_the_other_resources_are_refused_as_the_page_s
         return;
     }
     let files = TempDir::new().unwrap();
-    let ([east, west], _roads) = two_regions(&files).await;
-    let (here, there) = (client(&east, "east").await, client(&west, "west").await);
+    let ([east, west], _roads) = two_regions(&files, ["on-east-1", "on-west-1"]).await;
+    let (here, there) = (client(&east, "on-east-1").await, client(&west, "on-west-1").await);
     let project = Project::new(&west, &there);
     let schema: Value = serde_json::from_str(&project.tofu("providers schema -json", 0)).unwrap();
     let provider = schema["provider_schemas"].as_object().unwrap().values().next().unwrap();
@@ -128,7 +128,7 @@ async fn replicas_are_imported_and_the_other_resources_are_refused_as_the_page_s
     let errors = project.tofu("apply -auto-approve", 1);
     assert!(others.iter().all(|it| errors.contains(&format!("with {it}."))), "{errors}");
 
-    let replicate = json!({ "KeyId": primary, "ReplicaRegion": "west" });
+    let replicate = json!({ "KeyId": primary, "ReplicaRegion": "on-west-1" });
     assert_eq!(here.kms("ReplicateKey", &replicate).await.unwrap().status, 200);
     configure(replica("changed"));
     let id = primary.rsplit('/').next().unwrap();

@@ -20,8 +20,6 @@ async fn serves(cluster: &Cluster, client: &AwsClient, kms: SocketAddr, s3: Opti
     let shell = Shell::new(cluster, &tenant.user).with([("STRONGROOM_ADDRESS", kms.to_string())]);
     shell.says(&format!("data-key --key-id {key} --without-plaintext"), 0, key);
     shell.says("data-key --key-id alias/none", 1, "NOT_FOUND");
-    let rest = client.http.get(format!("{}/v1/keys/{key}", client.endpoint));
-    assert_eq!(rest.bearer_auth(&tenant.auditor).send().await.unwrap().status(), 200);
     assert_eq!(client.sts("Action=GetCallerIdentity&Version=2011-06-15").await.unwrap().0, 200);
     let answer =
         client.kms("Encrypt", &json!({ "KeyId": key, "Plaintext": "aGk=" })).await.unwrap();

@@ -47,6 +47,9 @@ async fn a_rekey_makes_a_backup_due_and_what_is_left_undone_is_shown() {
     // Without a schedule, the warning stays until somebody creates a backup.
     rekey(&cluster, 4, 2).await;
     node.wait_warning(EARLIER, true).await.unwrap();
+    shell.says("backup create /dev/full", 1, "can't write the backup");
+    let events = evidence::all_events(&node.caller().with_token(&tenant.auditor)).await.unwrap();
+    assert_eq!(events.iter().filter(|event| event.operation == "CreateBackup").count(), 1);
     shell.says("status", 0, "no backup opens with the present shares");
     shell.says("backup create own.srb", 0, "");
     node.wait_warning(EARLIER, false).await.unwrap();
@@ -130,6 +133,12 @@ async fn an_unsealed_node_checks_a_share_and_a_removed_one_gives_up_its_keys() {
     let removed = cluster.node(3);
     removed.wait_seal("sealed").await.unwrap();
     removed.wait_warning("removed", true).await.unwrap();
+    let noted = wait::until("it has noted that", PATIENCE, || async {
+        Ok(fs::metadata(removed.data_dir().join("removed"))?)
+    });
+    noted.await.unwrap();
+    cluster.kill_all().unwrap();
+    removed.start().await.unwrap();
     assert_eq!(removed.submit_share(&share).await.unwrap_err().reason(), "NODE_REMOVED");
     cluster.finish().await.unwrap();
 }

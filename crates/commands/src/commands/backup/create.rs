@@ -68,6 +68,7 @@ pub(super) async fn create(
             let name = name.map_or_else(new_name, Ok)?;
             let stream = open(session, args.allow_incomplete).await?;
             let summary = to_archive(&archive, &name, stream, session).await?;
+            confirm(session, &summary).await;
             show(session.output, &summary, Some(&format!("{folder}/{name}")))
         }
     }
@@ -155,11 +156,24 @@ async fn to_file(path: &Path, args: &CreateArgs, session: &Session) -> anyhow::R
     };
     let summary = copy(open(session, args.allow_incomplete).await?, writer, output).await?;
     if standard {
+        confirm(session, &summary).await;
         return Ok(());
     }
     let kept = tokio::task::spawn_blocking(move || target.keep()).await;
     kept.context("writing was aborted")?.map_err(files::told)?;
+    confirm(session, &summary).await;
     show(output, &summary, None)
+}
+
+/// Tells the cluster that the backup is stored. If no node can record that, a warning about it stays.
+async fn confirm(session: &Session, summary: &Summary) {
+    let epoch = summary.opening.header.seal_epoch;
+    // The first shares need no confirmation.
+    for node in session.client.nodes().iter().filter(|_| epoch > 1) {
+        if node.confirm_backup(epoch).await.is_ok() {
+            return;
+        }
+    }
 }
 
 /// Writes the stream, and checks it on the way.

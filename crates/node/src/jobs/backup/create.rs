@@ -9,6 +9,7 @@ use strongroom_backup::Encoder;
 use strongroom_base::{Plant, SealEpoch, planted};
 use strongroom_format::check_files;
 use strongroom_model::{Basis, record_first_backup};
+use strongroom_state::Verdict;
 use strongroom_storage::SnapshotDir;
 use strongroom_wire::v1::CreateBackupResponse;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -36,8 +37,6 @@ pub struct Wanted {
     pub complete: bool,
     /// It must have a signature, so the node must be unsealed until it has signed.
     pub signed: bool,
-    /// It is one of the schedule, which records by itself what became of it.
-    pub scheduled: bool,
 }
 
 /// Streams a backup until its end, or until nobody reads it any more; holds `permit` meanwhile.
@@ -61,27 +60,29 @@ pub fn create(
             }
             Err(status) => Err(status),
         };
-        match written {
-            // The reader has taken every piece once there is room for all of them again.
-            Ok(Some(epoch)) if !wanted.scheduled && rekeyed(&core) == Some(epoch) => {
-                if pieces.reserve_many(PIECES).await.is_ok() {
-                    record_first(&core, epoch).await;
-                }
-            }
-            Ok(_) => {}
+        if let Err(status) = written {
             // Nobody hears of it if the reader is gone.
-            Err(status) => drop(pieces.send(Err(status)).await),
+            drop(pieces.send(Err(status)).await);
         }
     });
     ReceiverStream::new(stream)
 }
 
-/// Ends the warning that no backup opens with the present shares. If this fails, the next backup does it.
-async fn record_first(core: &Core, epoch: SealEpoch) {
-    let Ok(secrets) = core.seal.lifecycle.serving() else { return };
+/// Somebody has kept a backup of `epoch`: ends the warning that none opens with the present shares.
+///
+/// # Errors
+///
+/// If that is not recorded.
+pub async fn confirm(core: &Core, epoch: SealEpoch) -> Result<(), Status> {
+    if rekeyed(core) != Some(epoch) {
+        return Ok(());
+    }
+    let lifecycle = &core.seal.lifecycle;
+    let secrets = lifecycle.secrets().ok_or_else(|| errors::sealed(lifecycle.phase().name()))?;
     let decide = |basis: &Basis<'_>| record_first_backup(basis, core.node, epoch);
-    if let Err(error) = own_acts::commit(core, secrets, decide).await {
-        tracing::warn!(%error, "the first backup after a rekey was not recorded");
+    match own_acts::commit(core, secrets, decide).await {
+        Ok(None | Some(Verdict::Admitted)) => Ok(()),
+        _ => Err(errors::no_quorum()),
     }
 }
 
@@ -102,13 +103,7 @@ async fn snapshot(core: &Core, complete: bool) -> Result<SnapshotDir, Status> {
     newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
 }
 
-/// Returns the seal epoch of the backup; `None` if the reader left before its end.
-fn write(
-    core: &Core,
-    snapshot: &SnapshotDir,
-    pieces: &Pieces,
-    signed: bool,
-) -> Result<Option<SealEpoch>, Status> {
+fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> Result<(), Status> {
     let manifest = snapshot.manifest();
     check_files(manifest).map_err(|problem| {
         errors::unavailable("NO_SNAPSHOT", format!("no node could restore this state: {problem}"))
@@ -137,7 +132,7 @@ fn write(
     let (mut encoder, first) =
         Encoder::begin(&contents.header(core.node.value(), manifest), manifest, sign);
     if !send(pieces, first) {
-        return Ok(None);
+        return Ok(());
     }
     for file in &manifest.files {
         let mut offset = 0;
@@ -149,11 +144,12 @@ fn write(
             let chunk = chunk.map_err(|error| errors::internal(&error))?;
             offset += chunk.len() as u64;
             if !send(pieces, encoder.data(&chunk)) {
-                return Ok(None);
+                return Ok(());
             }
         }
     }
-    Ok(send(pieces, encoder.end()).then_some(contents.seal.seal_epoch))
+    send(pieces, encoder.end());
+    Ok(())
 }
 
 /// False if nobody reads any more.

@@ -9,6 +9,9 @@ use futures::{StreamExt as _, stream};
 use strongroom_archive::{Archive, ArchiveError, Entry, Head, Summary, name};
 use strongroom_backup::Header;
 
+use crate::cluster::clock;
+
+const DAY_MS: u64 = 86_400_000;
 /// Beginnings of files that are read at a time.
 const TOGETHER: usize = 8;
 
@@ -36,11 +39,11 @@ pub(super) async fn prune(
     keep: u32,
     (kept, newest): (&str, &Summary),
 ) -> Pruned {
-    let entries = match archive.entries().await {
-        Ok(entries) => entries.into_iter().filter(|entry| is_scheduled(&entry.name)),
+    let (entries, others): (Vec<_>, Vec<_>) = match archive.entries().await {
+        Ok(entries) => entries.into_iter().partition(|entry| is_scheduled(&entry.name)),
         Err(error) => return Pruned { deleted: 0, problem: Some(error.to_string()) },
     };
-    let heads = stream::iter(entries.map(|entry| with_head(archive, entry)));
+    let heads = stream::iter(entries.into_iter().map(|entry| with_head(archive, entry)));
     let heads: Vec<_> = heads.buffer_unordered(TOGETHER).collect().await;
     let (mut pruned, mut known) = (Pruned::default(), Vec::new());
     for (entry, head) in &heads {
@@ -55,7 +58,20 @@ pub(super) async fn prune(
             Err(error) => pruned.note(name, &error),
         }
     }
+    // A node that is killed leaves its unfinished file. Names sort by time.
+    let yesterday = clock::wall_now().0.saturating_sub(DAY_MS);
+    let old = name::new(name::SCHEDULED, yesterday, [0; 4]);
+    for Entry { name, .. } in others.iter().filter(|it| is_unfinished(&it.name) && it.name < old) {
+        if let Err(error) = archive.delete(name).await {
+            pruned.note(name, &error);
+        }
+    }
     pruned
+}
+
+fn is_unfinished(name: &str) -> bool {
+    let stem = name.strip_suffix(".tmp").and_then(|name| name.rsplit_once('.'));
+    stem.is_some_and(|(stem, _random)| is_scheduled(stem))
 }
 
 async fn with_head(archive: &Archive, entry: Entry) -> (Entry, Result<Head, ArchiveError>) {

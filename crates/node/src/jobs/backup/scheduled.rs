@@ -58,7 +58,7 @@ pub fn sample(core: &Core) -> Option<BackupSample> {
     let scheduled = own_acts::decide_on(core, &secrets, model::scheduled_backups).ok()?;
     let saved = own_acts::decide_on(core, &secrets, model::saved_seal_epoch).ok()?;
     let rekeyed = rekeyed(core);
-    let none = BackupSample { lacks_present_shares: saved < rekeyed, ..BackupSample::default() };
+    let none = BackupSample { saved: Some(saved), ..BackupSample::default() };
     let Some(scheduled) = scheduled else { return Some(none) };
     let last = scheduled.runs.last.as_ref();
     let store = scheduled.schedule.store.as_ref();
@@ -185,7 +185,7 @@ async fn back_up(
 /// The bytes of a backup, as long as this node leads and serves.
 fn source(core: &Arc<Core>) -> impl Stream<Item = Result<Vec<u8>, RunError>> + use<> {
     let leader = Arc::clone(core);
-    let wanted = Wanted { complete: true, signed: true, scheduled: true };
+    let wanted = Wanted { complete: true, signed: true };
     create(Arc::clone(core), None, wanted).map(move |piece| {
         if schedule::working(&leader).is_none() {
             return Err(RunError::Stopped);

@@ -82,6 +82,10 @@ async fn foreign_and_damaged_files_block_nothing_and_a_dry_run_changes_nothing()
     }
     foreign.iter().for_each(|file| fs::write(file, "another's").unwrap());
     make_old(&site);
+    let link = store.join("objects/data/readme.txt");
+    std::os::unix::fs::symlink("/nonexistent", &link).unwrap();
+    site.says("check", 1, "problem: s3://data/a");
+    fs::remove_file(link).unwrap();
 
     let state = || {
         let state =
@@ -90,7 +94,7 @@ async fn foreign_and_damaged_files_block_nothing_and_a_dry_run_changes_nothing()
     };
     let before = state();
     site.says("sweep --dry-run", 1, "1 damaged records");
-    site.says("check", 1, "problem: s3://data/a");
+    site.says("check", 1, "abort this upload");
     assert!(state() == before);
     let other = site.cluster.administrator(site.cluster.node(1)).create_key("other").await.unwrap();
     site.says(&format!("rewrap data --key-id {other}"), 1, "Wrapped anew: 1.");
@@ -100,7 +104,7 @@ async fn foreign_and_damaged_files_block_nothing_and_a_dry_run_changes_nothing()
     for target in [&damaged, &intact, "/data/a", "/data/b"] {
         client.s3("DELETE", target, &[], "").await.unwrap();
     }
-    site.says("sweep", 0, "Deleted");
+    site.says("sweep --give-up-damaged", 0, "Deleted");
     client.s3("DELETE", "/data", &[], "").await.unwrap();
     assert!(foreign.iter().all(|file| fs::read(file).unwrap() == b"another's"));
     site.finish().await;
@@ -114,13 +118,19 @@ async fn a_sweep_whose_clock_is_ahead_spares_a_running_upload() {
     };
     clock.set(3 * 86_400).unwrap();
     // A body whose record is not written yet.
-    site.put("/data/a", Sse::S3, b"content").await.unwrap();
+    for path in ["/data/a", "/data/b"] {
+        site.put(path, Sse::S3, b"content").await.unwrap();
+    }
     fs::remove_file(site.files("objects").remove(0)).unwrap();
     let shell = Shell::new(&site.cluster, &site.tenant.user).with(clock.environment());
     let sweep = format!("s3 --config {} sweep", site.gateway.config().display());
     shell.with([("NO_FAKE_STAT", "1")]).says(&sweep, 0, "Deleted 0 files");
     make_old(&site);
     site.says("sweep", 0, "Deleted 1 files");
+    fs::remove_dir_all(site.gateway.store().join("objects")).unwrap();
+    for command in ["sweep", "check"] {
+        site.says(command, 1, "is the folder objects/ missing?");
+    }
     site.finish().await;
 }
 
