@@ -80,7 +80,7 @@ impl Tool {
     /// A command that starts the program. It finds the other tools on its `PATH`.
     pub(crate) fn command(&self) -> anyhow::Result<Command> {
         let mut command = Command::new(self.program);
-        crate::cargo::in_checkout(&mut command).env("PATH", path()?);
+        crate::cargo::in_checkout(&mut command).env("PATH", path(self)?);
         Ok(command)
     }
 
@@ -98,10 +98,11 @@ fn folder() -> anyhow::Result<PathBuf> {
     Ok(build_directory()?.join("tools"))
 }
 
-/// The `PATH`, with the tools that were installed here first.
-fn path() -> anyhow::Result<OsString> {
+/// The `PATH` of a tool, with those that were installed here first. No other tool gets Ruff's folder: it has a
+/// Python of its own, which tests would take for the machine's.
+fn path(tool: &Tool) -> anyhow::Result<OsString> {
     let folder = folder()?;
-    let own = [NEXTEST, DENY, SOPS, NODE_JS, MINIO, OPENTOFU, RUFF]
+    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU]
         .map(|tool| folder.join(tool.program).join("bin"));
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = own.into_iter().filter(|folder| folder.is_dir());
