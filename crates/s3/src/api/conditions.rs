@@ -21,7 +21,8 @@ pub(super) fn failed(call: &Call, prefix: &str, name: &str) -> S3Error {
         _ => "If-Modified-Since",
     };
     let name = call.progress.condition.get_or_init(|| format!("{prefix}{name}"));
-    s3_error!(PreconditionFailed, "The condition {name} does not hold.")
+    // s3fs looks for this word to tell that a file has changed.
+    s3_error!(PreconditionFailed, "One of the pre-conditions does not hold: {name}.")
 }
 
 /// Whether a list of entity tags names the object. Clients of S3 also send them without quotes.

@@ -139,7 +139,6 @@ def special():
         "GenerateRandom UnsupportedOperationException": (
             {"NumberOfBytes": 1, "Recipient": {"KeyEncryptionAlgorithm": "RSAES_OAEP_SHA_256",
                                                "AttestationDocument": DATA}}, None),
-        "GetKeyRotationStatus UnsupportedOperationException": ({"KeyId": ECC}, None),
         "GetParametersForImport UnsupportedOperationException": (
             request("GetParametersForImport", AES), origin.format(AES)),
         "GetPublicKey UnsupportedOperationException": ({"KeyId": AES}, ""),

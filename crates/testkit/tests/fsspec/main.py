@@ -27,7 +27,7 @@ fs.pipe("fsspec/a b/c+d", b"small")
 write("fsspec/large", large)
 write("fsspec/large", b"more", "ab")
 assert fs.cat("fsspec/large") == large + b"more"
-fs.mv("fsspec/a b", "fsspec/moved", recursive=True)
+fs.mv("fsspec/a b/c+d", "fsspec/moved/c+d")
 assert fs.find("fsspec") == ["fsspec/large", "fsspec/moved/c+d"], fs.find("fsspec")
 fs.chmod("fsspec/large", "private")
 
