@@ -12,6 +12,8 @@ use std::{
 const REDACTED: &[&str] = &[
     "strongroom.store.v1.AliasRow",
     "strongroom.store.v1.AuditBody",
+    "strongroom.store.v1.AuditFeedRow",
+    "strongroom.store.v1.AuditSettingsRow",
     "strongroom.store.v1.BackupRunsRow",
     "strongroom.store.v1.BackupScheduleRow",
     "strongroom.store.v1.CertificateAuthorityRow",

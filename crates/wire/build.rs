@@ -18,6 +18,7 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.BeginRekeyRequest",
     "strongroom.v1.BeginRekeyResponse",
     "strongroom.v1.CreateAccessKeyResponse",
+    "strongroom.v1.CreateAuditFeedRequest",
     "strongroom.v1.CreateGrantResponse",
     "strongroom.v1.CreateTokenResponse",
     "strongroom.v1.DataKey",

@@ -67,6 +67,8 @@ tests:
       - { eval_time: 90m, alertname: StrongroomLogSyncHangs, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomScheduleLate, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomBackupLate, exp_alerts: [] }
+      - { eval_time: 90m, alertname: StrongroomFeedLags, exp_alerts: [] }
+      - { eval_time: 90m, alertname: StrongroomAuditLogChanged, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomWarning, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomStateUnverified, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomCertificateEnds, exp_alerts: [] }
@@ -327,7 +329,7 @@ tests:
           - exp_labels: { instance: "a", job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "a has 1024MiB free on its data disk"
-              description: "With less free space than its reserve, the node refuses uses of keys. The audit log only grows, so enlarge the disk."
+              description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
 
   - name: StrongroomDiskFilling
     interval: 15s
@@ -341,7 +343,7 @@ tests:
           - exp_labels: { instance: "a", job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "the free space on the data disk of a will fall below its reserve within three days"
-              description: "This assumes that the disk keeps filling at the current rate. The audit log only grows, so enlarge the disk."
+              description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
 
   - name: StrongroomDiskReserve
     interval: 15s
@@ -415,6 +417,34 @@ tests:
             exp_annotations:
               summary: "a scheduled backup of strongroom has been due for 2h 50m 0s"
               description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
+
+  - name: StrongroomFeedLags
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_audit_feed_lag_seconds{job="strongroom", instance="a"}', values: '1200x100' }
+      - { series: 'strongroom_uses_answered{job="strongroom", instance="a"}', values: '1x100' }
+      - { series: 'strongroom_audit_feed_lag_seconds{job="strongroom", instance="sealed"}', values: '0x100' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomFeedLags
+        exp_alerts:
+          - exp_labels: { job: "strongroom", severity: "warning" }
+            exp_annotations:
+              summary: "audit events of strongroom have waited for a feed for 20m 0s"
+              description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
+
+  - name: StrongroomAuditLogChanged
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_watch_consistent{job="node", instance="w"}', values: '1x10 0x90' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomAuditLogChanged
+        exp_alerts:
+          - exp_labels: { instance: "w", job: "node", severity: "critical" }
+            exp_annotations:
+              summary: "the audit log does not continue what w has seen"
+              description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
 
   - name: StrongroomWarning
     interval: 15s

@@ -140,7 +140,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free on its data disk"
-          description: "With less free space than its reserve, the node refuses uses of keys. The audit log only grows, so enlarge the disk."
+          description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
 
       - alert: StrongroomDiskFilling
         expr: >-
@@ -149,7 +149,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the free space on the data disk of {{ $labels.instance }} will fall below its reserve within three days"
-          description: "This assumes that the disk keeps filling at the current rate. The audit log only grows, so enlarge the disk."
+          description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
 
       - alert: StrongroomDiskReserve
         expr: strongroom_disk_low == 1
@@ -196,6 +196,23 @@ groups:
         annotations:
           summary: "a scheduled backup of {{ $labels.job }} has been due for {{ $value | humanizeDuration }}"
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
+
+      - alert: StrongroomFeedLags
+        # Above the longest --every of your feeds.
+        expr: min by (job) (strongroom_audit_feed_lag_seconds and on (job, instance) strongroom_uses_answered == 1) > 900
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "audit events of {{ $labels.job }} have waited for a feed for {{ $value | humanizeDuration }}"
+          description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
+
+      - alert: StrongroomAuditLogChanged
+        # From the file of `strongroom audit watch --metrics-file`.
+        expr: strongroom_watch_consistent == 0
+        labels: { severity: critical }
+        annotations:
+          summary: "the audit log does not continue what {{ $labels.instance }} has seen"
+          description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
 
       - alert: StrongroomWarning
         expr: strongroom_warning == 1 or strongroom_s3_warning == 1

@@ -32,6 +32,8 @@
 //! | `list-keys` | | `:keys`: ids |
 //! | `read-audit` | | `:size`, `:root`; `:events` of `:sequence`, `:request`, `:outcome`, `:leaf` |
 //! | `audit-root` | | `:size`, `:root`, as `/status` tells them |
+//! | `verify-archive` | | `:pruned`: events that the nodes lack; `:whole`: the first that the archive lacks |
+//! | `read-feed` | | `:cursor`; `:events` of `:sequence`, `:leaf`, as they were delivered |
 //! | `rotate-barrier` | | `:epoch` |
 //! | `drop-epoch` | | `:epoch` |
 //! | `transfer-leader` | | `:leader` |

@@ -4,6 +4,7 @@ use std::{path::PathBuf, pin::pin};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 use strongroom_backup::Damage;
+use strongroom_files::Existing;
 
 use crate::{
     access::{Access, AccessError, BucketUrl},
@@ -74,6 +75,32 @@ impl Archive {
     /// [`AccessError`].
     pub fn bucket(url: &BucketUrl, access: &Access) -> Result<Self, AccessError> {
         Ok(Self(Place::Bucket(Box::new(Bucket::new(url, access)?))))
+    }
+
+    /// The place below this one with that name.
+    #[must_use]
+    pub fn below(&self, folder: &str) -> Self {
+        Self(match &self.0 {
+            Place::Directory(directory) => Place::Directory(Directory(directory.0.join(folder))),
+            Place::Bucket(bucket) => Place::Bucket(Box::new(bucket.below(folder))),
+        })
+    }
+
+    /// Writes a file at once, and durably. `path` can have folders, which are created below this place.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn write(
+        &self,
+        path: &str,
+        content: bytes::Bytes,
+        existing: Existing,
+    ) -> Result<(), ArchiveError> {
+        match &self.0 {
+            Place::Directory(directory) => directory.write(path, content, existing).await,
+            Place::Bucket(bucket) => bucket.write(path, content, existing).await,
+        }
     }
 
     /// Writes a backup under a name that must be free. It appears there when it is complete.

@@ -12,12 +12,13 @@ use std::time::Duration;
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
     BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _,
-    PutPayload, RetryConfig,
+    PutMode, PutPayload, RetryConfig,
     aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum},
     client::StaticCredentialProvider,
     list::{PaginatedListOptions, PaginatedListStore as _},
     path::Path,
 };
+use strongroom_files::Existing;
 use tokio::runtime::Handle;
 
 use crate::{
@@ -70,6 +71,33 @@ impl Bucket {
             store: build(builder)?,
             prefix: url.prefix.clone(),
         })
+    }
+
+    pub(crate) fn below(&self, folder: &str) -> Self {
+        let prefix = self.prefix.parts().chain(Path::from(folder).parts()).collect();
+        Self { store: self.store.clone(), with_checksums: self.with_checksums.clone(), prefix }
+    }
+
+    pub(crate) async fn write(
+        &self,
+        name: &str,
+        content: bytes::Bytes,
+        existing: Existing,
+    ) -> Result<(), ArchiveError> {
+        let (path, content) = (self.path(name)?, PutPayload::from(content));
+        let mode = if existing == Existing::Refuse { PutMode::Create } else { PutMode::Overwrite };
+        let written = match self.with_checksums.put_opts(&path, content.clone(), mode.into()).await
+        {
+            // The store knows no checksums, or no conditions.
+            Err(first) if chain(&first).contains("400 Bad Request") => {
+                if existing == Existing::Refuse && self.store.head(&path).await.is_ok() {
+                    return Err(ArchiveError::Exists { name: name.to_owned() });
+                }
+                self.store.put(&path, content).await.map_err(|_| first)
+            }
+            written => written,
+        };
+        written.map(drop).map_err(|error| ArchiveError::store(name, &error))
     }
 
     /// What the names of the objects in this place begin with.

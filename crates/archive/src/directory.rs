@@ -2,6 +2,7 @@
 
 use std::{
     fs, io,
+    os::unix::fs::DirBuilderExt as _,
     path::{Path, PathBuf},
 };
 
@@ -42,6 +43,30 @@ impl Directory {
         Ok(NewFile { target: Some(target), file: File::from_std(file), name: name.to_owned() })
     }
 
+    pub(crate) async fn write(
+        &self,
+        name: &str,
+        content: bytes::Bytes,
+        existing: Existing,
+    ) -> Result<(), ArchiveError> {
+        let (mut folder, name) = (self.0.clone(), name.to_owned());
+        blocking(move || {
+            // The place itself must exist: its disk may not be mounted.
+            for part in Path::new(&name).parent().into_iter().flatten() {
+                match fs::DirBuilder::new().mode(0o700).create(folder.join(part)) {
+                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+                    created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
+                }
+                .map_err(|error| ArchiveError::file(&folder.display().to_string(), error))?;
+                folder.push(part);
+            }
+            let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
+            let target = Target::open(&path, Privacy::Owner, existing);
+            target.and_then(|target| target.write(&content)).map_err(|error| failed(&name, error))
+        })
+        .await?
+    }
+
     pub(crate) async fn entries(&self) -> Result<Vec<Entry>, ArchiveError> {
         let path = self.0.clone();
         let listed = blocking(move || list(&path)).await?;
@@ -57,9 +82,11 @@ impl Directory {
         let refused = |error| ArchiveError::file(name, error);
         let mut file = File::open(self.0.join(name)).await.map_err(refused)?;
         file.seek(SeekFrom::Start(from)).await.map_err(refused)?;
+        let whole = file.metadata().await.map_err(refused)?.len();
+        let bytes = usize::try_from(length.unwrap_or(whole).min(whole)).unwrap_or(usize::MAX);
         let file = file.take(length.unwrap_or(u64::MAX));
-        let pieces = stream::try_unfold(file, |mut file| async {
-            let mut piece = vec![0; PIECE_BYTES];
+        let pieces = stream::try_unfold(file, move |mut file| async move {
+            let mut piece = vec![0; bytes.clamp(4096, PIECE_BYTES)];
             let read = file.read(&mut piece).await.map_err(ArchiveError::File)?;
             piece.truncate(read);
             Ok::<_, ArchiveError>(Some((piece.into(), file)).filter(|_| read > 0))

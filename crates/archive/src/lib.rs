@@ -6,6 +6,7 @@
 //! | [`BucketUrl`], [`Access`] | where a bucket is, and with which keys |
 //! | [`Check`] | checks every byte of a backup as it passes |
 //! | [`Head`] | what the beginning of a file tells about the backup in it |
+//! | [`Log`] | the archive of an audit log |
 //! | [`name`] | names of new backups |
 //!
 //! A backup appears under its name when it is complete, and never replaces another one. It counts
@@ -23,6 +24,7 @@ mod directory;
 mod error;
 mod head;
 mod http;
+mod log;
 pub mod name;
 
 pub use access::{Access, AccessError, BucketUrl, Keys, UrlError};
@@ -30,3 +32,4 @@ pub use archive::{Archive, Bytes, PutError, Written};
 pub use check::{Check, Summary};
 pub use error::ArchiveError;
 pub use head::{Entry, Head};
+pub use log::{Log, LogError, Verified};

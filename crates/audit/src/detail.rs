@@ -76,7 +76,12 @@ facts! {
     ClusterVersion = 14, "cluster_version";
     /// The node whose place another one takes.
     ReplacedNode = 15, "replaced_node";
-
+    /// The first of some audit events.
+    FirstSequence = 16, "first_sequence";
+    /// The last of them.
+    LastSequence = 17, "last_sequence";
+    /// 1 if they are in an archive, 0 if they are gone.
+    Archived = 18, "archived";
     /// The principal that was acted on.
     Principal = 128, "principal";
     /// The token that was acted on.
@@ -89,6 +94,8 @@ facts! {
     Change = 132, "change";
     /// Stands for who approved the change: a user, or the holder of a provider's token.
     Approver = 133, "approver";
+    /// The history that ends, and with it the origin of its log.
+    History = 134, "history";
 }
 
 impl FactName {
@@ -272,8 +279,13 @@ mod tests {
             false => Fact::Number(*name, 7),
             true => Fact::Id(*name, [7; 16]),
         });
-        let detail = Detail::new(facts.rev().collect()).unwrap();
-        assert_eq!(Detail::decode(&detail.encode()), Ok(detail.clone()));
+        let facts: Vec<_> = facts.rev().collect();
+        // All of them are too many for one leaf.
+        let [_, detail] = [&facts[..facts.len() - 3], &facts[3..]].map(|facts| {
+            let detail = Detail::new(facts.to_vec()).unwrap();
+            assert_eq!(Detail::decode(&detail.encode()), Ok(detail.clone()));
+            detail
+        });
         assert_eq!(detail.number(FactName::Progress), Some(7));
         assert_eq!(detail.id(FactName::Token), Some([7; 16]));
         let token = detail.facts().iter().find(|fact| fact.name() == FactName::Token).unwrap();

@@ -85,3 +85,48 @@ fn a_leaf_has_one_encoding_and_look_ups_find_what_it_says() {
         },
     );
 }
+
+/// Whoever can write to an archive chooses these bytes. They are signed here, so that the parsers get them.
+#[test]
+fn notes() {
+    use crate::{
+        Checkpoint, Frontier, Receipt,
+        note::tests::signed,
+        segment::{Block, Manifest},
+    };
+    const ORIGIN: &str = "example.org/log";
+    let target = Target {
+        name: "notes",
+        words: &[b"\n", b"\n\n", b"18446744073709551615", b"index ", b"extra "],
+        bytes_max: 2048,
+    };
+    let valid = |random: &mut Random| {
+        let checkpoint = Checkpoint { size: random.number(), root: random.array() }.text(ORIGIN);
+        let block = Block {
+            last: UnixMillis(1),
+            entries: random.array(),
+            range: 0..9,
+            bodies: random.array(),
+        };
+        let manifest = Manifest {
+            previous: None,
+            before: Frontier::new(),
+            index: random.array(),
+            blocks: vec![block],
+        };
+        let receipt = Receipt {
+            entry: vec![1],
+            sequence: 0,
+            path: vec![random.array()],
+            checkpoint: signed(1, &checkpoint).1,
+        };
+        random.pick(&[checkpoint, manifest.text(ORIGIN), receipt.text()]).clone().into_bytes()
+    };
+    target.run(valid, |bytes| {
+        let text = String::from_utf8_lossy(bytes);
+        let (key, note) = signed(1, &text);
+        let manifest =
+            Manifest::open(note.as_bytes(), &key).map(|it| assert!(!it.events().is_empty()));
+        (Checkpoint::open(&note, &key).map(drop), manifest, Receipt::open(&text, &key).map(drop))
+    });
+}

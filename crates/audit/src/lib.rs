@@ -5,22 +5,28 @@
 //! changing one is detected. Does no I/O, reads no clock, draws no randomness: the proposing node
 //! creates leaves, crate `state` appends them, readers decode and verify them.
 
+mod checkpoint;
 mod commitment;
 mod detail;
 mod digest;
 #[cfg(test)]
 mod fuzz;
 mod leaf;
+mod note;
 mod proof;
 mod reason;
+pub mod segment;
+pub mod tile;
 mod tree;
 mod uses;
 
+pub use checkpoint::{Checkpoint, Receipt};
 pub use commitment::Commitments;
 pub use detail::{Detail, DetailError, Fact, FactName};
 pub use leaf::{
     FURTHER_KEYS_MAX, Leaf, LeafError, LeafIndexes, LeafOutcome, committed_leaf_hash, leaf_digest,
 };
+pub use note::{NoteError, VerifierKey};
 pub use proof::{
     Nodes, ProofError, consistency_proof, inclusion_proof, root_by_path, verify_consistency,
     verify_inclusion,

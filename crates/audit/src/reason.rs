@@ -214,6 +214,18 @@ reasons! {
     BackupFailed = 384, "BACKUP_FAILED";
     /// A scheduled backup was created, but older ones were not deleted.
     BackupsNotDeleted = 385, "BACKUPS_NOT_DELETED";
+    /// Events can't be written to the archive.
+    ArchiveFailed = 386, "ARCHIVE_FAILED";
+    /// The archive has a checkpoint that contradicts the audit log.
+    AuditLogForked = 387, "AUDIT_LOG_FORKED";
+    /// A feed can't deliver.
+    FeedFailed = 388, "FEED_FAILED";
+    /// Events are gone that were needed.
+    EventsPruned = 389, "EVENTS_PRUNED";
+    /// No feed has this name.
+    FeedNotFound = 390, "FEED_NOT_FOUND";
+    /// A feed has this name.
+    FeedExists = 391, "FEED_EXISTS";
 }
 
 impl Reason {

@@ -7,7 +7,7 @@
 //! `(index + 1) * 2^level`; it never changes once its last leaf exists. Only complete nodes are
 //! stored; level 0 are the leaves themselves.
 
-use crate::digest::sha256;
+use crate::{Nodes, digest::sha256};
 
 /// A hash of a leaf, a node or a tree.
 pub type Hash = [u8; 32];
@@ -52,6 +52,25 @@ impl Frontier {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// The right edge of the first `size` leaves of a tree.
+    ///
+    /// # Errors
+    ///
+    /// If a node can't be read.
+    pub fn of<N: Nodes>(nodes: &N, size: u64) -> Result<Self, N::Error> {
+        let levels = (0..64).rev().filter(|level| size >> level & 1 == 1);
+        let peaks = levels.map(|level| nodes.node(level, (size >> level) - 1));
+        Ok(Self { size, peaks: peaks.collect::<Result<_, _>>()? })
+    }
+
+    /// The hash of a node, if it is one of the peaks.
+    #[must_use]
+    pub fn peak(&self, level: u8, index: u64) -> Option<Hash> {
+        let above = self.size.checked_shr(level.into())?;
+        let is_peak = above & 1 == 1 && index == above - 1;
+        is_peak.then(|| self.peaks[above.count_ones() as usize - 1])
     }
 
     /// Number of leaves.

@@ -58,11 +58,15 @@ pub enum Plant {
     MemberTwice,
     /// A backup is the newest snapshot that there is already: what was applied last is not in it.
     BackupBehind,
+    /// Events that exceed the retention are pruned without waiting for the archive.
+    PrunedBeforeArchived,
+    /// A new leader goes on with a feed at the end of the log, not at its cursor.
+    CursorSkips,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 24] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -85,6 +89,8 @@ impl Plant {
         Self::RemovedNodeHeard,
         Self::MemberTwice,
         Self::BackupBehind,
+        Self::PrunedBeforeArchived,
+        Self::CursorSkips,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -113,6 +119,8 @@ impl Plant {
             Self::RemovedNodeHeard => "removed-node-heard",
             Self::MemberTwice => "member-twice",
             Self::BackupBehind => "backup-behind",
+            Self::PrunedBeforeArchived => "pruned-before-archived",
+            Self::CursorSkips => "cursor-skips",
         }
     }
 }

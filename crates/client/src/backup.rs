@@ -11,8 +11,9 @@ use crate::{
     error::Error,
     node::Node,
     proto::{
-        ConfirmBackupRequest, CreateBackupRequest, CreateBackupResponse, RestoreBackupRequest,
-        RestoreBackupResponse, backup_client::BackupClient,
+        ConfirmBackupRequest, CreateAuditFeedRequest, CreateAuditFeedResponse, CreateBackupRequest,
+        CreateBackupResponse, RestoreBackupRequest, RestoreBackupResponse, SetAuditArchiveRequest,
+        SetAuditArchiveResponse, audit_client::AuditClient, backup_client::BackupClient,
     },
 };
 
@@ -83,6 +84,36 @@ impl Node {
         })
         .await
         .map(drop)
+    }
+
+    /// Sets or removes the archive of the audit log.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`].
+    pub async fn set_audit_archive(
+        &self,
+        request: SetAuditArchiveRequest,
+    ) -> Result<SetAuditArchiveResponse, Error> {
+        self.send(request, |connection, request| async move {
+            stub!(AuditClient, connection).set_audit_archive(request).await
+        })
+        .await
+    }
+
+    /// Creates or replaces a feed of audit events.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`].
+    pub async fn create_audit_feed(
+        &self,
+        request: CreateAuditFeedRequest,
+    ) -> Result<CreateAuditFeedResponse, Error> {
+        self.send(request, |connection, request| async move {
+            stub!(AuditClient, connection).create_audit_feed(request).await
+        })
+        .await
     }
 
     async fn stream_backup(&self, request: CreateBackupRequest) -> Result<BackupStream, Error> {

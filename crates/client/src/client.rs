@@ -23,7 +23,8 @@ use crate::{
         CreateAliasResponse, CreateKeyRequest, CreateKeyResponse, CreateTokenRequest,
         CreateTokenResponse, DecapsulateRequest, DecapsulateResponse, DecryptBatchRequest,
         DecryptBatchResponse, DecryptRequest, DecryptResponse, DeleteAliasRequest,
-        DeleteAliasResponse, DeleteImportedKeyMaterialRequest, DeleteImportedKeyMaterialResponse,
+        DeleteAliasResponse, DeleteAuditFeedRequest, DeleteAuditFeedResponse,
+        DeleteImportedKeyMaterialRequest, DeleteImportedKeyMaterialResponse,
         DeriveSharedSecretRequest, DeriveSharedSecretResponse, DescribeKeyRequest,
         DescribeKeyResponse, DetachRoleRequest, DetachRoleResponse, DisableKeyRequest,
         DisableKeyResponse, DisableKeyRotationRequest, DisableKeyRotationResponse,
@@ -35,26 +36,28 @@ use crate::{
         GenerateDataKeyRequest, GenerateDataKeyResponse, GenerateDataKeyWithoutPlaintextRequest,
         GenerateDataKeyWithoutPlaintextResponse, GenerateDataKeysRequest, GenerateDataKeysResponse,
         GenerateMacBatchRequest, GenerateMacBatchResponse, GenerateMacRequest, GenerateMacResponse,
-        GenerateRandomRequest, GenerateRandomResponse, GetEventProofRequest, GetEventProofResponse,
-        GetKeyLastUsageRequest, GetKeyLastUsageResponse, GetKeyRotationStatusRequest,
-        GetKeyRotationStatusResponse, GetOverviewRequest, GetOverviewResponse,
-        GetParametersForImportRequest, GetParametersForImportResponse, GetPublicKeyRequest,
-        GetPublicKeyResponse, GetServiceKeyRequest, GetServiceKeyResponse,
-        ImportKeyMaterialRequest, ImportKeyMaterialResponse, ListAliasesRequest,
-        ListAliasesResponse, ListEpochsRequest, ListEpochsResponse, ListEventsRequest,
+        GenerateRandomRequest, GenerateRandomResponse, GetAuditSettingsRequest,
+        GetAuditSettingsResponse, GetCheckpointRequest, GetCheckpointResponse,
+        GetEventProofRequest, GetEventProofResponse, GetKeyLastUsageRequest,
+        GetKeyLastUsageResponse, GetKeyRotationStatusRequest, GetKeyRotationStatusResponse,
+        GetOverviewRequest, GetOverviewResponse, GetParametersForImportRequest,
+        GetParametersForImportResponse, GetPublicKeyRequest, GetPublicKeyResponse,
+        GetServiceKeyRequest, GetServiceKeyResponse, ImportKeyMaterialRequest,
+        ImportKeyMaterialResponse, ListAliasesRequest, ListAliasesResponse, ListAuditFeedsRequest,
+        ListAuditFeedsResponse, ListEpochsRequest, ListEpochsResponse, ListEventsRequest,
         ListEventsResponse, ListKeyRotationsRequest, ListKeyRotationsResponse, ListKeysRequest,
         ListKeysResponse, ListMembersRequest, ListMembersResponse, ListResourceTagsRequest,
         ListResourceTagsResponse, ListTokensRequest, ListTokensResponse, ReEncryptRequest,
         ReEncryptResponse, RemoveMemberRequest, RemoveMemberResponse, RevokeTokenRequest,
         RevokeTokenResponse, RotateBarrierRequest, RotateBarrierResponse, RotateKeyOnDemandRequest,
         RotateKeyOnDemandResponse, ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse,
-        SignBatchRequest, SignBatchResponse, SignRequest, SignResponse, TagResourceRequest,
-        TagResourceResponse, UntagResourceRequest, UntagResourceResponse, UpdateAliasRequest,
-        UpdateAliasResponse, UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse,
-        VerifyBatchRequest, VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse,
-        VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse, access_client::AccessClient,
-        audit_client::AuditClient, cluster_client::ClusterClient, crypto_client::CryptoClient,
-        keys_client::KeysClient,
+        SetAuditRetentionRequest, SetAuditRetentionResponse, SignBatchRequest, SignBatchResponse,
+        SignRequest, SignResponse, TagResourceRequest, TagResourceResponse, UntagResourceRequest,
+        UntagResourceResponse, UpdateAliasRequest, UpdateAliasResponse,
+        UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse, VerifyBatchRequest,
+        VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse, VerifyRequest, VerifyResponse,
+        WhoAmIRequest, WhoAmIResponse, access_client::AccessClient, audit_client::AuditClient,
+        cluster_client::ClusterClient, crypto_client::CryptoClient, keys_client::KeysClient,
     },
     repeats::Call,
     tail::{EventTail, From},
@@ -343,6 +346,16 @@ calls! {
     AuditClient.list_events(ListEventsRequest) -> ListEventsResponse;
     /// Proves that an event is in the audit log.
     AuditClient.get_event_proof(GetEventProofRequest) -> GetEventProofResponse;
+    /// Signs the size and the root of the audit log, and proves that it continues an earlier one.
+    AuditClient.get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse;
+    /// Returns what becomes of old audit events.
+    AuditClient.get_audit_settings(GetAuditSettingsRequest) -> GetAuditSettingsResponse;
+    /// Sets how much of the audit log the nodes keep.
+    AuditClient.set_audit_retention(SetAuditRetentionRequest) -> SetAuditRetentionResponse;
+    /// Lists the feeds of audit events.
+    AuditClient.list_audit_feeds(ListAuditFeedsRequest) -> ListAuditFeedsResponse;
+    /// Deletes a feed of audit events.
+    AuditClient.delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
 
     /// Creates a token. Not repeated: a token whose answer was lost stays valid until it is
     /// revoked.

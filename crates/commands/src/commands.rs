@@ -183,8 +183,11 @@ pub(crate) fn run(
             with_session(global, environment, |session| approval::run(command, session))
         }
         Command::Whoami => with_session(global, environment, token::whoami),
+        Command::Audit(audit::AuditCommand::Verify(args)) => {
+            without_session(audit::verify(&args, environment, local()))
+        }
         Command::Audit(command) => {
-            with_session(global, environment, |session| audit::run(command, session))
+            with_session(global, environment, |session| audit::run(command, session, environment))
         }
         Command::Backup(command) => match command {
             backup::BackupCommand::Verify(args) => {

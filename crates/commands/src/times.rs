@@ -4,8 +4,8 @@ use jiff::{SpanRelativeTo, Timestamp};
 
 /// A point in time, Unix milliseconds.
 ///
-/// Written as RFC 3339 (`2026-11-23T18:00:00Z`) or as a span before now (`90s`,
-/// `1h 30m`, `7d`).
+/// Written as RFC 3339 (`2026-11-23T18:00:00Z`), as a day, which begins in UTC (`2026-11-23`, `yesterday`), or as a
+/// span before now (`90s`, `1h 30m`, `7d`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PointInTime(pub(crate) u64);
 
@@ -16,13 +16,19 @@ pub(crate) fn point_in_time(text: &str) -> Result<PointInTime, String> {
 
 fn point_before(text: &str, now: Timestamp) -> Result<PointInTime, String> {
     let text = text.trim();
-    if let Ok(timestamp) = text.parse::<Timestamp>() {
+    let days = now.as_second().div_euclid(86_400);
+    let midnight = match text {
+        "today" => Timestamp::from_second(days * 86_400).ok(),
+        "yesterday" => Timestamp::from_second((days - 1) * 86_400).ok(),
+        day => format!("{day}T00:00:00Z").parse().ok(),
+    };
+    if let Some(timestamp) = midnight.or_else(|| text.parse().ok()) {
         let ms = u64::try_from(timestamp.as_millisecond())
             .map_err(|_| "the time is before 1970".to_owned())?;
         return Ok(PointInTime(ms));
     }
     let seconds = span_seconds(text).map_err(|_| {
-        "give a time like 2026-11-23T18:00:00Z, or a span like 90s, 1h or 7d".to_owned()
+        "give a time like 2026-11-23T18:00:00Z, a day like 2026-11-23 or yesterday, or a span like 1h or 7d".to_owned()
     })?;
     let now_ms = u64::try_from(now.as_millisecond()).unwrap_or(0);
     Ok(PointInTime(now_ms.saturating_sub(seconds.saturating_mul(1000))))
@@ -79,10 +85,13 @@ mod tests {
     #[test]
     fn what_is_no_time_is_refused() {
         let now = Timestamp::from_millisecond(1_000_000_000).unwrap();
-        for text in ["", "yesterday", "1", "2026-13-01T00:00:00Z", "-5m"] {
+        for text in ["", "tomorrow", "2026-11-23T18:00", "1", "2026-13-01T00:00:00Z", "-5m"] {
             assert!(point_before(text, now).is_err(), "{text}");
         }
         assert!(span_seconds("0s").is_err());
+        for (text, days) in [("today", 11), ("yesterday", 10), ("1970-01-03", 2)] {
+            assert_eq!(point_before(text, now).unwrap().0, days * 86_400_000, "{text}");
+        }
     }
 
     #[test]

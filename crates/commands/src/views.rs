@@ -1,8 +1,6 @@
 //! JSON forms of messages: fields named as in the protocol, enums as their
 //! names are written, bytes in base64, times in Unix milliseconds.
 
-use std::collections::BTreeMap;
-
 use data_encoding::BASE64;
 use serde::{Serialize, Serializer};
 use strongroom_client::proto;
@@ -449,73 +447,6 @@ impl<'a> From<&'a proto::Member> for Member<'a> {
     }
 }
 
-#[derive(Serialize)]
-pub(crate) struct Event<'a> {
-    sequence: u64,
-    committed_ms: u64,
-    node_ms: u64,
-    kind: &'a str,
-    operation: &'a str,
-    outcome: &'a str,
-    reason: &'a str,
-    attempt_id: &'a str,
-    request_id: &'a str,
-    principal_id: &'a str,
-    principal_name: &'a str,
-    key_id: &'a str,
-    key_version: u32,
-    encryption_context: &'a BTreeMap<String, String>,
-    source_address: &'a str,
-    node_id: u64,
-    item_count: u32,
-    items: Vec<EventItem<'a>>,
-    detail: &'a BTreeMap<String, String>,
-    leaf_hash: &'a str,
-    complete: bool,
-    parameters: &'a BTreeMap<String, String>,
-}
-
-#[derive(Serialize)]
-struct EventItem<'a> {
-    key_id: &'a str,
-    key_version: u32,
-    reason: &'a str,
-}
-
-impl<'a> From<&'a proto::Event> for Event<'a> {
-    fn from(event: &'a proto::Event) -> Self {
-        let items = event.items.iter().map(|item| EventItem {
-            key_id: &item.key_id,
-            key_version: item.key_version,
-            reason: &item.reason,
-        });
-        Self {
-            sequence: event.sequence,
-            committed_ms: event.committed_ms,
-            node_ms: event.node_ms,
-            kind: &event.kind,
-            operation: &event.operation,
-            outcome: &event.outcome,
-            reason: &event.reason,
-            attempt_id: &event.attempt_id,
-            request_id: &event.request_id,
-            principal_id: &event.principal_id,
-            principal_name: &event.principal_name,
-            key_id: &event.key_id,
-            key_version: event.key_version,
-            encryption_context: &event.encryption_context,
-            source_address: &event.source_address,
-            node_id: event.node_id,
-            item_count: event.item_count,
-            items: items.collect(),
-            detail: &event.detail,
-            leaf_hash: &event.leaf_hash,
-            complete: event.complete,
-            parameters: &event.parameters,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -527,13 +458,5 @@ mod tests {
         assert_eq!(value["key_state"], "Enabled");
         assert_eq!(value["key_spec"], "UNKNOWN");
         assert_eq!(serde_json::to_value(Base64(&[255])).unwrap(), "/w==");
-    }
-
-    #[test]
-    fn an_event_shows_all_its_fields() {
-        let event = proto::Event { items: vec![proto::EventItem::default()], ..Default::default() };
-        let value = serde_json::to_value(Event::from(&event)).unwrap();
-        assert_eq!(value.as_object().unwrap().len(), 22);
-        assert_eq!(value["items"][0]["key_version"], 0);
     }
 }

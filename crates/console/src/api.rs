@@ -47,6 +47,12 @@ impl Api {
         Self { credential: Some(credential), ..self }
     }
 
+    /// Asks who the visitor is, and has the sign-in recorded.
+    pub(crate) async fn sign_in(mut self) -> Result<v1::WhoAmIResponse, Status> {
+        self.extensions.insert(strongroom_edge::ConsoleLogin);
+        self.ask(v1::WhoAmIRequest {}).await
+    }
+
     /// Makes a call.
     pub(crate) async fn ask<M: Call>(&self, message: M) -> Result<M::Answer, Status> {
         M::make(self.services.clone(), self.request(message)?).await
@@ -63,7 +69,7 @@ impl Api {
         let request = self.request(message)?;
         let mut client = audit_client::AuditClient::new(self.services.clone());
         let mut parts = client.tail_events(request).await?.into_inner();
-        let nothing = TailEventsResponse { events: Vec::new(), next_sequence: from };
+        let nothing = TailEventsResponse { next_sequence: from, ..<_>::default() };
         Ok(parts.message().await?.unwrap_or(nothing))
     }
 

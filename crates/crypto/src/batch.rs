@@ -9,6 +9,7 @@
 //!             Ed25519(seed, SHA-256(label SNAPSHOT ‖ 0x00 ‖ bytes of the manifest))
 //!             Ed25519(seed, SHA-256(label BACKUP ‖ 0x00 ‖ digest of its beginning))
 //!             Ed25519(seed, SHA-256(label MEMBERS ‖ 0x00 ‖ bytes of the list))
+//! note      = Ed25519(KBKDF(batch key, label AUDIT_SIGNER), text)
 //! MAC       = HMAC-SHA256(batch key, label ANSWER_… ‖ 0x00 ‖ question ‖ answer)
 //! ```
 //!
@@ -49,19 +50,27 @@ pub enum Question<'a> {
 
 /// The key pair of a batch key. It exists only while one signature is made: the library keeps it on
 /// the ordinary heap, and wipes it.
-fn signer(key: &BatchKey) -> Ed25519KeyPair {
-    let seed = kbkdf::derive(key.expose(), labels::BATCH_SIGNER, &[]);
+fn signer(key: &BatchKey, label: Label) -> Ed25519KeyPair {
+    let seed = kbkdf::derive(key.expose(), label, &[]);
     Ed25519KeyPair::from_seed_unchecked(seed.expose()).expect("any 32 bytes are a seed")
 }
 
 /// The public key that fits the signatures made with `key`.
 #[must_use]
 pub fn batch_public_key(key: &BatchKey) -> [u8; BATCH_PUBLIC_KEY_BYTES] {
-    signer(key).public_key().as_ref().try_into().expect("a public key of Ed25519 has 32 bytes")
+    signer(key, labels::BATCH_SIGNER)
+        .public_key()
+        .as_ref()
+        .try_into()
+        .expect("a public key of Ed25519 has 32 bytes")
 }
 
 fn sign_digest(key: &BatchKey, digest: &[u8; 32]) -> BatchSignature {
-    signer(key).sign(digest).as_ref().try_into().expect("a signature of Ed25519 has 64 bytes")
+    signer(key, labels::BATCH_SIGNER)
+        .sign(digest)
+        .as_ref()
+        .try_into()
+        .expect("a signature of Ed25519 has 64 bytes")
 }
 
 fn verify_digest(public_key: &[u8], digest: &[u8; 32], signature: &[u8]) -> Result<(), Forged> {
@@ -154,6 +163,14 @@ pub fn sign_members(key: &BatchKey, list: &[u8]) -> BatchSignature {
 /// [`Forged`], as for [`verify_batch`].
 pub fn verify_members(public_key: &[u8], list: &[u8], signature: &[u8]) -> Result<(), Forged> {
     verify(public_key, labels::MEMBERS, list, signature)
+}
+
+/// Signs a text about the audit log. Returns the public key, and the signature.
+#[must_use]
+pub fn sign_note(key: &BatchKey, text: &str) -> ([u8; 32], [u8; 64]) {
+    let signer = signer(key, labels::AUDIT_SIGNER);
+    let public_key = signer.public_key().as_ref().try_into().expect("it has 32 bytes");
+    (public_key, signer.sign(text.as_bytes()).as_ref().try_into().expect("it has 64 bytes"))
 }
 
 /// MAC of a leader's answer.

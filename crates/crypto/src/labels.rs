@@ -47,6 +47,8 @@ pub const HANDOVER: Label = Label("strongroom/handover/v1");
 pub const BATCH: Label = Label("strongroom/batch/v1");
 /// The same from cluster version 9 on (BLAKE3).
 pub const BATCH_BLAKE3: Label = Label("strongroom/batch/v2");
+/// Seed of the key that signs checkpoints and the archive of the audit log, from the batch key (KBKDF).
+pub const AUDIT_SIGNER: Label = Label("strongroom/audit-signer/v1");
 /// Seed of the key that signs batches, from the batch key (KBKDF).
 pub const BATCH_SIGNER: Label = Label("strongroom/batch-signer/v1");
 /// Digest of a snapshot's manifest, which is signed (SHA-256).
@@ -75,7 +77,7 @@ pub const SHARE_DIGEST: Label = Label("strongroom/share-digest/v1");
 pub const TOKEN_CHECKSUM: Label = Label("strongroom/token-checksum/v1");
 
 /// All of the above.
-pub const ALL: [Label; 27] = [
+pub const ALL: [Label; 28] = [
     ROW,
     AUDIT_BODY,
     KEYRING,
@@ -90,6 +92,7 @@ pub const ALL: [Label; 27] = [
     HANDOVER,
     BATCH,
     BATCH_BLAKE3,
+    AUDIT_SIGNER,
     BATCH_SIGNER,
     SNAPSHOT,
     MEMBERS,

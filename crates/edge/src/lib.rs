@@ -24,3 +24,7 @@ pub mod monitor;
 pub mod process;
 pub mod statuses;
 pub mod token_bucket;
+
+/// An extension of a call of `WhoAmI` within a node: somebody signs in to the console, which is recorded.
+#[derive(Clone, Copy, Debug)]
+pub struct ConsoleLogin;

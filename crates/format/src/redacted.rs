@@ -3,9 +3,9 @@
 use std::fmt;
 
 use crate::store::{
-    AliasRow, AuditBody, BackupRunsRow, BackupScheduleRow, CertificateAuthorityRow, ContextPair,
-    GranteeRow, GroupRow, KeyAliasesRow, KeyPolicyRow, KeyRow, KeyTagsRow, PolicyRow, PrincipalRow,
-    RolesRow, ServiceKey, StoredGrant, Tag,
+    AliasRow, AuditBody, AuditFeedRow, AuditSettingsRow, BackupRunsRow, BackupScheduleRow,
+    CertificateAuthorityRow, ContextPair, GranteeRow, GroupRow, KeyAliasesRow, KeyPolicyRow,
+    KeyRow, KeyTagsRow, PolicyRow, PrincipalRow, RolesRow, ServiceKey, StoredGrant, Tag,
 };
 
 macro_rules! redacted {
@@ -21,6 +21,8 @@ macro_rules! redacted {
 redacted!(
     AliasRow,
     AuditBody,
+    AuditFeedRow,
+    AuditSettingsRow,
     BackupRunsRow,
     BackupScheduleRow,
     CertificateAuthorityRow,

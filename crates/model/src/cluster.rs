@@ -2,11 +2,13 @@
 //!
 //! Fixed by `init` and replicated in plaintext. Only upgrades and restores change it.
 
+pub(crate) mod audit;
 pub(crate) mod backups;
 pub(crate) mod care;
 pub(crate) mod ceremony;
 pub(crate) mod certificates;
 pub(crate) mod emergency;
+pub(crate) mod feeds;
 pub(crate) mod members;
 pub(crate) mod partition;
 pub(crate) mod rekey;
@@ -121,7 +123,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 11;
+    pub const VERSION_KNOWN: u32 = 12;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -146,6 +148,8 @@ impl Cluster {
     /// Version from which on the state says which shares open the latest backup, and whether older ones were
     /// deleted (ADR 0057).
     pub const VERSION_WITH_WARNINGS: u32 = 11;
+    /// Version from which on audit events can be archived and pruned (ADR 0058).
+    pub const VERSION_WITH_RETENTION: u32 = 12;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

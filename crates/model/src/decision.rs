@@ -13,7 +13,7 @@ use strongroom_crypto::{
     IndexKey, Nonces, SecretBytes, TokenSecret, name_row_id, open_session, seal_session,
     token_row_id,
 };
-use strongroom_format::store::{EpochKind, PlainName};
+use strongroom_format::store::{AuditStep, EpochKind, PlainName};
 
 use crate::{
     access::{
@@ -129,6 +129,10 @@ pub struct Decision {
     pub event: EventDraft,
     /// Additional records: one for each further action in the same transaction.
     pub further: Vec<EventDraft>,
+    /// What becomes of old audit records.
+    pub audit_step: Option<AuditStep>,
+    /// False only for the cursor of a feed: its record would have to be delivered, and so on without end.
+    pub is_recorded: bool,
 }
 
 impl Decision {
@@ -460,6 +464,8 @@ impl Writing {
             not_after,
             event,
             further: Vec::new(),
+            audit_step: None,
+            is_recorded: true,
         };
         decision.assert_invariants();
         decision

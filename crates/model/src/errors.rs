@@ -216,6 +216,12 @@ pub enum Refusal {
     /// No such change waits.
     #[error("no such change waits: it was never asked for, was made or rejected, or has expired")]
     ChangeNotFound,
+    /// No feed has this name.
+    #[error("no feed has this name")]
+    FeedNotFound,
+    /// A feed has this name.
+    #[error("a feed has this name: choose another one, or replace it")]
+    FeedExists,
     /// The same person, or one that is not known.
     #[error(
         "somebody else must approve this change: neither who asked for it, nor who created the token that it \
@@ -417,6 +423,9 @@ pub enum Limit {
     /// Materials of a key, if its owner imports them.
     #[error("a key can have at most {max} imported materials", max = limits::IMPORTED_MATERIALS_MAX)]
     Materials,
+    /// Feeds of audit events.
+    #[error("a cluster can have at most {max} feeds", max = crate::FEEDS_MAX)]
+    Feeds,
     /// Members of the cluster.
     #[error("a cluster can have at most {max} members", max = limits::MEMBERS_MAX)]
     Members,
@@ -558,6 +567,8 @@ impl Refusal {
             Self::IdentityProviderNotFound => Reason::IdentityProviderNotFound,
             Self::ApprovalRequired { .. } => Reason::ApprovalRequired,
             Self::ChangeNotFound => Reason::ChangeNotFound,
+            Self::FeedNotFound => Reason::FeedNotFound,
+            Self::FeedExists => Reason::FeedExists,
             Self::OwnChange => Reason::OwnChange,
             Self::SharedCredentials => Reason::SharedCredentials,
             Self::TokenNotFound => Reason::TokenNotFound,
@@ -610,6 +621,7 @@ impl Refusal {
             | Self::AccessKeyNotFound
             | Self::IdentityProviderNotFound
             | Self::ChangeNotFound
+            | Self::FeedNotFound
             | Self::PolicyNotFound
             | Self::GroupNotFound
             | Self::GrantNotFound
@@ -626,6 +638,7 @@ impl Refusal {
             | Self::PrincipalDeleted
             | Self::BoundaryExists
             | Self::ReplicaExists
+            | Self::FeedExists
             | Self::AliasExists => Class::AlreadyExists,
             Self::KeyDisabled { .. }
             | Self::KeyStateInvalid { .. }
@@ -758,6 +771,8 @@ mod tests {
             Refusal::IdentityProviderNotFound,
             Refusal::ApprovalRequired { change: ChangeId::from_bytes([1; 16]) },
             Refusal::ChangeNotFound,
+            Refusal::FeedNotFound,
+            Refusal::FeedExists,
             Refusal::OwnChange,
             Refusal::SharedCredentials,
             Refusal::ReplicaExists,

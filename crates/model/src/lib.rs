@@ -67,13 +67,18 @@ pub use access::users::{
     view_user,
 };
 pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
+pub use cluster::audit::{
+    AuditPlan, audit_plan, record_archive_problem, record_archived, record_pruned,
+    record_unarchived, set_audit_archive, set_audit_retention,
+};
 pub use cluster::backups::{
     BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, record_first_backup,
     remove_backup_schedule, saved_seal_epoch, scheduled_backups, set_backup_schedule,
     view_backup_schedule,
 };
 pub use cluster::care::{
-    RotatedKeyring, drop_epoch, record_act, rewrite_rows, rotate_barrier, upgrade_cluster,
+    RotatedKeyring, drop_epoch, record_act, record_console_login, record_open_step, rewrite_rows,
+    rotate_barrier, upgrade_cluster,
 };
 pub use cluster::ceremony::{
     Formation, InitTokenDigest, Leftover, PlainRevisions, SealConfig, UnsealMark, admit_init,
@@ -84,6 +89,9 @@ pub use cluster::certificates::{
     remove_certificate_authority, set_certificate_authority, view_certificate_authority,
 };
 pub use cluster::emergency::grant_emergency_access;
+pub use cluster::feeds::{
+    FEEDS_MAX, Feed, audit_feeds, create_audit_feed, delete_audit_feed, record_feed,
+};
 pub use cluster::members::{
     MemberChange, Members, WantedMember, change_members, remove_dead_member,
 };
@@ -129,7 +137,7 @@ pub use keys::usage::{
     ReEncrypted, SharedSecret, SharedSecretRequest, Side, SignBatchRequest, SignRequest, Signed,
     VerifyBatchRequest, VerifyMacRequest, VerifyRequest, context_field, decapsulate, decrypt,
     decrypt_batch, derive_shared_secret, encapsulate, encrypt, encrypt_batch,
-    encrypt_for_key_store, generate_data_key_pair, generate_data_keys, generate_mac,
+    encrypt_for_key_store, feed_data_key, generate_data_key_pair, generate_data_keys, generate_mac,
     generate_mac_batch, generate_random, key_store_context, re_encrypt, sign, sign_batch, verify,
     verify_batch, verify_mac,
 };
@@ -141,11 +149,12 @@ pub use keys::{
 pub use rows::read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Version};
 pub use rows::tables::{RowId, RowIdError, RowTable};
 pub use rows::{
-    AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, BackupRuns, BackupSchedule,
-    CertificateAuthority, ClientToken, Deletion, Grant, Grantee, Group, IdentityProvider,
-    ImportParameters, ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports,
-    KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
-    PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, RoleState,
+    AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, AuditArchive, AuditFeed,
+    AuditSettings, BackupRuns, BackupSchedule, CertificateAuthority, ClientToken, Deletion,
+    FeedProgress, FeedTarget, Grant, Grantee, Group, IdentityProvider, ImportParameters,
+    ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports, KeyManager, KeyPolicy,
+    KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin, PendingChange,
+    PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, Retention, RoleState,
     RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
     StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
 };

@@ -5,8 +5,10 @@
 
 mod access;
 mod approvals;
+mod audit;
 mod backups;
 mod certificates;
+mod feeds;
 mod grants;
 mod identities;
 mod import;
@@ -25,8 +27,10 @@ pub use access::{
     TokenById,
 };
 pub use approvals::{ApprovalRule, Approver, PendingChange, PendingChanges};
+pub use audit::{AuditArchive, AuditSettings, Retention};
 pub use backups::{BackupRuns, BackupSchedule, LastBackup, StoreAccess};
 pub use certificates::{CertificateAuthority, Invitation};
+pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, Grantee, KeyGrants};
 pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, OpenImport};
@@ -120,6 +124,10 @@ pub enum TypedRow {
     AccessKeyUse(AccessKeyUse),
     /// Of [`RowTable::StrictPermissions`].
     StrictPermissions(StrictPermissions),
+    /// Of [`RowTable::AuditSettings`]: has a secret.
+    AuditSettings(AuditSettings),
+    /// Of [`RowTable::AuditFeeds`]: has a secret.
+    AuditFeed(AuditFeed),
 }
 
 /// A type that is the row of one table.
@@ -201,6 +209,8 @@ rows! {
     PendingChange => PendingChange of PendingChange,
     AccessKeyUse => AccessKeyUse of AccessKeyUses,
     StrictPermissions => StrictPermissions of StrictPermissions,
+    AuditSettings => AuditSettings of AuditSettings,
+    AuditFeed => AuditFeed of AuditFeeds,
 }
 
 impl TypedRow {
@@ -255,6 +265,8 @@ impl TypedRow {
             RowTable::PendingChanges => Self::PendingChanges(PendingChanges::decode(plaintext)?),
             RowTable::PendingChange => Self::PendingChange(PendingChange::decode(plaintext)?),
             RowTable::AccessKeyUses => Self::AccessKeyUse(AccessKeyUse::decode(plaintext)?),
+            RowTable::AuditFeeds => Self::AuditFeed(AuditFeed::decode(plaintext)?),
+            RowTable::AuditSettings => Self::AuditSettings(AuditSettings::decode(plaintext)?),
             RowTable::StrictPermissions => {
                 Self::StrictPermissions(StrictPermissions::decode(plaintext)?)
             }
@@ -284,6 +296,8 @@ impl TypedRow {
             Self::KeyImports(row) => SecretBytes::take_from(row.encode()),
             Self::ServiceKeys(row) => SecretBytes::take_from(row.encode()),
             Self::BackupSchedule(row) => row.encode(),
+            Self::AuditSettings(row) => row.encode(),
+            Self::AuditFeed(row) => row.encode(),
             Self::BackupRuns(row) => SecretBytes::take_from(row.encode()),
             Self::CertificateAuthority(row) => row.encode(),
             Self::Invitation(row) => SecretBytes::take_from(row.encode()),

@@ -58,7 +58,8 @@ pub fn encode_transaction(
     salt: [u8; 16],
     sealer: &mut dyn Sealer,
 ) -> Result<Encoded, TooLarge> {
-    let events = std::iter::once(&decision.event).chain(&decision.further);
+    let events =
+        std::iter::once(&decision.event).chain(&decision.further).filter(|_| decision.is_recorded);
     let records = events.zip(0..).map(|(event, position)| {
         let mut circumstances = Cow::Borrowed(circumstances);
         if position > 0 {
@@ -137,6 +138,7 @@ fn encode(
         records,
         not_before_ms: decision.not_before.unwrap_or_default().0,
         not_after_ms: decision.not_after.unwrap_or_default().0,
+        audit_step: decision.audit_step.clone(),
     };
     let bytes = transaction.encoded_len() + guards.iter().map(Message::encoded_len).sum::<usize>();
     if bytes > limits::TRANSACTION_BYTES_MAX {

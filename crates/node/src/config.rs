@@ -48,6 +48,12 @@ pub struct Config {
     /// Scheduled backups.
     #[serde(default)]
     pub backup: BackupConfig,
+    /// Where the archive of the audit log may be.
+    #[serde(default)]
+    pub audit: BackupConfig,
+    /// Where feeds of audit events may go.
+    #[serde(default)]
+    pub feeds: FeedsConfig,
     /// Log output.
     #[serde(default)]
     pub log: LogConfig,
@@ -208,7 +214,7 @@ impl Default for LimitsConfig {
     }
 }
 
-/// What scheduled backups may do on this node. The schedule itself is a setting of the cluster,
+/// Where scheduled backups, or the archive of the audit log, may go. The place itself is a setting of the cluster,
 /// which administrators change without access to this machine.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -217,6 +223,18 @@ pub struct BackupConfig {
     pub directory: Option<PathBuf>,
     /// Whether they may go to an object store without TLS.
     pub allow_http: bool,
+}
+
+/// Where feeds may send audit events, which they have decrypted.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct FeedsConfig {
+    /// They may write to this directory and those below it; without it, to none.
+    pub directory: Option<PathBuf>,
+    /// Whether they may go to a server or an object store without TLS.
+    pub allow_http: bool,
+    /// The only servers and object stores that they may go to; without it, to any.
+    pub hosts: Option<Vec<String>>,
 }
 
 /// The console for browsers.
@@ -315,7 +333,11 @@ impl Config {
         let of_regions = config.regions.iter_mut().flat_map(|it| [&mut it.ca, &mut it.token]);
         let of_provider = config.console.identity_provider.iter_mut();
         let of_provider = of_provider.flat_map(|it| [&mut it.client_secret, &mut it.ca]).flatten();
-        let paths = paths.chain(&mut config.backup.directory).chain(of_regions);
+        let paths = paths
+            .chain(&mut config.backup.directory)
+            .chain(&mut config.audit.directory)
+            .chain(&mut config.feeds.directory)
+            .chain(of_regions);
         sources.anchor(paths.chain(of_provider));
         config.check()?;
         Ok(config)

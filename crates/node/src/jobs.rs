@@ -1,6 +1,7 @@
 //! Work that no call waits for.
 
 pub mod access_key_uses;
+pub mod audit;
 pub mod backup;
 pub mod erasure;
 pub mod expired_tokens;

@@ -231,6 +231,28 @@ operations! {
     TailEvents = 129: Administration, roles(READERS), any_node("Audit/TailEvents", Reads);
     /// Proves that an event is in the audit log.
     GetEventProof = 130: Administration, roles(READERS), any_node("Audit/GetEventProof", Reads);
+    /// Signs the size and the root of the audit log.
+    GetCheckpoint = 131: Administration, roles(READERS), any_node("Audit/GetCheckpoint", Reads);
+    /// Returns what becomes of old events.
+    GetAuditSettings = 132: Administration, roles(READERS), any_node("Audit/GetAuditSettings", Reads);
+    /// Sets how many events the nodes keep.
+    SetAuditRetention = 133: Administration, second_person(ADMINISTRATOR), any_node("Audit/SetAuditRetention", Changes);
+    /// Sets or removes the archive of events.
+    SetAuditArchive = 134: Administration, second_person(ADMINISTRATOR), one_node("Audit/SetAuditArchive");
+    /// The cluster has written events to the archive, or can't.
+    ArchiveEvents = 135: Administration, CLUSTER, NO_CALL;
+    /// The cluster takes its oldest events off the nodes.
+    PruneEvents = 136: Administration, CLUSTER, NO_CALL;
+    /// Creates or replaces a feed of events.
+    CreateAuditFeed = 137: Administration, second_person(ADMINISTRATOR), one_node("Audit/CreateAuditFeed");
+    /// Deletes a feed.
+    DeleteAuditFeed = 138: Administration, second_person(ADMINISTRATOR), any_node("Audit/DeleteAuditFeed", Changes);
+    /// Lists the feeds.
+    ListAuditFeeds = 139: Administration, roles(READERS), any_node("Audit/ListAuditFeeds", Reads);
+    /// A feed begins to fail, works again, or has lost events.
+    DeliverEvents = 140: Administration, CLUSTER, NO_CALL;
+    /// Somebody has signed in to the console.
+    ConsoleLogin = 141: Administration, CLUSTER, NO_CALL;
 
     /// Creates a new barrier and audit epoch.
     RotateBarrier = 192: Administration, roles(ADMINISTRATOR), any_node("Cluster/RotateBarrier", Changes);

@@ -27,7 +27,9 @@ use strongroom_node::{
     config::Config,
     core::Core,
     fatal::{EXIT_CLEAN, EXIT_START},
-    jobs::{access_key_uses, backup, erasure, expired_tokens, merge, regions, rewrite, schedule},
+    jobs::{
+        access_key_uses, audit, backup, erasure, expired_tokens, merge, regions, rewrite, schedule,
+    },
     monitoring::{metrics, readiness, samples},
     open,
     replica::{key_index, recall},
@@ -203,6 +205,9 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(backup::run_schedule(Arc::clone(core)));
     node.spawn(erasure::run(Arc::clone(core)));
     node.spawn(expired_tokens::run(Arc::clone(core)));
+    node.spawn(audit::run(Arc::clone(core)));
+    node.spawn(audit::feeds::run(Arc::clone(core)));
+    node.spawn(audit::reclaim(Arc::clone(core)));
     node.spawn(merge::run(Arc::clone(core)));
     node.spawn(members::seal_when_removed(Arc::clone(core)));
     node.spawn(verify::scrub_rows(Arc::clone(core)));

@@ -21,7 +21,7 @@ use crate::{
     guards::Guards,
     layout::META_CLUSTER_TIME,
     provenance::Proposers,
-    read,
+    prune, read,
     rows::{self, Changes},
     state_hash, transaction,
 };
@@ -30,7 +30,7 @@ use crate::{
 const SIGNATURE_BYTES: usize = 64;
 
 /// Newest cluster version whose effects this program knows.
-pub const CLUSTER_VERSION_MAX: u32 = 11;
+pub const CLUSTER_VERSION_MAX: u32 = 12;
 
 /// Applies the command of the committed entry at `index`, if it comes from one of `proposers`.
 ///
@@ -243,6 +243,11 @@ impl<'a> Work<'a> {
         }
         if let Some(cluster) = checked.cluster_version.filter(|it| *it > CLUSTER_VERSION_MAX) {
             return Err(TablesError::ProgramTooOld { cluster, known: CLUSTER_VERSION_MAX });
+        }
+        if let Some(step) = &transaction.audit_step
+            && !prune::step(tables, &mut self.epochs, step)?
+        {
+            return Ok(Verdict::Superseded);
         }
         let revision = Revision::decided_at(checked.decided_at);
         for change in &checked.changes {

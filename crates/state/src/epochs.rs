@@ -50,7 +50,7 @@ impl EpochCounts {
         self.change(tables, kind, epoch, |count| count.checked_sub(1))
     }
 
-    fn change(
+    pub(crate) fn change(
         &mut self,
         tables: &impl TablesReader,
         kind: EpochKind,

@@ -21,6 +21,9 @@
 //! | meta | 3 | accumulator of the state hash (2,048) |
 //! | meta | 4 ‖ table (1) | log index of the last deletion of a row of the table (8) |
 //! | meta | 5 | membership, as the Raft layer encodes it |
+//! | meta | 6 | frontier of the tree of the records that are pruned |
+//! | meta | 7 | accumulator of what is kept of them (2,048) |
+//! | uses | 16 zeros ‖ kind (1) ‖ … | what is kept of pruned records: module `kept` |
 //! | uses | key id (16) ‖ version (4) | uses (8) ‖ sequence of the last one (8) |
 
 use strongroom_base::{BarrierEpoch, Revision};
@@ -43,6 +46,11 @@ pub(crate) const META_FRONTIER: &[u8] = &[2];
 pub(crate) const META_ACCUMULATOR: &[u8] = &[3];
 /// Key in `meta`: membership.
 pub(crate) const META_MEMBERSHIP: &[u8] = &[5];
+
+/// Key in `meta`: frontier of the pruned records.
+pub(crate) const META_PRUNED: &[u8] = &[6];
+/// Key in `meta`: accumulator of what is kept of them.
+pub(crate) const META_KEPT: &[u8] = &[7];
 
 /// Key in `meta` of a row table's last deletion.
 pub(crate) const fn meta_last_deletion(table: u8) -> [u8; 2] {

@@ -13,11 +13,13 @@ mod epochs;
 mod fuzz;
 mod guards;
 mod hash;
+mod kept;
 pub mod layout;
 mod lthash;
 mod map;
 mod outcome;
 mod provenance;
+mod prune;
 mod read;
 mod refound;
 mod rows;
@@ -25,6 +27,7 @@ mod scrub;
 mod table;
 mod transaction;
 mod uses;
+pub mod window;
 
 pub use apply::{CLUSTER_VERSION_MAX, apply};
 pub use hash::state_hash;
@@ -35,9 +38,10 @@ pub use outcome::{
 };
 pub use provenance::{Proposers, Unproven, VerifyBatch, check_unsigned};
 pub use read::{
-    EpochCount, StoredLeaf, StoredRow, audit_size, body, cluster_time, consistency_proof, epochs,
-    first_leaf_not_before, inclusion_proof, leaf, leaves_by_key, leaves_by_principal, leaves_page,
-    membership, plain, put_membership, row, rows_between, rows_page, rows_under, tree_root,
+    EpochCount, StoredLeaf, StoredNodes, StoredRow, audit_size, body, cluster_time,
+    consistency_proof, epochs, first_leaf_not_before, inclusion_proof, leaf, leaves_by_key,
+    leaves_by_principal, leaves_page, membership, plain, put_membership, row, rows_between,
+    rows_page, rows_under, tree_root,
 };
 pub use refound::{Refounding, refound};
 pub use rows::last_deletion;

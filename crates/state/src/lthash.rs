@@ -25,6 +25,8 @@ pub(crate) enum Domain {
     Row,
     /// Entries of the table of plain records.
     Plain,
+    /// What is kept of pruned audit records.
+    Kept,
 }
 
 impl Domain {
@@ -32,6 +34,7 @@ impl Domain {
         match self {
             Self::Row => "strongroom 2026-11 state hash, row, 1",
             Self::Plain => "strongroom 2026-11 state hash, plain record, 1",
+            Self::Kept => "strongroom 2026-12 state hash, kept of the audit log, 1",
         }
     }
 
@@ -44,6 +47,7 @@ impl Domain {
         match self {
             Self::Row => ROW.clone(),
             Self::Plain => PLAIN.clone(),
+            Self::Kept => blake3::Hasher::new_derive_key(self.context()),
         }
     }
 }

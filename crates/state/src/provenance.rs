@@ -121,9 +121,12 @@ pub fn check_unsigned(
 
 fn check(batch: &Batch, tables: &impl TablesReader) -> Result<Result<(), Unproven>, TablesError> {
     for transaction in &batch.transactions {
+        if transaction.audit_step.is_some() {
+            return Ok(Err(Unproven::Writes));
+        }
         for record in &transaction.records {
             let ceremony = Leaf::decode(&record.leaf).is_ok_and(|leaf| leaf.kind == Kind::Ceremony);
-            if !ceremony || !record.body.is_empty() {
+            if !ceremony || !(record.body.is_empty() || forms_with_body(transaction)) {
                 return Ok(Err(Unproven::Record));
             }
         }
@@ -134,6 +137,20 @@ fn check(batch: &Batch, tables: &impl TablesReader) -> Result<Result<(), Unprove
         }
     }
     Ok(Ok(()))
+}
+
+/// From this version on, the record of `init` has a body.
+const VERSION_WITH_INIT_BODY: u32 = 12;
+
+/// Whether it forms a cluster of that version, if [`check_formation`] accepts it.
+fn forms_with_body(transaction: &store::Transaction) -> bool {
+    transaction.writes.iter().any(|write| match &write.target {
+        Some(Target::Plain(plain)) if plain.name() == PlainName::Cluster => {
+            ClusterRecord::decode(&plain.value[..])
+                .is_ok_and(|it| it.version >= VERSION_WITH_INIT_BODY)
+        }
+        _ => false,
+    })
 }
 
 fn check_formation(

@@ -5,16 +5,18 @@
 
 use std::ops::Range;
 
-use strongroom_audit::{self as audit, Frontier, Hash, Nodes, ProofError};
+use strongroom_audit::{self as audit, Frontier, Hash, Nodes, ProofError, tile::HEIGHT};
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, PrincipalId, Revision, UnixMillis};
 use strongroom_format::store::{EpochKind, PlainName};
 
 use crate::{
     Entry, Order, Table, Tables, TablesError, TablesReader,
+    kept::Kept,
     layout::{
         META_CLUSTER_TIME, META_FRONTIER, META_MEMBERSHIP, epoch_key, look_up_key, node_key,
         number, plain_key, prefix_end, row_key, split_versioned,
     },
+    window,
 };
 
 /// A row or plain record.
@@ -203,7 +205,8 @@ pub(crate) fn stored_leaf(stored: &[u8]) -> Result<StoredLeaf, TablesError> {
     Ok(StoredLeaf { stamp: UnixMillis(u64::from_be_bytes(*stamp)), leaf: leaf.to_vec() })
 }
 
-/// The audit leaf with this sequence number.
+/// The audit leaf with this sequence number. Of pruned records, only some have one: the last use of each key
+/// version, the first entry of each share, and restores.
 ///
 /// # Errors
 ///
@@ -212,6 +215,10 @@ pub fn leaf(
     tables: &impl TablesReader,
     sequence: AuditSequence,
 ) -> Result<Option<StoredLeaf>, TablesError> {
+    if sequence.0 < window::start(tables)? {
+        let kept = Kept::Leaf.get(tables, &sequence.0.to_be_bytes())?;
+        return kept.map(|kept| stored_leaf(kept.get(4..).unwrap_or_default())).transpose();
+    }
     let stored = tables.get(Table::Leaves, &sequence.0.to_be_bytes())?;
     stored.map(|stored| stored_leaf(&stored)).transpose()
 }
@@ -226,6 +233,9 @@ pub fn body(
     tables: &impl TablesReader,
     sequence: AuditSequence,
 ) -> Result<Option<Vec<u8>>, TablesError> {
+    if sequence.0 < window::start(tables)? {
+        return Ok(None);
+    }
     tables.get(Table::Bodies, &sequence.0.to_be_bytes())
 }
 
@@ -241,7 +251,8 @@ pub fn leaves_page(
     order: Order,
     limit: usize,
 ) -> Result<Vec<(AuditSequence, StoredLeaf)>, TablesError> {
-    let (from, to) = (sequences.start.0.to_be_bytes(), sequences.end.0.to_be_bytes());
+    let from = sequences.start.0.max(window::start(tables)?).to_be_bytes();
+    let to = sequences.end.0.to_be_bytes();
     let entries = tables.range(Table::Leaves, &from, Some(&to), order, limit)?;
     let page = entries.into_iter().map(|(key, stored)| {
         Ok((AuditSequence(number(Table::Leaves, &key)?), stored_leaf(&stored)?))
@@ -257,7 +268,8 @@ fn look_up(
     order: Order,
     limit: usize,
 ) -> Result<Vec<AuditSequence>, TablesError> {
-    let (from, to) = (look_up_key(id, sequences.start.0), look_up_key(id, sequences.end.0));
+    let first = sequences.start.0.max(window::start(tables)?);
+    let (from, to) = (look_up_key(id, first), look_up_key(id, sequences.end.0));
     let entries = tables.range(table, &from, Some(&to), order, limit)?;
     let sequence = |(key, _): Entry| {
         let damaged = TablesError::damaged(table, "a key has no sequence number");
@@ -323,7 +335,7 @@ pub fn tree_root(tables: &impl TablesReader) -> Result<Hash, TablesError> {
     frontier(tables).map(|frontier| frontier.root())
 }
 
-/// The first audit record committed at or after `time`; the next sequence number if there is none.
+/// The first audit record of the window committed at or after `time`; the next sequence number if there is none.
 /// Cluster time never decreases, so all later ones are, too.
 ///
 /// `from` is 0, or the answer for an earlier time: what is near it is found with few reads.
@@ -340,7 +352,7 @@ pub fn first_leaf_not_before(
         let damaged = TablesError::damaged(Table::Leaves, "a leaf is missing");
         Ok(leaf(tables, AuditSequence(sequence))?.ok_or(damaged)?.stamp < time)
     };
-    let (mut low, mut high) = (from.0, audit_size(tables)?);
+    let (mut low, mut high) = (from.0.max(window::start(tables)?), audit_size(tables)?);
     let (mut next, mut step) = (low, 1);
     while next < high {
         if is_earlier(next)? {
@@ -363,20 +375,46 @@ pub fn first_leaf_not_before(
 }
 
 /// Complete nodes of the audit tree, as the tables hold them.
-struct StoredNodes<'a, T>(&'a T);
+pub struct StoredNodes<'a, T> {
+    tables: &'a T,
+    pruned: Frontier,
+}
+
+impl<'a, T: TablesReader> StoredNodes<'a, T> {
+    /// Those of `tables`.
+    ///
+    /// # Errors
+    ///
+    /// [`TablesError`] when the tables can't be read.
+    pub fn new(tables: &'a T) -> Result<Self, TablesError> {
+        Ok(Self { tables, pruned: window::before(tables)? })
+    }
+
+    /// A node; `None` if it is pruned, or does not exist yet. The scrubber does not check the upper nodes of
+    /// pruned records, so whatever is made of them must be compared with the root.
+    ///
+    /// # Errors
+    ///
+    /// As for [`StoredNodes::new`].
+    pub fn find(&self, level: u8, index: u64) -> Result<Option<Hash>, TablesError> {
+        let key = node_key(level, index);
+        if let Some(peak) = self.pruned.peak(level, index) {
+            Ok(Some(peak))
+        } else if level < HEIGHT && window::is_before(Table::Tree, &key, self.pruned.size()) {
+            Ok(None)
+        } else if level == 0 {
+            Ok(leaf(self.tables, AuditSequence(index))?.map(|leaf| leaf.hash(AuditSequence(index))))
+        } else {
+            Ok(self.tables.get(Table::Tree, &key)?.and_then(|stored| stored.try_into().ok()))
+        }
+    }
+}
 
 impl<T: TablesReader> Nodes for StoredNodes<'_, T> {
     type Error = TablesError;
 
     fn node(&self, level: u8, index: u64) -> Result<Hash, TablesError> {
-        let hash = if level == 0 {
-            let sequence = AuditSequence(index);
-            leaf(self.0, sequence)?.map(|leaf| leaf.hash(sequence))
-        } else {
-            let stored = self.0.get(Table::Tree, &node_key(level, index))?;
-            stored.and_then(|stored| stored.try_into().ok())
-        };
-        hash.ok_or(TablesError::damaged(Table::Tree, "a node is missing"))
+        self.find(level, index)?.ok_or(TablesError::damaged(Table::Tree, "a node is missing"))
     }
 }
 
@@ -391,7 +429,7 @@ pub fn inclusion_proof(
     sequence: AuditSequence,
     size: u64,
 ) -> Result<Vec<Hash>, ProofError<TablesError>> {
-    audit::inclusion_proof(&StoredNodes(tables), sequence.0, size)
+    audit::inclusion_proof(&StoredNodes::new(tables).map_err(ProofError::Node)?, sequence.0, size)
 }
 
 /// Proof that the tree of the first `new` records begins with that of the first
@@ -406,5 +444,5 @@ pub fn consistency_proof(
     old: u64,
     new: u64,
 ) -> Result<Vec<Hash>, ProofError<TablesError>> {
-    audit::consistency_proof(&StoredNodes(tables), old, new)
+    audit::consistency_proof(&StoredNodes::new(tables).map_err(ProofError::Node)?, old, new)
 }

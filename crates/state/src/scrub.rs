@@ -18,10 +18,12 @@ use strongroom_format::store::EpochKind;
 use crate::{
     StateHash, StoredLeaf, Table, TablesError, TablesReader,
     hash::{combined, each},
+    kept,
     layout::{look_up_key, node_key, sealed_epoch},
     lthash::{Accumulator, Domain},
     read,
     uses::{UsesCheck, look_up_value},
+    window,
 };
 
 pub use self::{
@@ -220,10 +222,17 @@ fn compare_counts(
 ///
 /// As for [`scrub`].
 pub fn scrub_audit(tables: &impl TablesReader) -> Result<ScrubReport, TablesError> {
-    let mut audit =
-        AuditScrub { tables, report: ScrubReport::default(), frontier: Frontier::new() };
+    let frontier = match window::before(tables) {
+        Ok(pruned) => pruned,
+        Err(error) => {
+            return Ok(ScrubReport { findings: vec![malformed(error)?], ..<_>::default() });
+        }
+    };
+    let nodes = |tree: &Frontier| tree.size() - u64::from(tree.size().count_ones());
+    let pruned = nodes(&frontier);
+    let mut audit = AuditScrub { tables, report: ScrubReport::default(), frontier };
     let (by_key, by_principal) = audit.leaves()?;
-    let nodes = audit.frontier.size() - u64::from(audit.frontier.size().count_ones());
+    let nodes = nodes(&audit.frontier) - pruned;
     audit.uses()?;
     audit.entries(Table::LeavesByKey, by_key)?;
     audit.entries(Table::LeavesByPrincipal, by_principal)?;
@@ -249,7 +258,7 @@ impl<T: TablesReader> AuditScrub<'_, T> {
         let (mut by_key, mut by_principal) = (0, 0);
         let (mut last, mut broken) = (UnixMillis(0), false);
         let tables = self.tables;
-        each(tables, Table::Leaves, |key, stored| {
+        window::each(tables, Table::Leaves, |key, stored| {
             self.report.records += 1;
             if broken {
                 return Ok(());
@@ -295,8 +304,8 @@ impl<T: TablesReader> AuditScrub<'_, T> {
 
     fn uses(&mut self) -> Result<(), TablesError> {
         let mut uses = UsesCheck::new(self.tables);
-        each(self.tables, Table::LeavesByKey, |key, value| uses.look_up(key, value))?;
-        if !uses.finish()? {
+        window::each(self.tables, Table::LeavesByKey, |key, value| uses.look_up(key, value))?;
+        if !uses.finish()? || !kept::is_whole(self.tables)? {
             self.report.find(Finding::Uses);
         }
         Ok(())
@@ -317,7 +326,7 @@ impl<T: TablesReader> AuditScrub<'_, T> {
 
     fn entries(&mut self, table: Table, expected: u64) -> Result<(), TablesError> {
         let mut found = 0;
-        each(self.tables, table, |_, _| {
+        window::each(self.tables, table, |_, _| {
             found += 1;
             Ok(())
         })?;
@@ -328,9 +337,10 @@ impl<T: TablesReader> AuditScrub<'_, T> {
     }
 
     fn bodies(&mut self) -> Result<(), TablesError> {
-        let mut counts = BTreeMap::new();
+        // Damage to these is found with the uses.
+        let mut counts = window::archived_bodies(self.tables).unwrap_or_default();
         let (report, size) = (&mut self.report, self.frontier.size());
-        each(self.tables, Table::Bodies, |key, sealed| {
+        window::each(self.tables, Table::Bodies, |key, sealed| {
             report.bodies += 1;
             let sequence = key.try_into().map(u64::from_be_bytes);
             match (sequence, sealed_epoch(sealed)) {
@@ -361,8 +371,8 @@ pub fn recomputed_hash(tables: &impl TablesReader) -> Result<StateHash, TablesEr
             Ok(())
         })?;
     }
-    let mut frontier = Frontier::new();
-    each(tables, Table::Leaves, |key, stored| {
+    let mut frontier = window::before(tables)?;
+    window::each(tables, Table::Leaves, |key, stored| {
         let sequence = AuditSequence(frontier.size());
         if key != sequence.0.to_be_bytes() {
             return Err(TablesError::damaged(Table::Leaves, "a leaf is missing"));

@@ -16,6 +16,7 @@ use crate::{
     append::Record,
     guards::{Expectation, Guards, Target},
     layout::sealed_epoch,
+    prune,
     rows::Change,
 };
 
@@ -48,6 +49,7 @@ pub(crate) fn check<'a>(
     let decided_at = LogIndex(transaction.decided_at);
     let reads = &transaction.reads;
     if decided_at >= index
+        || transaction.audit_step.as_ref().is_some_and(|step| !prune::is_well_formed(step))
         || !reads.is_sorted_by(|one, next| one < next)
         || reads.iter().any(|position| guards.expectation(*position).is_none())
     {

@@ -7,12 +7,16 @@
 //!
 //! One batch costs one read and one write for each version that it used, however often it used it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use strongroom_audit::{KeyUse, LeafIndexes};
 use strongroom_base::{AuditSequence, KeyId, KeyVersion, limits};
 
-use crate::{Entry, Order, Table, Tables, TablesError, TablesReader, layout::prefix_end};
+use crate::{
+    Entry, Order, Table, Tables, TablesError, TablesReader,
+    kept::{self, Kept},
+    layout::prefix_end,
+};
 
 /// Bytes of a key: key id ‖ version.
 const KEY_BYTES: usize = 16 + 4;
@@ -43,11 +47,11 @@ fn entry_key(key: &KeyId, version: KeyVersion) -> [u8; KEY_BYTES] {
     bytes
 }
 
-fn encode(count: u64, last: AuditSequence) -> [u8; 16] {
+pub(crate) fn encode(count: u64, last: AuditSequence) -> [u8; 16] {
     (u128::from(count) << 64 | u128::from(last.0)).to_be_bytes()
 }
 
-fn decode(stored: &[u8]) -> Result<(u64, AuditSequence), TablesError> {
+pub(crate) fn decode(stored: &[u8]) -> Result<(u64, AuditSequence), TablesError> {
     let damaged = TablesError::damaged(Table::Uses, "an entry is not 16 bytes");
     let (count, last) = stored.split_first_chunk().ok_or(damaged)?;
     let last = crate::layout::number(Table::Uses, last)?;
@@ -70,6 +74,13 @@ impl Uses {
         let (count, last) = self.0.entry(key).or_default();
         *count = count.saturating_add(items);
         *last = sequence;
+    }
+
+    /// Count and last use of each version.
+    pub(crate) fn into_entries(
+        self,
+    ) -> impl Iterator<Item = ([u8; KEY_BYTES], (u64, AuditSequence))> {
+        self.0.into_iter()
     }
 
     /// Adds all of them to the stored values.
@@ -116,6 +127,9 @@ fn uses_from(
     order: Order,
     limit: usize,
 ) -> Result<Vec<VersionUses>, TablesError> {
+    if *key.as_bytes() == kept::PREFIX {
+        return Ok(Vec::new());
+    }
     let (from, to) = (entry_key(key, first), prefix_end(key.as_bytes()));
     let entries = tables.range(Table::Uses, &from, to.as_deref(), order, limit)?;
     let read = |(key, stored): Entry| {
@@ -142,23 +156,51 @@ pub fn last_use(
     Ok(uses.into_iter().max_by_key(|uses| uses.last))
 }
 
-/// Rebuilds the table from the look-ups by key, which come in the same order, and compares entry by
-/// entry. Holds one key's uses in memory at a time.
+/// A part of the table, entry by entry.
+struct Cursor {
+    page: VecDeque<Entry>,
+    /// The least key after the last one that was read; `None` if none is left.
+    next: Option<Vec<u8>>,
+    end: Option<Vec<u8>>,
+}
+
+impl Cursor {
+    /// Takes the next entry, if `wanted` says so of its key.
+    fn next_if(
+        &mut self,
+        tables: &impl TablesReader,
+        wanted: impl FnOnce(&[u8]) -> bool,
+    ) -> Result<Option<Entry>, TablesError> {
+        if self.page.is_empty()
+            && let Some(from) = self.next.take()
+        {
+            self.page = tables
+                .range(Table::Uses, &from, self.end.as_deref(), Order::Ascending, PAGE)?
+                .into();
+            self.next = self.page.get(PAGE - 1).map(|(last, _)| [last, &[0][..]].concat());
+        }
+        Ok(self.page.pop_front_if(|(key, _)| wanted(key)))
+    }
+}
+
+/// Rebuilds the table from what is kept of pruned records and from the look-ups by key, which come in the same
+/// order, and compares entry by entry. Holds one key's uses in memory at a time.
 pub(crate) struct UsesCheck<'a, T> {
     tables: &'a T,
     /// Of the key whose look-ups are coming.
     expected: Uses,
     key: Option<[u8; 16]>,
-    page: std::vec::IntoIter<Entry>,
-    /// The least key after the last one that was read; `None` if none is left.
-    next: Option<Vec<u8>>,
+    stored: Cursor,
+    pruned: Cursor,
     same: bool,
 }
 
 impl<'a, T: TablesReader> UsesCheck<'a, T> {
     pub(crate) fn new(tables: &'a T) -> Self {
-        let (page, next) = (Vec::new().into_iter(), Some(Vec::new()));
-        Self { tables, expected: Uses::default(), key: None, page, next, same: true }
+        let cursor = |from, end| Cursor { page: VecDeque::new(), next: Some(from), end };
+        let (stored, pruned) = (cursor(kept::END.to_vec(), None), Kept::Uses.key(&[]));
+        let pruned = cursor(pruned.clone(), prefix_end(&pruned));
+        Self { tables, expected: Uses::default(), key: None, stored, pruned, same: true }
     }
 
     /// Takes the next entry of the look-ups by key. Malformed ones are reported as a separate
@@ -166,8 +208,7 @@ impl<'a, T: TablesReader> UsesCheck<'a, T> {
     pub(crate) fn look_up(&mut self, key: &[u8], value: &[u8]) -> Result<(), TablesError> {
         let Some((id, sequence)) = key.split_first_chunk::<16>() else { return Ok(()) };
         if self.key.as_ref() != Some(id) {
-            self.compare()?;
-            self.key = Some(*id);
+            self.begin(Some(*id))?;
         }
         let Ok(sequence) = sequence.try_into().map(u64::from_be_bytes) else { return Ok(()) };
         for [a, b, c, d, items @ ..] in value.as_chunks::<USE_BYTES>().0 {
@@ -181,8 +222,28 @@ impl<'a, T: TablesReader> UsesCheck<'a, T> {
 
     /// Whether the table matches all look-ups.
     pub(crate) fn finish(mut self) -> Result<bool, TablesError> {
+        self.begin(None)?;
+        Ok(self.same && self.stored.next_if(self.tables, |_| true)?.is_none())
+    }
+
+    /// Compares all keys before `key`, and begins that one with its pruned uses; `None`: the end.
+    fn begin(&mut self, key: Option<[u8; 16]>) -> Result<(), TablesError> {
         self.compare()?;
-        Ok(self.same && self.entry()?.is_none())
+        self.key = key;
+        let last = key
+            .map(|key| Kept::Uses.key(&entry_key(&KeyId::from_bytes(key), KeyVersion(u32::MAX))));
+        let is_due = |kept: &[u8]| last.as_deref().is_none_or(|last| kept <= last);
+        while let Some((kept, value)) = self.pruned.next_if(self.tables, is_due)? {
+            let Some((version, (count, last))) = kept.last_chunk().zip(decode(&value).ok()) else {
+                self.same = false;
+                continue;
+            };
+            self.expected.sum(*version, count, last);
+            if key.is_none_or(|key| !version.starts_with(&key)) {
+                self.compare()?;
+            }
+        }
+        Ok(())
     }
 
     fn compare(&mut self) -> Result<(), TablesError> {
@@ -190,25 +251,10 @@ impl<'a, T: TablesReader> UsesCheck<'a, T> {
             if !self.same {
                 break;
             }
-            let kept = self.entry()?;
+            let kept = self.stored.next_if(self.tables, |_| true)?;
             self.same = kept.is_some_and(|kept| kept.0 == key && kept.1 == encode(count, last));
         }
         Ok(())
-    }
-
-    fn entry(&mut self) -> Result<Option<Entry>, TablesError> {
-        if self.page.len() == 0
-            && let Some(from) = self.next.take()
-        {
-            let page = self.tables.range(Table::Uses, &from, None, Order::Ascending, PAGE)?;
-            if page.len() == PAGE
-                && let Some((last, _)) = page.last()
-            {
-                self.next = Some([last, &[0][..]].concat());
-            }
-            self.page = page.into_iter();
-        }
-        Ok(self.page.next())
     }
 }
 

@@ -19,6 +19,7 @@ mod erasure;
 mod fuzz;
 mod generation;
 mod merge;
+mod pruned;
 mod reader;
 mod resources;
 mod rewrite;

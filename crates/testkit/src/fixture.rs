@@ -148,6 +148,12 @@ impl Fixture {
         folder.join("backup.srb")
     }
 
+    /// Its archive of audit events, packed with the public key `audit.pub`. Earlier releases have none.
+    #[must_use]
+    pub fn audit_archive(folder: &Path) -> PathBuf {
+        folder.join("audit.tar.gz")
+    }
+
     /// The envelope.
     #[must_use]
     pub fn envelope(folder: &Path) -> PathBuf {

@@ -227,7 +227,10 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
             parts.insert(number, asked.body.clone());
             Ok(tagged())
         }
-        (&Method::PUT, None) if !asked.conditional => {
+        (&Method::PUT, None) if asked.conditional && content.objects.contains_key(&asked.name) => {
+            Err((StatusCode::PRECONDITION_FAILED, "PreconditionFailed"))
+        }
+        (&Method::PUT, None) => {
             content.objects.insert(asked.name.clone(), asked.body.clone());
             Ok(tagged())
         }

@@ -29,6 +29,7 @@ redacted!(
     BeginRekeyRequest,
     BeginRekeyResponse,
     CreateAccessKeyResponse,
+    CreateAuditFeedRequest,
     CreateGrantResponse,
     CreateTokenResponse,
     DataKey,

@@ -31,6 +31,22 @@ pub(crate) fn run() -> anyhow::Result<bool> {
         }
         Err(error) => steps.skipped("lints of Python", &format!("{error:#}")),
     }
+    // Only a long test needs Go, and installs it.
+    if std::path::Path::new(crate::prerequisites::GO_MODULE).is_dir() {
+        steps.step("lints of Go", || {
+            let mut vet = std::process::Command::new("go");
+            crate::cargo::in_checkout(&mut vet)
+                .args(["vet", "crates/testkit/tests/audit/tiles.go"]);
+            vet.envs([
+                ("GO111MODULE", "off"),
+                ("GOPATH", "/usr/share/gocode"),
+                ("CGO_ENABLED", "0"),
+            ]);
+            steps::run(vet)
+        });
+    } else {
+        steps.skipped("lints of Go", "`cargo xtask test audit` installs it");
+    }
     if steps.step("documentation", document) {
         steps.step("public items of the client", record::check);
     }

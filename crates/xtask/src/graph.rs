@@ -90,7 +90,8 @@ const TABLE: &[Row] = &[
     row("format", &["base"], Never(&["tonic"])),
     row("backup", &["format"], Never(PURE_NEVER)),
     row("trust", &["base", "files", "identity"], Never(&["tonic"])),
-    row("archive", &["backup", "files", "format", "trust"], Never(&["tonic"])),
+    row("archive", &["audit", "backup", "files", "format", "trust"], Never(&["tonic"])),
+    row("feed", &["archive", "aws", "files", "trust", "wire"], Never(&[])),
     row("oidc", &["base", "trust"], Never(&["tonic"])),
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("state", &["base", "format", "audit"], Never(STATE_NEVER)),
@@ -108,6 +109,7 @@ const TABLE: &[Row] = &[
             "base",
             // Another region is another cluster, of which a node is a client.
             "client",
+            "feed",
             "secmem",
             "crypto",
             "barrier",
@@ -194,7 +196,10 @@ const TABLE: &[Row] = &[
     row("client", &["base", "operations", "files", "identity", "wire", "crypto"], Never(&[])),
     row(
         "commands",
-        &["archive", "aws", "backup", "base", "client", "edge", "files", "net", "policy"],
+        &[
+            "archive", "audit", "aws", "backup", "base", "client", "edge", "feed", "files", "net",
+            "policy",
+        ],
         Never(&[]),
     ),
     row("cli", &["commands", "secmem", "server"], Never(&[])),

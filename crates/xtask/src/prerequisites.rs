@@ -32,6 +32,10 @@ const LIBRARY_DIRECTORIES: [&str; 9] = [
 const FAKETIME_DIRECTORIES: [&str; 3] =
     ["/usr/lib/*/faketime", "/usr/lib64/faketime", "/usr/lib/faketime"];
 
+/// Folders of Debian's packages that have no program.
+pub(crate) const GO_MODULE: &str = "/usr/share/gocode/src/golang.org/x/mod";
+const RSYSLOG_TLS: &str = "/usr/share/doc/rsyslog-gnutls";
+
 /// Ensures that everything is installed, or says what to install.
 ///
 /// # Errors
@@ -78,12 +82,14 @@ pub(crate) fn ensure_libfuzzer() -> anyhow::Result<PathBuf> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Program {
     Chromium,
+    Go,
     Minio,
     NodeJs,
     OpenTofu,
     Proxies,
     Python,
     Rclone,
+    Rsyslog,
     Sops,
 }
 
@@ -116,6 +122,9 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
             more.contains(&Program::Proxies) && lacks(&["haproxy", "/usr/sbin/haproxy"], &["-v"]),
         ),
         ("python3-venv", more.contains(&Program::Python) && lacks(&["python3"], &python)),
+        ("golang-go", more.contains(&Program::Go) && lacks(&["go"], &["version"])),
+        ("golang-golang-x-mod-dev", more.contains(&Program::Go) && !Path::new(GO_MODULE).is_dir()),
+        ("rsyslog-gnutls", more.contains(&Program::Rsyslog) && !Path::new(RSYSLOG_TLS).is_dir()),
         ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
     ];
     let missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();

@@ -12,7 +12,7 @@ use std::{
 use strongroom_jepsen::{
     checkers::{
         Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
+        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
     },
     history::{read_edn, read_json_lines, write_edn, write_json_lines},
     verdict::Checker,
@@ -134,6 +134,15 @@ fn checkers() -> Vec<(&'static str, Box<dyn Checker>, Vec<&'static str>)> {
                 "every success from before a backup is in its audit log",
                 "the audit log continues after a restore",
                 "what was encrypted before a backup decrypts after its restore",
+            ],
+        ),
+        (
+            "retention",
+            Box::new(Retention),
+            vec![
+                "a feed has every event before its cursor, in order",
+                "a feed has the events of the log",
+                "every pruned event is in the archive",
             ],
         ),
         (

@@ -32,6 +32,7 @@ mod rights;
 mod searches;
 mod serving;
 mod size;
+mod soak;
 mod spread;
 mod stand;
 mod uses;
@@ -71,6 +72,8 @@ enum What {
     Spread(spread::Spread),
     /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
     Objects(objects::Objects),
+    /// Make ten million audit events under a retention, with an archive and a feed
+    Soak(soak::Soak),
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
@@ -86,6 +89,7 @@ async fn main() -> anyhow::Result<()> {
         What::Aws(aws) => aws.run().await.map(listed)?,
         What::Peers(peers) => peers.run().await.map(listed)?,
         What::Spread(spread) => spread.run().await.map(listed)?,
+        What::Soak(soak) => soak.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };
     print!("{text}");

@@ -249,6 +249,16 @@ impl Access for AccessService {
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIResponse>, Status> {
         let caller = Caller::of(&request)?;
+        let is_login = request.extensions().get::<strongroom_edge::ConsoleLogin>().is_some();
+        // Older members could not show the event.
+        if is_login
+            && strongroom_node::cluster::versions::require_retention(&self.core.replica).is_ok()
+        {
+            commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+                Ok(model::record_console_login(basis, by))
+            })
+            .await?;
+        }
         let response = read(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
             Ok(Ok(v1::WhoAmIResponse {
                 principal_id: by.principal_id().to_string(),

@@ -1,8 +1,10 @@
 //! Service `strongroom.v1.Audit`: reads of the audit log.
 
-mod event;
+mod feeds;
+mod filter;
 mod proof;
 mod search;
+mod settings;
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -20,16 +22,20 @@ use strongroom_node::{
         turns::Patience,
     },
     core::Core,
+    jobs::audit::Archived,
     monitoring::metrics::Bound,
     seal::lifecycle::Phase,
 };
 use strongroom_state::Order;
 use strongroom_wire::v1::{self, audit_server::Audit};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::{
+    runtime::Handle,
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use self::search::{Filter, Search};
+use self::{filter::Filter, search::Search};
 use super::{convert::page, usage::audited};
 
 /// A tail without new events is authorised again this often.
@@ -64,6 +70,13 @@ struct Page {
     next: Option<AuditSequence>,
     /// Size of the audit log that was searched.
     size: AuditSequence,
+    /// Whether it has passed over events that are gone.
+    lacks_events: bool,
+}
+
+/// The deadline for the archive: a caller is to hear that it does not answer.
+fn early(deadline: Instant) -> Instant {
+    Instant::now() + deadline.saturating_duration_since(Instant::now()) / 4 * 3
 }
 
 async fn find(
@@ -88,16 +101,15 @@ async fn find(
     })
     .await?;
     let (searching, filter) = (Arc::clone(core), Arc::clone(filter));
-    let deadline = caller.deadline().0;
+    let (deadline, runtime) = (caller.deadline().0, Handle::current());
     let page = turn
         .begin(move || {
             let patience = Patience::new(&searching.seal.lifecycle, generation, deadline);
-            search::run(&searching, &found, &filter, search, &patience)
+            let archive = Archived::new(&searching, &found.plan, runtime, early(deadline));
+            search::run(&searching, &archive, (&found, &filter), search, &patience)
         })
         .await
-        .map_err(|_| errors::fault("a search of the audit log failed unexpectedly"))?
-        // Errors of the search are faults of this node; the caller learns only that there was one.
-        .map_err(|error| errors::internal(&error))?;
+        .map_err(|_| errors::fault("a search of the audit log failed unexpectedly"))??;
     if !core.seal.lifecycle.may_release(generation) {
         return Err(errors::sealed(core.seal.lifecycle.phase().name()));
     }
@@ -126,6 +138,7 @@ impl Audit for AuditService {
         Ok(Response::new(v1::ListEventsResponse {
             next_page_token: found.next.map(|at| search::token(at, order)).unwrap_or_default(),
             events: found.events,
+            lacks_events: found.lacks_events,
         }))
     }
 
@@ -135,6 +148,62 @@ impl Audit for AuditService {
     ) -> Result<Response<v1::GetEventProofResponse>, Status> {
         let caller = Caller::of(&request)?;
         proof::prove(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn get_checkpoint(
+        &self,
+        request: Request<v1::GetCheckpointRequest>,
+    ) -> Result<Response<v1::GetCheckpointResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        proof::checkpoint(&self.core, &caller, request.get_ref().old_size).await.map(Response::new)
+    }
+
+    async fn get_audit_settings(
+        &self,
+        request: Request<v1::GetAuditSettingsRequest>,
+    ) -> Result<Response<v1::GetAuditSettingsResponse>, Status> {
+        settings::show(&self.core, &Caller::of(&request)?).await.map(Response::new)
+    }
+
+    async fn set_audit_retention(
+        &self,
+        request: Request<v1::SetAuditRetentionRequest>,
+    ) -> Result<Response<v1::SetAuditRetentionResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        settings::set_retention(&self.core, &caller, request.into_inner().retention).await?;
+        Ok(Response::new(v1::SetAuditRetentionResponse {}))
+    }
+
+    async fn set_audit_archive(
+        &self,
+        request: Request<v1::SetAuditArchiveRequest>,
+    ) -> Result<Response<v1::SetAuditArchiveResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        settings::set_archive(&self.core, &caller, request.into_inner().archive).await?;
+        Ok(Response::new(v1::SetAuditArchiveResponse {}))
+    }
+
+    async fn create_audit_feed(
+        &self,
+        request: Request<v1::CreateAuditFeedRequest>,
+    ) -> Result<Response<v1::CreateAuditFeedResponse>, Status> {
+        feeds::create(&self.core, &Caller::of(&request)?, request.into_inner()).await?;
+        Ok(Response::new(v1::CreateAuditFeedResponse {}))
+    }
+
+    async fn delete_audit_feed(
+        &self,
+        request: Request<v1::DeleteAuditFeedRequest>,
+    ) -> Result<Response<v1::DeleteAuditFeedResponse>, Status> {
+        feeds::delete(&self.core, &Caller::of(&request)?, &request.get_ref().name).await?;
+        Ok(Response::new(v1::DeleteAuditFeedResponse {}))
+    }
+
+    async fn list_audit_feeds(
+        &self,
+        request: Request<v1::ListAuditFeedsRequest>,
+    ) -> Result<Response<v1::ListAuditFeedsResponse>, Status> {
+        feeds::list(&self.core, &Caller::of(&request)?).await.map(Response::new)
     }
 
     type TailEventsStream = ReceiverStream<Result<v1::TailEventsResponse, Status>>;
@@ -236,7 +305,11 @@ impl Tail {
             };
             let more = found.next.is_some();
             next = found.next.unwrap_or(found.size).max(next);
-            room.send(Ok(v1::TailEventsResponse { events: found.events, next_sequence: next.0 }));
+            room.send(Ok(v1::TailEventsResponse {
+                events: found.events,
+                next_sequence: next.0,
+                lacks_events: found.lacks_events,
+            }));
             if more {
                 continue;
             }

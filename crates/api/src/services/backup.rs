@@ -1,6 +1,6 @@
 //! Service `strongroom.v1.Backup`: creates and restores backups, and has their schedule.
 
-mod schedule;
+pub(super) mod schedule;
 
 use std::sync::Arc;
 

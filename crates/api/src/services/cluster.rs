@@ -277,11 +277,22 @@ impl Cluster for ClusterService {
         if epoch.0 == 0 {
             return Err(errors::invalid_argument("epoch", "must be 1 or more"));
         }
+        if request.discard_archived && kind != EpochKind::Audit {
+            return Err(errors::invalid_argument("discard_archived", "is only for an audit epoch"));
+        }
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            let counts = self.core.replica.state.read(|tables| {
+                let archived = strongroom_state::window::archived_bodies(tables)?.remove(&epoch);
+                let discarded = archived.filter(|_| request.discard_archived).unwrap_or(0);
+                Ok::<_, strongroom_state::TablesError>((
+                    strongroom_state::rows_under(tables, kind, epoch)?,
+                    discarded,
+                ))
+            });
             let table = model::RowTable::Keys;
-            let left = strongroom_state::rows_under(&self.core.replica.state.latest(), kind, epoch)
-                .map_err(|error| model::ReadError { table, source: Box::new(error) })?;
-            model::drop_epoch(basis, by, kind, epoch, left, |revision| {
+            let counts =
+                counts.map_err(|error| model::ReadError { table, source: Box::new(error) })?;
+            model::drop_epoch(basis, by, kind, epoch, counts, |revision| {
                 self.drop_epoch(basis, kind, epoch, revision)
             })
         })

@@ -245,7 +245,8 @@ fn id() -> impl Strategy<Value = [u8; 16]> {
 }
 
 fn detail() -> impl Strategy<Value = Detail> {
-    let names = prop::sample::subsequence(FactName::ALL.to_vec(), 0..=FactName::ALL.len());
+    // More may not fit into a leaf.
+    let names = prop::sample::subsequence(FactName::ALL.to_vec(), 0..=20);
     (names, any::<u64>(), any::<[u8; 16]>()).prop_map(|(names, number, id)| {
         let fact = |name: FactName| match name as u8 {
             ..128 => Fact::Number(name, number),

@@ -1,5 +1,13 @@
 //! `strongroom audit`.
 
+mod feeds;
+mod proofs;
+mod reports;
+mod retention;
+mod watch;
+
+use std::net::IpAddr;
+
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
@@ -7,14 +15,16 @@ use strongroom_client::{
     EventTail, limits,
     proto::{Event, EventFilter, ListEventsRequest},
 };
+use strongroom_feed::Json;
 
+pub(crate) use self::proofs::verify;
 use crate::{
     commands::DONE,
     connect::Session,
     output::{Output, Tone, printable},
     progress::waiting,
+    settings::Environment,
     times::{PointInTime, point_in_time, time_text},
-    views,
 };
 
 #[derive(Subcommand)]
@@ -23,6 +33,27 @@ pub(crate) enum AuditCommand {
     List(ListArgs),
     /// Print events in order, starting at a sequence number
     Tail(TailArgs),
+    /// Count events by key, caller or operation
+    Stats(reports::StatsArgs),
+    /// How much of the log the nodes keep
+    #[command(subcommand)]
+    Retention(retention::RetentionCommand),
+    /// Where events go before the nodes delete them
+    #[command(subcommand)]
+    Archive(retention::ArchiveCommand),
+    /// Send every event to another system
+    #[command(subcommand)]
+    Feed(feeds::FeedCommand),
+    /// Print the public key that verifies checkpoints, receipts and the archive
+    Key,
+    /// Print the size and the root of the log, signed
+    Checkpoint(proofs::CheckpointArgs),
+    /// Print a receipt: the proof that an event is in the log
+    Proof(proofs::ProofArgs),
+    /// Check a receipt, checkpoints or an archive, without the cluster
+    Verify(proofs::VerifyArgs),
+    /// Check again and again that the log only grows; run it outside the cluster
+    Watch(watch::WatchArgs),
 }
 
 #[derive(Args)]
@@ -45,6 +76,27 @@ struct FilterArgs {
     /// Only events of the request with this id; the event of a denial says why
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
+    /// Only events of callers at this IP address
+    #[arg(long, value_name = "IP")]
+    source_address: Option<IpAddr>,
+    /// Only events whose encryption context has this entry. May be repeated: all must match
+    #[arg(long, value_name = "KEY=VALUE", value_parser = entry)]
+    context: Vec<(String, String)>,
+}
+
+fn entry(text: &str) -> Result<(String, String), &'static str> {
+    text.split_once('=').map(|(key, value)| (key.into(), value.into())).ok_or("give KEY=VALUE")
+}
+
+#[derive(Args)]
+struct TimeArgs {
+    /// Only events from this time on: a time like 2026-11-23T18:00:00Z, the start of a day in UTC like
+    /// 2026-11-23, today or yesterday, or a span before now like 1h or 7d
+    #[arg(long, value_name = "TIME", value_parser = point_in_time)]
+    since: Option<PointInTime>,
+    /// Only events before this time, in the same forms
+    #[arg(long, value_name = "TIME", value_parser = point_in_time)]
+    until: Option<PointInTime>,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
@@ -74,13 +126,11 @@ Examples:
 pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: FilterArgs,
-    /// Only events from this time on: a time like 2026-11-23T18:00:00Z, or a span before now, like
-    /// 1h or 7d
-    #[arg(long, value_name = "TIME", value_parser = point_in_time)]
-    since: Option<PointInTime>,
-    /// Only events before this time: a time, or a span before now
-    #[arg(long, value_name = "TIME", value_parser = point_in_time)]
-    until: Option<PointInTime>,
+    #[command(flatten)]
+    times: TimeArgs,
+    /// Print CSV for a spreadsheet
+    #[arg(long)]
+    csv: bool,
     /// Maximum number of events
     #[arg(long, value_name = "N", default_value_t = 50,
         value_parser = clap::value_parser!(u32).range(1..))]
@@ -138,14 +188,32 @@ impl FilterArgs {
             to_ms: until.map_or(0, |time| time.0),
             kind: kind.to_owned(),
             request_id: self.request_id.unwrap_or_default(),
+            source_address: self.source_address.map(|it| it.to_string()).unwrap_or_default(),
+            encryption_context: self.context.into_iter().collect(),
+            without_archive: false,
         }
     }
 }
 
-pub(crate) async fn run(command: AuditCommand, session: Session) -> anyhow::Result<u8> {
+pub(crate) async fn run(
+    command: AuditCommand,
+    session: Session,
+    environment: &Environment,
+) -> anyhow::Result<u8> {
     match command {
         AuditCommand::List(args) => list(args, &session).await?,
         AuditCommand::Tail(args) => tail(args, &session).await?,
+        AuditCommand::Stats(args) => reports::stats(args, &session).await?,
+        AuditCommand::Retention(command) => retention::retention(command, &session).await?,
+        AuditCommand::Archive(command) => {
+            retention::archive(command, &session, environment).await?
+        }
+        AuditCommand::Feed(command) => feeds::run(command, &session, environment).await?,
+        AuditCommand::Key => proofs::key(&session).await?,
+        AuditCommand::Checkpoint(args) => proofs::checkpoint(&args, &session).await?,
+        AuditCommand::Proof(args) => proofs::proof(args, &session).await?,
+        AuditCommand::Verify(args) => return verify(&args, environment, session.output).await,
+        AuditCommand::Watch(args) => return watch::run(&args, &session).await,
     }
     Ok(DONE)
 }
@@ -153,12 +221,13 @@ pub(crate) async fn run(command: AuditCommand, session: Session) -> anyhow::Resu
 async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct Page<'a> {
-        events: Vec<views::Event<'a>>,
+        events: Vec<Json<'a>>,
         next_page_token: &'a str,
     }
     let output = session.output;
+    anyhow::ensure!(!(args.csv && output.is_json()), "choose either --csv or --output json");
     let wanted = if args.all { usize::MAX } else { args.limit as usize };
-    let filter = args.filter.filter(args.since, args.until);
+    let filter = args.filter.filter(args.times.since, args.times.until);
     let (mut events, mut page_token) = (Vec::new(), args.page_token);
     // A page may hold fewer events than requested and still have a next one.
     loop {
@@ -171,11 +240,8 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         };
         let page = waiting(output, "reading events", session.client.list_events(request)).await?;
         let is_by_request = !filter.request_id.is_empty();
-        let fits = |event: &Event| event.request_id.eq_ignore_ascii_case(&filter.request_id);
-        anyhow::ensure!(
-            !is_by_request || page.events.iter().all(fits),
-            "this node is older than version 0.9.0, and ignores --request-id: upgrade the cluster"
-        );
+        require_filtered(&filter, &page.events)?;
+        warn_of_gap(page.lacks_events);
         events.extend(page.events);
         page_token = page.next_page_token;
         // The events of a request lie close together, and the rest of the log may be long.
@@ -190,10 +256,39 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         let events = events.iter().map(Into::into).collect();
         return output.json(&Page { events, next_page_token: &page_token });
     }
-    show(output, &events)?;
+    if args.csv { reports::csv(&events) } else { show(output, &events) }?;
     if !page_token.is_empty() {
         eprintln!("There are more: use --all, or --page-token {}", printable(&page_token));
     }
+    Ok(())
+}
+
+fn warn_of_gap(lacks_events: bool) {
+    static WARNED: std::sync::Once = std::sync::Once::new();
+    if lacks_events {
+        WARNED.call_once(|| {
+            eprintln!("warning: some events of this time were pruned, and are in no archive")
+        });
+    }
+}
+
+/// Older nodes ignore the conditions on encrypted fields.
+fn require_filtered(filter: &EventFilter, events: &[Event]) -> anyhow::Result<()> {
+    let address = |text: &str| text.parse::<IpAddr>().ok().map(|it| it.to_canonical());
+    let fits = |event: &Event| {
+        (filter.request_id.is_empty() || event.request_id.eq_ignore_ascii_case(&filter.request_id))
+            && (filter.source_address.is_empty()
+                || address(&event.source_address) == address(&filter.source_address))
+            && filter
+                .encryption_context
+                .iter()
+                .all(|(key, value)| event.encryption_context.get(key) == Some(value))
+    };
+    anyhow::ensure!(
+        events.iter().all(fits),
+        "this node is older than version 0.9.0, and ignores --request-id, --source-address and --context: \
+         upgrade the cluster"
+    );
     Ok(())
 }
 
@@ -289,12 +384,13 @@ async fn audit_size(session: &Session) -> anyhow::Result<u64> {
 async fn print(tail: &mut EventTail, end: Option<u64>, output: Output) -> anyhow::Result<()> {
     loop {
         let part = tail.next().await?;
+        warn_of_gap(part.lacks_events);
         for event in &part.events {
             if end.is_some_and(|end| event.sequence >= end) {
                 return Ok(());
             }
             if output.is_json() {
-                output.json_line(&views::Event::from(event))?;
+                output.json_line(&Json::from(event))?;
             } else {
                 output.say(line(event))?;
             }

@@ -2,7 +2,7 @@
 
 mod create;
 mod list;
-mod place;
+pub(super) mod place;
 mod restore;
 mod schedule;
 mod verify;

@@ -93,6 +93,9 @@ pub(crate) enum ClusterCommand {
         kind: KindArg,
         /// Number of the epoch
         epoch: u32,
+        /// Drop an audit epoch although archived events need it: their private part is lost for good
+        #[arg(long)]
+        discard_archived: bool,
     },
     /// Hand Raft leadership to another node
     TransferLeader {
@@ -138,7 +141,9 @@ pub(crate) async fn run(command: ClusterCommand, session: Session) -> anyhow::Re
         }
         ClusterCommand::RotateBarrier => rotate_barrier(&session).await?,
         ClusterCommand::Epochs => epochs(&session).await?,
-        ClusterCommand::DropEpoch { kind, epoch } => drop_epoch(kind, epoch, &session).await?,
+        ClusterCommand::DropEpoch { kind, epoch, discard_archived } => {
+            drop_epoch(kind, epoch, discard_archived, &session).await?
+        }
         ClusterCommand::TransferLeader { node_id } => transfer_leader(node_id, &session).await?,
         ClusterCommand::Snapshot => snapshot(&session).await?,
         ClusterCommand::Erase => erase(&session).await?,
@@ -203,14 +208,19 @@ async fn epochs(session: &Session) -> anyhow::Result<()> {
     output.show(&table)
 }
 
-async fn drop_epoch(kind: KindArg, epoch: u32, session: &Session) -> anyhow::Result<()> {
+async fn drop_epoch(
+    kind: KindArg,
+    epoch: u32,
+    discard_archived: bool,
+    session: &Session,
+) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct Dropped {
         kind: &'static str,
         epoch: u32,
     }
     let kind = EpochKind::from(kind).into();
-    let call = session.client.drop_epoch(DropEpochRequest { kind, epoch });
+    let call = session.client.drop_epoch(DropEpochRequest { kind, epoch, discard_archived });
     waiting(session.output, "dropping the epoch", call).await?;
     let kind = names::epoch_kind(kind);
     if session.output.is_json() {

@@ -417,7 +417,8 @@ fn advise(args: &InitArgs, token_path: &Path) {
     eprintln!(
         "\nAny {} of the {} shares unseal a node. Give each share to another operator, and delete \
          the copies here. The shares are never shown again.\nAfter the first unseal, delete the \
-         init token {}.\nNext: strongroom unseal",
+         init token {}.\nThe audit log grows by about 350 bytes with each operation, and is kept for ever \
+         until you set a limit: see `strongroom audit retention set --help`.\nNext: strongroom unseal",
         args.threshold,
         args.shares,
         token_path.display()

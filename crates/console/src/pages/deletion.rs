@@ -36,7 +36,8 @@ async fn show(visitor: &Visitor, id: String, problem: String) -> Answer {
     let key_id = key.key_id.clone();
     // Not everyone who may delete a key may read the audit log.
     let last = api.ask(GetKeyLastUsageRequest { key_id: key_id.clone() }).await;
-    let filter = EventFilter { key_id, kind: "use".to_owned(), ..Default::default() };
+    let filter =
+        EventFilter { key_id, kind: "use".to_owned(), without_archive: true, ..Default::default() };
     let request = ListEventsRequest { filter: Some(filter), limit: USES, ..Default::default() };
     let uses = api.ask(request).await.map(|answer| answer.events).unwrap_or_default();
     let page = Page {

@@ -196,7 +196,7 @@ async fn content(
             _ => Tab::Use { data_key: None },
         },
         "events" => {
-            let filter = EventFilter { key_id, ..Default::default() };
+            let filter = EventFilter { key_id, without_archive: true, ..Default::default() };
             let request =
                 ListEventsRequest { filter: Some(filter), limit: EVENTS, ..Default::default() };
             let events = api.ask(request).await?.events;

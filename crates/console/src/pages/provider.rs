@@ -16,7 +16,7 @@ use http::{Uri, header};
 use parking_lot::Mutex;
 use strongroom_oidc::{Attempt, Endpoints, FetchError, Login, Source, authenticated_at, name_of};
 use strongroom_secmem::SecretText;
-use strongroom_wire::v1::{AssumeRoleWithWebIdentityRequest, NodeState, WhoAmIRequest};
+use strongroom_wire::v1::{AssumeRoleWithWebIdentityRequest, NodeState};
 
 use crate::{
     app::{App, SignInProvider},
@@ -164,7 +164,7 @@ pub(crate) async fn finish(State(app): State<App>, request: axum::extract::Reque
     let session = app.api(&parts).ask(request).await?;
     let credential = SecretText::take_from(session.token);
     let copy = SecretText::take_from(credential.expose().to_owned());
-    let who = app.api(&parts).with(std::sync::Arc::new(copy)).ask(WhoAmIRequest {}).await?;
+    let who = app.api(&parts).with(std::sync::Arc::new(copy)).sign_in().await?;
     // The cluster has verified the token by now.
     let id = app.sessions().begin_federated(credential, who, is_recent);
     app.end_if_sealed(&id);

@@ -8,7 +8,7 @@ use axum::{
 use http::{HeaderMap, Uri, header};
 use strongroom_files::text::word;
 use strongroom_secmem::SecretText;
-use strongroom_wire::v1::{NodeState, WhoAmIRequest};
+use strongroom_wire::v1::NodeState;
 
 use crate::{
     app::App,
@@ -90,7 +90,7 @@ pub(crate) async fn sign_in(
     };
     drop(form);
     let copy = SecretText::take_from(credential.expose().to_owned());
-    match api.with(std::sync::Arc::new(copy)).ask(WhoAmIRequest {}).await {
+    match api.with(std::sync::Arc::new(copy)).sign_in().await {
         Ok(who) => {
             if let Some(old) = old {
                 app.sessions().end(&old);

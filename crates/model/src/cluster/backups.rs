@@ -107,7 +107,16 @@ fn described(basis: &Basis<'_>, schedule: &BackupSchedule) -> ChangeRequest {
     let request = ChangeRequest::new(Operation::SetBackupSchedule)
         .with(DESTINATION, &schedule.destination)
         .with("every_hours", schedule.every_hours);
-    let Some(store) = &schedule.store else { return request };
+    with_store(basis, request, schedule.store.as_ref())
+}
+
+/// Adds how a store is reached to what a second person approves.
+pub(super) fn with_store(
+    basis: &Basis<'_>,
+    request: ChangeRequest,
+    store: Option<&StoreAccess>,
+) -> ChangeRequest {
+    let Some(store) = store else { return request };
     request
         .with("endpoint", &store.endpoint)
         .with("region", &store.region)
@@ -172,7 +181,8 @@ impl ScheduledBackups {
     #[must_use]
     pub fn due(&self, rekeyed: Option<SealEpoch>) -> UnixMillis {
         let Some(last) = &self.runs.last else { return self.schedule.set };
-        let hours = if last.seal_epoch < rekeyed { 0 } else { self.schedule.every_hours };
+        let lacks_keys = last.seal_epoch < rekeyed || last.began <= self.runs.rotated;
+        let hours = if lacks_keys { 0 } else { self.schedule.every_hours };
         last.began.plus_ms(u64::from(hours) * 3_600_000)
     }
 
@@ -267,6 +277,7 @@ pub fn record_backup_run(
             let runs = BackupRuns {
                 last: Some(LastBackup { seal_epoch, ..backup.clone() }),
                 saved: before.saved.max(seal_epoch),
+                rotated: before.rotated,
                 not_deleted: if is_known { shortened(not_deleted) } else { String::new() },
                 ..BackupRuns::default()
             };
@@ -289,7 +300,7 @@ pub fn record_backup_run(
     Ok(writing.finish(event))
 }
 
-fn shortened(problem: &str) -> String {
+pub(super) fn shortened(problem: &str) -> String {
     problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)].to_owned()
 }
 

@@ -2,7 +2,7 @@
 
 use strongroom_audit::{Fact, Operation};
 use strongroom_base::{BarrierEpoch, Revision};
-use strongroom_format::store::{EpochKind, PlainName};
+use strongroom_format::store::{AuditStep, AuditStepKind, EpochKind, PlainName};
 
 use crate::{
     access::{
@@ -14,6 +14,7 @@ use crate::{
     decision::{Basis, Decided, Decision, Reading},
     errors::Refusal,
     events::{EventDraft, facts},
+    rows::{AuditSettings, BackupRuns},
     rows::{
         read::ReadError,
         tables::{RowId, RowTable},
@@ -55,11 +56,33 @@ pub fn rotate_barrier(
         Ok(rotated) => rotated,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
+    // The archive can be read only with the new key, so a backup becomes due.
+    let is_archived =
+        reading.find::<AuditSettings>(RowId::only())?.is_some_and(|it| it.archive.is_some());
+    let runs = if is_archived { reading.find::<BackupRuns>(RowId::only())? } else { None };
     let mut writing = reading.settle();
+    if let Some(runs) = runs {
+        writing.put(
+            RowId::only(),
+            BackupRuns { rotated: basis.cluster_time, ..BackupRuns::clone(&runs) },
+        );
+    }
     writing.put_plain(PlainName::Keyring, rotated.wrapped);
     let event =
         event.fact(facts::barrier_epoch(rotated.barrier)).fact(facts::audit_epoch(rotated.audit));
     Ok(writing.allow(event, (rotated.barrier, rotated.audit)))
+}
+
+/// Records a step of a ceremony on an unsealed node, which can encrypt who took it.
+#[must_use]
+pub fn record_open_step(basis: &Basis<'_>, operation: Operation, facts: &[Fact]) -> Decision {
+    let event = facts.iter().fold(EventDraft::ceremony(operation), |event, fact| event.fact(*fact));
+    Reading::by_itself(basis).settle().finish(event)
+}
+
+/// Records that somebody has signed in to the console.
+pub fn record_console_login(basis: &Basis<'_>, caller: &Authenticated) -> Decided<()> {
+    Reading::by(basis, caller).allow(EventDraft::by(caller, Operation::ConsoleLogin), ())
 }
 
 /// Raises the cluster version, once every member understands the new one.
@@ -81,7 +104,8 @@ pub fn upgrade_cluster(
 
 /// Drops an epoch under which nothing is left.
 ///
-/// `left` is the number of rows or bodies under it in the applied state. `drop` creates the keyring
+/// `left` is the number of rows or bodies under it in the applied state, and `discarded` how many of
+/// these are archived bodies that the caller gives up. `drop` creates the keyring
 /// without the epoch and wraps it for the revision that its record gets; it refuses the newest
 /// epoch ([`Refusal::EpochInUse`]) and unknown ones ([`Refusal::EpochNotFound`]).
 ///
@@ -93,7 +117,7 @@ pub fn drop_epoch(
     caller: &Authenticated,
     kind: EpochKind,
     epoch: BarrierEpoch,
-    left: u64,
+    (left, discarded): (u64, u64),
     drop: impl FnOnce(Revision) -> Result<Vec<u8>, Refusal>,
 ) -> Result<Decided<()>, ReadError> {
     let event = EventDraft::by(caller, Operation::DropBarrierEpoch).fact(match kind {
@@ -104,11 +128,13 @@ pub fn drop_epoch(
     if let Err(refusal) = permit_call(&mut reading, caller, Operation::DropBarrierEpoch)? {
         return Ok(reading.refuse(event, refusal));
     }
-    if left > 0 {
+    if left > discarded {
         return Ok(reading.refuse(event, Refusal::EpochInUse { epoch: epoch.0 }));
     }
     let name = if kind == EpochKind::Audit { "audit_epoch" } else { "barrier_epoch" };
     let request = ChangeRequest::new(Operation::DropBarrierEpoch).with(name, epoch.0);
+    let request =
+        if discarded > 0 { request.with("unreadable_events", discarded) } else { request };
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -116,10 +142,19 @@ pub fn drop_epoch(
         Ok(wrapped) => wrapped,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
-    reading.expect_unused(kind, epoch);
+    if discarded == 0 {
+        reading.expect_unused(kind, epoch);
+    }
     let mut writing = reading.settle();
     writing.put_plain(PlainName::Keyring, wrapped);
-    Ok(writing.allow(event, ()))
+    if discarded == 0 {
+        return Ok(writing.allow(event, ()));
+    }
+    let mut decided =
+        writing.allow(event.parameter("unreadable_events", &discarded.to_string()), ());
+    let (kind, first) = (AuditStepKind::Abandon.into(), epoch.0.into());
+    decided.decision.audit_step = Some(AuditStep { kind, first, ..AuditStep::default() });
+    Ok(decided)
 }
 
 /// Rewrites rows unchanged, so that they are sealed under the newest barrier epoch: this is how an

@@ -12,6 +12,7 @@ mod data_key;
 mod data_key_pair;
 mod decrypt;
 mod encrypt;
+mod feed;
 mod key_store;
 mod mac;
 mod random;
@@ -36,6 +37,8 @@ pub use data_key::{DataKeys, DataKeysRequest, MadeDataKey, generate_data_keys};
 pub use data_key_pair::{DataKeyPair, DataKeyPairRequest, generate_data_key_pair};
 pub use decrypt::{DecryptBatchRequest, DecryptRequest, Decrypted, Side, decrypt, decrypt_batch};
 pub use encrypt::{EncryptBatchRequest, EncryptRequest, Encrypted, encrypt, encrypt_batch};
+pub use feed::feed_data_key;
+pub(crate) use feed::key_for_feed;
 pub use key_store::{
     KeyStoreEncryptRequest, KeyStoreEncrypted, encrypt_for_key_store, key_store_context,
 };
@@ -172,6 +175,13 @@ struct Usable {
 }
 
 impl Usable {
+    fn current(reading: &mut Reading<'_>, key: Found<Key>) -> Result<Self, ReadError> {
+        let version = key.current_version;
+        let material = reading.must_find::<KeyMaterial>(RowId::material(key.id, version))?;
+        let arn = reading.basis.cluster.arn(key.id);
+        Ok(Self { key, version, material, arn })
+    }
+
     fn used(&self) -> KeyUsed {
         KeyUsed {
             id: self.key.id,
@@ -225,10 +235,7 @@ fn usable(
         Ok(key) => key,
         Err(refusal) => return Ok(Err(refusal)),
     };
-    let version = key.current_version;
-    let material = reading.must_find::<KeyMaterial>(RowId::material(key.id, version))?;
-    let arn = reading.basis.cluster.arn(key.id);
-    Ok(Ok(Usable { key, version, material, arn }))
+    Usable::current(reading, key).map(Ok)
 }
 
 /// The key that a blob names, for decryption.

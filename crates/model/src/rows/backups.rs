@@ -125,6 +125,8 @@ pub struct BackupRuns {
     pub saved: Option<SealEpoch>,
     /// Why older backups were not deleted after the latest good one; empty: they were.
     pub not_deleted: String,
+    /// When the audit key was last rotated while there was an archive. Earlier backups can't read what follows.
+    pub rotated: UnixMillis,
 }
 
 /// A backup that was read back from its place.
@@ -153,6 +155,7 @@ impl BackupRuns {
             last_seal_epoch: last.and_then(|last| last.seal_epoch).map_or(0, |epoch| epoch.0),
             saved_seal_epoch: self.saved.map_or(0, |epoch| epoch.0),
             not_deleted: self.not_deleted.clone(),
+            rotated_ms: self.rotated.0,
         })
     }
 
@@ -164,6 +167,7 @@ impl BackupRuns {
         Ok(Self {
             saved: known(row.saved_seal_epoch),
             not_deleted: row.not_deleted,
+            rotated: UnixMillis(row.rotated_ms),
             last: Some(LastBackup { began, name, bytes, seal_epoch })
                 .filter(|last| last.began.0 > 0),
             failures: row.failures,
@@ -225,6 +229,7 @@ mod tests {
         let seal_epoch = Some(SealEpoch(2));
         let last = LastBackup { began: UnixMillis(7), name: "n".into(), bytes: 9, seal_epoch };
         let runs = BackupRuns {
+            rotated: UnixMillis(3),
             last: Some(last),
             failures: 2,
             failed: UnixMillis(8),

@@ -86,11 +86,15 @@ pub enum RowTable {
     AccessKeyUses = 44,
     /// That second actions need an `Allow`; one row: [`RowId::only`].
     StrictPermissions = 45,
+    /// What becomes of old audit events; one row: [`RowId::only`].
+    AuditSettings = 46,
+    /// Feeds of audit events; row id: one byte.
+    AuditFeeds = 47,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 36] = [
+    pub const ALL: [Self; 38] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -127,6 +131,8 @@ impl RowTable {
         Self::PendingChange,
         Self::AccessKeyUses,
         Self::StrictPermissions,
+        Self::AuditSettings,
+        Self::AuditFeeds,
     ];
 
     /// Tables whose rows are key material: deleted rows are also erased from the files.
@@ -184,6 +190,8 @@ impl RowTable {
             Self::PendingChange => "parts of pending changes",
             Self::AccessKeyUses => "uses of access keys",
             Self::StrictPermissions => "strict permissions",
+            Self::AuditSettings => "settings of the audit log",
+            Self::AuditFeeds => "feeds of the audit log",
         }
     }
 }

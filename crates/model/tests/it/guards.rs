@@ -128,9 +128,11 @@ fn administration(scene: &Scene) -> Vec<(&'static str, Decision)> {
         ("rotate", rotate_barrier(&basis, &root, rotated).unwrap().decision),
         (
             "drop",
-            drop_epoch(&basis, &root, EpochKind::Barrier, BarrierEpoch(7), 0, |_| Ok(vec![9; 40]))
-                .unwrap()
-                .decision,
+            drop_epoch(&basis, &root, EpochKind::Barrier, BarrierEpoch(7), (0, 0), |_| {
+                Ok(vec![9; 40])
+            })
+            .unwrap()
+            .decision,
         ),
         (
             "transfer",

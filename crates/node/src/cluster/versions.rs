@@ -112,6 +112,15 @@ pub fn require_version_of_strict_permissions(
     require(replica, Cluster::VERSION_WITH_STRICT_PERMISSIONS, what)
 }
 
+/// Whether audit events can be archived and pruned.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_retention(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_RETENTION, "retention of the audit log")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

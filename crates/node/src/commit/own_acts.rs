@@ -9,6 +9,7 @@ use strongroom_state::Verdict;
 use crate::{
     cluster::clock,
     commit::{
+        caller::Caller,
         ledger::{Attempt, Settled},
         record::{self, KeyringSealer},
     },
@@ -62,9 +63,19 @@ pub(crate) async fn commit(
     secrets: std::sync::Arc<Secrets>,
     decide: impl FnOnce(&Basis<'_>) -> Result<Option<Decision>, ReadError>,
 ) -> Result<Option<Verdict>, OwnActError> {
+    commit_for(core, secrets, None, decide).await
+}
+
+/// The same for a caller that has no principal. The record has its certificate and its address.
+pub(crate) async fn commit_for(
+    core: &Core,
+    secrets: std::sync::Arc<Secrets>,
+    caller: Option<&Caller>,
+    decide: impl FnOnce(&Basis<'_>) -> Result<Option<Decision>, ReadError>,
+) -> Result<Option<Verdict>, OwnActError> {
     let attempt = {
         let Some(decision) = decide_on(core, &secrets, decide)? else { return Ok(None) };
-        let circumstances = record::circumstances(core, None);
+        let circumstances = record::circumstances(core, caller);
         let mut sealer = KeyringSealer::new(secrets.keyring(), secrets.cluster.history);
         let encoded =
             model::encode_transaction(&decision, &circumstances, random_id(), &mut sealer)?;

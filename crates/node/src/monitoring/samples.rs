@@ -20,7 +20,10 @@ use strongroom_net::last_expiry;
 use crate::{
     cluster::clock,
     core::Core,
-    jobs::{backup, erasure, rewrite, schedule},
+    jobs::{
+        audit::{self, AuditSample},
+        backup, erasure, rewrite, schedule,
+    },
     monitoring::expiries::Expiries,
     seal::unseal,
 };
@@ -49,6 +52,7 @@ pub struct Samples {
     erasure_pending: AtomicBool,
     backups: Mutex<BackupSample>,
     manifest_bytes: AtomicUsize,
+    audit: Mutex<AuditSample>,
     region_ca_expires: Mutex<Option<UnixMillis>>,
     expiries: Mutex<Expiries>,
 }
@@ -136,6 +140,12 @@ impl Samples {
         *self.backups.lock()
     }
 
+    /// What was known of the audit log when this node was last unsealed.
+    #[must_use]
+    pub fn audit(&self) -> AuditSample {
+        *self.audit.lock()
+    }
+
     /// Bytes of the list of the newest snapshot's files.
     pub(super) fn manifest_bytes(&self) -> usize {
         self.manifest_bytes.load(Relaxed)
@@ -187,6 +197,9 @@ impl Samples {
             self.erasure_pending.store(deleted > erased, Relaxed);
         }
         self.log_overloaded.store(core.replica.log.stats().overloaded, Relaxed);
+        if let Some(sample) = audit::sample(core) {
+            *self.audit.lock() = sample;
+        }
         if let Some(sample) = backup::sample_schedule(core) {
             *self.backups.lock() = sample;
         }

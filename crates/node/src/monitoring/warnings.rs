@@ -39,6 +39,14 @@ macro_rules! kinds {
 }
 
 kinds! {
+    /// Events can't be archived.
+    AuditArchive = "audit_archive",
+    /// A feed fails, or rests.
+    AuditFeed = "audit_feed",
+    /// The archive contradicts the audit log.
+    AuditForked = "audit_forked",
+    /// Pruning fails, or rests.
+    AuditRetention = "audit_retention",
     /// Scheduled backups fail, or rest.
     BackupFailing = "backup_failing",
     /// No backup was made since the last rekey.
@@ -53,6 +61,8 @@ kinds! {
     CertificateRenewal = "certificate_renewal",
     /// The cluster version is not raised.
     ClusterVersion = "cluster_version",
+    /// The audit log will fill the disk.
+    DiskFilling = "disk_filling",
     /// Free space can't be read.
     DiskUnmeasured = "disk_unmeasured",
     /// Deleted key material stays in the files.
@@ -95,6 +105,8 @@ pub struct Warning {
 /// How a job's failure is shown: for how many seconds after the last one, and in which words. A job that is
 /// tried again within seconds must fail for [`GRACE`] first, because every election interrupts it.
 const FAILURES: &[(Kind, u64, &str)] = &[
+    (Kind::AuditFeed, QUICK, "it can't read the feeds of audit events"),
+    (Kind::AuditRetention, QUICK, "it can't prune audit events, or give their space back"),
     (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),
     (Kind::CertificateRenewal, 900, "it can't renew its certificate"),
     (Kind::ClusterVersion, QUICK, "it can't raise the cluster version"),
@@ -205,6 +217,17 @@ pub fn of(core: &Core) -> Vec<Warning> {
     for notice in core.cluster.certificates.notices().into_iter().chain(of_store).chain(of_region) {
         warn(Kind::CertificateExpiry, notice);
     }
+    if let Some(ms) = samples.audit().full_in_ms.filter(|ms| *ms < limits::EXPIRY_NOTICE_MS) {
+        let when = match ms / 86_400_000 {
+            0 | 1 => format!("{} hours", ms / 3_600_000),
+            days => format!("{days} days"),
+        };
+        let advice = "see `strongroom audit retention show`";
+        warn(
+            Kind::DiskFilling,
+            format!("at the present rate of audit events, the disk is full in {when}: {advice}"),
+        );
+    }
     for (node, address) in core.cluster.reports.unreachable(&core.cluster.peers) {
         let advice = "correct its node.address and listen.peer, or the firewall";
         let message = format!("node {node} is running, but unreachable at {address}: {advice}");
@@ -218,9 +241,29 @@ pub fn of(core: &Core) -> Vec<Warning> {
 }
 
 /// States that are warnings while they hold.
-fn states(core: &Core) -> [(Kind, bool, &'static str); 8] {
-    let backups = core.monitoring.samples.backups();
+fn states(core: &Core) -> [(Kind, bool, &'static str); 12] {
+    let (backups, audit) = (core.monitoring.samples.backups(), core.monitoring.samples.audit());
     [
+        (
+            Kind::AuditArchive,
+            audit.archive_fails && !audit.is_forked,
+            "audit events can't be archived: see `strongroom audit retention show`",
+        ),
+        (
+            Kind::AuditFeed,
+            audit.feed_fails,
+            "a feed gets no audit events: see `strongroom audit feed list`",
+        ),
+        (
+            Kind::AuditForked,
+            audit.is_forked,
+            "the archive contradicts the audit log, so the cluster was rolled back: see docs/audit.md",
+        ),
+        (
+            Kind::AuditRetention,
+            audit.rests,
+            "retention or archive of the audit log rest since the restore: set them again",
+        ),
         (
             Kind::BackupFailing,
             backups.failures > 0,

@@ -17,12 +17,14 @@ use strongroom_barrier::ShareRefusal;
 use strongroom_base::LogIndex;
 use strongroom_format::store;
 use strongroom_model::{self as model, facts};
+use strongroom_state::Verdict;
 use strongroom_storage::{CeremonyBacklog, CeremonyError, CeremonyRecord};
 use tokio::sync::Notify;
 use tonic::Status;
 
 use crate::{
     cluster::ClusterParts,
+    commit::{caller::Caller, own_acts},
     commit::{
         ledger::{self, Attempt, Resolution},
         record,
@@ -121,6 +123,28 @@ impl Ceremony {
             }
         }
         self.keep(core, operation, refused, facts).await;
+    }
+
+    /// Records a step with the certificate and the address of its caller. If the cluster does not take that now,
+    /// the step is kept without them.
+    pub async fn record_by(
+        self: &Arc<Self>,
+        core: &Core,
+        caller: &Caller,
+        operation: Operation,
+        facts: &[Fact],
+    ) {
+        if let Ok(secrets) = core.seal.lifecycle.serving() {
+            let step = |basis: &model::Basis<'_>| {
+                Ok(Some(model::record_open_step(basis, operation, facts)))
+            };
+            if let Ok(Some(Verdict::Admitted)) =
+                own_acts::commit_for(core, secrets, Some(caller), step).await
+            {
+                return;
+            }
+        }
+        self.keep(core, operation, None, facts).await;
     }
 
     async fn keep(

@@ -84,7 +84,7 @@ pub async fn begin(
     let until = Instant::now() + VALID;
     core.seal
         .ceremony
-        .record(core, Operation::BeginEmergencyAccess, None, &[facts::seal_epoch(epoch)])
+        .record_by(core, caller, Operation::BeginEmergencyAccess, &[facts::seal_epoch(epoch)])
         .await;
     tracing::warn!(%id, "emergency access was begun: shares make somebody an administrator");
     *core.seal.emergency.0.lock() = Some(Begun { id, name, token, until, shares });

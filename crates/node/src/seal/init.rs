@@ -158,8 +158,12 @@ fn make(
     let (decision, secret) = model::form(&formation, wrap, &mut OsEntropy);
     let circumstances = record::circumstances(core, Some(caller));
     let mut sealer = KeyringSealer::new(&made.keyring, cluster.history);
-    let encoded = model::encode_leaf_only(&decision, &circumstances, Some(&mut sealer))
-        .map_err(|error| errors::internal(&error))?;
+    let encoded = if version >= Cluster::VERSION_WITH_RETENTION {
+        model::encode_transaction(&decision, &circumstances, random_id(), &mut sealer)
+    } else {
+        model::encode_leaf_only(&decision, &circumstances, Some(&mut sealer))
+    };
+    let encoded = encoded.map_err(|error| errors::internal(&error))?;
     let (shares, administrator_token) = (made.shares, secret);
     Ok((encoded, Shown { shares, administrator_token, cluster: cluster.id, seal_epoch }))
 }

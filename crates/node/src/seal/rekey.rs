@@ -196,7 +196,7 @@ pub async fn begin(
         Ok((response, Some(told), Some(id)))
     })??;
     if let Some(told) = told {
-        core.seal.ceremony.record(core, Operation::BeginRekey, None, &told).await;
+        core.seal.ceremony.record_by(core, caller, Operation::BeginRekey, &told).await;
     }
     if let Some(id) = new {
         tracing::warn!(%id, "a rekey was begun: holders of shares can replace the root key");

@@ -39,7 +39,9 @@ pub fn needs(operation: &str) -> Option<Needs> {
         "ForgetRegion" => &[Action::UpdatePrimaryRegion],
         // What the gateway needs. The signer needs an action of S3.
         "AccessObject" => &[Action::ServeObjects],
-        "GetEventProof" => &[Action::ListEvents],
+        "GetEventProof" | "GetCheckpoint" | "GetAuditSettings" | "ListAuditFeeds" => {
+            &[Action::ListEvents]
+        }
         "GetOverview" => &[Action::ListKeys],
         "ReEncrypt" => &[Action::ReEncryptFrom, Action::ReEncryptTo],
         // These are permissions without an operation of their own.

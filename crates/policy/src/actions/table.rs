@@ -208,12 +208,14 @@ actions! {
     AttachPolicy = "strongroom:AttachPolicy": PermissionsManagement, Any [];
     AttachRole = "strongroom:AttachRole": PermissionsManagement, Any [];
     CreateAccessKey = "strongroom:CreateAccessKey": PermissionsManagement, Any [];
+    CreateAuditFeed = "strongroom:CreateAuditFeed": Write, Any [];
     CreateBackup = "strongroom:CreateBackup": Write, Any [];
     CreateGroup = "strongroom:CreateGroup": PermissionsManagement, Any [];
     CreateRole = "strongroom:CreateRole": PermissionsManagement, Any [];
     CreateToken = "strongroom:CreateToken": PermissionsManagement, Any [];
     CreateUser = "strongroom:CreateUser": PermissionsManagement, Any [];
     DeleteAccessKey = "strongroom:DeleteAccessKey": PermissionsManagement, Any [];
+    DeleteAuditFeed = "strongroom:DeleteAuditFeed": Write, Any [];
     DeleteGroup = "strongroom:DeleteGroup": PermissionsManagement, Any [];
     DeleteIdentityProvider = "strongroom:DeleteIdentityProvider": PermissionsManagement, Any [];
     DeletePolicy = "strongroom:DeletePolicy": PermissionsManagement, Any [];
@@ -259,6 +261,8 @@ actions! {
     Seal = "strongroom:Seal": Write, Any [];
     ServeObjects = "strongroom:ServeObjects": PermissionsManagement, Any [];
     SetApprovalRule = "strongroom:SetApprovalRule": PermissionsManagement, Any [];
+    SetAuditArchive = "strongroom:SetAuditArchive": Write, Any [];
+    SetAuditRetention = "strongroom:SetAuditRetention": Write, Any [];
     SetBackupSchedule = "strongroom:SetBackupSchedule": Write, Any [];
     SetCertificateAuthority = "strongroom:SetCertificateAuthority": Write, Any [];
     SetCertificateLogin = "strongroom:SetCertificateLogin": PermissionsManagement, Any [];

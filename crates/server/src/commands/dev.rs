@@ -15,7 +15,10 @@ use anyhow::{Context as _, bail};
 use serde::Serialize;
 use strongroom_client::{
     Client, Config, Node, Token,
-    proto::{CreateKeyRequest, CreateTokenRequest, InitRequest, NodeState, Role},
+    proto::{
+        AuditRetention, CreateKeyRequest, CreateTokenRequest, InitRequest, NodeState, Role,
+        SetAuditRetentionRequest,
+    },
 };
 use strongroom_node::config::Sources;
 use zeroize::Zeroizing;
@@ -37,6 +40,9 @@ mod home;
 
 use aws::AwsKey;
 use home::Home;
+
+/// The oldest audit events are deleted beyond this.
+const AUDIT_BYTES: u64 = 64 << 20;
 
 /// Time for the node to listen, to elect itself, and to unseal.
 const START_MAX: Duration = Duration::from_secs(60);
@@ -202,6 +208,8 @@ async fn provision(home: &Home, address: &str) -> anyhow::Result<String> {
         client_token: "strongroom-dev".to_owned(),
         ..CreateKeyRequest::default()
     };
+    let retention = AuditRetention { max_bytes: AUDIT_BYTES, ..AuditRetention::default() };
+    client.set_audit_retention(SetAuditRetentionRequest { retention: Some(retention) }).await?;
     let key = client.create_key(request).await?.key_metadata.context("the server sent no key")?;
     if !home.user_token().exists() {
         let request = CreateTokenRequest {

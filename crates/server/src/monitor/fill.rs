@@ -164,6 +164,18 @@ fn fill_storage(core: &Core, metrics: &Metrics, gauges: &Gauges) {
     let backups = core.monitoring.samples.backups();
     gauges.backup_last.set(seconds(whole(backups.last.0)));
     gauges.backup_last_bytes.set(whole(backups.last_bytes));
+    let audit = core.monitoring.samples.audit();
+    let window = audit.window;
+    gauges.audit_retained.set(whole(window.end - window.start));
+    gauges.audit_retained_bytes.set(whole(window.bytes()));
+    gauges.audit_unarchived.set(if audit.has_archive {
+        whole(window.end - window.unarchived)
+    } else {
+        0
+    });
+    gauges.feed_lag.set(whole(audit.feed_lag));
+    gauges.feed_lag_time.set(seconds(whole(audit.feed_lag_ms)));
+    gauges.disk_full_in.set(audit.full_in_ms.map_or(f64::INFINITY, |ms| seconds(whole(ms))));
     gauges.backup_failures.set(backups.failures.into());
     gauges.backup_due.set(seconds(whole(backups.due.0)));
     gauges.rewrite_left.set(whole(core.monitoring.samples.rows_to_rewrite()));

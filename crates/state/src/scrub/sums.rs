@@ -5,16 +5,16 @@
 //! in any order. Equal sums mean equal sets: an attacker who wrote to the tables doesn't know the
 //! key, which is drawn for each scrub.
 
-use strongroom_audit::{Frontier, LeafIndexes};
+use strongroom_audit::LeafIndexes;
 use strongroom_base::{AuditSequence, UnixMillis};
 
 use super::{AuditScrub, ScrubReport, scrub_audit};
 use crate::{
-    Table, TablesError, TablesReader,
-    hash::each,
+    Table, TablesError, TablesReader, kept,
     layout::{look_up_key, node_key},
     read,
     uses::{UsesCheck, look_up_value},
+    window::{self, each},
 };
 
 /// Gives the same report as [`scrub_audit`], much faster if nothing is wrong. `secret` is drawn at
@@ -68,7 +68,8 @@ fn audit(
     secret: &[u8; 32],
 ) -> Result<Option<ScrubReport>, TablesError> {
     let (mut by_key, mut by_principal, mut tree) = (Sum::default(), Sum::default(), Sum::default());
-    let (mut frontier, mut last, mut broken) = (Frontier::new(), UnixMillis(0), false);
+    let Ok(mut frontier) = window::before(tables) else { return Ok(None) };
+    let (start, mut last, mut broken) = (frontier.size(), UnixMillis(0), false);
     let mut used = Vec::new();
     each(tables, Table::Leaves, |key, stored| {
         let sequence = AuditSequence(frontier.size());
@@ -100,13 +101,14 @@ fn audit(
     if broken
         || kept_by_key != by_key
         || !uses.finish()?
+        || !kept::is_whole(tables)?
         || Sum::of(tables, Table::LeavesByPrincipal, secret)? != by_principal
         || Sum::of(tables, Table::Tree, secret)? != tree
         || !read::frontier(tables).is_ok_and(|kept| kept == frontier)
     {
         return Ok(None);
     }
-    let records = frontier.size();
+    let records = frontier.size() - start;
     let mut bodies = AuditScrub { tables, report: ScrubReport::default(), frontier };
     bodies.bodies()?;
     let report = ScrubReport { records, ..bodies.report };

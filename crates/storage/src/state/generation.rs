@@ -29,7 +29,7 @@ use strongroom_base::ClusterId;
 use strongroom_format::STATE_FORMAT;
 use strongroom_state::{Order, Table};
 
-use super::{StateOptions, resources::Resources};
+use super::{StateOptions, pruned::Dropped, resources::Resources};
 use crate::{
     error::{Damage, Fatal, StorageError},
     files,
@@ -53,6 +53,7 @@ const READERS_LOOK: Duration = Duration::from_millis(5);
 pub(super) struct Generation {
     // The order matters: the database is closed before its files are removed.
     db: DB,
+    pub(super) dropped: Dropped,
     manifest: Manifest,
     remove: RemoveWhenUnused,
     number: u64,
@@ -81,7 +82,7 @@ impl Generation {
     /// Makes an empty database at `path`; durable on return.
     pub(super) fn create(path: &Path, cluster: ClusterId) -> Result<(), StorageError> {
         let resources = Resources::new(StateOptions::default());
-        let db = resources.open(path, true)?;
+        let db = resources.open(path, true, &Dropped::default())?;
         let mut batch = WriteBatch::default();
         let raft = family(&db, Table::Raft);
         batch.put_cf(raft, FORMAT, STATE_FORMAT.to_be_bytes());
@@ -105,12 +106,13 @@ impl Generation {
             return Err(StorageError::corrupt(&path.join("CURRENT"), Damage::Missing));
         }
         manifest::recover(path)?;
-        let db = resources.open(path, false)?;
+        let dropped = Dropped::default();
+        let db = resources.open(path, false, &dropped)?;
         options::check_files(&db)?;
         let manifest = Manifest::new(path);
         manifest.note()?;
         let remove = RemoveWhenUnused { path: path.to_owned(), obsolete: AtomicBool::new(false) };
-        let generation = Self { db, manifest, remove, number, fatal: Arc::clone(fatal) };
+        let generation = Self { db, dropped, manifest, remove, number, fatal: Arc::clone(fatal) };
         let found = u32::from_be_bytes(generation.own(FORMAT)?);
         if found > STATE_FORMAT {
             let (file, known) = (path.to_owned(), STATE_FORMAT);
@@ -207,14 +209,8 @@ impl Generation {
         table: Table,
         (from, to): (&[u8], Option<&[u8]>),
     ) -> Result<bool, StorageError> {
-        let newest = self.db.latest_sequence_number();
-        let begin = Instant::now();
-        // Snapshots taken from here on are no older than that.
-        while self.is_read_before(newest) {
-            if begin.elapsed() > READERS_PATIENCE {
-                return Ok(false);
-            }
-            std::thread::sleep(READERS_LOOK);
+        if !self.wait_for_readers() {
+            return Ok(false);
         }
         let old = self.live_tables(table, (from, to))?;
         let options = options::whole_compaction();
@@ -230,8 +226,34 @@ impl Generation {
         Ok(!self.live_tables(table, (from, to))?.iter().any(is_old))
     }
 
+    /// Waits until no reader sees the database as of before this call; false after [`READERS_PATIENCE`].
+    pub(super) fn wait_for_readers(&self) -> bool {
+        let newest = self.db.latest_sequence_number();
+        let begin = Instant::now();
+        // Snapshots taken from here on are no older than that.
+        while self.is_read_before(newest) {
+            if begin.elapsed() > READERS_PATIENCE {
+                return false;
+            }
+            std::thread::sleep(READERS_LOOK);
+        }
+        true
+    }
+
+    /// Deletes the files that have only entries of `first..=last`, without writing any. Those that were
+    /// flushed last stay.
+    pub(super) fn delete_files(
+        &self,
+        table: Table,
+        first: &[u8],
+        last: &[u8],
+    ) -> Result<(), StorageError> {
+        let deleted = self.db.delete_file_in_range_cf(family(&self.db, table), first, last);
+        deleted.map_err(|error| self.failed("deleting table files", error))
+    }
+
     /// The table files in use that may hold entries of `from..to`.
-    fn live_tables(
+    pub(super) fn live_tables(
         &self,
         table: Table,
         (from, to): (&[u8], Option<&[u8]>),

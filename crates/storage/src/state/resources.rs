@@ -8,7 +8,7 @@ use rocksdb::{
 };
 use strongroom_state::Table;
 
-use super::StateOptions;
+use super::{StateOptions, pruned::Dropped};
 use crate::{error::StorageError, options};
 
 /// Most table files held open at a time.
@@ -51,13 +51,14 @@ impl Resources {
 
     /// Options of one table. Sealed bytes and hashes don't compress; indexes and filters are partitioned, so
     /// that they fit in the bounded cache.
-    fn table_options(&self, table: Table) -> Result<Options, StorageError> {
+    fn table_options(&self, table: Table, dropped: &Dropped) -> Result<Options, StorageError> {
         let mut options = options::base()?;
         if only_grows(table) {
             // After a reader has finished, RocksDB writes each file of the last level again to drop old
             // values. These tables have none, and are most of the database.
             let never = format!("bottommost_file_compaction_delay={}", u32::MAX);
             options = options::with(options, &never)?;
+            dropped.filter(table, &mut options);
         }
         options.set_write_buffer_size(self.memtable_bytes / 2);
         options.set_arena_block_size(256 * 1024);
@@ -82,21 +83,28 @@ impl Resources {
         Ok(options)
     }
 
-    pub(super) fn open(&self, path: &Path, create: bool) -> Result<DB, StorageError> {
+    pub(super) fn open(
+        &self,
+        path: &Path,
+        create: bool,
+        dropped: &Dropped,
+    ) -> Result<DB, StorageError> {
         let mut options = self.database_options()?;
         options.create_if_missing(create);
         options.set_error_if_exists(create);
         let families = Table::ALL
             .iter()
-            .map(|table| Ok(ColumnFamilyDescriptor::new(table.name(), self.table_options(*table)?)))
+            .map(|table| {
+                Ok(ColumnFamilyDescriptor::new(table.name(), self.table_options(*table, dropped)?))
+            })
             .collect::<Result<Vec<_>, StorageError>>()?;
         DB::open_cf_descriptors(&options, path, families)
             .map_err(|error| StorageError::database(path, "opening the database", error))
     }
 }
 
-/// Whether entries of a table are never changed or deleted: those of the audit log.
-const fn only_grows(table: Table) -> bool {
+/// Whether entries of a table are never changed, and leave only by pruning: those of the audit log.
+pub(super) const fn only_grows(table: Table) -> bool {
     matches!(
         table,
         Table::Leaves | Table::Bodies | Table::Tree | Table::LeavesByKey | Table::LeavesByPrincipal
@@ -112,7 +120,9 @@ mod tests {
     /// Appends to `table` while readers come and go. Returns whether its first file is still in use.
     fn keeps_its_first_file(table: Table) -> bool {
         let root = tempfile::tempdir().unwrap();
-        let db = Resources::new(StateOptions::default()).open(root.path(), true).unwrap();
+        let db = Resources::new(StateOptions::default())
+            .open(root.path(), true, &Dropped::default())
+            .unwrap();
         let family = db.cf_handle(table.name()).unwrap();
         let mut first = None;
         for number in 0_u64..12 {

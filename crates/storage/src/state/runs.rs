@@ -120,6 +120,12 @@ fn parse(first: u64, mut run: &[u8]) -> Option<Vec<(u64, &[u8])>> {
     Some(entries)
 }
 
+/// The key of the last entry that is stored under one key; `None` if that is a malformed run.
+pub(super) fn last_key(table: Table, stored: &[u8], value: &[u8]) -> Option<Vec<u8>> {
+    let Some((prefix, first)) = beginning(table, stored) else { return Some(stored.to_vec()) };
+    Some([prefix, &parse(first, value)?.last()?.0.to_be_bytes()].concat())
+}
+
 /// Visits the entries that are stored under one key. Returns false if `visit` did.
 fn unpack(
     table: Table,

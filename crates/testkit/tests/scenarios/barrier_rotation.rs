@@ -86,7 +86,7 @@ async fn an_epoch_in_use_is_not_dropped_and_an_empty_one_is() {
     let cluster = Cluster::builder("drop-epoch").serving().await.unwrap();
     let administrator = cluster.administrator(cluster.node(1));
     let drop_epoch = async |kind: EpochKind, epoch| {
-        let request = DropEpochRequest { kind: kind.into(), epoch };
+        let request = DropEpochRequest { kind: kind.into(), epoch, ..<_>::default() };
         administrator.cluster().drop_epoch(request).await
     };
     // The newest, and one that still has rows.

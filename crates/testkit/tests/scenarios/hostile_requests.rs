@@ -224,7 +224,7 @@ fn out_of_bounds_of_administration() -> Vec<(&'static str, &'static str, Vec<u8>
         (
             "Cluster/DropEpoch",
             "an unknown kind",
-            DropEpochRequest { kind: 9, epoch: 1 }.encode_to_vec(),
+            DropEpochRequest { kind: 9, epoch: 1, ..<_>::default() }.encode_to_vec(),
         ),
         (
             "Seal/SubmitShare",

@@ -11,6 +11,7 @@
 mod administrators;
 mod approvals;
 mod arns;
+mod audit_log;
 mod authorise_at_commit;
 mod aws_clients;
 mod backup_schedule;

@@ -9,7 +9,7 @@ use site::Site;
 pub(crate) use site::ceremony;
 use strongroom_testkit::{
     Clock,
-    fixture::{Fixture, objects},
+    fixture::{As, Fixture, objects},
     skip,
 };
 
@@ -28,6 +28,55 @@ async fn what_every_release_stored_opens_whole_and_goes_on() {
         site.goes_on().await;
         objects::open(&site.cluster, &folder).await.unwrap();
         site.finish().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_every_release_recorded_is_archived_and_pruned() {
+    for folder in Fixture::folders().unwrap() {
+        println!("{}", folder.display());
+        let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+        let site = Site::open(&folder, None).await;
+        site.prunes(place.path()).await;
+        site.answers_as_it_did().await;
+        site.finish().await;
+    }
+}
+
+/// That the space then returns is tested with a small disk, in `audit_log::retention`.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_release_below_its_disk_reserve_is_upgraded_archived_and_pruned() {
+    let folder = Fixture::folders().unwrap().into_iter().find(|it| it.ends_with("0.8.0")).unwrap();
+    let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let clock = Clock::create(place.path().join("clock")).unwrap();
+    let Some(clock) = clock else { return skip("libfaketime is not installed") };
+    clock.set(DAY_SECONDS).unwrap();
+    let builder = strongroom_testkit::Cluster::builder("full-release").set(
+        "limits",
+        "disk_reserve_bytes",
+        1_i64 << 50,
+    );
+    let site = Site::open_with(builder, &folder, Some((&clock, 400))).await;
+    let refused = site.caller(0, As::User).data_key("alias/any", &[]).await.unwrap_err();
+    assert!(format!("{refused:?}").contains("reserve"), "{refused:?}");
+    site.archives(place.path()).await.says("audit retention set --max-age 1h", 0, "");
+    site.wait_pruned(256).await;
+    site.cluster.equal_hashes().await.unwrap();
+    site.cluster.finish().await.unwrap();
+}
+
+#[test]
+fn the_audit_archive_of_every_release_verifies() {
+    let archives = Fixture::folders().unwrap().into_iter().map(|it| Fixture::audit_archive(&it));
+    let archives: Vec<_> = archives.filter(|archive| archive.exists()).collect();
+    assert!(!archives.is_empty());
+    for archive in archives {
+        let place = tempfile::tempdir().unwrap();
+        strongroom_testkit::fixture::unpack(&archive, place.path()).unwrap();
+        let mut verify = std::process::Command::new(strongroom_testkit::server_binary().unwrap());
+        verify.args(["audit", "verify", "--public-key"]).arg(place.path().join("audit.pub"));
+        let said = verify.arg(place.path()).output().unwrap();
+        assert!(said.status.success(), "{said:?}");
     }
 }
 

@@ -18,6 +18,15 @@ pub(crate) const UPGRADE: &str = "upgrade";
 pub(crate) const ALL: &[LongTest] = &[
     LongTest { name: "alerts", tests: &["alerts::alerts_fire"], needs: &[] },
     LongTest {
+        name: "audit",
+        tests: &[
+            "audit_log::outages::",
+            "audit_log::counterparts::",
+            "releases::what_every_release_recorded",
+        ],
+        needs: &[Program::Go, Program::Python, Program::Rsyslog],
+    },
+    LongTest {
         name: "aws-clients",
         tests: &["aws_clients::programs::"],
         needs: &[Program::Python, Program::NodeJs, Program::Sops],

@@ -329,7 +329,8 @@ impl Scribe {
             let (Some(oldest), true) = (of_barrier.clone().next(), of_barrier.count() > 1) else {
                 return Err(refused("EPOCH_IN_USE"));
             };
-            let request = DropEpochRequest { kind: oldest.kind, epoch: oldest.epoch };
+            let request =
+                DropEpochRequest { kind: oldest.kind, epoch: oldest.epoch, ..<_>::default() };
             caller.cluster().drop_epoch(request_with_id(id, request)).await?;
             Ok((Value::map([("epoch", u64::from(oldest.epoch).into())]), ()))
         })

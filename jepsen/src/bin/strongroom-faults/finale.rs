@@ -1,7 +1,8 @@
 //! The final checks, when all faults are healed and the callers have ended. They record in the
 //! history: the members, state hashes, every blob on every node before and after a power cut, the
 //! list of keys, keys whose imported material is restored, keys that are deleted or rotated when
-//! a hundred days have passed, and the whole audit log. Then a backup is restored.
+//! a hundred days have passed, archive and feed, and the whole audit log. Then a backup
+//! is restored.
 
 use std::{
     ops::RangeInclusive,
@@ -22,7 +23,7 @@ use crate::{
     monitor,
     scribe::{Failed, Scribe},
     stand::{Place, Stand},
-    workloads::{backup, deletion, import, members, scheduled_work},
+    workloads::{backup, deletion, import, members, retention, scheduled_work},
 };
 
 /// Names of the sweeps over all blobs, as in the history.
@@ -30,7 +31,7 @@ pub(crate) const SWEEPS: [&str; 2] = ["end", "restart"];
 /// Simultaneous calls of a sweep on one node.
 const TOGETHER: usize = 8;
 /// How long a call is repeated that a node cannot answer yet.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 /// How far the clocks of all members are set forward: beyond every date.
 pub(crate) const PASSED_DAYS: u32 = 100;
 /// Pause between two attempts.
@@ -66,6 +67,7 @@ pub(crate) async fn look(stand: &Arc<Stand>) -> anyhow::Result<()> {
         scheduled_work::look(stand).await?;
         deletion::look(stand).await?;
     }
+    retention::look(stand).await?;
     // The audit log comes last, because it must contain all calls before.
     for node in stand.nodes() {
         let place = stand.place_of(node.id);

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use strongroom_jepsen::{
     checkers::{
         Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
+        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
     },
     gate::Gate,
     schedule::{Fault, Plan, Schedule, Target},
@@ -188,6 +188,9 @@ impl Order {
         }
         if self.workloads.contains(&Workload::Backup) {
             checkers.push(Box::new(Backup));
+        }
+        if self.workloads.contains(&Workload::Retention) {
+            checkers.push(Box::new(Retention));
         }
         checkers
     }

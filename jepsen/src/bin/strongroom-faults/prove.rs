@@ -44,10 +44,12 @@ enum Course {
     Rights,
     /// Two callers rotate the barrier at nearly the same time, again and again.
     Rotations,
+    /// Leaders are killed while they archive, prune and deliver audit events.
+    Retention,
 }
 
 impl Course {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 10] = [
         Self::Kills,
         Self::Links,
         Self::Latecomer,
@@ -57,6 +59,7 @@ impl Course {
         Self::Changes,
         Self::Rights,
         Self::Rotations,
+        Self::Retention,
     ];
 
     /// The run. It does not depend on the planted bug.
@@ -82,6 +85,10 @@ impl Course {
             Self::Changes => (vec![KeySet, Members, Backup], vec![Fault::Kill], 40, CHANGES_SEED),
             Self::Rights => (vec![Workload::Rights], vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED),
             Self::Rotations => (vec![KeyState, Rotation], vec![Fault::Kill], 30, ROTATIONS_SEED),
+            Self::Retention => {
+                let workloads = vec![Workload::Envelope, Workload::Retention];
+                (workloads, vec![Fault::Kill, Fault::KillAll], 36, KILLS_SEED)
+            }
         };
         Order {
             name: name.to_owned(),
@@ -109,6 +116,7 @@ impl Course {
             Self::Changes => "changes",
             Self::Rights => "rights",
             Self::Rotations => "rotations",
+            Self::Retention => "retention",
         }
     }
 }
@@ -152,6 +160,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::DoneToldAsRefused | Plant::ChangeRepeated => (Course::Answers, "key state"),
         Plant::RemovedNodeHeard | Plant::MemberTwice => (Course::Changes, "members"),
         Plant::BackupBehind => (Course::Changes, "backup"),
+        Plant::PrunedBeforeArchived | Plant::CursorSkips => (Course::Retention, "retention"),
     }
 }
 

@@ -155,6 +155,7 @@ impl Begun {
             snapshot_every: order.snapshot_every.unwrap_or(often),
             failing: Failing::by(&order.faults).here(),
             answers_lost: order.faults.contains(&Fault::LostAnswers),
+            prunes: order.workloads.contains(&workloads::Workload::Retention),
             plant,
         };
         let stand = Arc::new(Stand::start(shape).await?);

@@ -17,7 +17,7 @@ use rand::RngExt as _;
 use strongroom_base::Plant;
 use strongroom_testkit::{
     AwsClient, Caller, Ceremony, Cluster, Explain as _, Front, FrontOptions, Node,
-    create_access_key,
+    create_access_key, fixture::Shell,
 };
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ use crate::{
     prove,
     roster::Roster,
     scribe::{Book, Failed, Scribe},
-    workloads::{deletion::Doomed, import::Imported},
+    workloads::{deletion::Doomed, import::Imported, retention},
 };
 
 /// What users of AWS's protocol may do.
@@ -76,6 +76,8 @@ pub(crate) struct Stand {
     pub(crate) imported: Mutex<Vec<Imported>>,
     /// Backups that were created.
     pub(crate) backups: Mutex<Vec<File>>,
+    /// Has the archive and the feed of audit events, if the run has them.
+    pub(crate) audit_folder: Option<tempfile::TempDir>,
     /// Held while one node is dead, paused or sealed on purpose. Meanwhile the others must
     /// answer in time, so none of them may be stopped.
     pub(crate) one_node_away: tokio::sync::Mutex<()>,
@@ -103,6 +105,8 @@ pub(crate) struct Shape {
     pub(crate) failing: Failing,
     /// Whether answers to the front must be able to get lost.
     pub(crate) answers_lost: bool,
+    /// Whether audit events are archived and pruned.
+    pub(crate) prunes: bool,
     /// The bug planted in all servers and the front.
     pub(crate) plant: Option<Plant>,
 }
@@ -129,6 +133,10 @@ impl Stand {
         if let Some(plant) = shape.plant {
             builder = prove::plant(builder, plant, all)?;
         }
+        let audit_folder = shape.prunes.then(tempfile::tempdir).transpose()?;
+        if let Some(folder) = &audit_folder {
+            builder = retention::allow(builder, folder.path());
+        }
         let cluster = builder.start().await?;
         let replaced = cluster.init().await?;
         let again = cluster.call_init(cluster.node(1), &replaced.init_token).await;
@@ -136,6 +144,9 @@ impl Stand {
         cluster.unseal_all().await?;
         cluster.leader().await?;
         let tenant = cluster.tenant().await?;
+        if let Some(folder) = &audit_folder {
+            retention::set(&Shell::new(&cluster, &tenant.administrator), folder.path())?;
+        }
         let options = match shape.plant {
             Some(plant) => prove::front(plant)?,
             None => FrontOptions::default(),
@@ -175,6 +186,7 @@ impl Stand {
             turning: Mutex::default(),
             imported: Mutex::default(),
             backups: Mutex::default(),
+            audit_folder,
             one_node_away: tokio::sync::Mutex::default(),
             machines,
             stopping: watch::Sender::new(false),

@@ -9,6 +9,7 @@ mod key_rotation;
 mod key_set;
 mod key_state;
 pub(crate) mod members;
+pub(crate) mod retention;
 mod revoke;
 mod rights;
 mod rotation;
@@ -41,10 +42,11 @@ pub(crate) enum Workload {
     Import,
     Members,
     Backup,
+    Retention,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 14] = [
+    pub(crate) const ALL: [Self; 15] = [
         Self::KeyState,
         Self::Revoke,
         Self::Rights,
@@ -59,6 +61,7 @@ impl Workload {
         Self::Import,
         Self::Members,
         Self::Backup,
+        Self::Retention,
     ];
 
     /// Name in arguments and reports.
@@ -78,6 +81,7 @@ impl Workload {
             Self::Import => "import",
             Self::Members => "members",
             Self::Backup => "backup",
+            Self::Retention => "retention",
         }
     }
 
@@ -106,6 +110,7 @@ impl Workload {
             }
             Self::Members => "members are replaced by new nodes, or one is added and one removed",
             Self::Backup => "backups are created and verified, and one is restored at the end",
+            Self::Retention => "audit events are archived, pruned and delivered to a feed",
         }
     }
 
@@ -128,6 +133,7 @@ impl Workload {
             Self::Import => &[("import-material", 10), ("delete-material", 3), ("recall", 10)],
             Self::Members => &[("add-member", 1), ("list-members", 3)],
             Self::Backup => &[("create-backup", 2), ("verify-backup", 2), ("restore-backup", 1)],
+            Self::Retention => &[("verify-archive", 1), ("read-feed", 1)],
         }
     }
 
@@ -148,6 +154,7 @@ impl Workload {
             Self::Import => import::start(stand, callers),
             Self::Members => members::start(stand, callers),
             Self::Backup => backup::start(stand, callers),
+            Self::Retention => {}
         }
     }
 }

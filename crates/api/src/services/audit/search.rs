@@ -1,36 +1,28 @@
-//! Finds events by the fields of their leaves; each page reads a bounded number of leaves.
+//! Finds events, on this node and in the archive; each page reads a bounded number of them.
 
-use std::{collections::BTreeSet, ops::Range};
+use std::ops::Range;
 
 use prost::Message as _;
-use strongroom_audit::{Kind, Leaf, LeafOutcome, Operation};
-use strongroom_base::{AuditSequence, KeyId, PrincipalId, RequestId, UnixMillis, limits};
-use strongroom_model::{self as model, Basis, KeyReference, PrincipalReference, ReadError};
-use strongroom_node::{
-    commit::{errors, turns::Patience},
-    core::Core,
+use strongroom_audit::{
+    Leaf,
+    segment::{Record, blocks_with},
+    tile::WIDTH,
 };
-use strongroom_state::{Order, TablesError, TablesReader};
-use strongroom_wire::v1;
-use tonic::Status;
+use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
+use strongroom_model::{self as model, AuditPlan, Basis, ReadError};
+use strongroom_node::{
+    commit::turns::Patience,
+    core::Core,
+    jobs::audit::{Archived, PastError, render},
+};
+use strongroom_state::{Order, TablesError, TablesReader, window};
 
-use super::{Page, event};
+use super::{Filter, Page};
 
 /// Leaves that are read at a time.
 const CHUNK: usize = 256;
-
-/// Conditions that events must meet.
-pub(super) struct Filter {
-    key: Option<KeyReference>,
-    principal: Option<PrincipalReference>,
-    operations: BTreeSet<Operation>,
-    refused: Option<bool>,
-    from: UnixMillis,
-    to: UnixMillis,
-    kind: Option<Kind>,
-    /// As events have it. It is in their encrypted part.
-    request: Option<String>,
-}
+/// The manifest and the index of a segment count as this many leaves.
+const SEGMENT_COST: usize = 16;
 
 /// Where a search begins, its direction, and how much it may find.
 #[derive(Clone, Copy)]
@@ -39,65 +31,6 @@ pub(super) struct Search {
     /// First sequence number to examine; `None`: from the end that `order` names.
     pub(super) at: Option<AuditSequence>,
     pub(super) limit: usize,
-}
-
-impl Filter {
-    pub(super) fn new(filter: v1::EventFilter) -> Result<Self, Status> {
-        let refused = |refusal| errors::refused(&refusal);
-        let operations = filter.operations.iter().map(|name| {
-            Operation::from_name(name).ok_or_else(|| {
-                errors::invalid_argument("filter.operations", "must hold names of operations")
-            })
-        });
-        let kind = match filter.kind.as_str() {
-            "" => None,
-            name => Some(Kind::from_name(name).ok_or_else(|| {
-                errors::invalid_argument(
-                    "filter.kind",
-                    "must be use, denial, administration or ceremony",
-                )
-            })?),
-        };
-        let principal = match filter.principal.as_str() {
-            "" => None,
-            name => Some(PrincipalReference::parse("filter.principal", name).map_err(refused)?),
-        };
-        let request = Some(filter.request_id.as_str()).filter(|id| !id.is_empty());
-        let request = request.map(str::parse::<RequestId>).transpose().map_err(|_| {
-            errors::invalid_argument("filter.request_id", "must be the UUID of a request")
-        })?;
-        Ok(Self {
-            request: request.map(|id| id.to_string()),
-            key: KeyReference::parse_optional("filter.key_id", &filter.key_id).map_err(refused)?,
-            principal,
-            operations: operations.collect::<Result<_, _>>()?,
-            refused: match filter.outcome.as_str() {
-                "" => None,
-                "success" => Some(false),
-                "refused" => Some(true),
-                _ => {
-                    return Err(errors::invalid_argument(
-                        "filter.outcome",
-                        "must be success or refused",
-                    ));
-                }
-            },
-            from: UnixMillis(filter.from_ms),
-            to: UnixMillis(filter.to_ms),
-            kind,
-        })
-    }
-
-    pub(super) fn forget_times(&mut self) {
-        (self.from, self.to) = (UnixMillis(0), UnixMillis(0));
-    }
-
-    fn fits(&self, leaf: &Leaf) -> bool {
-        let refused = matches!(leaf.outcome, LeafOutcome::Refused(_));
-        (self.operations.is_empty() || self.operations.contains(&leaf.operation))
-            && self.refused.is_none_or(|wanted| wanted == refused)
-            && self.kind.is_none_or(|kind| kind == leaf.kind)
-    }
 }
 
 /// The source of the leaves: an index, or the log itself.
@@ -116,6 +49,23 @@ impl Source {
         let Some(principal) = &filter.principal else { return Ok(Self::All) };
         let found = model::resolve_principal(basis, principal)?;
         Ok(found.map_or(Self::Nothing, Self::Principal))
+    }
+
+    fn id(&self) -> Option<&[u8; 16]> {
+        match self {
+            Self::Key(key) => Some(key.as_bytes()),
+            Self::Principal(principal) => Some(principal.as_bytes()),
+            Self::All | Self::Nothing => None,
+        }
+    }
+
+    fn has(&self, leaf: &Leaf) -> bool {
+        match self {
+            Self::Key(key) => leaf.key == Some(*key) || leaf.further_keys.contains(key),
+            Self::Principal(principal) => leaf.principal == Some(*principal),
+            Self::All => true,
+            Self::Nothing => false,
+        }
     }
 
     fn page(
@@ -152,6 +102,7 @@ pub(super) struct Resolved {
     source: Source,
     /// Compared with the leaves of `source`.
     principal: Option<PrincipalId>,
+    pub(super) plan: AuditPlan,
 }
 
 impl Resolved {
@@ -161,13 +112,13 @@ impl Resolved {
     ///
     /// What the rows' reader reports.
     pub(super) fn new(basis: &Basis<'_>, filter: &Filter) -> Result<Self, ReadError> {
-        let source = Source::of(filter, basis)?;
+        let (source, plan) = (Source::of(filter, basis)?, model::audit_plan(basis)?);
         let both = filter.principal.as_ref().filter(|_| filter.key.is_some());
-        let Some(principal) = both else { return Ok(Self { source, principal: None }) };
+        let Some(principal) = both else { return Ok(Self { source, principal: None, plan }) };
         // If the filter has both, the search reads the key's events and compares the principal.
         Ok(match model::resolve_principal(basis, principal)? {
-            Some(principal) => Self { source, principal: Some(principal) },
-            None => Self { source: Source::Nothing, principal: None },
+            Some(principal) => Self { source, principal: Some(principal), plan },
+            None => Self { source: Source::Nothing, principal: None, plan },
         })
     }
 }
@@ -176,61 +127,227 @@ impl Resolved {
 /// so don't call it on a thread that others wait for.
 pub(super) fn run(
     core: &Core,
-    found: &Resolved,
-    filter: &Filter,
+    archive: &Archived<'_>,
+    (found, filter): (&Resolved, &Filter),
     search: Search,
     patience: &Patience<'_>,
-) -> Result<Page, TablesError> {
+) -> Result<Page, PastError> {
     let view = core.replica.state.latest();
     let reader = view.reader();
     // Only up to the size that this node was notified of: the keyring for later bodies may not be
     // open.
     let heard = *core.replica.audit_size.borrow();
     let size = AuditSequence(strongroom_state::audit_size(&reader)?.min(heard));
-    let mut range = bounds(&reader, size, filter, search)?;
-    let mut page = Page { events: Vec::new(), next: None, size };
-    let (mut scanned, mut bytes) = (0, 0);
-    while range.start < range.end {
-        if patience.is_over() {
-            page.next = Some(first(&range, search.order));
-            return Ok(page);
+    let (range, start) = (bounds(&reader, size, filter, search)?, window::start(&reader)?);
+    let page = Page { events: Vec::new(), next: None, size, lacks_events: false };
+    let mut walk =
+        Walk { core, reader: &reader, found, filter, search, patience, page, scanned: 0, bytes: 0 };
+    let parts = [range.start..range.end.min(start), range.start.max(start)..range.end];
+    for part in in_order(parts.into(), search.order) {
+        if walk.page.next.is_some() || part.is_empty() || matches!(found.source, Source::Nothing) {
+            continue;
         }
-        let sequences = found.source.page(&reader, range.clone(), search.order)?;
-        let Some(last) = sequences.last().copied() else { return Ok(page) };
-        for sequence in sequences {
-            if page.events.len() == search.limit
-                || scanned == limits::EVENTS_SCAN_MAX
-                || bytes >= limits::EVENTS_PAGE_BYTES_MAX
-            {
-                page.next = Some(sequence);
-                return Ok(page);
-            }
-            scanned += 1;
-            let Some(stored) = strongroom_state::leaf(&reader, sequence)? else { continue };
-            let Ok(leaf) = Leaf::decode(&stored.leaf) else { continue };
-            let of_principal = found.principal.is_none_or(|wanted| leaf.principal == Some(wanted));
-            if of_principal && filter.fits(&leaf) {
-                let event = event::render(core, &reader, sequence, &stored)?;
-                bytes += event.encoded_len();
-                if filter.request.as_ref().is_none_or(|id| *id == event.request_id) {
-                    page.events.push(event);
-                }
-            }
-        }
-        match search.order {
-            Order::Ascending => range.start = AuditSequence(last.0 + 1),
-            Order::Descending => range.end = last,
+        if part.start >= start || filter.without_archive {
+            walk.on_node(part.clone(), part.start < start)?;
+        } else if archive.exists() {
+            walk.in_archive(archive, part)?;
+        } else {
+            walk.page.lacks_events = true;
         }
     }
-    Ok(page)
+    Ok(walk.page)
+}
+
+fn in_order<T>(mut ascending: Vec<T>, order: Order) -> Vec<T> {
+    if order == Order::Descending {
+        ascending.reverse();
+    }
+    ascending
+}
+
+/// A page while it is filled.
+struct Walk<'a, T> {
+    core: &'a Core,
+    reader: &'a T,
+    found: &'a Resolved,
+    filter: &'a Filter,
+    search: Search,
+    patience: &'a Patience<'a>,
+    page: Page,
+    scanned: usize,
+    bytes: usize,
+}
+
+impl<T: TablesReader> Walk<'_, T> {
+    /// Whether the page ends before the first event of `rest`, at which the next one then begins.
+    fn ends_before(&mut self, rest: &Range<u64>) -> bool {
+        let ends = self.page.events.len() == self.search.limit
+            || self.scanned >= limits::EVENTS_SCAN_MAX
+            || self.bytes >= limits::EVENTS_PAGE_BYTES_MAX
+            || (rest.end - rest.start > 1 && self.patience.is_over());
+        self.page.next = ends.then(|| first(rest, self.search.order));
+        ends
+    }
+
+    /// Adds an event if it fits. Only then is `body` asked for its body, unless `record` has it.
+    fn offer(
+        &mut self,
+        mut record: Record,
+        body: impl FnOnce() -> Result<Option<Vec<u8>>, TablesError>,
+    ) -> Result<(), TablesError> {
+        self.scanned += 1;
+        let Ok(leaf) = Leaf::decode(&record.leaf) else { return Ok(()) };
+        let Filter { from, to, .. } = *self.filter;
+        let fits = self.found.source.has(&leaf)
+            && self.found.principal.is_none_or(|wanted| leaf.principal == Some(wanted))
+            && (from <= record.stamp && (to.0 == 0 || record.stamp < to))
+            && self.filter.fits(&leaf);
+        if fits {
+            record.body = body()?.unwrap_or(record.body);
+            let event = render(self.core, &record);
+            self.bytes += event.encoded_len();
+            if self.filter.fits_private(&event) {
+                self.page.events.push(event);
+            }
+        }
+        Ok(())
+    }
+
+    /// Searches the window, or the leaves that are kept of pruned events.
+    fn on_node(&mut self, mut range: Range<u64>, is_pruned: bool) -> Result<(), TablesError> {
+        let (reader, order) = (self.reader, self.search.order);
+        while !range.is_empty() {
+            let sequences = if is_pruned {
+                window::kept_leaves(reader, range.clone(), order, CHUNK)?
+            } else {
+                self.found.source.page(
+                    reader,
+                    AuditSequence(range.start)..AuditSequence(range.end),
+                    order,
+                )?
+            };
+            let Some(AuditSequence(last)) = sequences.last().copied() else { break };
+            if self.patience.is_over() {
+                self.page.next = Some(first(&range, order));
+                break;
+            }
+            for at @ AuditSequence(sequence) in sequences {
+                if self.ends_before(&(sequence..sequence + 1)) {
+                    return Ok(());
+                }
+                let Some(stored) = strongroom_state::leaf(reader, at)? else { continue };
+                let record =
+                    Record { sequence, stamp: stored.stamp, leaf: stored.leaf, body: Vec::new() };
+                self.offer(record, || strongroom_state::body(reader, at))?;
+            }
+            pass(&mut range, &(last..last + 1), order);
+        }
+        Ok(())
+    }
+
+    fn in_archive(
+        &mut self,
+        archive: &Archived<'_>,
+        mut range: Range<u64>,
+    ) -> Result<(), PastError> {
+        let order = self.search.order;
+        while !range.is_empty() && !self.ends_before(&range) {
+            let segment = window::segment(self.reader, first(&range, order).0, order)?;
+            let overlaps =
+                |it: &window::Segment| it.events.start < range.end && range.start < it.events.end;
+            self.page.lacks_events |=
+                segment.as_ref().is_none_or(|it| !it.events.contains(&first(&range, order).0));
+            let Some(segment) = segment.filter(overlaps) else { break };
+            match self.in_segment(archive, &segment, &mut range) {
+                Ok(()) if self.page.next.is_some() => break,
+                done @ (Ok(()) | Err(PastError::Pruned)) => {
+                    self.page.lacks_events |= done.is_err();
+                    pass(&mut range, &segment.events, order);
+                }
+                // The next page says what is wrong, if it still is.
+                Err(_) if self.scanned > SEGMENT_COST => {
+                    self.page.next = Some(first(&range, order));
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes what it has searched out of `range`.
+    fn in_segment(
+        &mut self,
+        archive: &Archived<'_>,
+        segment: &window::Segment,
+        range: &mut Range<u64>,
+    ) -> Result<(), PastError> {
+        self.scanned += SEGMENT_COST;
+        let (manifest, order) = (archive.manifest(segment)?, self.search.order);
+        let places: Vec<usize> = match self.found.source.id() {
+            Some(id) => {
+                blocks_with(&archive.index(segment, &manifest)?, id).map(usize::from).collect()
+            }
+            None => (0..manifest.blocks.len()).collect(),
+        };
+        for place in in_order(places, order) {
+            let from = segment.events.start + WIDTH * place as u64;
+            let events =
+                from.max(range.start)..(from + WIDTH).min(range.end).min(segment.events.end);
+            let before = place.checked_sub(1).map(|place| manifest.blocks[place].last);
+            let is_later =
+                self.filter.to.0 > 0 && before.is_some_and(|last| last >= self.filter.to);
+            if events.is_empty() || is_later || manifest.blocks[place].last < self.filter.from {
+                continue;
+            }
+            if self.ends_before(&events) {
+                return Ok(());
+            }
+            for record in in_order(archive.block(segment, &manifest, place)?, order) {
+                if events.contains(&record.sequence) {
+                    if self.ends_before(&(record.sequence..record.sequence + 1)) {
+                        return Ok(());
+                    }
+                    self.offer(record, || Ok(None))?;
+                }
+            }
+            pass(range, &events, order);
+        }
+        Ok(())
+    }
+}
+
+/// Takes `done`, and all that a search meets before it, out of `range`.
+fn pass(range: &mut Range<u64>, done: &Range<u64>, order: Order) {
+    match order {
+        Order::Ascending => range.start = done.end,
+        Order::Descending => range.end = done.start,
+    }
 }
 
 /// Where a search of a non-empty range begins.
-fn first(range: &Range<AuditSequence>, order: Order) -> AuditSequence {
-    match order {
-        Order::Ascending => range.start,
-        Order::Descending => AuditSequence(range.end.0 - 1),
+fn first(range: &Range<u64>, order: Order) -> AuditSequence {
+    AuditSequence(if order == Order::Ascending { range.start } else { range.end - 1 })
+}
+
+/// Events around the first one that was committed at `time` or later: exactly that one in the window, and its
+/// segment before it.
+fn around(reader: &impl TablesReader, time: UnixMillis) -> Result<Range<u64>, TablesError> {
+    let start = window::start(reader)?;
+    let AuditSequence(found) =
+        strongroom_state::first_leaf_not_before(reader, time, AuditSequence(0))?;
+    if found > start {
+        return Ok(found..found);
     }
+    let (mut low, mut high, mut end) = (0, start, start);
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match window::segment(reader, middle, Order::Ascending)? {
+            Some(segment) if segment.last < time => low = segment.events.end,
+            segment => (high, end) = (middle, segment.map_or(end, |it| it.events.end)),
+        }
+    }
+    Ok(low.min(start)..end.min(start))
 }
 
 fn bounds(
@@ -238,20 +355,12 @@ fn bounds(
     size: AuditSequence,
     filter: &Filter,
     search: Search,
-) -> Result<Range<AuditSequence>, TablesError> {
-    let not_before =
-        |time: UnixMillis| strongroom_state::first_leaf_not_before(reader, time, AuditSequence(0));
-    let mut start = AuditSequence(0);
-    let mut end = size;
-    if filter.from.0 > 0 {
-        start = not_before(filter.from)?;
-    }
-    if filter.to.0 > 0 {
-        end = end.min(not_before(filter.to)?);
-    }
+) -> Result<Range<u64>, TablesError> {
+    let mut start = if filter.from.0 > 0 { around(reader, filter.from)?.start } else { 0 };
+    let mut end = if filter.to.0 > 0 { around(reader, filter.to)?.end.min(size.0) } else { size.0 };
     match (search.at, search.order) {
-        (Some(at), Order::Ascending) => start = start.max(at),
-        (Some(at), Order::Descending) => end = end.min(AuditSequence(at.0.saturating_add(1))),
+        (Some(at), Order::Ascending) => start = start.max(at.0),
+        (Some(at), Order::Descending) => end = end.min(at.0.saturating_add(1)),
         (None, _) => {}
     }
     Ok(start..end)

@@ -26,34 +26,12 @@ pub(super) fn wanted(request: v1::SetBackupScheduleRequest) -> Result<SetBackupS
     let invalid = errors::invalid_argument;
     let schedule = request.schedule.ok_or_else(|| invalid("schedule", "is required"))?;
     let v1::BackupSchedule { every_hours, keep, destination, object_store } = schedule;
-    // The secret key is wiped however this ends.
-    let store = object_store.map(|store| StoreAccess {
-        endpoint: store.endpoint,
-        region: store.region,
-        ca: store.ca,
-        access_key_id: store.access_key_id,
-        secret_access_key: SecretBytes::take_from(store.secret_access_key.into_bytes()),
-    });
+    let store = place(&destination, object_store)?;
     if !(1..=HOURS_MAX).contains(&every_hours) {
         return Err(invalid("every_hours", "must be from 1 to 8760"));
     }
     if keep > KEEP_MAX {
         return Err(invalid("keep", "must be at most 1000"));
-    }
-    if destination.len() > TEXT_BYTES_MAX {
-        return Err(invalid("destination", "must be at most 1024 bytes long"));
-    }
-    if let Some(store) = &store {
-        let texts = [
-            ("endpoint", store.endpoint.len(), TEXT_BYTES_MAX),
-            ("region", store.region.len(), TEXT_BYTES_MAX),
-            ("access_key_id", store.access_key_id.len(), TEXT_BYTES_MAX),
-            ("secret_access_key", store.secret_access_key.len(), TEXT_BYTES_MAX),
-            ("ca", store.ca.len(), CA_BYTES_MAX),
-        ];
-        if let Some((field, ..)) = texts.iter().find(|(_, bytes, max)| bytes > max) {
-            return Err(invalid(field, "is too long"));
-        }
     }
     Ok(SetBackupSchedule {
         every_hours,
@@ -84,13 +62,7 @@ pub(super) fn shown(
 ) -> v1::GetBackupScheduleResponse {
     let Some(scheduled) = scheduled else { return v1::GetBackupScheduleResponse::default() };
     let (schedule, runs): (&BackupSchedule, _) = (&scheduled.schedule, &scheduled.runs);
-    let store = schedule.store.as_ref().map(|store| v1::ObjectStore {
-        endpoint: store.endpoint.clone(),
-        region: store.region.clone(),
-        access_key_id: store.access_key_id.clone(),
-        secret_access_key: String::new(),
-        ca: store.ca.clone(),
-    });
+    let store = schedule.store.as_ref().map(without_secret);
     let last = runs.last.as_ref();
     v1::GetBackupScheduleResponse {
         schedule: Some(v1::BackupSchedule {
@@ -111,5 +83,47 @@ pub(super) fn shown(
             last_needs_earlier_shares: last.is_some_and(|last| last.seal_epoch < rekeyed),
             not_deleted: runs.not_deleted.clone(),
         }),
+    }
+}
+
+/// Checks the sizes of what names a place.
+pub(crate) fn place(
+    destination: &str,
+    object_store: Option<v1::ObjectStore>,
+) -> Result<Option<StoreAccess>, Status> {
+    let invalid = errors::invalid_argument;
+    // The secret key is wiped however this ends.
+    let store = object_store.map(|store| StoreAccess {
+        endpoint: store.endpoint,
+        region: store.region,
+        ca: store.ca,
+        access_key_id: store.access_key_id,
+        secret_access_key: SecretBytes::take_from(store.secret_access_key.into_bytes()),
+    });
+    if destination.len() > TEXT_BYTES_MAX {
+        return Err(invalid("destination", "must be at most 1024 bytes long"));
+    }
+    if let Some(store) = &store {
+        let texts = [
+            ("endpoint", store.endpoint.len(), TEXT_BYTES_MAX),
+            ("region", store.region.len(), TEXT_BYTES_MAX),
+            ("access_key_id", store.access_key_id.len(), TEXT_BYTES_MAX),
+            ("secret_access_key", store.secret_access_key.len(), TEXT_BYTES_MAX),
+            ("ca", store.ca.len(), CA_BYTES_MAX),
+        ];
+        if let Some((field, ..)) = texts.iter().find(|(_, bytes, max)| bytes > max) {
+            return Err(invalid(field, "is too long"));
+        }
+    }
+    Ok(store)
+}
+
+pub(crate) fn without_secret(store: &StoreAccess) -> v1::ObjectStore {
+    v1::ObjectStore {
+        endpoint: store.endpoint.clone(),
+        region: store.region.clone(),
+        access_key_id: store.access_key_id.clone(),
+        secret_access_key: String::new(),
+        ca: store.ca.clone(),
     }
 }

@@ -391,6 +391,55 @@ impl Audit for Script {
         self.answer(request).await
     }
 
+    async fn get_checkpoint(
+        &self,
+        request: Request<proto::GetCheckpointRequest>,
+    ) -> Result<Response<proto::GetCheckpointResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn get_audit_settings(
+        &self,
+        request: Request<proto::GetAuditSettingsRequest>,
+    ) -> Result<Response<proto::GetAuditSettingsResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn set_audit_retention(
+        &self,
+        request: Request<proto::SetAuditRetentionRequest>,
+    ) -> Result<Response<proto::SetAuditRetentionResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn set_audit_archive(
+        &self,
+        request: Request<proto::SetAuditArchiveRequest>,
+    ) -> Result<Response<proto::SetAuditArchiveResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn create_audit_feed(
+        &self,
+        request: Request<proto::CreateAuditFeedRequest>,
+    ) -> Result<Response<proto::CreateAuditFeedResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn delete_audit_feed(
+        &self,
+        request: Request<proto::DeleteAuditFeedRequest>,
+    ) -> Result<Response<proto::DeleteAuditFeedResponse>, Status> {
+        self.answer(request).await
+    }
+
+    async fn list_audit_feeds(
+        &self,
+        request: Request<proto::ListAuditFeedsRequest>,
+    ) -> Result<Response<proto::ListAuditFeedsResponse>, Status> {
+        self.answer(request).await
+    }
+
     type TailEventsStream = ReceiverStream<Result<proto::TailEventsResponse, Status>>;
 
     /// Two events from the requested sequence number on, then the end.
@@ -402,8 +451,11 @@ impl Audit for Script {
         let (sender, receiver) = tokio::sync::mpsc::channel(2);
         for sequence in [first, first + 1] {
             let event = proto::Event { sequence, ..Default::default() };
-            let part =
-                proto::TailEventsResponse { events: vec![event], next_sequence: sequence + 1 };
+            let part = proto::TailEventsResponse {
+                events: vec![event],
+                next_sequence: sequence + 1,
+                lacks_events: false,
+            };
             sender.send(Ok(part)).await.unwrap();
         }
         Ok(Response::new(ReceiverStream::new(receiver)))

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use clap::Args;
 use strongroom_archive::{Access, AccessError, Archive, BucketUrl, Keys};
+use strongroom_client::proto::ObjectStore;
 use strongroom_files::is_standard_output;
 use zeroize::Zeroizing;
 
@@ -17,7 +18,7 @@ use crate::{connect, settings::Environment};
 /// line is visible to other users.
 #[derive(Args)]
 #[command(next_help_heading = "Object store (keys: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")]
-pub(super) struct StoreArgs {
+pub(crate) struct StoreArgs {
     /// URL of the store [default: AWS] [env: AWS_ENDPOINT_URL]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
@@ -32,13 +33,64 @@ pub(super) struct StoreArgs {
     allow_http: bool,
 }
 
+/// Bytes of CA certificates that the cluster keeps.
+const CA_BYTES_MAX: usize = 32 * 1024;
+
 impl StoreArgs {
+    /// The store of a destination, for the cluster to keep; `None` if it is no bucket.
+    pub(crate) fn of(
+        &self,
+        destination: &str,
+        environment: &Environment,
+    ) -> anyhow::Result<Option<ObjectStore>> {
+        if BucketUrl::is_meant(destination) {
+            return self.for_cluster(environment).map(Some);
+        }
+        if self.endpoint.is_some()
+            || self.region.is_some()
+            || self.store_ca.is_some()
+            || self.allow_http
+        {
+            bail!(
+                "--endpoint, --region, --store-ca and --allow-http are only for s3://BUCKET/PREFIX"
+            );
+        }
+        Ok(None)
+    }
+
+    /// The store, for the cluster to keep.
+    pub(crate) fn for_cluster(&self, environment: &Environment) -> anyhow::Result<ObjectStore> {
+        let Access { endpoint, region, mut ca, keys, .. } = self.access(environment)?;
+        if endpoint.starts_with("http://") {
+            ca.clear();
+        }
+        if ca.len() > CA_BYTES_MAX {
+            bail!(
+                "the file of CA certificates (--store-ca or AWS_CA_BUNDLE) has more than 32 KiB: give \
+                 one with the CA of the store only, or none if the nodes' systems know this CA"
+            );
+        }
+        if keys.session_token.is_some() {
+            bail!(
+                "the cluster needs keys that do not expire, but AWS_SESSION_TOKEN belongs to \
+                 temporary ones"
+            );
+        }
+        Ok(ObjectStore {
+            endpoint,
+            region,
+            access_key_id: keys.access_key_id.clone(),
+            secret_access_key: keys.secret_access_key.to_string(),
+            ca,
+        })
+    }
+
     /// Everything that is known of the store.
     ///
     /// # Errors
     ///
     /// If there are no keys: nothing is asked for them.
-    pub(super) fn access(&self, environment: &Environment) -> anyhow::Result<Access> {
+    pub(crate) fn access(&self, environment: &Environment) -> anyhow::Result<Access> {
         let text = |given: &Option<String>, names: &[&str]| {
             let variable = || names.iter().find_map(|name| environment.var(name));
             given.as_deref().or_else(variable).unwrap_or_default().to_owned()
@@ -80,7 +132,7 @@ impl StoreArgs {
 }
 
 /// Where a backup is, or goes to.
-pub(super) enum Place {
+pub(crate) enum Place {
     /// A file, a pipe or a device; `-` stands for standard input and output.
     File(PathBuf),
     /// A place with backups.
@@ -94,7 +146,7 @@ pub(super) enum Place {
 }
 
 impl Place {
-    pub(super) fn find(
+    pub(crate) fn find(
         given: &OsStr,
         args: &StoreArgs,
         environment: &Environment,
@@ -122,7 +174,7 @@ impl Place {
 }
 
 /// The refusal of a place where one backup is needed.
-pub(super) fn needs_name(folder: &str) -> anyhow::Error {
+pub(crate) fn needs_name(folder: &str) -> anyhow::Error {
     anyhow::anyhow!(
         "{folder} is a place with backups: name one of them, for example after `strongroom backup \
          list {folder}`"

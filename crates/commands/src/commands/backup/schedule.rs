@@ -3,9 +3,9 @@
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_archive::{Access, BucketUrl};
+use strongroom_archive::BucketUrl;
 use strongroom_client::proto::{
-    BackupSchedule, GetBackupScheduleRequest, GetBackupScheduleResponse, ObjectStore,
+    BackupSchedule, GetBackupScheduleRequest, GetBackupScheduleResponse,
     RemoveBackupScheduleRequest, ScheduledBackups, SetBackupScheduleRequest,
 };
 
@@ -17,9 +17,6 @@ use crate::{
     settings::Environment,
     times::{span_seconds, time_text},
 };
-
-/// Bytes of CA certificates that the cluster keeps.
-const CA_BYTES_MAX: usize = 32 * 1024;
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
@@ -105,29 +102,7 @@ fn schedule(args: &SetArgs, environment: &Environment) -> anyhow::Result<BackupS
         if url.split().is_some() {
             bail!("give a prefix, not the name of one backup: the cluster chooses the names");
         }
-        let Access { endpoint, region, mut ca, keys, .. } = args.store.access(environment)?;
-        if endpoint.starts_with("http://") {
-            ca.clear();
-        }
-        if ca.len() > CA_BYTES_MAX {
-            bail!(
-                "the file of CA certificates (--store-ca or AWS_CA_BUNDLE) has more than 32 KiB: give \
-                 one with the CA of the store only, or none if the nodes' systems know this CA"
-            );
-        }
-        if keys.session_token.is_some() {
-            bail!(
-                "the cluster needs keys that do not expire, but AWS_SESSION_TOKEN belongs to \
-                 temporary ones"
-            );
-        }
-        Some(ObjectStore {
-            endpoint,
-            region,
-            access_key_id: keys.access_key_id.clone(),
-            secret_access_key: keys.secret_access_key.to_string(),
-            ca,
-        })
+        Some(args.store.for_cluster(environment)?)
     } else {
         None
     };

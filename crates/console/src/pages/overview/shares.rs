@@ -82,6 +82,7 @@ impl EnteredShares {
             operations: vec!["SubmitShare".to_owned(), "SubmitRekeyShare".to_owned()],
             outcome: "success".to_owned(),
             from_ms: self.0.lock().until_ms,
+            without_archive: true,
             ..EventFilter::default()
         };
         let mut page_token = String::new();

@@ -14,7 +14,7 @@ pub(crate) struct Contents {
     pub(super) cluster: Cluster,
     pub(super) seal: SealConfig,
     pub(super) index: LogIndex,
-    audit_size: u64,
+    pub(super) audit_size: u64,
     audit_root: String,
 }
 

@@ -34,7 +34,15 @@ pub enum PlaceError {
     Access(AccessError),
 }
 
-/// The place of a schedule.
+impl PlaceError {
+    /// The same about the archive of the audit log, which has its own settings.
+    #[must_use]
+    pub fn about_archive(self) -> String {
+        format!("the destination {self}").replace("backup.", "audit.")
+    }
+}
+
+/// The place of a schedule, or of an archive.
 ///
 /// # Errors
 ///

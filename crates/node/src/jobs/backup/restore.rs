@@ -6,7 +6,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use strongroom_audit::Operation;
+use strongroom_audit::{Fact, FactName, Operation};
 use strongroom_backup::{Damage, Decoder, Opening, Part};
 use strongroom_base::{LogIndex, limits};
 use strongroom_crypto::verify_backup;
@@ -333,7 +333,13 @@ async fn form_cluster(
              same version on all members",
         ));
     }
-    let facts = [facts::seal_epoch(contents.seal.seal_epoch), facts::log_index(contents.index)];
+    let facts = [
+        facts::seal_epoch(contents.seal.seal_epoch),
+        facts::log_index(contents.index),
+        // The log before this event is the last checkpoint of that origin which the new one continues.
+        Fact::Id(FactName::History, *contents.cluster.history.as_bytes()),
+        Fact::Number(FactName::LastSequence, contents.audit_size.saturating_sub(1)),
+    ];
     let decision = model::record_step(LogIndex(0), Operation::RestoreBackup, None, &facts);
     let encoded = model::encode_leaf_only(&decision, &circumstances, None);
     let encoded = encoded.map_err(|error| errors::internal(&error))?;

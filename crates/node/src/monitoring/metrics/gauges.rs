@@ -46,6 +46,12 @@ pub struct Gauges {
     pub schedule_next: Gauge,
     pub schedule_due: IntGauge,
     pub backup_last: Gauge,
+    pub audit_retained: IntGauge,
+    pub audit_retained_bytes: IntGauge,
+    pub audit_unarchived: IntGauge,
+    pub feed_lag: IntGauge,
+    pub feed_lag_time: Gauge,
+    pub disk_full_in: Gauge,
     pub backup_last_bytes: IntGauge,
     pub backup_failures: IntGauge,
     pub backup_due: Gauge,
@@ -197,6 +203,18 @@ impl Gauges {
             schedule_due: r.gauge(
                 "strongroom_schedule_due_tasks",
                 "Scheduled tasks that are due but not done; 100,000 means as many or more",
+            ),
+            audit_retained: r.gauge("strongroom_audit_retained_records", "Audit records that the node has"),
+            audit_retained_bytes: r.gauge("strongroom_audit_retained_bytes", "About what they take on its disk"),
+            audit_unarchived: r.gauge(
+                "strongroom_audit_unarchived_records",
+                "Audit records that wait for the archive; 0 without one",
+            ),
+            feed_lag: r.gauge("strongroom_audit_feed_lag_records", "Audit records that wait for the slowest feed"),
+            feed_lag_time: r.seconds("strongroom_audit_feed_lag_seconds", "Age of the oldest of them"),
+            disk_full_in: r.seconds(
+                "strongroom_disk_full_in_seconds",
+                "Time until the audit log has filled the data disk up to its reserve; +Inf: never",
             ),
             backup_last: r.seconds(
                 "strongroom_backup_last_timestamp_seconds",

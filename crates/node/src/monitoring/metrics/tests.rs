@@ -121,7 +121,9 @@ fn alerts_and_documents_name_only_what_is_exported() {
         table().into_iter().map(|documented| documented.description.name).collect();
     for (place, text) in [("alerts", ALERTS), ("operations", OPERATIONS), ("security", SECURITY)] {
         let names = named(text);
-        let unknown: Vec<_> = names.difference(&known).collect();
+        // The command `audit watch` writes this one.
+        let unknown: Vec<_> =
+            names.difference(&known).filter(|it| *it != "strongroom_watch_consistent").collect();
         assert!(unknown.is_empty(), "{place}: {unknown:?}");
     }
     assert!(named(ALERTS).len() > 10);

@@ -54,8 +54,17 @@ impl Site {
     /// Starts the current program on a release's data, and unseals it with that release's shares.
     /// With a clock, all nodes use it, and certificates are valid for the given number of days.
     pub(super) async fn open(folder: &Path, clock: Option<(&Clock, u32)>) -> Self {
+        Self::open_with(Cluster::builder("releases"), folder, clock).await
+    }
+
+    pub(super) async fn open_with(
+        builder: strongroom_testkit::Builder,
+        folder: &Path,
+        clock: Option<(&Clock, u32)>,
+    ) -> Self {
         let fixture = Fixture::read(folder).unwrap();
-        let mut builder = Cluster::builder("releases").nodes(NODES).cluster(fixture.cluster);
+        let mut builder = builder.nodes(NODES).cluster(fixture.cluster);
+        builder = builder.set("audit", "directory", env!("CARGO_TARGET_TMPDIR"));
         if let Some((clock, days)) = clock {
             builder = builder.certificate_days(2 * days);
             for (node, (name, value)) in
@@ -98,6 +107,47 @@ impl Site {
             |node: &Arc<Node>| ROLES.map(|role| node.caller().with_token(fixture.token(role)));
         let callers = cluster.nodes().iter().map(callers).collect();
         Self { cluster, fixture, reader, folder: folder.to_owned(), callers }
+    }
+
+    /// Sets an empty archive, as soon as the cluster has the version for it.
+    pub(super) async fn archives(&self, place: &Path) -> Shell<'_> {
+        let shell = Shell::new(&self.cluster, self.fixture.token(As::Administrator));
+        let set = wait::until("the cluster has the version", PATIENCE, || async {
+            shell.run(&["audit", "archive", "set", place.to_str().unwrap()])
+        });
+        set.await.unwrap();
+        shell
+    }
+
+    pub(super) async fn wait_pruned(&self, events: usize) {
+        let shell = Shell::new(&self.cluster, self.fixture.token(As::Administrator));
+        let pruned = wait::until("they are pruned", PATIENCE, || async {
+            let shown = shell.print(&["audit", "retention", "show"])?.output;
+            anyhow::ensure!(shown["first_sequence"].as_u64() >= Some(events as u64), "{shown}");
+            Ok(())
+        });
+        pruned.await.unwrap();
+    }
+
+    /// Archives and prunes all events of the release. They are read as before, and so is what is derived from them.
+    pub(super) async fn prunes(&self, place: &Path) {
+        let (old, user) = (self.events().await, self.caller(0, As::User));
+        let shell = self.archives(place).await;
+        shell.says("audit retention set --max-size 1MiB", 0, "");
+        let value = "a".repeat(3000);
+        // Refusals, because a use would change what is said of its key.
+        let used =
+            async |_| drop(user.data_key("alias/none", &[("for", &value)]).await.unwrap_err());
+        stream::iter(0..1000).for_each_concurrent(TOGETHER, used).await;
+        self.wait_pruned(old.len()).await;
+        fs::write(self.cluster.folder().join("audit.pub"), shell.run(&["audit", "key"]).unwrap())
+            .unwrap();
+        shell.says(
+            &format!("audit verify --public-key audit.pub {}", place.display()),
+            0,
+            "is whole",
+        );
+        self.cluster.revive(self.cluster.node(1)).await.unwrap();
     }
 
     /// Calls `node`, counted from 0 and wrapping around, with a token of the fixture.
@@ -208,7 +258,11 @@ impl Site {
             Ok(epochs)
         });
         for epoch in old.await.unwrap() {
-            let request = DropEpochRequest { kind: EpochKind::Barrier.into(), epoch: epoch.epoch };
+            let request = DropEpochRequest {
+                kind: EpochKind::Barrier.into(),
+                epoch: epoch.epoch,
+                ..<_>::default()
+            };
             administrator.cluster().drop_epoch(request).await.explain("DropEpoch").unwrap();
         }
     }

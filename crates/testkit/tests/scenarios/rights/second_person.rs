@@ -11,6 +11,8 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     let folder = tempfile::tempdir().unwrap();
     let backups = folder.path().to_str().unwrap();
     let builder = Cluster::builder("second-person").nodes(1).set("backup", "directory", backups);
+    let builder = builder.set("audit", "directory", backups).set("feeds", "directory", backups);
+    let retention = |days: u32| json!({ "retention": { "max_age_seconds": days * 86_400 } });
     let site = Site::on(builder.serving().await.unwrap());
     let schedule = |hours, keep| json!({ "schedule": { "destination": backups, "every_hours": hours, "keep": keep } });
     let (key, disabled) = (
@@ -24,6 +26,7 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     site.put("unused", &allow("kms:Sign")).await.unwrap();
     site.create_role("shop", &trust("AWS", ACCOUNT)).await.unwrap();
     for (method, request) in [
+        ("Audit/SetAuditRetention", retention(30)),
         ("Backup/SetBackupSchedule", schedule(24, 7)),
         ("Keys/EnableKeyRotation", rotation(365)),
         ("Keys/DisableKey", disabled.clone()),
@@ -45,6 +48,7 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     with_approval("Policies/SetApprovalRule", json!({ "required": true, "valid_hours": 1 })).await;
 
     for (method, request) in [
+        ("Audit/SetAuditRetention", retention(90)),
         ("Backup/SetBackupSchedule", schedule(24, 30)),
         ("Keys/EnableKeyRotation", rotation(90)),
         ("Policies/RevokeSessions", json!({ "role": "shop" })),
@@ -68,6 +72,19 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     .await
     .unwrap();
     for (method, request) in [
+        ("Audit/SetAuditRetention", retention(60)),
+        (
+            "Audit/SetAuditRetention",
+            json!({ "retention": { "max_age_seconds": 1 << 30, "discard_unarchived": true } }),
+        ),
+        ("Audit/SetAuditArchive", json!({ "archive": { "destination": backups } })),
+        ("Audit/SetAuditArchive", json!({})),
+        ("Audit/CreateAuditFeed", json!({ "name": "trail", "destination": backups })),
+        (
+            "Audit/CreateAuditFeed",
+            json!({ "name": "trail", "destination": backups, "replace": true }),
+        ),
+        ("Audit/DeleteAuditFeed", json!({ "name": "trail" })),
         ("Backup/SetBackupSchedule", schedule(24, 1)),
         ("Backup/SetBackupSchedule", schedule(1, 1)),
         ("Backup/RemoveBackupSchedule", json!({})),

@@ -210,7 +210,7 @@ async fn a_filter_finds_exactly_the_events_that_fit_it() {
     for filter in [
         EventFilter { kind: "nonsense".to_owned(), ..none() },
         EventFilter { outcome: "maybe".to_owned(), ..none() },
-        EventFilter { operations: vec!["encrypt".to_owned()], ..none() },
+        EventFilter { operations: vec!["encrpyt".to_owned()], ..none() },
         EventFilter { key_id: "no key".to_owned(), ..none() },
     ] {
         let request = ListEventsRequest { filter: Some(filter), ..ListEventsRequest::default() };

@@ -71,7 +71,10 @@ pub(crate) async fn restore(stand: &Stand) -> anyhow::Result<()> {
     try_join_all(stand.cluster.running().iter().map(|node| node.stop(STOP))).await?;
     let nodes = if seed.is_multiple_of(2) { 3 } else { 1 };
     println!("  one of {} backups is restored into {nodes} nodes", files.len());
-    let builder = Cluster::builder("restored").succeeding(&stand.cluster);
+    let mut builder = Cluster::builder("restored").succeeding(&stand.cluster);
+    if let Some(folder) = &stand.audit_folder {
+        builder = super::retention::allow(builder, folder.path());
+    }
     let cluster = builder.nodes(nodes).start().await?;
     let mut scribe = stand.book.scribe();
     let operator = named(cluster.node(1).caller_as(Who::Operator)?).with_deadline(WHOLE);

@@ -1,34 +1,29 @@
 //! An event, as readers of the audit log see it.
 
-use strongroom_audit::leaf_digest;
+use strongroom_audit::{committed_leaf_hash, leaf_digest, segment::Record};
 use strongroom_base::AuditSequence;
 use strongroom_model::EventView;
-use strongroom_state::{StoredLeaf, TablesError, TablesReader};
 use strongroom_wire::v1;
 
-use strongroom_node::{core::Core, monitoring::status::hex};
+use crate::{core::Core, monitoring::status::hex};
 
 /// Renders a leaf and, if it can be read, its body.
-pub(super) fn render(
-    core: &Core,
-    reader: &impl TablesReader,
-    sequence: AuditSequence,
-    stored: &StoredLeaf,
-) -> Result<v1::Event, TablesError> {
-    let body = strongroom_state::body(reader, sequence)?;
-    let opened = body.zip(core.seal.lifecycle.secrets()).and_then(|(body, secrets)| {
+#[must_use]
+pub fn render(core: &Core, stored: &Record) -> v1::Event {
+    let sequence = AuditSequence(stored.sequence);
+    let opened = core.seal.lifecycle.secrets().and_then(|secrets| {
         let digest = leaf_digest(&stored.leaf);
         let history = secrets.cluster.history_of_record(sequence);
-        secrets.keyring().open_body(history, &digest, &body).ok()
+        secrets.keyring().open_body(history, &digest, &stored.body).ok()
     });
     let mut event = v1::Event {
         sequence: sequence.0,
         committed_ms: stored.stamp.0,
-        leaf_hash: hex(&stored.hash(sequence)),
+        leaf_hash: hex(&committed_leaf_hash(sequence, stored.stamp, &stored.leaf)),
         ..Default::default()
     };
     let Ok(view) = EventView::new(&stored.leaf, opened.as_ref().map(|body| body.expose())) else {
-        return Ok(event);
+        return event;
     };
     event.node_ms = view.node_time.0;
     event.kind = view.kind.name().to_owned();
@@ -47,6 +42,7 @@ pub(super) fn render(
     if let Some(private) = view.private {
         event.request_id = private.request.to_string();
         event.principal_name = private.principal_name;
+        event.certificate_name = private.certificate_name;
         event.source_address = private.source_address;
         event.encryption_context = private.context.into_iter().collect();
         event.parameters = private.parameters.into_iter().collect();
@@ -57,5 +53,5 @@ pub(super) fn render(
         });
         event.items = items.collect();
     }
-    Ok(event)
+    event
 }

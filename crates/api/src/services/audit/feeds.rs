@@ -1,0 +1,148 @@
+//! Feeds, between messages and decisions.
+
+use strongroom_audit::Operation;
+use strongroom_crypto::SecretBytes;
+use strongroom_model::{self as model, Feed, FeedTarget, StoreAccess};
+use strongroom_node::{
+    cluster::versions::require_retention,
+    commit::{
+        attempt::{Effect, commit, read},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    jobs::audit::feeds::{FeedError, Form, Server, open},
+};
+use strongroom_state::{Order, TablesError, window};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use super::settings::plan;
+use crate::services::backup::schedule::place;
+
+fn require_name(name: &str) -> Result<(), Status> {
+    let is_name = (1..=64).contains(&name.len())
+        && name.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_".contains(&it));
+    is_name
+        .then_some(())
+        .ok_or_else(|| errors::invalid_argument("name", "must be 1 to 64 letters, digits, - and _"))
+}
+
+fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
+    let v1::CreateAuditFeedRequest { name, destination, format, ca, every_seconds, .. } = request;
+    let header = SecretBytes::take_from(request.header.into_bytes());
+    let (store, is_server) =
+        (place(&destination, request.object_store)?, Server::is_meant(&destination));
+    require_name(&name)?;
+    let (usual_format, usual_seconds) = if is_server { ("json", 1) } else { ("cloudtrail", 60) };
+    let format = if format.is_empty() { usual_format.to_owned() } else { format };
+    format.parse::<Form>().map_err(|problem| errors::invalid_argument("format", problem))?;
+    let problems = [
+        (every_seconds > 3600, "every_seconds", "must be at most 3600"),
+        (ca.len() > 32 << 10, "ca", "must be at most 32 KiB long"),
+        (header.expose().len() > 8 << 10, "header", "must be at most 8 KiB long"),
+        (!is_server && !ca.is_empty(), "ca", "is only for a server"),
+        (!is_server && !header.expose().is_empty(), "header", "is only for HTTP"),
+        (
+            store.is_some() && (is_server || destination.starts_with('/')),
+            "object_store",
+            "is only for a bucket",
+        ),
+        (is_server && !request.key_id.is_empty(), "key_id", "is only for a directory or a bucket"),
+        (request.replace && request.from_start, "from_start", "is only for a new feed"),
+    ];
+    if let Some((_, field, problem)) = problems.into_iter().find(|it| it.0) {
+        return Err(errors::invalid_argument(field, problem));
+    }
+    let [endpoint, region, access_key_id] = Default::default();
+    let access = store.unwrap_or(StoreAccess {
+        endpoint,
+        region,
+        ca,
+        access_key_id,
+        secret_access_key: header,
+    });
+    let every_ms = 1000 * if every_seconds == 0 { usual_seconds } else { every_seconds };
+    Ok(FeedTarget { name, format, destination, access, every_ms })
+}
+
+pub(super) async fn create(
+    core: &Core,
+    caller: &Caller,
+    request: v1::CreateAuditFeedRequest,
+) -> Result<(), Status> {
+    let key = model::KeyReference::parse_optional("key_id", &request.key_id)
+        .map_err(|it| errors::refused(&it))?;
+    let (replace, from_start, target) = (request.replace, request.from_start, target(request)?);
+    require_retention(&core.replica)?;
+    // Nobody else learns by this what the configuration allows.
+    let plan = plan(core, caller, Operation::CreateAuditFeed).await?;
+    open(&core.config.feeds, &target).map_err(|error| match error {
+        FeedError::Invalid(problem) => errors::invalid_argument("destination", &problem),
+        FeedError::Refused(..) => {
+            errors::precondition("FEED_PLACE_REFUSED", format!("the destination {error}"))
+        }
+    })?;
+    let first = core.replica.state.read(|tables| {
+        let since = plan.archive().map_or(u64::MAX, |(archive, _)| archive.since);
+        let archived = window::segment(tables, since, Order::Ascending)?
+            .map_or(u64::MAX, |it| it.events.start);
+        let oldest = window::start(tables)?.min(archived);
+        Ok::<_, TablesError>(if from_start {
+            oldest
+        } else {
+            strongroom_state::audit_size(tables)?
+        })
+    });
+    let first = Some(first.map_err(|error| errors::internal(&error))?).filter(|_| !replace);
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::create_audit_feed(basis, by, (&target, key.as_ref()), (first, from_start))
+    })
+    .await
+}
+
+pub(super) async fn delete(core: &Core, caller: &Caller, name: &str) -> Result<(), Status> {
+    require_name(name)?;
+    require_retention(&core.replica)?;
+    commit(core, caller, Effect::Change, |basis, by, _| model::delete_audit_feed(basis, by, name))
+        .await
+}
+
+/// The feeds, for a caller who may do `operation`.
+pub(super) async fn all(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+) -> Result<Vec<Feed>, Status> {
+    read(core, caller, operation, None, |basis, by| {
+        match model::allows(basis, by, operation, None)? {
+            Ok(()) => model::audit_feeds(basis).map(Ok),
+            Err(refusal) => Ok(Err(refusal)),
+        }
+    })
+    .await
+}
+
+pub(super) async fn list(
+    core: &Core,
+    caller: &Caller,
+) -> Result<v1::ListAuditFeedsResponse, Status> {
+    let feeds = all(core, caller, Operation::ListAuditFeeds).await?;
+    let size = *core.replica.audit_size.borrow();
+    let shown = feeds.iter().map(|Feed { row, rests, .. }| v1::AuditFeed {
+        name: row.target.name.clone(),
+        destination: row.target.destination.clone(),
+        format: row.target.format.clone(),
+        endpoint: row.target.access.endpoint.clone(),
+        every_seconds: row.target.every_ms / 1000,
+        next_sequence: row.progress.next,
+        waiting: size.saturating_sub(row.progress.next),
+        lost: row.progress.lost,
+        problem: row.progress.problem.clone(),
+        rests: *rests,
+        key_id: row.key.map(|key| key.to_string()).unwrap_or_default(),
+    });
+    let mut feeds: Vec<_> = shown.collect();
+    feeds.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(v1::ListAuditFeedsResponse { feeds })
+}

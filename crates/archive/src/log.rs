@@ -1,0 +1,202 @@
+//! The archive of one audit log: tiles, and segments beside them (crate `audit`).
+//!
+//! The place is not trusted. Whatever is read from it is compared with a signed manifest first.
+
+mod verify;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use strongroom_audit::{
+    Checkpoint, Hash, VerifierKey,
+    segment::{self, CHECKPOINT, File, Manifest, Record, digest, pieces},
+    tile::{self, Tile, WIDTH},
+};
+use strongroom_files::Existing;
+
+pub use self::verify::Verified;
+use crate::{Archive, ArchiveError};
+
+/// Files that are written or read at a time.
+const TOGETHER: usize = 16;
+/// No file is longer, but that of the bodies, which is read in parts.
+const FILE_BYTES_MAX: usize = 96 << 20;
+
+/// Why an archive can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum LogError {
+    /// A file is not there.
+    #[error("{path} is missing")]
+    Missing {
+        /// Its path in the place.
+        path: String,
+    },
+    /// A file is not what the cluster wrote.
+    #[error("{path}: {problem}")]
+    Changed {
+        /// Its path in the place.
+        path: String,
+        /// What is wrong with it.
+        problem: String,
+    },
+    /// The place fails.
+    #[error(transparent)]
+    Place(#[from] ArchiveError),
+}
+
+/// The log of one origin.
+pub struct Log<'a> {
+    place: &'a Archive,
+    /// Empty, or with a slash at its end.
+    folder: String,
+    key: VerifierKey,
+}
+
+impl<'a> Log<'a> {
+    /// The log in `folder` of a place, or in the place itself.
+    #[must_use]
+    pub fn new(place: &'a Archive, folder: Option<&str>, key: VerifierKey) -> Self {
+        Self { place, folder: folder.map(|it| format!("{it}/")).unwrap_or_default(), key }
+    }
+
+    fn changed(&self, path: &str, problem: impl ToString) -> LogError {
+        LogError::Changed { path: format!("{}{path}", self.folder), problem: problem.to_string() }
+    }
+
+    async fn read(&self, path: &str, range: Option<Range<u64>>) -> Result<Vec<u8>, LogError> {
+        let (from, length) = range.map_or((0, None), |it| (it.start, Some(it.end - it.start)));
+        let (whole, mut file) = (format!("{}{path}", self.folder), Vec::new());
+        let mut pieces = match self.place.read(&whole, from, length).await {
+            Err(ArchiveError::NotFound { .. }) => return Err(LogError::Missing { path: whole }),
+            pieces => pieces?,
+        };
+        while let Some(piece) = pieces.try_next().await? {
+            if file.len() + piece.len() > FILE_BYTES_MAX {
+                return Err(self.changed(path, "it is too long"));
+            }
+            file.extend(piece);
+        }
+        Ok(file)
+    }
+
+    /// Writes files that don't exist yet, and reads all of them back.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError::Changed`] if one exists with other content: it is never replaced.
+    pub async fn add(&self, files: Vec<File>) -> Result<(), LogError> {
+        let writes = stream::iter(files).map(|file| self.write(file, Existing::Refuse));
+        writes.buffer_unordered(TOGETHER).try_collect().await
+    }
+
+    /// Replaces the checkpoint.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn publish(&self, checkpoint: String) -> Result<(), LogError> {
+        self.write((CHECKPOINT.to_owned(), checkpoint.into()), Existing::Replace).await
+    }
+
+    async fn write(&self, (path, content): File, existing: Existing) -> Result<(), LogError> {
+        let content = Bytes::from(content);
+        match self.place.write(&format!("{}{path}", self.folder), content.clone(), existing).await {
+            Ok(()) | Err(ArchiveError::Exists { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let is_kept = self.read(&path, None).await? == content;
+        is_kept
+            .then_some(())
+            .ok_or_else(|| self.changed(&path, "it has other content than the cluster's"))
+    }
+
+    /// Its checkpoint.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn checkpoint(&self) -> Result<Checkpoint, LogError> {
+        let note = self.read(CHECKPOINT, None).await?;
+        let checkpoint = Checkpoint::open(&String::from_utf8_lossy(&note), &self.key);
+        checkpoint.map_err(|error| self.changed(CHECKPOINT, error))
+    }
+
+    /// The manifest of the segment that begins with `first`, which must have the digest `known`, if that is
+    /// given.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn manifest(&self, first: u64, known: Option<&Hash>) -> Result<Manifest, LogError> {
+        let path = Manifest::path(first);
+        let note = self.read(&path, None).await?;
+        let manifest =
+            Manifest::open(&note, &self.key).map_err(|error| self.changed(&path, error))?;
+        let is_it = manifest.events().start == first && known.is_none_or(|it| *it == digest(&note));
+        is_it
+            .then_some(manifest)
+            .ok_or_else(|| self.changed(&path, "it is that of another segment"))
+    }
+
+    /// The index of a segment.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn index(&self, manifest: &Manifest) -> Result<Vec<u8>, LogError> {
+        let path = manifest.index_path();
+        let index = self.read(&path, None).await?;
+        (digest(&index) == manifest.index)
+            .then_some(index)
+            .ok_or_else(|| self.changed(&path, "it was changed"))
+    }
+
+    /// The events of the block at `place` in a segment.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`], which names the first event that differs, if that can be told.
+    ///
+    /// # Panics
+    ///
+    /// If the segment has no such block.
+    pub async fn block(&self, manifest: &Manifest, place: usize) -> Result<Vec<Record>, LogError> {
+        let (block, first) =
+            (&manifest.blocks[place], manifest.events().start + WIDTH * place as u64);
+        let (of_entries, of_bodies) = (tile::entries_path(first / WIDTH), manifest.bodies_path());
+        let (entries, bodies) = tokio::try_join!(
+            self.read(&of_entries, None),
+            self.read(&of_bodies, Some(block.range.clone()))
+        )?;
+        if digest(&entries) != block.entries {
+            let hashes = self.tile(Tile::full(0, first / WIDTH)).await.unwrap_or_default();
+            let found = pieces::<2>(&entries).map(|entry| strongroom_audit::leaf_hash(&[entry]));
+            let same = found.zip(hashes).take_while(|(found, hash)| found == hash).count();
+            let event = first + (same as u64) % WIDTH;
+            return Err(self.changed(&of_entries, format!("it differs from event {event} on")));
+        }
+        if digest(&bodies) != block.bodies {
+            let last = first + WIDTH - 1;
+            return Err(
+                self.changed(&of_bodies, format!("a body of the events {first} to {last} differs"))
+            );
+        }
+        let record = |(entry, body): (&[u8], &[u8])| {
+            Some(Record { body: body.to_vec(), ..segment::Record::from_entry(entry)? })
+        };
+        Ok(pieces::<2>(&entries).zip(pieces::<4>(&bodies)).filter_map(record).collect())
+    }
+
+    /// The hashes of a tile. The caller must compare them with a root.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn tile(&self, tile: Tile) -> Result<Vec<Hash>, LogError> {
+        let file = self.read(&tile.path(), None).await?;
+        let is_whole = file.len() as u64 == 32 * tile.width;
+        let hashes = is_whole.then(|| file.as_chunks().0.to_vec());
+        hashes.ok_or_else(|| self.changed(&tile.path(), "it has another length"))
+    }
+}

@@ -1,0 +1,143 @@
+//! Checks all of an archive with nothing but its public key.
+
+use std::{ops::Range, pin::pin};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use strongroom_audit::{
+    Checkpoint, Frontier, Hash, leaf_hash,
+    segment::{CHECKPOINT, MANIFESTS, Manifest},
+    tile::{self, HEIGHT, Tile, WIDTH},
+};
+
+use super::{Log, LogError, TOGETHER};
+use crate::ArchiveError;
+
+/// What an archive has.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Verified {
+    /// Its checkpoint.
+    pub checkpoint: Checkpoint,
+    /// Number of its events.
+    pub events: u64,
+    /// Events that it never had: they were discarded, or belong to the log of an earlier origin.
+    pub gaps: Vec<Range<u64>>,
+}
+
+impl Log<'_> {
+    /// Reads every file that the checkpoint depends on. `passed` gets the number of events of each block.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`] for the first file that is missing or differs.
+    pub async fn verify(&self, mut passed: impl FnMut(u64)) -> Result<Verified, LogError> {
+        let checkpoint = self.checkpoint().await?;
+        let entries = match self.place.below(&format!("{}{MANIFESTS}", self.folder)).entries().await
+        {
+            Err(ArchiveError::NotFound { .. }) => Vec::new(),
+            entries => entries?,
+        };
+        let firsts = entries.iter().filter_map(|entry| entry.name.parse().ok());
+        // Later ones are still being written.
+        let mut firsts: Vec<u64> = firsts.filter(|first| *first < checkpoint.size).collect();
+        firsts.sort_unstable();
+        let (mut tree, mut previous) = (Frontier::new(), None);
+        let mut verified = Verified { checkpoint, events: 0, gaps: Vec::new() };
+        for first in firsts {
+            let manifest = self.manifest(first, None).await?;
+            if manifest.previous > previous {
+                return Err(self.missing(tree.size(), manifest.previous));
+            }
+            verified.gaps.extend((first > tree.size()).then(|| tree.size()..first));
+            // The cluster may not have learnt that the segment before this one was complete.
+            if first > tree.size() || manifest.previous < previous {
+                tree = manifest.before.clone();
+            }
+            if manifest.before != tree {
+                let problem = format!("event {first} does not continue the events before it");
+                return Err(self.changed(&Manifest::path(first), problem));
+            }
+            self.verify_segment(&manifest, &mut tree, &mut passed).await?;
+            (previous, verified.events) = (Some(first), verified.events + tree.size() - first);
+        }
+        if tree.size() < checkpoint.size {
+            return Err(self.missing(tree.size(), None));
+        }
+        if (tree.size(), tree.root()) != (checkpoint.size, checkpoint.root) {
+            return Err(self.changed(CHECKPOINT, "it is not that of these events"));
+        }
+        self.verify_edge(&tree).await.map(|()| verified)
+    }
+
+    /// The manifest of the events from `first` on is missing. With a gap before it, only `known` has its name.
+    fn missing(&self, first: u64, known: Option<u64>) -> LogError {
+        let path = Manifest::path(known.unwrap_or(first));
+        LogError::Missing {
+            path: format!("{}{path}, with the events from {first} on,", self.folder),
+        }
+    }
+
+    async fn verify_segment(
+        &self,
+        manifest: &Manifest,
+        tree: &mut Frontier,
+        passed: &mut impl FnMut(u64),
+    ) -> Result<(), LogError> {
+        self.index(manifest).await?;
+        let first_block = manifest.events().start / WIDTH;
+        let blocks = stream::iter(0..manifest.blocks.len()).map(|place| async move {
+            let tile = Tile::full(0, first_block + place as u64);
+            tokio::try_join!(self.block(manifest, place), self.tile(tile))
+        });
+        let mut blocks = pin!(blocks.buffered(TOGETHER));
+        let mut completed = Vec::new();
+        while let Some((records, hashes)) = blocks.try_next().await? {
+            for (record, hash) in records.iter().zip(hashes) {
+                if leaf_hash(&[&record.entry()]) != hash {
+                    let path = Tile::full(0, tree.size() / WIDTH).path();
+                    return Err(
+                        self.changed(&path, format!("it differs from event {} on", tree.size()))
+                    );
+                }
+                tree.push(hash, |level, index, hash| {
+                    if level > HEIGHT && level.is_multiple_of(HEIGHT) {
+                        completed.push((Tile::full(level / HEIGHT - 1, index), *hash));
+                    }
+                });
+            }
+            passed(WIDTH);
+        }
+        for (tile, root) in completed {
+            self.require(tile, &[(HEIGHT, 0, root)]).await?;
+        }
+        let (path, end) =
+            (manifest.bodies_path(), manifest.blocks[manifest.blocks.len() - 1].range.end);
+        let has_more = self.read(&path, Some(end - 1..end + 1)).await?.len() > 1;
+        if has_more { Err(self.changed(&path, "it has another length")) } else { Ok(()) }
+    }
+
+    /// The partial tiles make up the peaks of the tree.
+    async fn verify_edge(&self, tree: &Frontier) -> Result<(), LogError> {
+        for tile in Tile::partial(tree.size()) {
+            let peak = |height: u8| {
+                let (level, index) =
+                    (HEIGHT * tile.level + height, (tile.width >> height).checked_sub(1)?);
+                Some((height, index, tree.peak(level, ((tile.index * WIDTH) >> height) + index)?))
+            };
+            self.require(tile, &(0..HEIGHT).filter_map(peak).collect::<Vec<_>>()).await?;
+        }
+        Ok(())
+    }
+
+    /// Requires these nodes above a tile, each by height and index.
+    async fn require(&self, tile: Tile, nodes: &[(u8, u64, Hash)]) -> Result<(), LogError> {
+        let hashes = self.tile(tile).await?;
+        let fits = |(height, index, hash): &(u8, u64, Hash)| {
+            tile::node(&hashes, *height, *index) == Some(*hash)
+        };
+        nodes
+            .iter()
+            .all(fits)
+            .then_some(())
+            .ok_or_else(|| self.changed(&tile.path(), "it was changed"))
+    }
+}

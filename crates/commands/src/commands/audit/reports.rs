@@ -1,0 +1,154 @@
+//! `strongroom audit stats`, and events as CSV.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+use strongroom_client::{
+    limits,
+    proto::{Event, ListEventsRequest},
+};
+
+use super::{FilterArgs, TimeArgs, principal, require_filtered};
+use crate::{
+    connect::Session,
+    output::{Tone, right, write_all},
+    progress::waiting,
+    times::time_text,
+};
+
+#[derive(Args)]
+#[command(after_help = "\
+This reads every event that matches, so name a time.
+
+Example:
+  strongroom audit stats --by caller --key-id KEY --since yesterday")]
+pub(crate) struct StatsArgs {
+    /// What to count by
+    #[arg(long, value_name = "WHAT", default_value = "operation")]
+    by: By,
+    #[command(flatten)]
+    filter: FilterArgs,
+    #[command(flatten)]
+    times: TimeArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum By {
+    Key,
+    Caller,
+    Operation,
+}
+
+#[derive(Default, Serialize)]
+struct Count {
+    name: String,
+    events: u64,
+    refused: u64,
+    last_ms: u64,
+}
+
+/// What an event counts for: a batch counts once for each of its keys.
+fn names(by: By, event: &Event) -> Vec<&str> {
+    let mut names = match by {
+        By::Key => event.items.iter().map(|item| &*item.key_id).chain([&*event.key_id]).collect(),
+        By::Caller => vec![principal(event)],
+        By::Operation => vec![&*event.operation],
+    };
+    names.sort_unstable();
+    names.dedup();
+    names.retain(|name| !name.is_empty());
+    names
+}
+
+pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<()> {
+    let (output, filter) = (session.output, args.filter.filter(args.times.since, args.times.until));
+    let (mut counts, mut page_token) = (BTreeMap::<String, Count>::new(), String::new());
+    loop {
+        let limit = u32::try_from(limits::EVENTS_PAGE_MAX)?;
+        // From the newest, so that the end is reached although the log grows.
+        let request =
+            ListEventsRequest { filter: Some(filter.clone()), limit, page_token, ascending: false };
+        let page = waiting(output, "reading events", session.client.list_events(request)).await?;
+        require_filtered(&filter, &page.events)?;
+        super::warn_of_gap(page.lacks_events);
+        for event in &page.events {
+            for name in names(args.by, event) {
+                let count = counts.entry(name.to_owned()).or_default();
+                count.events += 1;
+                count.refused += u64::from(event.outcome != "success");
+                count.last_ms = count.last_ms.max(event.committed_ms);
+            }
+        }
+        page_token = page.next_page_token;
+        if page_token.is_empty() {
+            break;
+        }
+    }
+    let mut counts: Vec<_> =
+        counts.into_iter().map(|(name, count)| Count { name, ..count }).collect();
+    counts.sort_by_key(|count| std::cmp::Reverse(count.events));
+    if output.is_json() {
+        return output.json(&counts);
+    }
+    let mut table = output.table([
+        ["KEY", "CALLER", "OPERATION"][args.by as usize],
+        "EVENTS",
+        "REFUSED",
+        "LAST",
+    ]);
+    right(&mut table, &[1, 2]);
+    for Count { name, events, refused, last_ms } in counts {
+        let cells = [name, events.to_string(), refused.to_string(), time_text(last_ms)];
+        table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
+    }
+    output.show(&table)
+}
+
+/// A field of RFC 4180 that no spreadsheet takes for a formula.
+fn field(text: &str) -> String {
+    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
+    let guard = if is_formula || text.starts_with(['\t', '\r', '\n']) { "'" } else { "" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+pub(super) fn csv(events: &[Event]) -> anyhow::Result<()> {
+    // The mark makes Excel read UTF-8.
+    let mut text = "\u{feff}sequence,time,operation,outcome,reason,principal,principal_id,source_address,key_id,\
+                    key_version,request_id,encryption_context,parameters,detail,certificate_name\r\n"
+        .to_owned();
+    for event in events {
+        let json = |map| serde_json::json!(map).to_string();
+        let fields = [
+            &event.sequence.to_string(),
+            &time_text(event.committed_ms),
+            &event.operation,
+            &event.outcome,
+            &event.reason,
+            &event.principal_name,
+            &event.principal_id,
+            &event.source_address,
+            &event.key_id,
+            &event.key_version.to_string(),
+            &event.request_id,
+            &json(&event.encryption_context),
+            &json(&event.parameters),
+            &json(&event.detail),
+            &event.certificate_name,
+        ];
+        text += &(fields.map(|it| field(it)).join(",") + "\r\n");
+    }
+    write_all(text.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_stays_text_in_a_spreadsheet() {
+        assert_eq!(field("=1+\"2\""), r#""'=1+""2""""#);
+        assert_eq!(field(" @a"), "\"' @a\"");
+        assert_eq!(field("a,\nb"), "\"a,\nb\"");
+    }
+}

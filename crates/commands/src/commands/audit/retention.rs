@@ -1,0 +1,239 @@
+//! `strongroom audit retention` and `strongroom audit archive`.
+
+use clap::{ArgGroup, Args, Subcommand, ValueEnum};
+use indicatif::HumanBytes;
+use serde_json::json;
+use strongroom_client::proto::{
+    AuditArchive, AuditRetention, GetAuditSettingsRequest, GetAuditSettingsResponse,
+    SetAuditArchiveRequest, SetAuditRetentionRequest,
+};
+
+use crate::{
+    commands::backup::place::StoreArgs,
+    connect::{Session, on_one},
+    output::Tone,
+    progress::waiting,
+    settings::Environment,
+    times::{span_seconds, span_text, time_text},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum RetentionCommand {
+    /// Set the limits, in place of earlier ones
+    Set(RetentionArgs),
+    /// Show the limits, the archive, and what the nodes have
+    Show,
+}
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("limit").required(true).multiple(true)), after_help = "\
+The nodes delete the oldest events, in blocks of 256, as soon as either limit says so. With an archive
+(`strongroom audit archive set`), they delete only what they have read back from it. Without one, these
+events are gone for good, so set the archive first.
+
+Example:
+  strongroom audit retention set --max-age 90d --max-size 20GiB")]
+pub(crate) struct RetentionArgs {
+    /// Delete older events: 36h, 90d
+    #[arg(long, value_name = "SPAN", value_parser = span_seconds, group = "limit")]
+    max_age: Option<u64>,
+    /// Delete the oldest events while all take more than this on a node: 500MiB, 20GB
+    #[arg(long, value_name = "SIZE", value_parser = size, group = "limit")]
+    max_size: Option<u64>,
+    /// Remove the limits
+    #[arg(long, group = "limit", conflicts_with_all = ["max_age", "max_size", "if_archive_fails"])]
+    keep_all: bool,
+    /// What becomes of events beyond the limits while the archive can't be written, or a feed without
+    /// one fails [default: keep]
+    #[arg(long, value_name = "CHOICE")]
+    if_archive_fails: Option<Choice>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+enum Choice {
+    /// They stay, until the disk is full and every use of a key is refused
+    Keep,
+    /// They are lost, and the log records that
+    Discard,
+}
+
+fn size(text: &str) -> Result<u64, &'static str> {
+    let text = text.trim().to_ascii_lowercase();
+    let (digits, unit) =
+        text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
+    let unit = match unit.trim_start().as_bytes() {
+        [] | [b'b'] => Some(1),
+        [prefix, rest @ ..] => {
+            let power = (1..).zip(b"kmgt").find(|(_, it)| *it == prefix).map(|(power, _)| power);
+            let base = [(&b"ib"[..], 1024_u64), (b"i", 1024), (b"b", 1000)]
+                .into_iter()
+                .find(|it| it.0 == rest);
+            base.zip(power).map(|((_, base), power)| base.pow(power))
+        }
+    };
+    let bytes =
+        digits.parse::<u64>().ok().zip(unit).and_then(|(number, unit)| number.checked_mul(unit));
+    bytes
+        .filter(|bytes| *bytes >= 1 << 20)
+        .ok_or("give a whole number with a unit, at least 1MiB: 500MiB, 20GB")
+}
+
+#[derive(Subcommand)]
+pub(crate) enum ArchiveCommand {
+    /// Set the archive. A place that replaces another one must have its files
+    Set(ArchiveArgs),
+    /// Show the limits, the archive, and what the nodes have
+    Show,
+    /// Stop using the archive; its files stay
+    Remove,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The unsealed leader writes the archive, and every node reads it. The cluster keeps the keys of the object
+store, encrypted like its other data. Give it keys that can read and write below this prefix.
+
+Nodes use a directory only if their configuration allows it (audit.directory), and a store without TLS only
+with audit.allow_http.
+
+Example:
+  strongroom audit archive set s3://audit/strongroom --endpoint https://minio.example:9000")]
+pub(crate) struct ArchiveArgs {
+    /// s3://BUCKET/PREFIX, or an absolute path that leads to the same directory on every node
+    #[arg(value_name = "DEST")]
+    to: String,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+pub(super) async fn retention(command: RetentionCommand, session: &Session) -> anyhow::Result<()> {
+    if let RetentionCommand::Set(args) = command {
+        let retention = Some(AuditRetention {
+            max_age_seconds: args.max_age.unwrap_or(0),
+            max_bytes: args.max_size.unwrap_or(0),
+            discard_unarchived: args.if_archive_fails == Some(Choice::Discard),
+        });
+        let set = session.client.set_audit_retention(SetAuditRetentionRequest { retention });
+        waiting(session.output, "setting the retention", set).await?;
+    }
+    show(session).await
+}
+
+pub(super) async fn archive(
+    command: ArchiveCommand,
+    session: &Session,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let archive = match command {
+        ArchiveCommand::Show => return show(session).await,
+        ArchiveCommand::Remove => None,
+        ArchiveCommand::Set(ArchiveArgs { to, store }) => {
+            let object_store = store.of(&to, environment)?;
+            Some(AuditArchive { destination: to, object_store })
+        }
+    };
+    let set = on_one(&session.client, |node| {
+        let archive = archive.clone();
+        async move { node.set_audit_archive(SetAuditArchiveRequest { archive }).await }
+    });
+    waiting(session.output, "setting the archive", set).await?;
+    if archive.is_some() {
+        eprintln!("The leader tries it now. `strongroom audit archive show` tells how that went.");
+    }
+    show(session).await
+}
+
+async fn show(session: &Session) -> anyhow::Result<()> {
+    const RESTS: &str = "rests since the restore: set it again";
+    let asked = session.client.get_audit_settings(GetAuditSettingsRequest {});
+    let (output, shown) =
+        (session.output, waiting(session.output, "asking for the settings", asked).await?);
+    if output.is_json() {
+        return output.json(&as_json(&shown));
+    }
+    let GetAuditSettingsResponse { first_sequence, next_sequence, unarchived_sequence, .. } = shown;
+    let (events, bytes) = (next_sequence - first_sequence, HumanBytes(shown.retained_bytes));
+    let since = time_text(shown.first_committed_ms);
+    let mut facts = vec![(
+        "on each node",
+        format!("{events} events since {since}, about {bytes}"),
+        Tone::Plain,
+    )];
+    facts.push(match shown.retention {
+        None => ("limits", "none: the log grows until the disk is full".to_owned(), Tone::Warning),
+        Some(AuditRetention { max_age_seconds, max_bytes, .. }) => {
+            let age = (max_age_seconds > 0).then(|| span_text(max_age_seconds * 1000));
+            let size = (max_bytes > 0).then(|| HumanBytes(max_bytes).to_string());
+            ("limits", age.into_iter().chain(size).collect::<Vec<_>>().join(", "), Tone::Plain)
+        }
+    });
+    facts.extend(shown.retention_rests.then(|| ("retention", RESTS.to_owned(), Tone::Bad)));
+    match (&shown.archive, shown.retention) {
+        (None, None) => facts.push(("archive", "none".to_owned(), Tone::Plain)),
+        (None, Some(_)) => {
+            facts.push((
+                "archive",
+                "none: events beyond the limits are gone for good".to_owned(),
+                Tone::Warning,
+            ));
+        }
+        (Some(archive), retention) => {
+            let place =
+                format!("{}/{}", archive.destination.trim_end_matches('/'), shown.archive_folder);
+            facts.push(("archive", place, Tone::Plain));
+            facts.push((
+                "not archived yet",
+                format!("{} events", next_sequence - unarchived_sequence),
+                Tone::Plain,
+            ));
+            let choice =
+                if retention.is_some_and(|it| it.discard_unarchived) { "discard" } else { "keep" };
+            facts.push(("if it fails", format!("{choice} events beyond the limits"), Tone::Plain));
+        }
+    }
+    facts.extend(shown.archive_rests.then(|| ("archiving", RESTS.to_owned(), Tone::Bad)));
+    let problem = Some(shown.archive_problem).filter(|problem| !problem.is_empty());
+    facts.extend(problem.map(|problem| ("archiving fails", problem, Tone::Bad)));
+    facts.extend(
+        shown.forked.then(|| {
+            ("rolled back", "nothing is signed, archived or deleted".to_owned(), Tone::Bad)
+        }),
+    );
+    output.show(
+        &output.facts(facts.into_iter().map(|(name, text, tone)| (name, output.cell(text, tone)))),
+    )
+}
+
+fn as_json(shown: &GetAuditSettingsResponse) -> serde_json::Value {
+    let retention = shown.retention.map(|it| {
+        json!({ "max_age_seconds": it.max_age_seconds, "max_bytes": it.max_bytes,
+            "discard_unarchived": it.discard_unarchived, "rests": shown.retention_rests })
+    });
+    let archive = shown.archive.as_ref().map(|it| {
+        let store = it.object_store.as_ref();
+        json!({ "destination": it.destination, "folder": shown.archive_folder,
+            "endpoint": store.map(|it| &it.endpoint), "access_key_id": store.map(|it| &it.access_key_id),
+            "rests": shown.archive_rests, "problem": shown.archive_problem })
+    });
+    json!({ "retention": retention, "archive": archive, "forked": shown.forked,
+        "first_sequence": shown.first_sequence, "first_committed_ms": shown.first_committed_ms,
+        "unarchived_sequence": shown.unarchived_sequence, "next_sequence": shown.next_sequence,
+        "retained_bytes": shown.retained_bytes })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_need_a_unit_that_says_its_base() {
+        for (text, bytes) in
+            [("256MiB", 256 << 20), ("2 gb", 2_000_000_000), ("1Ti", 1 << 40), ("1048576", 1 << 20)]
+        {
+            assert_eq!(size(text), Ok(bytes), "{text}");
+        }
+        for text in ["", "20", "20G", "1.5GiB", "-1GiB", "99999999999TiB"] {
+            assert!(size(text).is_err(), "{text}");
+        }
+    }
+}

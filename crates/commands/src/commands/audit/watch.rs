@@ -1,0 +1,169 @@
+//! `strongroom audit watch`.
+
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use clap::Args;
+use strongroom_audit::{Checkpoint, VerifierKey, verify_consistency};
+use strongroom_client::proto::{GetCheckpointRequest, GetCheckpointResponse};
+
+use super::proofs::{hashes, public_key, text, with_proof};
+use crate::{
+    commands::DONE,
+    connect::Session,
+    files::{self, Existing, Privacy},
+    output::{printable, shell_word},
+    times::{span_seconds, unix_ms},
+};
+
+/// The log is not the one that was seen before.
+const CHANGED: u8 = 3;
+
+#[derive(Args)]
+#[command(after_help = "\
+It remembers the last checkpoint, and demands a proof that each new one continues it. If that fails, it ends
+with exit code 3, keeps the state, and writes what the cluster sent beside it. It does so after a restore, too:
+look into the cause, then move the state away to begin anew.
+
+Example:
+  strongroom audit watch --state /var/lib/watch/checkpoint --public-key audit.pub \\
+    --metrics-file /var/lib/prometheus/node-exporter/strongroom.prom")]
+pub(crate) struct WatchArgs {
+    /// The file with the last checkpoint
+    #[arg(long, value_name = "FILE")]
+    state: PathBuf,
+    /// The file with what `strongroom audit key` printed [default: the key of the first answer]
+    #[arg(long, value_name = "FILE")]
+    public_key: Option<PathBuf>,
+    /// Time between two checks
+    #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = span_seconds)]
+    every: u64,
+    /// Check once, and fail if the cluster does not answer
+    #[arg(long, conflicts_with = "every")]
+    once: bool,
+    /// Write metrics to this file, for the textfile collector of Prometheus's node exporter
+    #[arg(long, value_name = "FILE")]
+    metrics_file: Option<PathBuf>,
+}
+
+/// The state: the key on a line, then its checkpoint.
+fn remembered(path: &Path) -> anyhow::Result<Option<(VerifierKey, Checkpoint)>> {
+    if !path.try_exists()? {
+        return Ok(None);
+    }
+    let text = text(path)?;
+    let read = text.split_once('\n').and_then(|(key, note)| {
+        let key = key.parse().ok()?;
+        Checkpoint::open(note, &key).ok().map(|checkpoint| (key, checkpoint))
+    });
+    read.map(Some).with_context(|| {
+        format!("{} is not the state of this command, or is damaged", path.display())
+    })
+}
+
+/// The key and the tree of an answer, or why it does not continue what is known.
+fn judge(
+    answer: &GetCheckpointResponse,
+    keys: [Option<&VerifierKey>; 2],
+    last: Option<Checkpoint>,
+) -> anyhow::Result<(VerifierKey, Checkpoint)> {
+    let key: VerifierKey =
+        answer.verifier_key.parse().context("the cluster's key is not accepted")?;
+    if let Some(known) = keys.into_iter().flatten().find(|known| **known != key) {
+        anyhow::bail!(
+            "the log is now {key}, not {known}: the cluster was restored, or is another one"
+        );
+    }
+    let new =
+        Checkpoint::open(&answer.checkpoint, &key).context("the checkpoint is not accepted")?;
+    let Some(Checkpoint { size, root }) = last else { return Ok((key, new)) };
+    anyhow::ensure!(new.size >= size, "the log had {size} events, and now has {}", new.size);
+    let is_continued =
+        verify_consistency(size, &root, new.size, &new.root, &hashes(&answer.consistency_proof)?);
+    anyhow::ensure!(is_continued, "the log does not begin with the {size} events that it had");
+    Ok((key, new))
+}
+
+fn save(path: &Path, text: &str) -> anyhow::Result<()> {
+    files::write(path, text.as_bytes(), Privacy::Usual, Existing::Replace)
+}
+
+fn report(args: &WatchArgs, is_consistent: bool, size: u64) -> anyhow::Result<()> {
+    let gauges = [
+        (
+            "consistent",
+            "1 if the audit log continues what was seen before",
+            u64::from(is_consistent),
+        ),
+        ("records", "Size of the last checkpoint that was accepted", size),
+        ("last_timestamp_seconds", "When the cluster last answered, Unix time", unix_ms() / 1000),
+    ];
+    let gauge = |(name, help, value)| {
+        let name = format!("strongroom_watch_{name}");
+        format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n")
+    };
+    args.metrics_file.iter().try_for_each(|path| save(path, &gauges.map(gauge).concat()))
+}
+
+pub(super) async fn run(args: &WatchArgs, session: &Session) -> anyhow::Result<u8> {
+    let given = args.public_key.as_deref().map(public_key).transpose()?;
+    let mut known = remembered(&args.state)?;
+    loop {
+        let last = known.as_ref().map(|(_, checkpoint)| *checkpoint);
+        let old_size = last.map_or(0, |last| last.size);
+        let answer = session.client.get_checkpoint(GetCheckpointRequest { old_size }).await;
+        let judged = match &answer {
+            Ok(answer) => {
+                Some(judge(answer, [given.as_ref(), known.as_ref().map(|it| &it.0)], last))
+            }
+            // It can't prove anything, now or later.
+            Err(error) if matches!(error.reason(), "AUDIT_LOG_FORKED" | "EVENTS_PRUNED") => {
+                Some(Err(anyhow::anyhow!("{error}")))
+            }
+            Err(_) => None,
+        };
+        match (judged, answer) {
+            (Some(Ok((key, new))), Ok(answer)) => {
+                save(&args.state, &format!("{key}\n{}", answer.checkpoint))?;
+                report(args, true, new.size)?;
+                match (last == Some(new) && !args.once, session.output.is_json()) {
+                    (true, _) => {}
+                    (false, true) => {
+                        session.output.json_line(&serde_json::json!({ "size": new.size }))?
+                    }
+                    (false, false) => {
+                        session.output.say(format!("The log has {} events.", new.size))?
+                    }
+                }
+                known = Some((key, new));
+            }
+            (Some(Err(why)), answer) => {
+                eprintln!(
+                    "error: the past is not proven to be the same: {}",
+                    printable(&format!("{why:#}"))
+                );
+                eprintln!(
+                    "next: find the cause; then move {} away to begin anew",
+                    shell_word(&args.state)
+                );
+                let evidence = args.state.with_added_extension("conflict");
+                answer
+                    .iter()
+                    .try_for_each(|answer| save(&evidence, &with_proof(old_size, answer)))?;
+                return report(args, false, old_size).map(|()| CHANGED);
+            }
+            (_, Err(error)) if args.once => return Err(error.into()),
+            (_, answer) => answer
+                .err()
+                .iter()
+                .for_each(|it| eprintln!("warning: {}", printable(&it.to_string()))),
+        }
+        if args.once {
+            return Ok(DONE);
+        }
+        tokio::time::sleep(Duration::from_secs(args.every)).await;
+    }
+}

@@ -1,0 +1,216 @@
+//! Events that are delivered together.
+
+use std::io::{self, Write};
+
+use bytes::Bytes;
+use flate2::{Compression, write::GzEncoder};
+use serde::Serialize;
+use serde_json::ser::{Formatter, Serializer};
+use strongroom_wire::v1::Event;
+
+use crate::{Form, Json, Source, cloudtrail, ocsf, time};
+
+/// A file is full with this much, before it is compressed.
+const FILE_BYTES: usize = 8 << 20;
+/// A request is full with this much. Many servers refuse more than a megabyte.
+const REQUEST_BYTES: usize = 512 << 10;
+/// Facility "log audit" of RFC 5424, times 8.
+const FACILITY: u8 = 13 * 8;
+
+/// What holds the records apart.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Framing {
+    /// A compressed file.
+    File,
+    /// A line each.
+    Lines,
+    /// A line each, with the envelope that the endpoint `event` of Splunk's collector requires.
+    Splunk,
+    /// RFC 5424, each after its length (RFC 5425).
+    Syslog,
+}
+
+/// Events, in order.
+pub struct Batch {
+    form: Form,
+    framing: Framing,
+    source: Source,
+    /// That of a file, from its first event.
+    name: String,
+    bytes: Vec<u8>,
+}
+
+/// A finished batch.
+pub struct Packed {
+    /// The name of a file.
+    pub name: String,
+    /// What is delivered.
+    pub bytes: Bytes,
+}
+
+impl Batch {
+    pub(crate) fn new(form: Form, framing: Framing, source: Source) -> Self {
+        Self { form, framing, source, name: String::new(), bytes: Vec::new() }
+    }
+
+    /// Whether it should be delivered before it takes another event.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.bytes.len() >= if self.framing == Framing::File { FILE_BYTES } else { REQUEST_BYTES }
+    }
+
+    fn is_trail(&self) -> bool {
+        (self.framing, self.form) == (Framing::File, Form::CloudTrail)
+    }
+
+    /// Adds the next event.
+    pub fn add(&mut self, event: &Event) {
+        let start = self.bytes.len();
+        if start == 0 && self.framing == Framing::File {
+            self.name = self.file_name(event);
+        }
+        let (before, after) = match self.framing {
+            _ if self.is_trail() => {
+                (if start == 0 { r#"{"Records":["# } else { "," }.to_owned(), "")
+            }
+            Framing::File | Framing::Lines => (String::new(), "\n"),
+            Framing::Splunk => {
+                let (seconds, ms) = (event.committed_ms / 1000, event.committed_ms % 1000);
+                (format!(r#"{{"time":{seconds}.{ms:03},"event":"#), "}\n")
+            }
+            Framing::Syslog => {
+                // Informational, or a warning.
+                let priority = FACILITY + if event.reason.is_empty() { 6 } else { 4 };
+                let (time, cluster, kind) =
+                    (time(event), &self.source.cluster, crate::given(&event.kind));
+                (
+                    format!(
+                        "<{priority}>1 {time:.3} {cluster} strongroom - {} - ",
+                        kind.unwrap_or("-")
+                    ),
+                    "",
+                )
+            }
+        };
+        self.bytes.extend(before.as_bytes());
+        let mut json = Serializer::with_formatter(&mut self.bytes, Ascii);
+        let written = match self.form {
+            Form::Json => Json::from(event).serialize(&mut json),
+            Form::CloudTrail => cloudtrail::record(&self.source, event).serialize(&mut json),
+            Form::Ocsf => ocsf::record(&self.source, event).serialize(&mut json),
+        };
+        written.expect("memory takes any record");
+        self.bytes.extend(after.as_bytes());
+        if self.framing == Framing::Syslog {
+            let length = format!("{} ", self.bytes.len() - start);
+            self.bytes.splice(start..start, length.into_bytes());
+        }
+    }
+
+    /// Names sort like their events. A file is never replaced, so one that is written again gets another name.
+    fn file_name(&self, first: &Event) -> String {
+        let (Source { account, region, .. }, time) = (&self.source, time(first));
+        let (day, minute) = (time.strftime("%Y/%m/%d"), time.strftime("%Y%m%dT%H%MZ"));
+        let unique = format!("{:011x}{:05x}", first.sequence, getrandom::u32().unwrap_or(0) >> 12);
+        if self.is_trail() {
+            format!(
+                "AWSLogs/{account}/CloudTrail/{region}/{day}/{account}_CloudTrail_{region}_{minute}_{unique}.json.gz"
+            )
+        } else {
+            format!("{day}/{minute}_{unique}.jsonl.gz")
+        }
+    }
+
+    /// `None` if it has no event. A file takes some milliseconds.
+    #[must_use]
+    pub fn pack(mut self) -> Option<Packed> {
+        if self.bytes.is_empty() {
+            return None;
+        }
+        if self.is_trail() {
+            self.bytes.extend(b"]}");
+        }
+        if self.framing == Framing::File {
+            let mut packed = GzEncoder::new(Vec::new(), Compression::fast());
+            self.bytes = packed
+                .write_all(&self.bytes)
+                .and_then(|()| packed.finish())
+                .expect("memory takes it");
+        }
+        Some(Packed { name: self.name, bytes: self.bytes.into() })
+    }
+}
+
+/// Escapes all but printable ASCII, so that no receiver finds the end of a line, or another encoding, in a text.
+struct Ascii;
+
+impl Formatter for Ascii {
+    fn write_string_fragment<W: ?Sized + Write>(
+        &mut self,
+        writer: &mut W,
+        text: &str,
+    ) -> io::Result<()> {
+        if text.bytes().all(|byte| byte < 0x7f) {
+            return writer.write_all(text.as_bytes());
+        }
+        text.encode_utf16().try_for_each(|unit| match u8::try_from(unit) {
+            Ok(byte) if byte < 0x7f => writer.write_all(&[byte]),
+            _ => write!(writer, "\\u{unit:04x}"),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    const TEXT: &str = "a\n\"}\r\u{2028}\u{85}\u{7f}ä🔑 <110>1";
+
+    fn packed(form: Form, framing: Framing) -> String {
+        let [cluster, partition, region, account] = ["c", "aws", "local", "1"].map(str::to_owned);
+        let mut batch = Batch::new(form, framing, Source { cluster, partition, region, account });
+        let encryption_context = [("for".to_owned(), TEXT.to_owned())].into();
+        let event = Event {
+            committed_ms: 1_050,
+            kind: "use".to_owned(),
+            encryption_context,
+            ..Event::default()
+        };
+        batch.add(&event);
+        batch.add(&event);
+        String::from_utf8(batch.pack().unwrap().bytes.into()).unwrap()
+    }
+
+    #[test]
+    fn text_stays_text_on_one_line_in_every_form() {
+        for (form, path) in [
+            (Form::Json, "/event/encryption_context/for"),
+            (Form::CloudTrail, "/event/requestParameters/encryptionContext/for"),
+            (Form::Ocsf, "/event/unmapped/encryption_context/for"),
+        ] {
+            let text = packed(form, Framing::Splunk);
+            assert!(
+                text.lines().flat_map(str::bytes).all(|byte| (b' '..=b'~').contains(&byte)),
+                "{text}"
+            );
+            let lines: Vec<Value> =
+                text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+            assert_eq!((lines.len(), &lines[1]["time"]), (2, &1.05.into()));
+            assert_eq!(lines[1].pointer(path).unwrap(), TEXT);
+        }
+    }
+
+    #[test]
+    fn a_message_of_syslog_follows_its_length() {
+        let text = packed(Form::Json, Framing::Syslog);
+        let (length, rest) = text.split_once(' ').unwrap();
+        let (first, second) = rest.split_at(length.parse().unwrap());
+        assert!(
+            first.starts_with("<110>1 1970-01-01T00:00:01.050Z c strongroom - use - {"),
+            "{first}"
+        );
+        assert_eq!(second, format!("{length} {first}"));
+    }
+}

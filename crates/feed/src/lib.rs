@@ -1,0 +1,81 @@
+//! Audit events for other systems (`docs/audit.md`).
+//!
+//! A [`Destination`] is where they go. Its [`Batch`] takes events in one [`Form`], and is delivered as a whole.
+
+mod batch;
+mod cloudtrail;
+mod destination;
+mod json;
+mod ocsf;
+
+use std::str::FromStr;
+
+use jiff::Timestamp;
+use strongroom_wire::v1::Event;
+
+pub use batch::{Batch, Packed};
+pub use destination::{Destination, DestinationError, Server};
+pub use json::Json;
+
+/// What the record of an event looks like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// As `strongroom audit tail --output json` prints it.
+    Json,
+    /// As CloudTrail has it for AWS KMS.
+    CloudTrail,
+    /// As the class API Activity of OCSF.
+    Ocsf,
+}
+
+impl FromStr for Form {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        match name {
+            "json" => Ok(Self::Json),
+            "cloudtrail" => Ok(Self::CloudTrail),
+            "ocsf" => Ok(Self::Ocsf),
+            _ => Err("must be json, cloudtrail or ocsf"),
+        }
+    }
+}
+
+/// The cluster whose events these are.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// Its UUID.
+    pub cluster: String,
+    /// As in its ARNs.
+    pub partition: String,
+    /// As in its ARNs.
+    pub region: String,
+    /// As in its ARNs.
+    pub account: String,
+}
+
+impl Source {
+    /// The ARNs of the keys of an event, each once.
+    fn keys(&self, event: &Event) -> Vec<String> {
+        let items = event.items.iter().map(|item| &item.key_id);
+        let mut ids: Vec<_> = items.chain([&event.key_id]).filter(|id| !id.is_empty()).collect();
+        ids.sort_unstable();
+        ids.dedup();
+        ids.into_iter().map(|id| self.key(id)).collect()
+    }
+
+    fn key(&self, id: &str) -> String {
+        let Self { partition, region, account, .. } = self;
+        format!("arn:{partition}:kms:{region}:{account}:key/{id}")
+    }
+}
+
+fn time(event: &Event) -> Timestamp {
+    let ms = i64::try_from(event.committed_ms).ok();
+    ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
+}
+
+/// `None` for an empty text.
+fn given(text: &str) -> Option<&str> {
+    Some(text).filter(|text| !text.is_empty())
+}

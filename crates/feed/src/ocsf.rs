@@ -1,0 +1,69 @@
+//! An event as the class API Activity of OCSF 1.3.0, with the profile Cloud. `unmapped` has the rest.
+
+use std::net::IpAddr;
+
+use serde_json::{Value, json};
+use strongroom_wire::v1::Event;
+
+use crate::{Source, given};
+
+const CLASS: u32 = 6003;
+
+/// Its number and its name.
+fn activity(event: &Event) -> (u32, &'static str) {
+    let begins = |words: &[&str]| words.iter().any(|word| event.operation.starts_with(word));
+    if event.kind == "use" || begins(&["Get", "List", "Describe"]) {
+        (2, "Read")
+    } else if begins(&["Create"]) {
+        (1, "Create")
+    } else if begins(&["Delete", "Remove", "Revoke", "Retire", "Drop", "Prune"]) {
+        (4, "Delete")
+    } else if event.kind == "administration" {
+        (3, "Update")
+    } else {
+        (99, "Other")
+    }
+}
+
+pub(crate) fn record(source: &Source, event: &Event) -> Value {
+    let ((activity, activity_name), is_refused) = (activity(event), !event.reason.is_empty());
+    let actor = match given(&event.principal_id) {
+        Some(id) => json!({ "user": { "uid": id, "name": event.principal_name } }),
+        None => json!({ "app_name": "Strongroom" }),
+    };
+    let from = match event.source_address.parse::<IpAddr>() {
+        Ok(address) => json!({ "ip": address.to_canonical().to_string() }),
+        Err(_) => json!({ "name": format!("node-{}", event.node_id) }),
+    };
+    let keys =
+        source.keys(event).into_iter().map(|arn| json!({ "uid": arn, "type": "AWS::KMS::Key" }));
+    let items = event.items.iter();
+    let items = items.map(
+        |it| json!({ "key_id": it.key_id, "key_version": it.key_version, "reason": it.reason }),
+    );
+    let mut record = json!({
+        "category_uid": 6, "category_name": "Application Activity",
+        "class_uid": CLASS, "class_name": "API Activity",
+        "activity_id": activity, "activity_name": activity_name, "type_uid": CLASS * 100 + activity,
+        "time": event.committed_ms,
+        "severity_id": if is_refused { 2 } else { 1 },
+        "status_id": if is_refused { 2 } else { 1 },
+        "status": if is_refused { "Failure" } else { "Success" },
+        "actor": actor,
+        "src_endpoint": from,
+        "api": { "operation": event.operation, "service": { "name": "Strongroom", "uid": source.cluster },
+            "request": { "uid": given(&event.request_id).unwrap_or(&event.attempt_id) } },
+        "resources": keys.collect::<Value>(),
+        "cloud": { "provider": "Strongroom", "region": source.region, "account": { "uid": source.account } },
+        "metadata": { "version": "1.3.0", "profiles": ["cloud"], "uid": event.attempt_id, "sequence": event.sequence,
+            "product": { "name": "Strongroom", "vendor_name": "Strongroom" } },
+        "unmapped": { "kind": event.kind, "leaf_hash": event.leaf_hash, "node_id": event.node_id,
+            "certificate_name": event.certificate_name,
+            "key_version": event.key_version, "encryption_context": event.encryption_context,
+            "parameters": event.parameters, "detail": event.detail, "items": items.collect::<Value>() },
+    });
+    if is_refused {
+        record["status_code"] = event.reason.as_str().into();
+    }
+    record
+}

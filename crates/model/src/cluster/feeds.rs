@@ -1,0 +1,201 @@
+//! Feeds of audit events (ADR 0058).
+
+use strongroom_audit::{Fact, FactName, Operation, Reason};
+
+use super::backups::{shortened, with_store};
+use crate::{
+    access::{
+        Authenticated,
+        approvals::{ChangeRequest, second_person},
+        rights::permit_call,
+    },
+    decision::{Basis, Decided, Decision, Reading},
+    errors::{Limit, Refusal},
+    events::EventDraft,
+    keys::{KeyReference, usage::key_for_feed},
+    rows::{
+        AuditFeed, FeedProgress, FeedTarget,
+        read::{Found, ReadError},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// Most feeds of a cluster.
+pub const FEEDS_MAX: u8 = 8;
+
+/// A feed, as it was read.
+#[derive(Clone)]
+pub struct Feed {
+    place: u8,
+    /// Its row.
+    pub row: Found<AuditFeed>,
+    /// Whether it rests since a restore.
+    pub rests: bool,
+}
+
+impl Feed {
+    /// Whether events that are in no archive stay until it has them. `discards`: the operator's choice.
+    #[must_use]
+    pub fn holds_back(&self, discards: bool) -> bool {
+        !discards || (!self.rests && self.row.progress.problem.is_empty())
+    }
+}
+
+fn id(place: u8) -> RowId {
+    RowId::from_slice(&[place]).expect("one byte is a row id")
+}
+
+pub(super) fn read(reading: &mut Reading<'_>) -> Result<Vec<Feed>, ReadError> {
+    let (mut feeds, history) = (Vec::new(), reading.basis.cluster.history);
+    for place in 0..FEEDS_MAX {
+        let row = reading.find::<AuditFeed>(id(place))?;
+        feeds.extend(row.map(|row| Feed { place, rests: row.history != history, row }));
+    }
+    Ok(feeds)
+}
+
+/// All feeds.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn audit_feeds(basis: &Basis<'_>) -> Result<Vec<Feed>, ReadError> {
+    read(&mut Reading::by_itself(basis))
+}
+
+/// Creates a feed that begins with the event `first`. With `None`, it replaces the one of its name, and goes on
+/// where that one is. `is_from_start` is for the second person.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn create_audit_feed(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    (target, key): (&FeedTarget, Option<&KeyReference>),
+    (first, is_from_start): (Option<u64>, bool),
+) -> Result<Decided<()>, ReadError> {
+    const OPERATION: Operation = Operation::CreateAuditFeed;
+    let begins = match (first, is_from_start) {
+        (None, _) => "where it is",
+        (_, true) => "with the oldest event",
+        (_, false) => "now",
+    };
+    let every = (target.every_ms / 1000).to_string();
+    let values = [
+        ("name", &*target.name),
+        ("format", &target.format),
+        ("destination", &target.destination),
+        ("every_seconds", &every),
+        ("begins", begins),
+    ];
+    let event = values
+        .iter()
+        .fold(EventDraft::by(caller, OPERATION), |it, (name, value)| it.parameter(*name, value));
+    let mut reading = Reading::by(basis, caller);
+    // It reads the log for the caller.
+    for operation in [OPERATION, Operation::TailEvents] {
+        if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+    }
+    let key = match key.map(|key| key_for_feed(&mut reading, caller, key)).transpose()?.transpose()
+    {
+        Ok(key) => key,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let (event, feeds) = (event.key(key), read(&mut reading)?);
+    let free = (0..FEEDS_MAX).find(|place| feeds.iter().all(|feed| feed.place != *place));
+    let (place, next, lost) =
+        match (feeds.iter().find(|feed| feed.row.target.name == target.name), first, free) {
+            (Some(Feed { place, row, .. }), None, _) => {
+                (*place, row.progress.next, row.progress.lost)
+            }
+            (None, Some(first), Some(place)) => (place, first, 0),
+            (Some(_), Some(_), _) => return Ok(reading.refuse(event, Refusal::FeedExists)),
+            (None, None, _) => return Ok(reading.refuse(event, Refusal::FeedNotFound)),
+            (None, Some(_), None) => {
+                return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Feeds)));
+            }
+        };
+    let request =
+        values.iter().fold(ChangeRequest::new(OPERATION), |it, (name, value)| it.with(name, value));
+    let request = key.iter().fold(request, |request, key| request.with("key_id", key));
+    if let Err(refusal) =
+        second_person(&mut reading, caller, with_store(basis, request, Some(&target.access)))?
+    {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    let (history, set_at) = (basis.cluster.history, writing.revision());
+    let progress = FeedProgress { next, lost, problem: String::new() };
+    writing
+        .put(id(place), AuditFeed { target: target.duplicate(), key, history, set_at, progress });
+    Ok(writing.allow(event, ()))
+}
+
+/// Deletes a feed.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn delete_audit_feed(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    name: &str,
+) -> Result<Decided<()>, ReadError> {
+    const OPERATION: Operation = Operation::DeleteAuditFeed;
+    let (event, mut reading) =
+        (EventDraft::by(caller, OPERATION).parameter("name", name), Reading::by(basis, caller));
+    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let Some(feed) = read(&mut reading)?.into_iter().find(|feed| feed.row.target.name == name)
+    else {
+        return Ok(reading.refuse(event, Refusal::FeedNotFound));
+    };
+    if let Err(refusal) =
+        second_person(&mut reading, caller, ChangeRequest::new(OPERATION).with("name", name))?
+    {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    writing.delete(RowTable::AuditFeeds, id(feed.place));
+    Ok(writing.allow(event, ()))
+}
+
+/// Stores how far a feed has come; `None` if that is known, or the feed was changed. It is an event only if the
+/// feed has lost events, begins to fail, or works again.
+///
+/// # Errors
+///
+/// [`ReadError`] if the row can't be read.
+pub fn record_feed(
+    basis: &Basis<'_>,
+    feed: &Feed,
+    progress: &FeedProgress,
+) -> Result<Option<Decision>, ReadError> {
+    let progress = FeedProgress { problem: shortened(&progress.problem), ..*progress };
+    let mut reading = Reading::by_itself(basis);
+    let is_due = |row: &Found<AuditFeed>| {
+        (row.history, row.set_at) == (feed.row.history, feed.row.set_at)
+            && row.progress != progress
+            && row.progress.next <= progress.next
+    };
+    let Some(row) = reading.find::<AuditFeed>(id(feed.place))?.filter(is_due) else {
+        return Ok(None);
+    };
+    let (lost, fails) =
+        (progress.lost.saturating_sub(row.progress.lost), !progress.problem.is_empty());
+    let is_recorded = lost > 0 || fails == row.progress.problem.is_empty();
+    let event = EventDraft::by_itself(Operation::DeliverEvents).parameter("name", &row.target.name);
+    let event = event.fact(Fact::Number(FactName::FirstSequence, progress.next));
+    let event = match (lost, fails) {
+        (0, false) => event,
+        (0, true) => event.refused_for(Reason::FeedFailed),
+        _ => event.parameter("lost", &lost.to_string()).refused_for(Reason::EventsPruned),
+    };
+    let mut writing = reading.settle();
+    writing.put(id(feed.place), AuditFeed { target: row.target.duplicate(), progress, ..*row });
+    Ok(Some(Decision { is_recorded, ..writing.finish(event) }))
+}

@@ -1,0 +1,114 @@
+//! The row that says what becomes of old audit events.
+
+use strongroom_base::HistoryId;
+use strongroom_crypto::SecretBytes;
+use strongroom_format::{self as format, store};
+
+use super::StoreAccess;
+use crate::cluster::RecordError;
+
+/// How much the nodes keep.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// Older events are pruned.
+    pub max_age_ms: Option<u64>,
+    /// The oldest events are pruned while all take more.
+    pub max_bytes: Option<u64>,
+    /// Whether events are discarded that the archive does not take.
+    pub discard_unarchived: bool,
+}
+
+/// Where events go before they are pruned. No `Debug`: it has a secret.
+pub struct AuditArchive {
+    /// `s3://BUCKET/PREFIX`, or the absolute path of a directory.
+    pub destination: String,
+    /// How the object store is reached; `None` for a directory.
+    pub store: Option<StoreAccess>,
+    /// Earlier events went to an archive that was removed, or to none.
+    pub since: u64,
+}
+
+/// Each setting has the history in which it was made. It rests in a later one: a copy of the cluster must neither
+/// write to the archive of the original, nor lose what the original has archived.
+#[derive(Default)]
+pub struct AuditSettings {
+    /// `None`: everything is kept.
+    pub retention: Option<(Retention, HistoryId)>,
+    /// `None`: what is pruned is gone.
+    pub archive: Option<(AuditArchive, HistoryId)>,
+    /// Why archiving fails; empty: it works.
+    pub problem: String,
+    /// The history whose archive has a checkpoint that contradicts the audit log.
+    pub forked: Option<HistoryId>,
+}
+
+impl AuditArchive {
+    pub(crate) fn duplicate(&self) -> Self {
+        let store = self.store.as_ref().map(StoreAccess::duplicate);
+        Self { destination: self.destination.clone(), store, since: self.since }
+    }
+}
+
+impl AuditSettings {
+    pub(crate) fn duplicate(&self) -> Self {
+        let archive = self.archive.as_ref().map(|(archive, set)| (archive.duplicate(), *set));
+        Self { archive, problem: self.problem.clone(), ..*self }
+    }
+
+    pub(super) fn encode(&self) -> SecretBytes {
+        let mut row = store::AuditSettingsRow {
+            problem: self.problem.clone(),
+            forked_history_id: self.forked.map(|it| it.as_bytes().to_vec()).unwrap_or_default(),
+            ..store::AuditSettingsRow::default()
+        };
+        if let Some((retention, history)) = &self.retention {
+            row.max_age_ms = retention.max_age_ms.unwrap_or(0);
+            row.max_bytes = retention.max_bytes.unwrap_or(0);
+            row.discard_unarchived = retention.discard_unarchived;
+            row.retention_history_id = history.as_bytes().to_vec();
+        }
+        if let Some((archive, history)) = &self.archive {
+            row.destination.clone_from(&archive.destination);
+            row.archive_since = archive.since;
+            row.archive_history_id = history.as_bytes().to_vec();
+            if let Some(access) = &archive.store {
+                row.endpoint.clone_from(&access.endpoint);
+                row.region.clone_from(&access.region);
+                row.ca.clone_from(&access.ca);
+                row.access_key_id.clone_from(&access.access_key_id);
+                row.secret_access_key = access.secret_access_key.expose().to_vec();
+            }
+        }
+        let encoded = SecretBytes::take_from(format::encode(&row));
+        // Wipes the copy.
+        drop(SecretBytes::take_from(row.secret_access_key));
+        encoded
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let row: store::AuditSettingsRow = format::decode("AuditSettingsRow", bytes)?;
+        let access = StoreAccess {
+            endpoint: row.endpoint,
+            region: row.region,
+            ca: row.ca,
+            access_key_id: row.access_key_id,
+            secret_access_key: SecretBytes::take_from(row.secret_access_key),
+        };
+        let history =
+            |id: &[u8]| (!id.is_empty()).then(|| format::history_id("history_id", id)).transpose();
+        let retention = Retention {
+            max_age_ms: Some(row.max_age_ms).filter(|limit| *limit > 0),
+            max_bytes: Some(row.max_bytes).filter(|limit| *limit > 0),
+            discard_unarchived: row.discard_unarchived,
+        };
+        let store = Some(access).filter(|access| !access.access_key_id.is_empty());
+        let archive =
+            AuditArchive { destination: row.destination, store, since: row.archive_since };
+        Ok(Self {
+            retention: history(&row.retention_history_id)?.map(|set| (retention, set)),
+            archive: history(&row.archive_history_id)?.map(|set| (archive, set)),
+            problem: row.problem,
+            forked: history(&row.forked_history_id)?,
+        })
+    }
+}

@@ -1,0 +1,125 @@
+//! Keeps the audit log within its limits (ADR 0058).
+//!
+//! The unsealed leader archives and prunes. The state has how far both have come, so a new leader goes on where
+//! the old one stopped. Each node gives the space back by itself.
+
+mod archived;
+mod archiving;
+mod event;
+pub mod feeds;
+mod pruning;
+mod reclaim;
+mod size;
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use strongroom_audit::VerifierKey;
+use strongroom_base::{HistoryId, Plant, planted};
+use strongroom_model::{self as model, Basis, Decision, ReadError};
+use strongroom_state::Verdict;
+
+use self::archiving::Archiver;
+pub use strongroom_storage::StateReader;
+
+pub use self::{
+    archived::{Archived, PastError, Tree},
+    event::render,
+    reclaim::run as reclaim,
+    size::{AuditSample, Window, sample},
+};
+use super::{pace, schedule};
+use crate::{commit::own_acts, core::Core, monitoring::warnings::Kind, seal::lifecycle::Secrets};
+
+/// Between two looks.
+const EVERY: Duration = Duration::from_secs(1);
+
+/// The key of the log of one history.
+#[must_use]
+pub fn key(secrets: &Secrets, history: HistoryId) -> VerifierKey {
+    let (public_key, _) = secrets.keyring().sign_note("");
+    VerifierKey { name: format!("strongroom/{}/{history}", secrets.cluster.id), public_key }
+}
+
+/// Signs a text for the present log, whose origin `text` is given.
+pub fn sign(secrets: &Secrets, text: impl FnOnce(&str) -> String) -> String {
+    let key = key(secrets, secrets.cluster.history);
+    let text = text(&key.name);
+    key.note(&text, &secrets.keyring().sign_note(&text).1)
+}
+
+/// Archives and prunes while this node leads, for ever.
+pub async fn run(core: Arc<Core>) {
+    let (mut archiver, mut pause) = (Archiver::default(), EVERY);
+    loop {
+        tokio::time::sleep(pause).await;
+        core.seal.verification.audited().await;
+        let (began, mut phases) = (Instant::now(), core.seal.lifecycle.watch());
+        let stepped = tokio::select! {
+            stepped = step(&core, &mut archiver) => stepped,
+            // The keys of the store go, too.
+            _ = phases.wait_for(|phase| !phase.has_secrets()) => Ok(Progress::None),
+        };
+        pause = match stepped {
+            Ok(Progress::Behind) => Duration::ZERO,
+            Ok(Progress::Some) => pace::rest(began.elapsed()).min(EVERY),
+            Ok(Progress::None) => EVERY,
+            Err(error) => {
+                tracing::warn!(
+                    error = format!("{error:#}"),
+                    "old audit events wait; it will be tried again"
+                );
+                core.monitoring.warnings.failed(Kind::AuditRetention);
+                EVERY
+            }
+        };
+        if core.seal.lifecycle.secrets().is_none() {
+            archiver = Archiver::default();
+        }
+    }
+}
+
+enum Progress {
+    None,
+    Some,
+    /// The limit is still exceeded.
+    Behind,
+}
+
+async fn step(core: &Arc<Core>, archiver: &mut Archiver) -> anyhow::Result<Progress> {
+    let plan = schedule::working(core).map(|it| own_acts::decide_on(core, &it, model::audit_plan));
+    let Some(plan) = plan.transpose()?.filter(|plan| !plan.is_forked()) else {
+        *archiver = Archiver::default();
+        return Ok(Progress::None);
+    };
+    let due = pruning::due(core, &plan).await?;
+    let archived = !planted(Plant::PrunedBeforeArchived) && archiver.step(core, &plan, due).await?;
+    let may_prune = !archiver.doubts() || plan.pruning().is_some_and(|(_, discards)| discards);
+    let pruned = may_prune && pruning::step(core, &plan, due).await?;
+    let is_behind = strongroom_state::window::start(&core.replica.state.latest())? < due;
+    Ok(match (archived || pruned, is_behind) {
+        (false, _) => Progress::None,
+        (true, false) => Progress::Some,
+        (true, true) => Progress::Behind,
+    })
+}
+
+/// Has a step committed; false if it was overtaken.
+async fn commit(
+    core: &Core,
+    decide: impl FnOnce(&Basis<'_>) -> Result<Option<Decision>, ReadError>,
+) -> anyhow::Result<bool> {
+    let Some(secrets) = schedule::working(core) else { return Ok(false) };
+    Ok(own_acts::commit(core, secrets, decide).await? == Some(Verdict::Admitted))
+}
+
+/// Reads the state as of one moment, on a thread that may wait for the disk.
+async fn reading<T: Send + 'static>(
+    core: &Arc<Core>,
+    read: impl FnOnce(&StateReader<'_>) -> anyhow::Result<T> + Send + 'static,
+) -> anyhow::Result<T> {
+    let state = core.replica.state.clone();
+    tokio::task::spawn_blocking(move || state.read(read)).await?
+}

@@ -1,0 +1,207 @@
+//! Delivers events to the feeds, while this node leads.
+//!
+//! Each feed has a task of its own, so that a dead one delays no other. Its cursor is stored after a delivery, so
+//! a new leader repeats a second of events at most, and skips none.
+
+mod encryption;
+mod place;
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::{Context as _, anyhow, ensure};
+use strongroom_audit::{segment::Record, tile::WIDTH};
+use strongroom_base::{Plant, planted};
+use strongroom_feed::{Batch, Destination, Source};
+use strongroom_model::{self as model, Feed, FeedProgress};
+use strongroom_state::{Order, TablesReader, window};
+use tokio::{runtime::Handle, task::JoinSet};
+
+pub use strongroom_feed::{Form, Server};
+
+use self::encryption::FileKey;
+pub use self::place::{FeedError, open};
+use super::{Archived, EVERY, PastError, commit, reading, render};
+use crate::{commit::own_acts, core::Core, jobs::schedule, monitoring::warnings::Kind};
+
+/// The longest pause after a failure.
+const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The archive answers within this time.
+const ARCHIVE_PATIENCE: Duration = Duration::from_secs(60);
+
+/// Does that, for ever.
+pub async fn run(core: Arc<Core>) {
+    // By the revision with which each feed was set. A task ends with its set.
+    let mut running = BTreeMap::<_, JoinSet<()>>::new();
+    let mut phases = core.seal.lifecycle.watch();
+    loop {
+        let _ = tokio::time::timeout(EVERY, phases.changed()).await;
+        let feeds =
+            schedule::working(&core).map(|it| own_acts::decide_on(&core, &it, model::audit_feeds));
+        let feeds = feeds.transpose().unwrap_or_else(|error| {
+            tracing::warn!(%error, "the feeds can't be read");
+            core.monitoring.warnings.failed(Kind::AuditFeed);
+            None
+        });
+        let mut before = std::mem::take(&mut running);
+        for feed in feeds.into_iter().flatten().filter(|feed| !feed.rests) {
+            let key = (feed.row.set_at, feed.row.target.name.clone());
+            let mut task = before.remove(&key).unwrap_or_default();
+            if task.try_join_next().is_some() || task.is_empty() {
+                task.spawn(serve(Arc::clone(&core), feed));
+            }
+            running.insert(key, task);
+        }
+    }
+}
+
+async fn serve(core: Arc<Core>, feed: Feed) {
+    core.seal.verification.audited().await;
+    let (target, mut progress) = (&feed.row.target, feed.row.progress.clone());
+    let (destination, every) =
+        (open(&core.config.feeds, target), Duration::from_millis(target.every_ms));
+    let (mut stored, mut pause, mut key) = (Instant::now(), Duration::ZERO, None);
+    if planted(Plant::CursorSkips) && progress.next > 0 {
+        progress.next = *core.replica.audit_size.borrow();
+    }
+    loop {
+        let delivered = match &destination {
+            Ok(destination) => deliver(&core, &feed, destination, &mut key, &mut progress).await,
+            Err(error) => Err(anyhow!("the destination {error}")),
+        };
+        let before = std::mem::take(&mut progress.problem);
+        pause = match delivered {
+            Ok(Sent::Full) => Duration::ZERO,
+            Ok(Sent::All) => every,
+            Ok(Sent::Nothing) => EVERY,
+            Err(error) => {
+                progress.problem = format!("{error:#}");
+                tracing::warn!(
+                    feed = target.name,
+                    problem = progress.problem,
+                    "audit events can't be delivered"
+                );
+                if before.is_empty() { EVERY } else { (pause * 2).clamp(EVERY, PAUSE_MAX) }
+            }
+        };
+        if !pause.is_zero() || stored.elapsed() > EVERY {
+            // It is tried again after the next delivery.
+            if let Err(error) =
+                commit(&core, |basis| model::record_feed(basis, &feed, &progress)).await
+            {
+                tracing::warn!(feed = target.name, %error, "the cursor of a feed can't be stored");
+            }
+            stored = Instant::now();
+        }
+        tokio::time::sleep(pause).await;
+    }
+}
+
+enum Sent {
+    Nothing,
+    All,
+    /// More events wait.
+    Full,
+}
+
+/// Delivers the next batch, and only then moves `progress` on. `key` stays for the next attempt if this one fails.
+async fn deliver(
+    core: &Arc<Core>,
+    feed: &Feed,
+    destination: &Destination,
+    key: &mut Option<FileKey>,
+    progress: &mut FeedProgress,
+) -> anyhow::Result<Sent> {
+    if progress.next >= *core.replica.audit_size.borrow() {
+        return Ok(Sent::Nothing);
+    }
+    // First, so that the file has the event of its own key. Otherwise each file would cause the next.
+    if let Some(id) = feed.row.key.filter(|_| key.is_none()) {
+        *key = Some(FileKey::generate(core, id, &feed.row.target.name).await?);
+    }
+    // The keyring for later bodies may not be open.
+    let (first, size) = (progress.next, *core.replica.audit_size.borrow());
+    let (plan, generation, mut batch) = {
+        let secrets = core.seal.lifecycle.secrets().context("the node is sealed")?;
+        let model::Cluster { id, partition, region, account, .. } = &secrets.cluster;
+        let [partition, region, account] =
+            [partition.as_str(), region.as_str(), account.as_str()].map(str::to_owned);
+        let source = Source { cluster: id.to_string(), partition, region, account };
+        let form =
+            feed.row.target.format.parse().map_err(|problem| anyhow!("its format {problem}"))?;
+        (
+            own_acts::decide_on(core, &secrets, model::audit_plan)?,
+            secrets.generation,
+            destination.batch(form, source),
+        )
+    };
+    let (reader, runtime) = (Arc::clone(core), Handle::current());
+    let read = reading(core, move |tables| {
+        let archive = Archived::new(&reader, &plan, runtime, Instant::now() + ARCHIVE_PATIENCE);
+        let (next, added) = fill(&reader, tables, &archive, first..size, &mut batch)?;
+        Ok((next, added, batch.pack()))
+    });
+    let (next, added, packed) = read.await?;
+    // Otherwise some of the events lack their private part.
+    ensure!(core.seal.lifecycle.may_release(generation), "the node is sealed");
+    if let Some(mut packed) = packed {
+        if let Some(key) = key {
+            packed = key.encrypt(packed).await?;
+        }
+        destination.deliver(packed).await?;
+    }
+    *key = None;
+    (progress.next, progress.lost) = (next, progress.lost + next - first - added);
+    Ok(if next < size { Sent::Full } else { Sent::All })
+}
+
+/// Adds events until the batch is full. Returns the next one, and how many it has added: discarded ones are missing.
+fn fill(
+    core: &Core,
+    tables: &impl TablesReader,
+    archive: &Archived<'_>,
+    mut events: std::ops::Range<u64>,
+    batch: &mut Batch,
+) -> Result<(u64, u64), PastError> {
+    let (start, mut added) = (window::start(tables)?, 0);
+    while !events.is_empty() && !batch.is_full() {
+        let next = events.start;
+        let end = events.end.min(next / WIDTH * WIDTH + WIDTH);
+        let (records, end) = if next < start {
+            archived(tables, archive, next, start)?
+        } else {
+            (window::records(tables, next..end)?, end)
+        };
+        for record in records.iter().skip_while(|record| record.sequence < next) {
+            if batch.is_full() {
+                return Ok((record.sequence, added));
+            }
+            batch.add(&render(core, record));
+            added += 1;
+        }
+        events.start = end;
+    }
+    Ok((events.start, added))
+}
+
+/// The block with the event `next` and its end, or no events and the end of those that are gone.
+fn archived(
+    tables: &impl TablesReader,
+    archive: &Archived<'_>,
+    next: u64,
+    start: u64,
+) -> Result<(Vec<Record>, u64), PastError> {
+    let segment = match window::segment(tables, next, Order::Ascending)? {
+        Some(segment) if segment.events.start <= next => segment,
+        later => return Ok((Vec::new(), later.map_or(start, |it| it.events.start.min(start)))),
+    };
+    let place = usize::try_from((next - segment.events.start) / WIDTH).expect("below 256");
+    match archive.manifest(&segment).and_then(|manifest| archive.block(&segment, &manifest, place))
+    {
+        Err(PastError::Pruned) => Ok((Vec::new(), segment.events.end.min(start))),
+        block => Ok((block?, next / WIDTH * WIDTH + WIDTH)),
+    }
+}

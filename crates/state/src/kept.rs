@@ -1,0 +1,107 @@
+//! What outlives the audit records that are pruned.
+//!
+//! The scrubber can't derive these entries from leaves, so the state hash has a sum of them. They are in the table
+//! `uses`, under a key id of zeros, which no key has: a member with an older program could not open a snapshot
+//! with a further table.
+
+use crate::{
+    Entry, Order, Table, Tables, TablesError, TablesReader,
+    layout::META_KEPT,
+    lthash::{Accumulator, Domain},
+};
+
+/// What the keys of all of them begin with.
+pub(crate) const PREFIX: [u8; 16] = [0; 16];
+/// The least key after all of them.
+pub(crate) const END: [u8; 16] = 1_u128.to_be_bytes();
+
+/// The kinds of entries. The numbers are a stored format, and integers are big endian.
+#[derive(Clone, Copy)]
+pub(crate) enum Kept {
+    /// Key id (16) ‖ version (4): uses (8) ‖ sequence number of the last one (8).
+    Uses = 1,
+    /// Sequence number (8): references (4) ‖ the leaf, as it was stored. It is the last use of a key version,
+    /// the first entry of a share, or a restore.
+    Leaf = 2,
+    /// Seal epoch (8) ‖ index of a share (8): empty. The share was entered.
+    Share = 3,
+    /// The end of an archived segment (8): its first record (8) ‖ cluster time of the last (8) ‖ history (16) ‖
+    /// digest of its manifest (32).
+    Segment = 4,
+    /// Audit epoch (4): number of bodies under it that only the archive has (8).
+    Bodies = 5,
+    /// Index of a tile of level 1 (8): empty. Records were discarded after some of its own were archived, so
+    /// the archive may never get it.
+    Tile = 6,
+}
+
+impl Kept {
+    /// The key of an entry.
+    pub(crate) fn key(self, id: &[u8]) -> Vec<u8> {
+        [&PREFIX[..], &[self as u8], id].concat()
+    }
+
+    pub(crate) fn get(
+        self,
+        tables: &impl TablesReader,
+        id: &[u8],
+    ) -> Result<Option<Vec<u8>>, TablesError> {
+        tables.get(Table::Uses, &self.key(id))
+    }
+
+    /// Ids and values with `from <= id < to`.
+    pub(crate) fn range(
+        self,
+        tables: &impl TablesReader,
+        (from, to): (&[u8], Option<&[u8]>),
+        order: Order,
+        limit: usize,
+    ) -> Result<Vec<Entry>, TablesError> {
+        let end = to.map_or_else(|| [&PREFIX[..], &[self as u8 + 1]].concat(), |to| self.key(to));
+        let entries = tables.range(Table::Uses, &self.key(from), Some(&end), order, limit)?;
+        Ok(entries
+            .into_iter()
+            .map(|(key, value)| (key[PREFIX.len() + 1..].to_vec(), value))
+            .collect())
+    }
+}
+
+/// Changes entries, and their sum with them.
+pub(crate) struct Keeper(Accumulator);
+
+impl Keeper {
+    pub(crate) fn load(tables: &impl TablesReader) -> Result<Self, TablesError> {
+        let stored = tables.get(Table::Meta, META_KEPT)?;
+        stored.map_or_else(|| Ok(Accumulator::new()), |it| Accumulator::decode(&it)).map(Self)
+    }
+
+    /// Sets an entry; `None` deletes it.
+    pub(crate) fn set(
+        &mut self,
+        tables: &mut impl Tables,
+        (kind, id): (Kept, &[u8]),
+        value: Option<&[u8]>,
+    ) -> Result<(), TablesError> {
+        let key = kind.key(id);
+        if let Some(old) = tables.get(Table::Uses, &key)? {
+            self.0.remove(Domain::Kept, &key, &old);
+        }
+        let Some(value) = value else { return tables.delete(Table::Uses, &key) };
+        self.0.add(Domain::Kept, &key, value);
+        tables.put(Table::Uses, &key, value)
+    }
+
+    pub(crate) fn store(self, tables: &mut impl Tables) -> Result<(), TablesError> {
+        tables.put(Table::Meta, META_KEPT, &self.0.encode())
+    }
+}
+
+/// Whether the entries are those that were written.
+pub(crate) fn is_whole(tables: &impl TablesReader) -> Result<bool, TablesError> {
+    let mut sum = Accumulator::new();
+    tables.walk(Table::Uses, &[], Some(&END), &mut |key, value| {
+        sum.add(Domain::Kept, key, value);
+        Ok(())
+    })?;
+    Ok(Keeper::load(tables).is_ok_and(|kept| kept.0 == sum))
+}

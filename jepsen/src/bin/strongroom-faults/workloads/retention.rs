@@ -1,0 +1,107 @@
+//! The nodes keep a megabyte of the audit log, and the leader writes an archive and a feed. It needs no callers of its
+//! own. At the end, both are read as an auditor would, without the cluster.
+
+use std::{fs, io::Read as _, path::Path};
+
+use anyhow::{Context as _, ensure};
+use strongroom_jepsen::value::Value;
+use strongroom_testkit::{Builder, Explain as _, faults::files_under, fixture::Shell, wait};
+use strongroom_wire::v1::{GetAuditSettingsRequest, ListAuditFeedsRequest};
+
+use crate::{finale::PATIENCE, stand::Stand};
+
+/// Allows the nodes to use the folder.
+pub(crate) fn allow(builder: Builder, folder: &Path) -> Builder {
+    let folder = folder.display().to_string();
+    builder.set("audit", "directory", &*folder).set("feeds", "directory", folder)
+}
+
+/// Before the history begins.
+pub(crate) fn set(shell: &Shell<'_>, folder: &Path) -> anyhow::Result<()> {
+    let [archive, feed] = ["archive", "feed"].map(|name| folder.join(name).display().to_string());
+    [&archive, &feed].into_iter().try_for_each(fs::create_dir)?;
+    shell.run(&["audit", "archive", "set", &archive])?;
+    shell.run(&[
+        "audit",
+        "feed",
+        "create",
+        "all",
+        &feed,
+        "--format=json",
+        "--every=1s",
+        "--from-start",
+    ])?;
+    shell.run(&["audit", "retention", "set", "--max-size=1MiB"])?;
+    Ok(fs::write(folder.join("key"), shell.run(&["audit", "key"])?)?)
+}
+
+/// Waits until events are pruned and the feed has caught up, and records what archive and feed have.
+pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
+    let Some(folder) = stand.audit_folder.as_ref().map(tempfile::TempDir::path) else {
+        return Ok(());
+    };
+    let (scribe, auditor) = (stand.book.scribe(), &stand.open_places()[0].auditor);
+    let (pruned, cursor) =
+        wait::until("events are pruned, and the feed has all", PATIENCE, || async {
+            let settings = auditor.audit().get_audit_settings(GetAuditSettingsRequest {}).await;
+            let settings = settings.explain("the settings")?.into_inner();
+            let feeds = auditor.audit().list_audit_feeds(ListAuditFeedsRequest {}).await;
+            let feed = feeds.explain("the feeds")?.into_inner().feeds.pop().context("no feed")?;
+            ensure!(
+                settings.first_sequence > 0 && feed.next_sequence >= settings.next_sequence,
+                "{feed:?}"
+            );
+            Ok((settings.first_sequence, feed.next_sequence))
+        })
+        .await?;
+
+    let call = scribe.invoke_offline("verify-archive", Value::Nil);
+    let [key, archive] = ["key", "archive"].map(|name| folder.join(name).display().to_string());
+    let whole = match Shell::new(&stand.cluster, "").print(&[
+        "audit",
+        "verify",
+        "--public-key",
+        &key,
+        &archive,
+    ]) {
+        Ok(seen) => seen.output["gaps"][0][0]
+            .as_u64()
+            .or(seen.output["size"].as_u64())
+            .context("no size")?,
+        Err(error) => {
+            println!("  the archive is not valid: {error:#}");
+            0
+        }
+    };
+    call.ok(Value::map([("pruned", pruned.into()), ("whole", whole.into())]));
+
+    let call = scribe.invoke_offline("read-feed", Value::Nil);
+    call.ok(Value::map([
+        ("cursor", cursor.into()),
+        ("events", delivered(&folder.join("feed"))?.into()),
+    ]));
+    Ok(())
+}
+
+/// The events in the order in which their files were written. Names have a time, but some runs have wrong clocks.
+fn delivered(feed: &Path) -> anyhow::Result<Vec<Value>> {
+    let mut files = Vec::new();
+    for path in
+        files_under(feed)?.into_iter().filter(|path| path.extension().is_some_and(|it| it == "gz"))
+    {
+        let (mut text, mut events) = (String::new(), Vec::new());
+        flate2::read::GzDecoder::new(fs::File::open(&path)?).read_to_string(&mut text)?;
+        for line in text.lines() {
+            let event: serde_json::Value = serde_json::from_str(line)?;
+            let (sequence, leaf) =
+                event["sequence"].as_u64().zip(event["leaf_hash"].as_str()).context("no event")?;
+            events.push((sequence, leaf.to_owned()));
+        }
+        files.push((path.metadata()?.modified()?, events));
+    }
+    files.sort();
+    let shown = |(sequence, leaf): (u64, String)| {
+        Value::map([("sequence", sequence.into()), ("leaf", leaf.into())])
+    };
+    Ok(files.into_iter().flat_map(|(_, events)| events).map(shown).collect())
+}
