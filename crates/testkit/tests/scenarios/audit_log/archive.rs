@@ -56,7 +56,10 @@ async fn archived_events_are_listed_proven_and_verified_and_a_changed_file_is_na
     site.shell().says("cluster rotate-barrier", 0, "");
     site.shell().says("cluster drop-epoch audit 1", 1, "EPOCH_IN_USE");
 
+    // A change of the settings has all whole blocks archived. After that the files stay as they are.
+    let size = site.reaches("next_sequence", 0).await + 1;
     site.says("retention set --keep-all", 0, "");
+    site.reaches("unarchived_sequence", size / 256 * 256).await;
     site.verifies(0, "The archive is whole");
     let scanner = Scanner::new(&[Canary::new("a context", CANARY.as_bytes())]);
     assert!(scanner.folder(site.place.path()).unwrap().0.is_empty());
