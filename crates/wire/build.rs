@@ -17,6 +17,7 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.BeginEmergencyAccessRequest",
     "strongroom.v1.BeginRekeyRequest",
     "strongroom.v1.BeginRekeyResponse",
+    "strongroom.v1.ConfirmInitRequest",
     "strongroom.v1.CreateAccessKeyResponse",
     "strongroom.v1.CreateAuditFeedRequest",
     "strongroom.v1.CreateGrantResponse",
@@ -57,10 +58,12 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.SignRequest",
     "strongroom.v1.SimulatePrincipalPolicyRequest",
     "strongroom.v1.SubmitEmergencyShareRequest",
+    "strongroom.v1.SubmitHandoverShareRequest",
     "strongroom.v1.SubmitRekeyShareRequest",
     "strongroom.v1.SubmitShareRequest",
     "strongroom.v1.VerifyMacRequest",
     "strongroom.v1.VerifyRequest",
+    "strongroom.v1.VerifyShareRequest",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

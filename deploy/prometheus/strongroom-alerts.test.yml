@@ -69,6 +69,7 @@ tests:
       - { eval_time: 90m, alertname: StrongroomBackupLate, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomFeedLags, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomAuditLogChanged, exp_alerts: [] }
+      - { eval_time: 90m, alertname: StrongroomUnsealerFails, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomWarning, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomStateUnverified, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomCertificateEnds, exp_alerts: [] }
@@ -445,6 +446,20 @@ tests:
             exp_annotations:
               summary: "the audit log does not continue what w has seen"
               description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
+
+  - name: StrongroomUnsealerFails
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_unsealer_works{job="strongroom", instance="a", unsealer="hsm"}', values: '0x100' }
+      - { series: 'strongroom_unsealer_works{job="strongroom", instance="a", unsealer="aws"}', values: '0x10 1x90' }
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: StrongroomUnsealerFails
+        exp_alerts:
+          - exp_labels: { instance: "a", job: "strongroom", unsealer: "hsm", severity: "warning" }
+            exp_annotations:
+              summary: "a cannot use the unsealer hsm"
+              description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
 
   - name: StrongroomWarning
     interval: 15s

@@ -214,6 +214,14 @@ groups:
           summary: "the audit log does not continue what {{ $labels.instance }} has seen"
           description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
 
+      - alert: StrongroomUnsealerFails
+        expr: strongroom_unsealer_works == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the unsealer {{ $labels.unsealer }}"
+          description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
+
       - alert: StrongroomWarning
         expr: strongroom_warning == 1 or strongroom_s3_warning == 1
         for: 10m

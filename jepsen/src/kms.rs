@@ -46,7 +46,8 @@
 //! | `decrypt-restored` | `:key`, `:blob`, on the restored cluster | `:digest` |
 //! | `list-restored` | | `:keys`: ids on the restored cluster |
 //! | `audit-restored` | | `:events` of the restored cluster; `:restores`: which of them are restores |
-//! | `seal-node`, `reset-unseal` | | |
+//! | `seal-node`, `reset-unseal`, `mark-cluster` | | |
+//! | `unseal-itself` | | the driver has seen a node come to serve without its shares |
 //! | `submit-share` | `:share` (its index), `:kind`: `:right` or another word | `:state`, `:progress` |
 //! | `seal-status` | | `:state`, `:progress` |
 //! | `state-hash` | | `:index`, `:hash` |
@@ -85,8 +86,16 @@ pub const USES: [&str; 3] = ["encrypt", "generate-data-key", "decrypt"];
 pub const MAKES: [&str; 2] = ["encrypt", "generate-data-key"];
 /// Operations that a sealed node answers: the seal, and what it tells its peers
 /// and the monitoring network.
-pub const OF_A_SEALED_NODE: [&str; 6] =
-    ["seal-node", "reset-unseal", "submit-share", "seal-status", "state-hash", "audit-root"];
+pub const OF_A_SEALED_NODE: [&str; 8] = [
+    "seal-node",
+    "reset-unseal",
+    "mark-cluster",
+    "unseal-itself",
+    "submit-share",
+    "seal-status",
+    "state-hash",
+    "audit-root",
+];
 /// Reads: they leave no record unless they are denied.
 pub const READS: [&str; 10] = [
     "describe-key",
@@ -113,7 +122,7 @@ pub const OF_RESTORED_CLUSTER: [&str; 3] = ["decrypt-restored", "list-restored",
 /// Reasons that mean a loss when they are given for what was made before.
 pub const LOSSES: [&str; 3] = ["INVALID_CIPHERTEXT", "KEY_NOT_FOUND", "INTERNAL"];
 /// Reasons after which a call may have happened, or be recorded.
-pub const UNKNOWN: [&str; 9] = [
+pub const UNKNOWN: [&str; 10] = [
     "OUTCOME_UNKNOWN",
     "NO_QUORUM",
     "DEADLINE_EXCEEDED",
@@ -127,6 +136,8 @@ pub const UNKNOWN: [&str; 9] = [
     "BACKUP_BROKEN_OFF",
     // The node is sealed, but has not wiped its secrets yet.
     "STILL_BORROWED",
+    // The node is sealed, but its disk fails.
+    "MARK_NOT_STORED",
 ];
 /// Reasons by which a node says that it can't serve now.
 pub const UNAVAILABLE: [&str; 5] =

@@ -82,6 +82,8 @@ facts! {
     LastSequence = 17, "last_sequence";
     /// 1 if they are in an archive, 0 if they are gone.
     Archived = 18, "archived";
+    /// What gave a node the root key, if not shares: 1 an unsealer, 2 another member.
+    UnsealedBy = 19, "unsealed_by";
     /// The principal that was acted on.
     Principal = 128, "principal";
     /// The token that was acted on.

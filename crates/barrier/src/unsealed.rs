@@ -64,6 +64,12 @@ impl Unsealed {
         &self.config
     }
 
+    /// The root key, for a receiver that holders of shares have agreed to.
+    #[must_use]
+    pub fn root(&self) -> &RootKey {
+        &self.root
+    }
+
     /// The keyring in force on this node.
     #[must_use]
     pub fn keyring(&self) -> &Keyring {

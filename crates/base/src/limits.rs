@@ -274,6 +274,8 @@ pub const DEDUPLICATION_WINDOW: usize = 64;
 pub const ROW_ID_BYTES_MAX: usize = 64;
 /// Largest encrypted row.
 pub const ROW_BYTES_MAX: usize = 64 * 1024;
+/// Most unsealers of a cluster. Each node tries all of them at each start.
+pub const UNSEALERS_MAX: usize = 8;
 /// Largest plain record: many times the size of a keyring with all epochs.
 pub const PLAIN_BYTES_MAX: usize = 256 * 1024;
 /// Largest audit leaf: that of a batch in which every item used a different key.

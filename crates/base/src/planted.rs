@@ -62,11 +62,13 @@ pub enum Plant {
     PrunedBeforeArchived,
     /// A new leader goes on with a feed at the end of the log, not at its cursor.
     CursorSkips,
+    /// Unsealers act although the cluster is marked as sealed.
+    MarkIgnored,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 24] = [
+    pub const ALL: [Self; 25] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -91,6 +93,7 @@ impl Plant {
         Self::BackupBehind,
         Self::PrunedBeforeArchived,
         Self::CursorSkips,
+        Self::MarkIgnored,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -121,6 +124,7 @@ impl Plant {
             Self::BackupBehind => "backup-behind",
             Self::PrunedBeforeArchived => "pruned-before-archived",
             Self::CursorSkips => "cursor-skips",
+            Self::MarkIgnored => "mark-ignored",
         }
     }
 }

@@ -11,20 +11,27 @@ use crate::{
     balance::Connection,
     error::Error,
     proto::{
-        BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, BeginRekeyRequest,
-        BeginRekeyResponse, EraseDeletedRequest, EraseDeletedResponse, GetBackupScheduleRequest,
-        GetBackupScheduleResponse, GetCertificateAuthorityRequest, GetCertificateAuthorityResponse,
-        InitRequest, InitResponse, InviteNodeRequest, InviteNodeResponse,
-        IssueNodeCertificateRequest, IssueNodeCertificateResponse, NodeStatusRequest,
-        NodeStatusResponse, PrepareKeyTransferRequest, PrepareKeyTransferResponse,
-        RemoveBackupScheduleRequest, RemoveBackupScheduleResponse,
-        RemoveCertificateAuthorityRequest, RemoveCertificateAuthorityResponse, ResetUnsealRequest,
-        SealNodeRequest, SealStatusRequest, SealStatusResponse, SetBackupScheduleRequest,
-        SetBackupScheduleResponse, SetCertificateAuthorityRequest, SetCertificateAuthorityResponse,
-        SubmitEmergencyShareRequest, SubmitEmergencyShareResponse, SubmitRekeyShareRequest,
+        BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, BeginHandoverRequest,
+        BeginHandoverResponse, BeginRekeyRequest, BeginRekeyResponse,
+        CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse, ConfirmInitRequest,
+        ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse, EraseDeletedRequest,
+        EraseDeletedResponse, GetBackupScheduleRequest, GetBackupScheduleResponse,
+        GetCertificateAuthorityRequest, GetCertificateAuthorityResponse, GetDebugFilesRequest,
+        GetDebugFilesResponse, GetTermsRequest, GetTermsResponse, InitRequest, InitResponse,
+        InviteNodeRequest, InviteNodeResponse, IssueNodeCertificateRequest,
+        IssueNodeCertificateResponse, MarkClusterSealedRequest, MarkClusterSealedResponse,
+        NodeStatusRequest, NodeStatusResponse, PrepareKeyTransferRequest,
+        PrepareKeyTransferResponse, RemoveBackupScheduleRequest, RemoveBackupScheduleResponse,
+        RemoveCertificateAuthorityRequest, RemoveCertificateAuthorityResponse,
+        RemoveUnsealerRequest, RemoveUnsealerResponse, ResetUnsealRequest, SealNodeRequest,
+        SealStatusRequest, SealStatusResponse, SetBackupScheduleRequest, SetBackupScheduleResponse,
+        SetCertificateAuthorityRequest, SetCertificateAuthorityResponse, SetLogLevelRequest,
+        SetLogLevelResponse, SubmitEmergencyShareRequest, SubmitEmergencyShareResponse,
+        SubmitHandoverShareRequest, SubmitHandoverShareResponse, SubmitRekeyShareRequest,
         SubmitRekeyShareResponse, SubmitShareRequest, SynchronizeMultiRegionKeyRequest,
         SynchronizeMultiRegionKeyResponse, TakeSnapshotRequest, TakeSnapshotResponse,
-        TransferLeaderRequest, TransferLeaderResponse, backup_client::BackupClient,
+        TestUnsealersRequest, TestUnsealersResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VerifyShareRequest, VerifyShareResponse, backup_client::BackupClient,
         certificates_client::CertificatesClient, cluster_client::ClusterClient,
         keys_client::KeysClient, seal_client::SealClient,
     },
@@ -62,6 +69,30 @@ macro_rules! node_calls {
 node_calls! {
     /// Forms the cluster and creates its root key; needs an operator certificate.
     SealClient.init(InitRequest) -> InitResponse;
+    /// Says that the shares of `init` are stored, so that unsealers may act.
+    SealClient.confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
+    /// Checks a share, and records that its holder has it. Any unsealed node will do.
+    SealClient.verify_share(VerifyShareRequest) -> VerifyShareResponse;
+    /// Begins to add an unsealer, or to open a maintenance window.
+    SealClient.begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
+    /// Returns what a share for a handover or a rekey on this node agrees to.
+    SealClient.get_terms(GetTermsRequest) -> GetTermsResponse;
+    /// Gives one share for a handover that was begun on this node.
+    SealClient.submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
+    /// Has this node try its unsealers.
+    SealClient.test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
+    /// Removes an unsealer. Any unsealed node will do.
+    SealClient.remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
+    /// Closes the maintenance window. Any unsealed node will do.
+    SealClient.close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
+    /// Lets no node unseal itself until shares have unsealed one. Any unsealed node will do.
+    SealClient.mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
+    /// Returns what this node finds about its machine and its cluster.
+    ClusterClient.diagnose(DiagnoseRequest) -> DiagnoseResponse;
+    /// Returns what a bug report needs of this node.
+    ClusterClient.get_debug_files(GetDebugFilesRequest) -> GetDebugFilesResponse;
+    /// Changes for a while how much this node logs.
+    ClusterClient.set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
     /// Hands Raft leadership to another voter.
     ClusterClient.transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     /// Takes a snapshot on this node.

@@ -91,10 +91,24 @@ pub(crate) enum Command {
     /// Replace the root key and its shares, possibly with another number of shares or threshold
     #[command(subcommand)]
     Rekey(commands::rekey::RekeyCommand),
+    /// Check your share
+    #[command(subcommand)]
+    Share(commands::share::ShareCommand),
+    /// Let nodes unseal themselves with a token, a key file or another key service
+    #[command(subcommand)]
+    Unsealer(commands::unsealer::UnsealerCommand),
+    /// Restart the nodes one by one with a single ceremony
+    #[command(subcommand)]
+    Maintenance(commands::unsealer::MaintenanceCommand),
     /// Seal nodes: wipe every secret from their memory
     Seal(commands::unseal::SealArgs),
     /// Show every node's state; exit code 0: all unsealed, 2: not all, 1: error
     Status(commands::status::StatusArgs),
+    /// Check a machine before its first start, or a running cluster, and say what to do
+    Doctor(commands::doctor::DoctorArgs),
+    /// Collect data for a bug report, or change the log level
+    #[command(subcommand)]
+    Debug(commands::debug::DebugCommand),
     /// Manage keys
     #[command(subcommand)]
     Key(commands::key::KeyCommand),

@@ -11,7 +11,9 @@ pub(crate) mod cluster;
 pub(crate) mod credential;
 pub(crate) mod crypto;
 pub(crate) mod data_key_pair;
+pub(crate) mod debug;
 pub mod dev;
+pub mod doctor;
 pub(crate) mod dry_run;
 pub(crate) mod emergency_access;
 pub(crate) mod file;
@@ -31,11 +33,13 @@ pub(crate) mod rekey;
 pub(crate) mod role;
 pub mod s3;
 pub mod server;
+pub(crate) mod share;
 pub(crate) mod sign;
 pub(crate) mod status;
 pub(crate) mod tls;
 pub(crate) mod token;
 pub(crate) mod unseal;
+pub(crate) mod unsealer;
 pub(crate) mod user;
 
 use std::{fs, path::Path};
@@ -64,6 +68,10 @@ pub enum ServerCommand {
     Dev(dev::DevArgs),
     /// `strongroom recover`
     Recover(recover::RecoverArgs),
+    /// `strongroom doctor --config`
+    Doctor(std::path::PathBuf),
+    /// For `strongroom backup verify`: whether these shares open the backup in this file
+    OpenBackup(fs::File, Vec<zeroize::Zeroizing<String>>),
 }
 
 /// Runs such a command; returns the exit code.
@@ -102,6 +110,22 @@ pub(crate) fn run(
         }
         Command::Rekey(command) => {
             with_session(global, environment, |session| rekey::run(command, session))
+        }
+        Command::Share(command) => share::run(&command, global, environment, local()),
+        Command::Unsealer(command) => {
+            with_session(global, environment, |session| unsealer::run(command, session))
+        }
+        Command::Maintenance(command) => {
+            with_session(global, environment, |session| unsealer::maintenance(command, session))
+        }
+        Command::Doctor(doctor::DoctorArgs { config: Some(path) }) => {
+            serve(ServerCommand::Doctor(crate::files::meant(&path)))
+        }
+        Command::Doctor(_) => {
+            with_session(global, environment, |session| doctor::run(session, environment))
+        }
+        Command::Debug(command) => {
+            with_session(global, environment, |session| debug::run(command, session))
         }
         Command::Status(args) => {
             with_session(global, environment, |session| status::run(args, session, environment))
@@ -191,7 +215,7 @@ pub(crate) fn run(
         }
         Command::Backup(command) => match command {
             backup::BackupCommand::Verify(args) => {
-                without_session(backup::verify(&args, environment, local()))
+                without_session(backup::verify(&args, environment, local(), serve))
             }
             backup::BackupCommand::List(args) => {
                 without_session(backup::list(&args, environment, local()))

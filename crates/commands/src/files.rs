@@ -47,6 +47,7 @@ pub(crate) fn is_content(path: &Path) -> bool {
     let name = environment::value_of(text.rsplit('/').next().unwrap_or_default());
     text.contains("-----BEGIN ")
         || text.contains('\n')
+        || name.starts_with("AGE-SECRET-KEY-")
         || (name.starts_with("srt_") && name.len() >= TOKEN_CHARS_MIN)
         || text.split('/').any(is_access_key)
         || pem::without_borders(text.as_bytes()).is_some()
@@ -61,6 +62,12 @@ fn is_access_key(text: &str) -> bool {
 /// Reads a file with a secret; warns if users other than its owner may read it.
 pub(crate) fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<Vec<u8>>> {
     let file = open(path)?;
+    warn_if_open(&file, path);
+    read_bounded(file, SECRET_BYTES_MAX).with_context(|| format!("can't read {}", path.display()))
+}
+
+/// Warns if users other than its owner may read a file.
+pub(crate) fn warn_if_open(file: &File, path: &Path) {
     // The mode of a pipe or a device is no mistake of the user.
     let is_open = |metadata: fs::Metadata| metadata.is_file() && metadata.mode() & 0o077 != 0;
     if file.metadata().is_ok_and(is_open) {
@@ -69,7 +76,6 @@ pub(crate) fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<Vec<u8>>> {
             path.display()
         );
     }
-    read_bounded(file, SECRET_BYTES_MAX).with_context(|| format!("can't read {}", path.display()))
 }
 
 /// The same for a secret that is text; what surrounds it is dropped.

@@ -31,6 +31,7 @@ mod profile;
 pub mod progress;
 mod public_key;
 pub mod settings;
+mod shares;
 pub mod times;
 mod views;
 

@@ -305,6 +305,13 @@ pub(crate) struct SealStatus<'a> {
     commit: &'a str,
     cluster_version: u32,
     cluster_version_max: u32,
+    holders: Vec<serde_json::Value>,
+    unsealers: Vec<serde_json::Value>,
+    window_ends_ms: u64,
+    window_node_ids: &'a [u64],
+    node_marked: bool,
+    cluster_marked: bool,
+    waiting_for: &'a str,
 }
 
 impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
@@ -322,6 +329,13 @@ impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
             commit: &status.commit,
             cluster_version: status.cluster_version,
             cluster_version_max: status.cluster_version_max,
+            holders: status.holders.iter().map(|it| serde_json::json!({ "index": it.index, "name": it.name, "proved_ms": it.proved_ms })).collect(),
+            unsealers: status.unsealers.iter().map(|it| serde_json::json!({ "name": it.name, "state": it.state })).collect(),
+            window_ends_ms: status.window_ends_ms,
+            window_node_ids: &status.window_node_ids,
+            node_marked: status.node_marked,
+            cluster_marked: status.cluster_marked,
+            waiting_for: &status.waiting_for,
         }
     }
 }

@@ -20,8 +20,9 @@ const show = (node, view) => {
   progress.max = view.threshold || 1;
   progress.value = view.progress;
   node.querySelector(".role").textContent = view.state === "Uninitialised" ? "" : view.role;
+  const waiting = view.waiting_for ? `, waiting for ${view.waiting_for}` : "";
   node.querySelector(".given").textContent =
-    isSealed ? `${view.progress} of ${view.threshold} shares` : "";
+    isSealed ? `${view.progress} of ${view.threshold} shares${waiting}` : "";
   node.dataset.state = view.state;
 };
 

@@ -125,6 +125,7 @@ calls! {
         submit_emergency_share(SubmitEmergencyShareRequest) -> SubmitEmergencyShareResponse;
         begin_rekey(BeginRekeyRequest) -> BeginRekeyResponse;
         submit_rekey_share(SubmitRekeyShareRequest) -> SubmitRekeyShareResponse;
+        get_terms(GetTermsRequest) -> GetTermsResponse;
     }
     ClusterClient {
         node_status(NodeStatusRequest) -> NodeStatusResponse;

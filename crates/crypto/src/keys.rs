@@ -45,9 +45,12 @@ macro_rules! secret_key {
 secret_key! {
     /// The key that wraps the keyring, and that the shares restore.
     ///
-    /// Exists in the memory of unsealed nodes only: never on disk, in a log, a
-    /// snapshot or a trace.
+    /// In the clear, it exists in the memory of unsealed nodes only.
     RootKey
+}
+secret_key! {
+    /// The key that an unsealer wraps, or that a key file stands for.
+    UnsealerKey
 }
 secret_key! {
     /// The key under which rows are sealed, one per barrier epoch.

@@ -43,6 +43,12 @@ pub const SESSION: Label = Label("strongroom/session/v1");
 pub const TRANSFER: Label = Label("strongroom/transfer/v1");
 /// Key of a new root key on its way to other members, from the index key (KBKDF).
 pub const HANDOVER: Label = Label("strongroom/handover/v1");
+/// Key of what is stored for an unsealer, from a key file or the key that the unsealer wraps (KBKDF).
+pub const UNSEALER: Label = Label("strongroom/unsealer/v1");
+/// Key of a key file, from its content (SHA-256).
+pub const KEY_FILE: Label = Label("strongroom/key-file/v1");
+/// Digest of what holders of shares agree to (SHA-256, truncated).
+pub const TERMS: Label = Label("strongroom/terms/v1");
 /// Digest of a ledger's batch, which is signed (SHA-256).
 pub const BATCH: Label = Label("strongroom/batch/v1");
 /// The same from cluster version 9 on (BLAKE3).
@@ -77,7 +83,7 @@ pub const SHARE_DIGEST: Label = Label("strongroom/share-digest/v1");
 pub const TOKEN_CHECKSUM: Label = Label("strongroom/token-checksum/v1");
 
 /// All of the above.
-pub const ALL: [Label; 28] = [
+pub const ALL: [Label; 31] = [
     ROW,
     AUDIT_BODY,
     KEYRING,
@@ -90,6 +96,9 @@ pub const ALL: [Label; 28] = [
     SESSION,
     TRANSFER,
     HANDOVER,
+    UNSEALER,
+    KEY_FILE,
+    TERMS,
     BATCH,
     BATCH_BLAKE3,
     AUDIT_SIGNER,

@@ -71,6 +71,7 @@ mod share;
 mod spec;
 mod token;
 mod transfer;
+mod unsealer;
 mod wrapping;
 
 pub use strongroom_secmem::{Secret, SecretBytes, SecretText};
@@ -104,6 +105,7 @@ pub use index::{ROW_ID_HASH_BYTES, name_row_id, token_row_id};
 pub use keyring_record::{KeyringAddress, KeyringError, unwrap_keyring, wrap_keyring};
 pub use keys::{
     AuditKey, BarrierKey, BatchKey, DataKey, EnvelopeDataKey, IndexKey, MaterialKey, RootKey,
+    UnsealerKey,
 };
 pub use marker::{open_marker, seal_marker};
 pub use material::{KeyMaterial, MaterialError};
@@ -121,4 +123,5 @@ pub use share::{
 pub use spec::{KeySpec, KeyUsage};
 pub use token::{NotAToken, TokenSecret};
 pub use transfer::{TransferKey, seal_transfer};
+pub use unsealer::terms_digest;
 pub use wrapping::{UnfitMaterial, WrappingAlgorithm, unwrap_material, wrap_material};

@@ -1,14 +1,22 @@
 //! Log output: `tracing`, for people or as JSON.
 
-use std::io::{self, IsTerminal as _};
+mod queue;
 
-use serde::Deserialize;
-use tracing_subscriber::{
-    EnvFilter,
-    filter::filter_fn,
-    fmt::{self, MakeWriter},
-    prelude::*,
+use std::{
+    io::{self, IsTerminal as _},
+    sync::OnceLock,
+    time::Duration,
 };
+
+use parking_lot::Mutex;
+use serde::Deserialize;
+use tokio::task::AbortHandle;
+use tracing_subscriber::{EnvFilter, Registry, filter::filter_fn, fmt, prelude::*, reload};
+
+pub use self::queue::{Flush, dropped, flush, recent};
+
+/// Changes the filter, and has the configured one.
+static FILTER: OnceLock<(reload::Handle<EnvFilter, Registry>, String)> = OnceLock::new();
 
 /// Form of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
@@ -39,17 +47,17 @@ pub struct Lines<'a> {
 /// Installs the process's subscriber. A second call leaves the first in place, so that a node can run inside
 /// another program (`strongroom dev`).
 ///
-/// `writer` writes to standard error: standard output belongs to commands.
-pub fn install<W>(lines: Lines<'_>, writer: W)
-where
-    W: for<'writer> MakeWriter<'writer> + Send + Sync + 'static,
-{
+/// Lines go to standard error: standard output belongs to commands. `access` is the target of an access log.
+#[must_use]
+pub fn install(lines: Lines<'_>, access: Option<&'static str>) -> Flush {
     let Lines { level, problem, quiet, format } = lines;
     let mut level = if problem.is_some() { "info" } else { level }.to_owned();
     if let Some(library) = quiet.filter(|library| !level.contains(library)) {
         level += &format!(",{library}=error");
     }
     let filter = EnvFilter::try_new(&level).unwrap_or_else(|_| EnvFilter::new("info"));
+    let ((filter, handle), writer) = (reload::Layer::new(filter), queue::standard_error(access));
+    FILTER.get_or_init(|| (handle, level));
     let terminal = io::stderr().is_terminal();
     let json = match format {
         LogFormat::Auto => !terminal,
@@ -58,7 +66,7 @@ where
     };
     // This library logs whole requests, with the keys of customers in them. No level turns that on.
     let harmless = filter_fn(|line| !line.target().starts_with("s3s"));
-    let registry = tracing_subscriber::registry().with(harmless).with(filter);
+    let registry = tracing_subscriber::registry().with(filter).with(harmless);
     let installed = if json {
         registry.with(fmt::layer().json().flatten_event(true).with_writer(writer)).try_init()
     } else {
@@ -71,6 +79,28 @@ where
     if let Some(problem) = problem {
         tracing::warn!("log.level {problem}; logging at info");
     }
+    Flush(())
+}
+
+/// Lets our own code log at a level for a time; `None`: as configured. Libraries stay as configured, because they
+/// can log the tokens of callers.
+pub fn set_level(wanted: Option<(&str, Duration)>) {
+    static RESET: Mutex<Option<AbortHandle>> = Mutex::new(None);
+    let Some((handle, configured)) = FILTER.get() else { return };
+    let mut reset = RESET.lock();
+    reset.take().iter().for_each(AbortHandle::abort);
+    let mut filter = configured.clone();
+    if let Some((level, time)) = wanted {
+        let of_others = configured.split(',').filter(|it| !it.trim().starts_with("strongroom"));
+        filter = format!("{},strongroom={level}", of_others.collect::<Vec<_>>().join(","));
+        let later = async move {
+            tokio::time::sleep(time).await;
+            set_level(None);
+        };
+        *reset = Some(tokio::spawn(later).abort_handle());
+    }
+    tracing::warn!(filter, "the log level changes");
+    drop(handle.reload(EnvFilter::new(filter)));
 }
 
 /// <https://no-color.org>

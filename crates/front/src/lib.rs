@@ -35,7 +35,6 @@ mod errors;
 #[cfg(test)]
 mod interface;
 mod listener;
-mod logging;
 mod message;
 mod metadata;
 mod metrics;

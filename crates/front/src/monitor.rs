@@ -14,7 +14,7 @@ use axum::{
 use serde_json::{Value, json};
 use strongroom_client::balance::Health;
 
-use crate::{logging, metrics, server::Shared};
+use crate::{metrics, server::Shared};
 
 /// The routes.
 pub(crate) fn router(front: Arc<Shared>) -> Router {
@@ -113,7 +113,7 @@ fn fill(front: &Shared) {
     let reloads = front.certificates.counts();
     metrics::set(&read.reloads.with_label_values(&["taken"]), reloads.reloaded);
     metrics::set(&read.reloads.with_label_values(&["refused"]), reloads.failed);
-    metrics::set(&read.log_lines_dropped, logging::dropped());
+    metrics::set(&read.log_lines_dropped, strongroom_edge::logging::dropped());
 }
 
 fn name(health: Health) -> &'static str {

@@ -64,7 +64,7 @@ pub struct Front {
 /// Runs a front until it is told to stop. Returns the exit code.
 #[must_use]
 pub fn run_blocking(config: Config) -> i32 {
-    let _flush = crate::logging::install(&config.log);
+    let _flush = strongroom_edge::logging::install(config.log.lines(), Some(crate::record::TARGET));
     if let Some(warning) = strongroom_base::planted_warning() {
         tracing::error!("{warning}");
     }

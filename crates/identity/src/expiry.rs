@@ -16,6 +16,12 @@ pub fn validity(certificate: &[u8]) -> Result<(UnixMillis, UnixMillis), Identity
     parse(certificate).as_ref().map(times).ok_or(IdentityError::Unparsable)
 }
 
+/// The `SubjectPublicKeyInfo` of a certificate, DER.
+#[must_use]
+pub fn public_key(certificate: &[u8]) -> Option<&[u8]> {
+    parse(certificate).map(|it| it.tbs_certificate.subject_pki.raw)
+}
+
 fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate)
 }

@@ -7,6 +7,6 @@ mod expiry;
 mod peer;
 mod server;
 
-pub use expiry::{Expiry, Link, day, notice, validity};
+pub use expiry::{Expiry, Link, day, notice, public_key, validity};
 pub use peer::{IdentityError, PeerIdentity, Role};
 pub use server::{ServerRule, ServerVerifier, refusal, require_server_chain};

@@ -7,6 +7,7 @@ pub(crate) mod backups;
 pub(crate) mod care;
 pub(crate) mod ceremony;
 pub(crate) mod certificates;
+pub(crate) mod custody;
 pub(crate) mod emergency;
 pub(crate) mod feeds;
 pub(crate) mod members;
@@ -150,6 +151,8 @@ impl Cluster {
     pub const VERSION_WITH_WARNINGS: u32 = 11;
     /// Version from which on audit events can be archived and pruned (ADR 0058).
     pub const VERSION_WITH_RETENTION: u32 = 12;
+    /// Version from which on the cluster knows holders, unsealers and maintenance windows (ADR 0059).
+    pub const VERSION_WITH_CUSTODY: u32 = 12;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

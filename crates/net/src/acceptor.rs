@@ -333,7 +333,9 @@ pub(crate) async fn shake_hands(
         }
         None => (None, None, CancellationToken::new()),
     };
-    let info = ConnectInfo::new(remote, identity).ended_by(end);
+    let mut info = ConnectInfo::new(remote, identity).ended_by(end);
+    let of_peer = certificate.filter(|_| listener == Listener::Peer);
+    info.public_key = of_peer.and_then(|it| strongroom_identity::public_key(it)).map(Arc::from);
     Ok(TlsConn::new(stream, info, not_after, open))
 }
 

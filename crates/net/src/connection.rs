@@ -29,6 +29,8 @@ pub struct ConnectInfo {
     /// The verified identity. Always a node of the cluster on a peer listener;
     /// absent on a client listener when no certificate was presented.
     pub identity: Option<Arc<PeerIdentity>>,
+    /// On a peer listener: the `SubjectPublicKeyInfo` of the certificate.
+    pub public_key: Option<Arc<[u8]>>,
     end: CancellationToken,
 }
 
@@ -36,7 +38,7 @@ impl ConnectInfo {
     /// The data of a connection, but without one: [`ConnectInfo::end`] has no effect.
     #[must_use]
     pub fn new(remote: SocketAddr, identity: Option<Arc<PeerIdentity>>) -> Self {
-        Self { remote, identity, end: CancellationToken::new() }
+        Self { remote, identity, public_key: None, end: CancellationToken::new() }
     }
 
     /// The same, for a connection that `end` ends.

@@ -63,6 +63,9 @@ pub struct Config {
     /// Other clusters that can have the same multi-Region keys.
     #[serde(default)]
     pub regions: Vec<RegionConfig>,
+    /// Where the cluster's unsealers are.
+    #[serde(default)]
+    pub unsealers: Vec<strongroom_unsealer::Config>,
 }
 
 /// Another region: a cluster with the same account and partition.
@@ -337,6 +340,7 @@ impl Config {
             .chain(&mut config.backup.directory)
             .chain(&mut config.audit.directory)
             .chain(&mut config.feeds.directory)
+            .chain(config.unsealers.iter_mut().flat_map(strongroom_unsealer::Config::paths_mut))
             .chain(of_regions);
         sources.anchor(paths.chain(of_provider));
         config.check()?;
@@ -386,6 +390,7 @@ impl Config {
         self.check_members()?;
         self.check_raft()?;
         self.check_regions()?;
+        self.check_unsealers()?;
         let region = &self.cluster.region;
         let fits = (1..=32).contains(&region.len())
             && region.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
@@ -405,6 +410,18 @@ impl Config {
         tracing_subscriber::EnvFilter::try_new(&self.log.level)
             .map(drop)
             .map_err(|error| invalid("log.level", error.to_string()))
+    }
+
+    fn check_unsealers(&self) -> Result<(), ConfigError> {
+        let names: BTreeSet<_> = self.unsealers.iter().map(|unsealer| &unsealer.name).collect();
+        require(names.len() == self.unsealers.len(), "unsealers.name", || {
+            "two unsealers have the same name".to_owned()
+        })?;
+        self.unsealers.iter().try_for_each(|unsealer| {
+            unsealer
+                .check(&self.data_dir)
+                .map_err(|error| invalid("unsealers", format!("{}: {error}", unsealer.name)))
+        })
     }
 
     fn check_regions(&self) -> Result<(), ConfigError> {

@@ -19,9 +19,6 @@ pub(crate) const EXIT_DIVERGED: i32 = 71;
 /// Exit code if a part ended that has to run as long as the node does.
 pub(crate) const EXIT_PART: i32 = 72;
 
-/// How long the process waits for its last log line to be written.
-const LAST_WORDS: std::time::Duration = std::time::Duration::from_secs(1);
-
 /// Ends the process.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Fatal;
@@ -70,18 +67,8 @@ pub(crate) fn hook() -> strongroom_storage::FatalHook {
 /// `_exit` and not `exit`: destructors of a database whose disk hangs would hang too, and what is
 /// not durable by now must not become so.
 fn end(code: i32, reason: &str) -> ! {
-    // The log may go to the disk that hangs. So a separate thread writes the last line, and the
-    // process waits for it only briefly.
-    let (said, heard) = std::sync::mpsc::channel();
-    let words = reason.to_owned();
-    let speaker = std::thread::Builder::new().spawn(move || {
-        tracing::error!(exit_code = code, "{words}");
-        // If the receiver is gone, the process has ended already.
-        let _ = said.send(());
-    });
-    if speaker.is_ok() {
-        // The process ends whether the line was written in time or not.
-        let _ = heard.recv_timeout(LAST_WORDS);
-    }
+    // The log may go to the disk that hangs. Neither of these waits for it long.
+    tracing::error!(exit_code = code, "{reason}");
+    strongroom_edge::logging::flush();
     strongroom_secmem::exit_now(code)
 }

@@ -1,5 +1,6 @@
 //! What a node reports about itself: metrics, status and readiness.
 
+pub mod doctor;
 mod expiries;
 pub mod lag;
 pub mod latencies;
@@ -9,7 +10,7 @@ pub mod samples;
 pub mod status;
 pub mod warnings;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use strongroom_net::AcceptorStats;
 
@@ -25,11 +26,13 @@ pub struct MonitoringParts {
     pub warnings: Warnings,
     /// Connections of the client listener.
     pub client_stats: Arc<AcceptorStats>,
+    /// Returns all metrics, with those of the listeners.
+    pub metrics_text: OnceLock<Box<dyn Fn() -> Option<String> + Send + Sync>>,
 }
 
 impl MonitoringParts {
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
         let (samples, warnings, client_stats) = Default::default();
-        Self { metrics, samples, warnings, client_stats }
+        Self { metrics, samples, warnings, client_stats, metrics_text: OnceLock::new() }
     }
 }

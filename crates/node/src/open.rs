@@ -139,6 +139,9 @@ fn lifecycle(config: &Config, state: &StateDb) -> anyhow::Result<Arc<Lifecycle>>
     if check_identity(config, state)? {
         lifecycle.formed();
     }
+    if crate::seal::marks::is_stored(&config.data_dir) {
+        lifecycle.mark();
+    }
     Ok(Arc::new(lifecycle))
 }
 

@@ -1,12 +1,20 @@
 //! Whether this node is sealed, and how that changes.
 
 pub mod ceremony;
+pub mod custody;
 pub mod emergency;
+pub mod handover;
 pub mod init;
 pub mod lifecycle;
+pub mod marks;
+pub mod presence;
 pub mod rekey;
+mod terms;
+pub mod unattended;
 pub mod unseal;
+pub mod unsealers;
 pub mod verify;
+pub mod window;
 
 use std::{
     sync::{Arc, atomic::AtomicU64},
@@ -33,6 +41,12 @@ pub struct SealParts {
     pub(crate) emergency: EmergencyAccess,
     /// A rekey that was begun here.
     pub(crate) rekeying: Rekeying,
+    /// A handover that was begun here.
+    pub(crate) handover: handover::Handover,
+    /// The other members that prove to be unsealed.
+    pub(crate) presence: presence::Presence,
+    /// What this node last saw of holders and unsealers.
+    pub watch: custody::Watch,
     /// Limits the rate at which shares are entered.
     pub share_entries: ShareEntries,
     /// Whether this node's state is the cluster's.
@@ -49,6 +63,9 @@ impl SealParts {
             unseal_recorded: AtomicU64::new(0),
             emergency: EmergencyAccess::default(),
             rekeying: Rekeying::default(),
+            handover: <_>::default(),
+            presence: <_>::default(),
+            watch: <_>::default(),
             share_entries: ShareEntries::new(Instant::now()),
         }
     }

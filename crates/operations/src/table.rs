@@ -433,6 +433,26 @@ operations! {
     SubmitRekeyShare = 329: Ceremony, SHARES, one_node("Seal/SubmitRekeyShare");
     /// The root key and its shares were replaced.
     Rekey = 330: Ceremony, SHARES, NO_CALL;
+    /// A holder proves to have a share.
+    VerifyShare = 331: Ceremony, SHARES, one_node("Seal/VerifyShare");
+    /// Begins to add an unsealer, or to open a maintenance window.
+    BeginHandover = 332: Ceremony, SHARES, one_node("Seal/BeginHandover");
+    /// Enters a share for it.
+    SubmitHandoverShare = 333: Ceremony, SHARES, one_node("Seal/SubmitHandoverShare");
+    /// An unsealer has got the root key.
+    AddUnsealer = 334: Ceremony, SHARES, NO_CALL;
+    /// Removes an unsealer.
+    RemoveUnsealer = 335: Ceremony, SHARES, one_node("Seal/RemoveUnsealer");
+    /// A maintenance window was opened.
+    OpenMaintenanceWindow = 336: Ceremony, SHARES, NO_CALL;
+    /// Closes it.
+    CloseMaintenanceWindow = 337: Ceremony, SHARES, one_node("Seal/CloseMaintenanceWindow");
+    /// A member gets the root key within it.
+    HandOverRootKey = 338: Ceremony, CLUSTER, NO_CALL;
+    /// No node unseals itself any more, until shares have unsealed one.
+    MarkClusterSealed = 339: Ceremony, SHARES, one_node("Seal/MarkClusterSealed");
+    /// The shares of `Init` are stored, so unsealers may act.
+    ConfirmInit = 340: Ceremony, SHARES, one_node("Seal/ConfirmInit");
 }
 
 /// Calls that leave no event.
@@ -440,6 +460,11 @@ pub(crate) const UNRECORDED: &[Call] = &[
     Call { name: "Keys/PrepareKeyTransfer", effect: Reads, place: Place::OneNode },
     Call { name: "Backup/ConfirmBackup", effect: Changes, place: Place::OneNode },
     Call { name: "Cluster/NodeStatus", effect: Reads, place: Place::OneNode },
+    Call { name: "Cluster/Diagnose", effect: Reads, place: Place::OneNode },
+    Call { name: "Cluster/GetDebugFiles", effect: Reads, place: Place::OneNode },
+    Call { name: "Cluster/SetLogLevel", effect: Changes, place: Place::OneNode },
+    Call { name: "Seal/GetTerms", effect: Reads, place: Place::OneNode },
+    Call { name: "Seal/TestUnsealers", effect: Reads, place: Place::OneNode },
     Call { name: "Seal/SealStatus", effect: Reads, place: Place::OneNode },
 ];
 

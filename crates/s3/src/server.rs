@@ -32,7 +32,7 @@ pub struct Server {
 ///
 /// Why it can't start.
 pub fn run_blocking(config: Config) -> anyhow::Result<()> {
-    logging::install(config.log.lines(), std::io::stderr);
+    let _flush = logging::install(config.log.lines(), None);
     let runtime = process::runtime(0).context("can't start the runtime")?;
     let ended = runtime.block_on(async {
         let listener = Server::start(config).await?.listener;

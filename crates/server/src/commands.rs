@@ -10,7 +10,10 @@ mod s3;
 mod server;
 
 use strongroom_commands::{
-    args::GlobalArgs, commands::ServerCommand, output::Output, settings::Environment,
+    args::GlobalArgs,
+    commands::{DONE, ServerCommand},
+    output::Output,
+    settings::Environment,
 };
 
 /// Runs the command; returns the exit code.
@@ -33,5 +36,11 @@ pub fn run(
         ServerCommand::Gateway(args) => s3::run(args, global, environment, output),
         ServerCommand::Dev(args) => dev::run(&args, output),
         ServerCommand::Recover(args) => recover::run(&args, environment, output),
+        ServerCommand::Doctor(path) => server::doctor(path, output),
+        ServerCommand::OpenBackup(mut file, shares) => {
+            let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
+            strongroom_node::jobs::backup::trial::open_with_shares(&mut file, &shares)
+                .map(|()| DONE)
+        }
     }
 }

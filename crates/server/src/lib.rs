@@ -33,7 +33,7 @@ use strongroom_node::{
     monitoring::{metrics, readiness, samples},
     open,
     replica::{key_index, recall},
-    seal::{ceremony, unseal, verify},
+    seal::{ceremony, presence, unattended, unseal, unsealers, verify},
 };
 
 /// A running node.
@@ -55,7 +55,7 @@ pub(crate) struct Running {
 #[must_use]
 fn run_blocking(config: Config) -> i32 {
     let level = with_all_crates_of_a_node(&config.log.level);
-    logging::install(logging::Lines { level: &level, ..config.log.lines() }, std::io::stderr);
+    let _flush = logging::install(logging::Lines { level: &level, ..config.log.lines() }, None);
     if let Some(warning) = strongroom_base::planted_warning() {
         tracing::error!("{warning}");
     }
@@ -79,7 +79,10 @@ fn run_blocking(config: Config) -> i32 {
             Ok(node) => {
                 process::told_to_end(
                     || node.core.cluster.certificates.reload(),
-                    || exit_now(EXIT_CLEAN),
+                    || {
+                        logging::flush();
+                        exit_now(EXIT_CLEAN)
+                    },
                 )
                 .await;
                 shutdown::run(node).await;
@@ -148,6 +151,10 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
         peers_serving: CancellationToken::new(),
     });
     background(&node, certificates);
+    let measured = Arc::downgrade(&node);
+    core.monitoring
+        .metrics_text
+        .get_or_init(|| Box::new(move || monitor::metrics(&*measured.upgrade()?).ok()));
     let ledger = ledger::run(
         core.commit.ledger.clone(),
         core.node,
@@ -200,6 +207,9 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(form::bind_absent(Arc::clone(core)));
     node.spawn(versions::run(Arc::clone(core)));
     node.spawn(unseal::watch(Arc::clone(core)));
+    node.spawn(unattended::run(Arc::clone(core)));
+    node.spawn(unsealers::watch(Arc::clone(core)));
+    node.spawn(presence::run(Arc::clone(core)));
     node.spawn(rewrite::run(Arc::clone(core)));
     node.spawn(schedule::run(Arc::clone(core)));
     node.spawn(backup::run_schedule(Arc::clone(core)));

@@ -27,13 +27,17 @@ use crate::Running;
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {
     let measured = Arc::clone(&node);
-    strongroom_edge::monitor::router(move || {
-        let metrics = &measured.core.monitoring.metrics;
-        metrics.text(|metrics, gauges| fill::fill(&measured, metrics, gauges))
-    })
-    .route("/readyz", get(ready))
-    .route("/status", get(state))
-    .with_state(node)
+    strongroom_edge::monitor::router(move || metrics(&measured))
+        .route("/readyz", get(ready))
+        .route("/status", get(state))
+        .with_state(node)
+}
+
+/// The text of `/metrics`.
+pub(crate) fn metrics(
+    node: &Running,
+) -> Result<String, strongroom_node::monitoring::metrics::Error> {
+    node.core.monitoring.metrics.text(|metrics, gauges| fill::fill(node, metrics, gauges))
 }
 
 async fn ready(State(node): State<Arc<Running>>) -> Response {

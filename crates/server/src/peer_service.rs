@@ -17,7 +17,7 @@ use strongroom_node::{
     core::Core,
     monitoring::warnings,
     replica::read_index::ReadPoint,
-    seal::rekey,
+    seal::{presence, rekey, window},
 };
 
 /// The longest time that a peer waits for this node's own `apply`.
@@ -90,6 +90,14 @@ fn from<T>(request: &Request<T>) -> Result<NodeId, Status> {
         .ok_or_else(|| Status::permission_denied("the certificate does not belong to a node"))
 }
 
+/// The same, with its data directory and its public key.
+fn pinned<T>(request: &Request<T>) -> Result<(NodeId, presence::PinnedMember), Status> {
+    let key = request.extensions().get::<ConnectInfo>().and_then(|it| it.public_key.as_deref());
+    let known = request.extensions().get::<PeerOrigin>().zip(key);
+    let (origin, key) = known.ok_or_else(|| Status::internal("a call that was not checked"))?;
+    Ok((origin.node, presence::pin(origin.node, origin.incarnation, key)))
+}
+
 fn not_proposed(cause: peer::not_proposed::Cause, leader: Option<NodeId>) -> peer::ProposeResponse {
     let leader_id = leader.map_or(0, NodeId::value);
     let not = peer::NotProposed { cause: cause.into(), leader_id };
@@ -139,6 +147,20 @@ impl Node for PeerService {
     ) -> Result<Response<peer::TakeRootKeyResponse>, Status> {
         rekey::expect(&self.core, request.get_ref())?;
         Ok(Response::new(peer::TakeRootKeyResponse {}))
+    }
+
+    async fn prove_unsealed(
+        &self,
+        request: Request<peer::ProveUnsealedRequest>,
+    ) -> Result<Response<peer::ProveUnsealedResponse>, Status> {
+        Ok(Response::new(presence::take(&self.core, pinned(&request)?, request.get_ref())))
+    }
+
+    async fn get_root_key(
+        &self,
+        request: Request<peer::GetRootKeyRequest>,
+    ) -> Result<Response<peer::GetRootKeyResponse>, Status> {
+        window::give(&self.core, pinned(&request)?, request.get_ref()).await.map(Response::new)
     }
 
     async fn report(

@@ -105,6 +105,7 @@ impl Origin {
             threshold: config.scheme().threshold().into(),
             share_digests: config.share_digests().iter().map(|it| it.to_vec()).collect(),
             init_token_digest: vec![init_token; 32],
+            custody: None,
         };
         record.encode_to_vec()
     }

@@ -7,6 +7,7 @@
 //! | `identity.json` | cluster, node, incarnation, formats; written last, never changed |
 //! | `boot` | number of starts of the node |
 //! | `ceremony` | ceremony records that wait for a quorum |
+//! | `sealed` | empty; exists from a seal on purpose until the next shares |
 //! | `log/`, `log.watermark` | the Raft log (RocksDB), and how far it was synced |
 //! | `state/CURRENT`, `state/<generation>/` | the state database (RocksDB) |
 //! | `state/verifying/` | a received snapshot, while it is opened for a comparison |

@@ -28,6 +28,7 @@ redacted!(
     BeginEmergencyAccessRequest,
     BeginRekeyRequest,
     BeginRekeyResponse,
+    ConfirmInitRequest,
     CreateAccessKeyResponse,
     CreateAuditFeedRequest,
     CreateGrantResponse,
@@ -68,10 +69,12 @@ redacted!(
     SignRequest,
     SimulatePrincipalPolicyRequest,
     SubmitEmergencyShareRequest,
+    SubmitHandoverShareRequest,
     SubmitRekeyShareRequest,
     SubmitShareRequest,
     VerifyMacRequest,
     VerifyRequest,
+    VerifyShareRequest,
 );
 
 #[cfg(test)]

@@ -92,6 +92,8 @@ const TABLE: &[Row] = &[
     row("trust", &["base", "files", "identity"], Never(&["tonic"])),
     row("archive", &["audit", "backup", "files", "format", "trust"], Never(&["tonic"])),
     row("feed", &["archive", "aws", "files", "trust", "wire"], Never(&[])),
+    row("holder", &["files", "secmem"], Never(PURE_NEVER)),
+    row("unsealer", &["crypto", "files", "trust"], Never(&["tonic"])),
     row("oidc", &["base", "trust"], Never(&["tonic"])),
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("state", &["base", "format", "audit"], Never(STATE_NEVER)),
@@ -110,6 +112,8 @@ const TABLE: &[Row] = &[
             // Another region is another cluster, of which a node is a client.
             "client",
             "feed",
+            "holder",
+            "unsealer",
             "secmem",
             "crypto",
             "barrier",
@@ -197,8 +201,8 @@ const TABLE: &[Row] = &[
     row(
         "commands",
         &[
-            "archive", "audit", "aws", "backup", "base", "client", "edge", "feed", "files", "net",
-            "policy",
+            "archive", "audit", "aws", "backup", "base", "client", "crypto", "edge", "feed",
+            "files", "holder", "net", "policy",
         ],
         Never(&[]),
     ),

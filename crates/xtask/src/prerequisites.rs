@@ -91,6 +91,8 @@ pub(crate) enum Program {
     Rclone,
     Rsyslog,
     Sops,
+    /// age, `SoftHSM`, and a TPM in software.
+    Unsealers,
 }
 
 /// Installs what the quick tests need in addition to the build, and `more`. A test for which
@@ -125,6 +127,14 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         ("golang-go", more.contains(&Program::Go) && lacks(&["go"], &["version"])),
         ("golang-golang-x-mod-dev", more.contains(&Program::Go) && !Path::new(GO_MODULE).is_dir()),
         ("rsyslog-gnutls", more.contains(&Program::Rsyslog) && !Path::new(RSYSLOG_TLS).is_dir()),
+        ("softhsm2", more.contains(&Program::Unsealers) && lacks(&["softhsm2-util"], &version)),
+        (
+            "opensc",
+            more.contains(&Program::Unsealers) && !Path::new("/usr/bin/pkcs11-tool").exists(),
+        ),
+        ("swtpm", more.contains(&Program::Unsealers) && lacks(&["swtpm"], &version)),
+        ("tpm2-tools", more.contains(&Program::Unsealers) && lacks(&["tpm2_pcrextend"], &version)),
+        ("systemd", more.contains(&Program::Unsealers) && lacks(&["systemd-creds"], &version)),
         ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
     ];
     let missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();
@@ -137,6 +147,7 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         (Program::NodeJs, tools::NODE_JS),
         (Program::Sops, tools::SOPS),
         (Program::Minio, tools::MINIO),
+        (Program::Unsealers, tools::AGE),
         (Program::OpenTofu, tools::OPENTOFU),
     ];
     results.extend(tools.iter().filter(|it| more.contains(&it.0)).map(|it| it.1.ensure()));

@@ -44,6 +44,8 @@ pub(crate) const OPENTOFU: Tool = Tool {
     version: "1.8.0",
     source: Source::CondaForge(&["opentofu", "terraform-provider-aws>=6.46"]),
 };
+pub(crate) const AGE: Tool =
+    Tool { program: "age", version: "1.3.0", source: Source::CondaForge(&["age"]) };
 pub(crate) const RUFF: Tool =
     Tool { program: "ruff", version: "0.12.0", source: Source::CondaForge(&["ruff"]) };
 
@@ -102,7 +104,7 @@ fn folder() -> anyhow::Result<PathBuf> {
 /// Python of its own, which tests would take for the machine's.
 fn path(tool: &Tool) -> anyhow::Result<OsString> {
     let folder = folder()?;
-    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU]
+    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU, &AGE]
         .map(|tool| folder.join(tool.program).join("bin"));
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = own.into_iter().filter(|folder| folder.is_dir());

@@ -11,14 +11,17 @@ use crate::{
 };
 
 /// Seal states.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Seal {
     /// How many shares unseal a node.
     pub threshold: usize,
+    /// Nodes with an unsealer. They need shares only after they or the cluster were sealed on purpose.
+    pub unattended: Vec<u64>,
 }
 
 const SILENT: &str = "a sealed node answers only calls about its state and its seal";
 const SHARES: &str = "only a threshold of correct shares unseals a node";
+const STAYS: &str = "a sealed cluster stays sealed until it gets shares";
 const BAD: &str = "no wrong, repeated or old share is accepted";
 const COUNTED: &str = "each correct share counts once";
 const KEPT: &str = "a refused share does not change the progress";
@@ -52,7 +55,7 @@ impl Checker for Seal {
 
     fn law(&self) -> &'static str {
         "A sealed node answers only calls about its state and its seal, from the first connection \
-         on. Wrong, repeated and old shares never unseal it."
+         on. Wrong, repeated and old shares never unseal it. What was sealed on purpose does not unseal itself."
     }
 
     fn check(&self, history: &History) -> Verdict {
@@ -63,8 +66,8 @@ impl Checker for Seal {
 impl Seal {
     fn judge(&self, history: &History) -> Result<Verdict, Malformed> {
         let mut violations = Vec::new();
-        let nodes = nodes(history, &mut violations)?;
-        let mut checked = 0;
+        let nodes = nodes(history, &self.unattended, &mut violations)?;
+        let mut checked = stays_sealed(history, &mut violations)?;
         for operation in history.operations().filter(Operation::is_ok) {
             let Some(node) = operation.node().and_then(|node| nodes.get(&node)) else { continue };
             let given = node.given(&operation);
@@ -160,15 +163,52 @@ impl<'h> Node<'h> {
     }
 }
 
+/// From a cluster's mark to the next share, no node that was started meanwhile has the root key.
+fn stays_sealed(history: &History, violations: &mut Vec<Violation>) -> Result<usize, Malformed> {
+    let mut checked = 0;
+    for mark in kms::named(history, "mark-cluster").filter(Operation::is_ok) {
+        let shares = kms::named(history, "submit-share")
+            .filter(|it| !it.is_fail() && it.ended > mark.invoked);
+        // A share whose answer never came went to a process that has ended since.
+        let lifted =
+            shares.filter(|it| it.is_ok() || it.invoked > mark.invoked).map(|it| it.invoked).min();
+        let between =
+            |it: &Operation<'_>| it.is_ok() && lifted.is_none_or(|lifted| it.ended < lifted);
+        for status in kms::named(history, "seal-status").filter(between) {
+            let is_restarted = history.notes("cluster").any(|(at, note)| {
+                let node = note.value.field("node").and_then(Value::unsigned);
+                note.f == "started"
+                    && node == status.node()
+                    && (mark.ended..status.invoked).contains(&at)
+            });
+            checked += usize::from(is_restarted);
+            if is_restarted && ["verifying", "unsealed"].contains(&kms::text(&status, "state")?) {
+                violations.push(Violation::new(
+                    STAYS,
+                    format!("{status} follows {mark}"),
+                    [&mark, &status],
+                ));
+            }
+        }
+    }
+    Ok(checked)
+}
+
 fn nodes<'h>(
     history: &'h History,
+    unattended: &[u64],
     violations: &mut Vec<Violation>,
 ) -> Result<BTreeMap<u64, Node<'h>>, Malformed> {
     let mut nodes: BTreeMap<u64, Node<'_>> = BTreeMap::new();
     for (position, note) in history.notes("cluster").filter(|(_, note)| note.f == "started") {
         let node = note.value.field("node").and_then(Value::unsigned);
         let malformed = || Malformed { index: note.index, f: note.f.clone(), field: "node" };
-        let node = nodes.entry(node.ok_or_else(malformed)?).or_default();
+        let id = node.ok_or_else(malformed)?;
+        let node = nodes.entry(id).or_default();
+        if unattended.contains(&id) {
+            node.sealings.push(Sealing { from: position, by: usize::MAX });
+            continue;
+        }
         node.sealings.push(Sealing { from: position, by: position });
         node.starts.push(position);
     }

@@ -60,9 +60,10 @@ fn checkers() -> Vec<(&'static str, Box<dyn Checker>, Vec<&'static str>)> {
         ),
         (
             "seal",
-            Box::new(Seal { threshold: 2 }),
+            Box::new(Seal { threshold: 2, unattended: vec![9] }),
             vec![
                 "a refused share does not change the progress",
+                "a sealed cluster stays sealed until it gets shares",
                 "a sealed node answers only calls about its state and its seal",
                 "each correct share counts once",
                 "no wrong, repeated or old share is accepted",

@@ -6,6 +6,7 @@ use strongroom_audit::Operation;
 use strongroom_barrier::DropEpochError;
 use strongroom_base::{BarrierEpoch, NodeId, Revision};
 use strongroom_crypto::Nonces;
+use strongroom_edge::logging;
 use strongroom_format::store::EpochKind;
 use strongroom_model::{self as model, Basis, Limit, MemberChange, Refusal, RotatedKeyring, facts};
 use strongroom_node::{
@@ -249,6 +250,60 @@ impl Cluster for ClusterService {
             cluster_time_ahead_ms: core.cluster.ahead.ms(),
             warnings: status::own_warnings(core),
         }))
+    }
+
+    async fn diagnose(
+        &self,
+        _: Request<v1::DiagnoseRequest>,
+    ) -> Result<Response<v1::DiagnoseResponse>, Status> {
+        let (core, members) =
+            (&self.core, u32::try_from(status::members(&self.core).len()).unwrap_or(0));
+        let findings = strongroom_node::monitoring::doctor::running(core);
+        Ok(Response::new(v1::DiagnoseResponse {
+            findings,
+            node_name: core.config.node_name(),
+            members,
+        }))
+    }
+
+    async fn get_debug_files(
+        &self,
+        request: Request<v1::GetDebugFilesRequest>,
+    ) -> Result<Response<v1::GetDebugFilesResponse>, Status> {
+        super::seal::operator(&request)?;
+        Ok(Response::new(v1::GetDebugFilesResponse {
+            configuration: format!("{:#?}\n", self.core.config),
+            metrics: self
+                .core
+                .monitoring
+                .metrics_text
+                .get()
+                .and_then(|text| text())
+                .unwrap_or_default(),
+            log: logging::recent(),
+        }))
+    }
+
+    async fn set_log_level(
+        &self,
+        request: Request<v1::SetLogLevelRequest>,
+    ) -> Result<Response<v1::SetLogLevelResponse>, Status> {
+        super::seal::operator(&request)?;
+        let v1::SetLogLevelRequest { level, seconds } = request.into_inner();
+        let wanted = match (&*level, seconds) {
+            ("", 0) => None,
+            ("error" | "warn" | "info" | "debug" | "trace", 1..=86_400) => {
+                Some((&*level, std::time::Duration::from_secs(seconds)))
+            }
+            _ => {
+                return Err(errors::invalid_argument(
+                    "level",
+                    "must be error, warn, info, debug or trace, for a second to a day",
+                ));
+            }
+        };
+        logging::set_level(wanted);
+        Ok(Response::new(v1::SetLogLevelResponse {}))
     }
 
     async fn rotate_barrier(

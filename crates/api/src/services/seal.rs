@@ -25,9 +25,9 @@ use strongroom_node::{
     monitoring::metrics::Bound,
     seal::{
         ceremony::NotAccepted,
-        emergency, init,
-        lifecycle::{Phase, Secrets, ShareRound},
-        rekey, unseal,
+        custody, emergency, handover, init,
+        lifecycle::{Phase, ShareRound, Way},
+        marks, rekey, unattended, unseal, unsealers, window,
     },
 };
 
@@ -47,9 +47,7 @@ pub(crate) struct SealService {
 enum StaysSealed {
     /// The keyring's record does not open.
     Keyring(barrier::UnsealError),
-    /// The keyring is not that of the cluster's record.
-    Foreign,
-    /// The records changed meanwhile, and the change can't be applied.
+    /// The other records don't fit it.
     Records(unseal::RecordsError),
 }
 
@@ -242,7 +240,9 @@ impl SealService {
         match opened {
             Ok(()) => Ok(()),
             Err(StaysSealed::Keyring(error)) => Err(self.unseal_failed(&error).await),
-            Err(StaysSealed::Foreign) => Err(self.state_forged().await),
+            Err(StaysSealed::Records(unseal::RecordsError::Foreign)) => {
+                Err(self.state_forged().await)
+            }
             Err(StaysSealed::Records(error)) => Err(errors::internal(&error)),
         }
     }
@@ -267,18 +267,21 @@ impl SealService {
                 return Err(StaysSealed::Keyring(error));
             }
         };
-        let cluster = records.cluster;
-        if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
-            return Err(StaysSealed::Foreign);
+        let way = Way::Shares(shares.iter().map(Share::index).collect());
+        unseal::begin(&self.core, records, (round, way), unsealed).map_err(StaysSealed::Records)
+    }
+
+    /// The answer to a share that was for something other than unsealing.
+    async fn answer<T>(
+        &self,
+        operation: Operation,
+        taken: Result<T, NotAccepted>,
+    ) -> Result<Response<T>, Status> {
+        match taken {
+            Ok(response) => Ok(Response::new(response)),
+            Err(NotAccepted::Call(status)) => Err(status),
+            Err(NotAccepted::Share(refusal)) => Err(self.refuse_share(operation, &refusal).await),
         }
-        if !lifecycle.unsealed(round, |generation| Secrets { unsealed, cluster, generation }) {
-            tracing::info!("the node was sealed or unsealed before its last share was used");
-        }
-        // Another keyring may have been applied since the records were read.
-        unseal::reopen(lifecycle, &self.core.replica.state).map_err(|error| {
-            lifecycle.seal();
-            StaysSealed::Records(error)
-        })
     }
 
     /// Waits until the secrets that were taken away are wiped.
@@ -293,6 +296,14 @@ impl SealService {
              attack, end the process",
         ))
     }
+}
+
+/// A caller with an operator's certificate.
+pub(super) fn operator<T>(request: &Request<T>) -> Result<Caller, Status> {
+    let caller = Some(Caller::of(request)?).filter(|caller| caller.operator().is_some());
+    caller.ok_or_else(|| {
+        errors::denied("this call needs an operator's certificate of the cluster's CA")
+    })
 }
 
 fn reason_of(refusal: &ShareRefusal) -> Reason {
@@ -326,12 +337,16 @@ pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
         progress: progress.into(),
         seal_epoch: seal.map_or(0, |seal| seal.seal_epoch.0),
         cluster_version: records.as_ref().map_or(0, |records| records.cluster.version),
-        cluster_id: records.map(|records| records.cluster.id.to_string()).unwrap_or_default(),
+        cluster_id: records
+            .as_ref()
+            .map(|records| records.cluster.id.to_string())
+            .unwrap_or_default(),
         node_id: core.node.value(),
         node_name: core.config.node_name(),
         version: strongroom_node::VERSION.to_owned(),
         commit: strongroom_node::version::commit().to_owned(),
         cluster_version_max: strongroom_model::Cluster::VERSION_KNOWN,
+        ..custody::status(core, records.as_ref())
     }
 }
 
@@ -386,7 +401,7 @@ impl Seal for SealService {
         let caller = Caller::of(&request)?;
         self.require_operator(&caller, Operation::Seal).await?;
         drop(caller);
-        let sealed = unseal::seal(&self.core);
+        let (sealed, stored) = marks::seal_node(&self.core).await;
         if sealed {
             // Recorded before the wait, because the caller may give up during it.
             self.core.seal.ceremony.record(&self.core, Operation::Seal, None, &[]).await;
@@ -395,7 +410,7 @@ impl Seal for SealService {
         if sealed {
             tracing::warn!("sealed; all secrets are wiped from this node's memory");
         }
-        Ok(Response::new(v1::SealNodeResponse {}))
+        stored.map(|()| Response::new(v1::SealNodeResponse {}))
     }
 
     async fn begin_emergency_access(
@@ -420,13 +435,7 @@ impl Seal for SealService {
         let _entry = self.entry(&caller)?;
         let submitted = emergency::submit(&self.core, &caller, &request).await;
         request.share.zeroize();
-        match submitted {
-            Ok(response) => Ok(Response::new(response)),
-            Err(NotAccepted::Call(status)) => Err(status),
-            Err(NotAccepted::Share(refusal)) => {
-                Err(self.refuse_share(Operation::SubmitEmergencyShare, &refusal).await)
-            }
-        }
+        self.answer(Operation::SubmitEmergencyShare, submitted).await
     }
 
     async fn begin_rekey(
@@ -454,13 +463,95 @@ impl Seal for SealService {
         let _entry = self.entry(&caller)?;
         let submitted = rekey::submit(&self.core, &caller, &request).await;
         request.share.zeroize();
-        match submitted {
-            Ok(response) => Ok(Response::new(response)),
-            Err(NotAccepted::Call(status)) => Err(status),
-            Err(NotAccepted::Share(refusal)) => {
-                Err(self.refuse_share(Operation::SubmitRekeyShare, &refusal).await)
-            }
+        self.answer(Operation::SubmitRekeyShare, submitted).await
+    }
+
+    async fn confirm_init(
+        &self,
+        request: Request<v1::ConfirmInitRequest>,
+    ) -> Result<Response<v1::ConfirmInitResponse>, Status> {
+        let (caller, mut request) = (operator(&request)?, request.into_inner());
+        let confirmed = unattended::confirm_init(&self.core, &caller, &request).await;
+        request.init_token.zeroize();
+        confirmed.map(|()| Response::new(v1::ConfirmInitResponse {}))
+    }
+
+    async fn verify_share(
+        &self,
+        request: Request<v1::VerifyShareRequest>,
+    ) -> Result<Response<v1::VerifyShareResponse>, Status> {
+        let (caller, share) = (Caller::of(&request)?, Zeroizing::new(request.into_inner().share));
+        let _entry = self.entry(&caller)?;
+        self.answer(
+            Operation::VerifyShare,
+            custody::verify_share(&self.core, &caller, &share).await,
+        )
+        .await
+    }
+
+    async fn begin_handover(
+        &self,
+        request: Request<v1::BeginHandoverRequest>,
+    ) -> Result<Response<v1::BeginHandoverResponse>, Status> {
+        handover::begin(&self.core, &operator(&request)?, request.get_ref())
+            .await
+            .map(Response::new)
+    }
+
+    async fn get_terms(
+        &self,
+        request: Request<v1::GetTermsRequest>,
+    ) -> Result<Response<v1::GetTermsResponse>, Status> {
+        handover::terms(&self.core, &request.get_ref().id).map(Response::new)
+    }
+
+    async fn submit_handover_share(
+        &self,
+        request: Request<v1::SubmitHandoverShareRequest>,
+    ) -> Result<Response<v1::SubmitHandoverShareResponse>, Status> {
+        let (caller, mut request) = (Caller::of(&request)?, request.into_inner());
+        let _entry = self.entry(&caller)?;
+        let submitted = handover::submit(&self.core, &caller, &request).await;
+        request.share.zeroize();
+        self.answer(Operation::SubmitHandoverShare, submitted).await
+    }
+
+    async fn test_unsealers(
+        &self,
+        request: Request<v1::TestUnsealersRequest>,
+    ) -> Result<Response<v1::TestUnsealersResponse>, Status> {
+        operator(&request)?;
+        Ok(Response::new(v1::TestUnsealersResponse {
+            unsealers: unsealers::test(&self.core).await,
+        }))
+    }
+
+    async fn remove_unsealer(
+        &self,
+        request: Request<v1::RemoveUnsealerRequest>,
+    ) -> Result<Response<v1::RemoveUnsealerResponse>, Status> {
+        unsealers::remove(&self.core, &operator(&request)?, &request.get_ref().name).await?;
+        Ok(Response::new(v1::RemoveUnsealerResponse {}))
+    }
+
+    async fn close_maintenance_window(
+        &self,
+        request: Request<v1::CloseMaintenanceWindowRequest>,
+    ) -> Result<Response<v1::CloseMaintenanceWindowResponse>, Status> {
+        window::close(&self.core, &operator(&request)?).await?;
+        Ok(Response::new(v1::CloseMaintenanceWindowResponse {}))
+    }
+
+    async fn mark_cluster_sealed(
+        &self,
+        request: Request<v1::MarkClusterSealedRequest>,
+    ) -> Result<Response<v1::MarkClusterSealedResponse>, Status> {
+        let (caller, marked) = (Caller::of(&request)?, marks::is_needed(&self.core));
+        if marked {
+            self.require_operator(&caller, Operation::Seal).await?;
+            marks::mark_cluster(&self.core, &caller).await?;
         }
+        Ok(Response::new(v1::MarkClusterSealedResponse { marked }))
     }
 
     async fn seal_status(

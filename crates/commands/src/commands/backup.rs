@@ -19,7 +19,7 @@ use crate::{commands::DONE, connect::Session, output::Output, settings::Environm
 pub(crate) enum BackupCommand {
     /// Write a backup of the whole cluster to a file, a directory or an object store
     Create(create::CreateArgs),
-    /// Check every byte of a backup, and show what it is; needs no cluster and no share
+    /// Check every byte of a backup, and show what it is; needs no cluster. With shares, prove that they open it
     Verify(verify::VerifyArgs),
     /// List the backups in a directory or an object store, the newest first; needs no cluster
     List(list::ListArgs),
@@ -37,7 +37,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         BackupCommand::Create(args) => create::create(&args, &session, environment).await?,
-        BackupCommand::Verify(args) => return verify(&args, environment, session.output).await,
+        BackupCommand::Verify(_) => unreachable!("it needs no session"),
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => restore::restore(&args, &session, environment).await?,
         BackupCommand::Schedule(command) => schedule::run(&command, &session, environment).await?,
@@ -55,15 +55,28 @@ struct Shown<'a> {
     header: &'a Header,
     file_bytes: u64,
     signed: bool,
+    /// Only if shares were given.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    shares_open_it: bool,
 }
 
 fn show(output: Output, summary: &Summary, written_to: Option<&str>) -> anyhow::Result<()> {
+    show_tried(output, summary, written_to, false)
+}
+
+fn show_tried(
+    output: Output,
+    summary: &Summary,
+    written_to: Option<&str>,
+    shares_open_it: bool,
+) -> anyhow::Result<()> {
     let Summary { opening, bytes, .. } = summary;
     let shown = Shown {
         written_to,
         header: &opening.header,
         file_bytes: *bytes,
         signed: !opening.signature.is_empty(),
+        shares_open_it,
     };
     if output.is_json() {
         return output.json(&shown);
@@ -89,5 +102,6 @@ fn show(output: Output, summary: &Summary, written_to: Option<&str>) -> anyhow::
     output.say(format!("log index:      {index}"))?;
     output.say(format!("audit records:  {audit_size}"))?;
     output.say(format!("bytes:          {bytes}"))?;
-    output.say(format!("signed:         {signature}"))
+    output.say(format!("signed:         {signature}"))?;
+    if shares_open_it { output.say("shares:         the given ones open it") } else { Ok(()) }
 }

@@ -8,11 +8,12 @@ use strongroom_client::Token;
 use zeroize::Zeroizing;
 
 use crate::{
-    commands::{DONE, unseal},
+    commands::DONE,
     connect::Session,
     files::{self, Privacy},
     output::{Output, printable},
     progress::waiting,
+    shares::ShareFiles,
 };
 
 #[derive(Subcommand)]
@@ -53,9 +54,8 @@ pub(crate) struct ShareArgs {
     /// Id that `begin` printed
     #[arg(long)]
     id: String,
-    /// File with one share; - is standard input. May be repeated
-    #[arg(long, value_name = "FILE")]
-    share_file: Vec<PathBuf>,
+    #[command(flatten)]
+    files: ShareFiles,
 }
 
 pub(crate) async fn run(command: EmergencyAccessCommand, session: Session) -> anyhow::Result<u8> {
@@ -109,7 +109,7 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
 async fn share(args: &ShareArgs, session: &Session) -> anyhow::Result<()> {
     let output = session.output;
     let node = &session.client.nodes()[0];
-    for share in &unseal::shares(&args.share_file)? {
+    for share in &args.files.read()? {
         let call = node.submit_emergency_share(&args.id, &args.name, share);
         let answer = waiting(output, "entering the share", call).await?;
         show(output, answer.progress, answer.threshold, answer.granted)?;

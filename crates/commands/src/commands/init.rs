@@ -7,12 +7,12 @@ use std::{
 };
 
 use anyhow::{Context as _, bail};
-use clap::Args;
+use clap::{Args, builder::ArgPredicate};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use strongroom_client::{
     Client, Error,
-    proto::{InitRequest, InitResponse},
+    proto::{ConfirmInitRequest, InitRequest, InitResponse, NodeState},
     reason::{UNREACHABLE, UNTRUSTED_SERVER},
 };
 use strongroom_files::{digits, text, write_together};
@@ -20,11 +20,12 @@ use zeroize::Zeroizing;
 
 use crate::{
     commands::DONE,
-    connect::Session,
+    connect::{Session, on_one},
     files::{self, Existing, Privacy, Target},
     output::Output,
     progress::waiting,
     settings::Environment,
+    shares,
 };
 
 /// Forming a cluster waits for its first election.
@@ -45,12 +46,23 @@ command: until the first unseal, it creates new shares. Delete the file after th
 
 Examples:
   strongroom --profile operator init --shares 5 --threshold 3
-  strongroom --profile operator init --shares 5 --threshold 3 --share-dir /mnt/ceremony")]
+  strongroom --profile operator init --shares 5 --threshold 3 --share-dir /mnt/ceremony
+  strongroom --profile operator init --threshold 2 --share-dir out --token-holder alice \\
+      --holder alice=age1… --holder bob=bob.pub --holder carol=carol.pub")]
 pub(crate) struct InitArgs {
     /// Number of shares, 1 to 255: one for each operator
-    #[arg(long, value_name = "N", default_value_t = 5,
+    #[arg(long, value_name = "N", default_value = "5", default_value_if("holder", ArgPredicate::IsPresent, None),
         value_parser = clap::value_parser!(u32).range(1..=255))]
-    shares: u32,
+    shares: Option<u32>,
+    /// Have the node encrypt a share for this public key of age, or a file with it. Once for each share
+    #[arg(long, value_name = "NAME=KEY")]
+    holder: Vec<String>,
+    /// Have it encrypt the administrator's token likewise: for one of the holders, a public key, or a file with it
+    #[arg(long, value_name = "NAME|KEY")]
+    token_holder: Option<String>,
+    /// Give the root key to this unsealer of the nodes' configuration, and unseal with it. May be repeated
+    #[arg(long, value_name = "NAME", requires = "share_dir")]
+    unsealer: Vec<String>,
     /// Number of shares that unseal a node: at least 2, or 1 with a single share
     #[arg(long, value_name = "K", default_value_t = 3,
         value_parser = clap::value_parser!(u32).range(1..=255))]
@@ -105,14 +117,20 @@ pub(crate) async fn run(
     session: Session,
     environment: &Environment,
 ) -> anyhow::Result<u8> {
-    check_threshold(args.shares, args.threshold)?;
+    let mut request = request(&args)?;
     if session.settings.identity.is_none() {
         bail!("init needs an operator certificate: give --cert and --key");
     }
+    let is_encrypted = [!request.holders.is_empty(), !request.token_recipient.is_empty()];
+    if is_encrypted.contains(&true) || !args.unsealer.is_empty() {
+        shares::require_holders_known(session.client.nodes()).await?;
+    }
+    let paths =
+        args.share_dir.as_deref().map(|folder| secret_files(folder, &request)).unwrap_or_default();
     let secret_files = match &args.share_dir {
-        Some(folder) => prove(folder, args.shares, args.force.into())?,
+        Some(folder) => prove(folder, &paths, args.force.into())?,
         None => {
-            consent(&args)?;
+            consent(args.yes || is_encrypted == [true; 2], request.shares)?;
             Vec::new()
         }
     };
@@ -125,23 +143,21 @@ pub(crate) async fn run(
         None => default_token_path(&args, &session, environment)?,
     };
     let init_token = init_token(&token_path)?;
-    let request = InitRequest {
-        shares: args.shares,
-        threshold: args.threshold,
-        init_token: init_token.to_vec(),
-        administrator_name: args.administrator.clone(),
-        allow_absent: args.allow_absent,
-    };
+    request.init_token = init_token.to_vec();
+    let (holders, count) = (request.holders.clone(), request.shares);
     let timeout = session.settings.timeout.max(TIMEOUT_MIN);
     let work = form(&session.client, timeout, request);
     let formed = waiting(session.output, "forming the cluster", work).await.with_context(|| {
         let path = token_path.display();
         format!("`init` did not finish (to repeat it, keep the init token in {path})")
     })?;
-    let told = match &args.share_dir {
-        Some(_) => write(&formed, secret_files),
+    let told = shares::require_encrypted(&holders, formed.shares.iter().map(|it| it.as_str()));
+    let told = told.and_then(|()| match &args.share_dir {
+        Some(_) => {
+            write(&formed, secret_files, if args.unsealer.is_empty() { &[] } else { &paths })
+        }
         None => print(session.output, &formed),
-    };
+    });
     if let Err(error) = told {
         return Err(lost(&error, &init_token, &token_path, || {
             state_token_path(&session, environment)
@@ -149,7 +165,7 @@ pub(crate) async fn run(
     }
     // The shares are safe, so their cluster must not be called a failure.
     if let Some(folder) = &args.share_dir
-        && let Err(error) = show_written(session.output, folder, &formed)
+        && let Err(error) = show_written(session.output, &paths, &formed)
     {
         eprintln!(
             "warning: the cluster is formed and its shares are in {}, but the result was not shown: \
@@ -157,8 +173,72 @@ pub(crate) async fn run(
             folder.display()
         );
     }
-    advise(&args, &token_path);
+    if !args.unsealer.is_empty() {
+        let request =
+            ConfirmInitRequest { init_token: init_token.to_vec(), seal_epoch: formed.seal_epoch };
+        waiting(session.output, "unsealing", confirm(&session.client, request, timeout)).await.context(
+            "the cluster is formed and its shares are stored, but it has not unsealed itself: see `strongroom status`. \
+             After `strongroom unseal`, the unsealers act",
+        )?;
+    }
+    advise(&args, count, &token_path);
     Ok(DONE)
+}
+
+/// Without its token.
+fn request(args: &InitArgs) -> anyhow::Result<InitRequest> {
+    let (holders, shares) = shares::holders(&args.holder, args.shares)?;
+    check_threshold(shares, args.threshold)?;
+    let recipient = |given: &String| {
+        let holder = holders.iter().find(|holder| holder.name == *given);
+        let key = holder
+            .map_or_else(|| shares::recipient(given), |holder| Ok(holder.recipient.clone()))?;
+        strongroom_holder::Recipient::parse(&key).map(|_| key).map_err(anyhow::Error::from)
+    };
+    Ok(InitRequest {
+        token_recipient: args
+            .token_holder
+            .as_ref()
+            .map(recipient)
+            .transpose()
+            .context("--token-holder")?
+            .unwrap_or_default(),
+        shares,
+        holders,
+        threshold: args.threshold,
+        administrator_name: args.administrator.clone(),
+        allow_absent: args.allow_absent,
+        unsealers: args.unsealer.clone(),
+        init_token: Vec::new(),
+    })
+}
+
+/// Lets the unsealers act, and waits until the nodes serve. Asks again, because a node may restart meanwhile.
+async fn confirm(
+    client: &Client,
+    request: ConfirmInitRequest,
+    timeout: Duration,
+) -> anyhow::Result<()> {
+    let until = Instant::now() + timeout;
+    loop {
+        on_one(client, |node| {
+            let request = request.clone();
+            async move { node.confirm_init(request).await }
+        })
+        .await?;
+        let states = futures::future::join_all(
+            client.nodes().iter().map(strongroom_client::Node::seal_status),
+        )
+        .await;
+        if states
+            .iter()
+            .all(|status| status.as_ref().is_ok_and(|it| it.state() == NodeState::Unsealed))
+        {
+            return Ok(());
+        }
+        anyhow::ensure!(Instant::now() < until, "a node is not unsealed");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
 }
 
 pub(crate) fn check_threshold(shares: u32, threshold: u32) -> anyhow::Result<()> {
@@ -301,17 +381,16 @@ fn state_token_path(session: &Session, environment: &Environment) -> anyhow::Res
 }
 
 /// Asks the user to confirm that the shares will be written down.
-fn consent(args: &InitArgs) -> anyhow::Result<()> {
-    if args.yes {
+fn consent(is_given: bool, shares: u32) -> anyhow::Result<()> {
+    if is_given {
         return Ok(());
     }
     if !io::stdin().is_terminal() {
         bail!("the shares would be printed, only once: confirm with --yes, or use --share-dir");
     }
     eprint!(
-        "This prints {} shares and the administrator's token, only once. Make sure that nobody \
-         else can see the screen. Continue? [y/N] ",
-        args.shares
+        "This prints {shares} shares and the administrator's token, only once. Make sure that nobody \
+         else can see the screen. Continue? [y/N] "
     );
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer).context("can't read the answer")?;
@@ -321,34 +400,33 @@ fn consent(args: &InitArgs) -> anyhow::Result<()> {
     }
 }
 
-pub(crate) fn share_file(folder: &Path, index: usize) -> PathBuf {
-    folder.join(format!("share-{}.txt", index + 1))
-}
-
-fn token_file(folder: &Path) -> PathBuf {
-    folder.join("administrator-token.txt")
-}
-
-fn secret_files(folder: &Path, shares: u32) -> Vec<PathBuf> {
-    let mut paths: Vec<_> = (0..shares as usize).map(|index| share_file(folder, index)).collect();
-    paths.push(token_file(folder));
-    paths
+/// The files of the shares, then that of the token.
+fn secret_files(folder: &Path, request: &InitRequest) -> Vec<PathBuf> {
+    let token = format!(
+        "administrator-token.{}",
+        if request.token_recipient.is_empty() { "txt" } else { "age" }
+    );
+    shares::file_names(&request.holders, request.shares)
+        .iter()
+        .chain([&token])
+        .map(|name| folder.join(name))
+        .collect()
 }
 
 /// Creates the file of each secret, and tests every step of writing it: a cluster whose shares
 /// can't be written is not formed.
-fn prove(folder: &Path, shares: u32, existing: Existing) -> anyhow::Result<Vec<Target>> {
+fn prove(folder: &Path, paths: &[PathBuf], existing: Existing) -> anyhow::Result<Vec<Target>> {
     files::private_directory(folder)?;
-    let begun = secret_files(folder, shares).into_iter().map(|path| {
-        let target = files::target(&path, Privacy::Owner, existing)?;
+    let begun = paths.iter().map(|path| {
+        let target = files::target(path, Privacy::Owner, existing)?;
         target.prove().map_err(files::told)?;
         Ok(target)
     });
     begun.collect()
 }
 
-/// Writes all secrets, or none.
-fn write(formed: &Formed, targets: Vec<Target>) -> anyhow::Result<()> {
+/// Writes all secrets, or none, and reads those at `paths` back.
+fn write(formed: &Formed, targets: Vec<Target>, paths: &[PathBuf]) -> anyhow::Result<()> {
     let secrets = formed.shares.iter().chain([&formed.administrator_token]);
     let lines: Vec<_> =
         secrets.map(|secret| Zeroizing::new(format!("{}\n", secret.as_str()))).collect();
@@ -356,11 +434,24 @@ fn write(formed: &Formed, targets: Vec<Target>) -> anyhow::Result<()> {
         bail!("{} secrets for {} files", lines.len(), targets.len());
     }
     let parts = targets.into_iter().zip(lines.iter().map(|line| line.as_bytes()));
-    write_together(parts.collect()).map_err(files::told)
+    write_together(parts.collect()).map_err(files::told)?;
+    for (path, line) in paths.iter().zip(&lines) {
+        // Reading a pipe would wait for ever.
+        let read = path
+            .is_file()
+            .then(|| strongroom_files::read::file(path, 2 * line.len()).ok())
+            .flatten();
+        anyhow::ensure!(
+            read.is_some_and(|it| **it == *line.as_bytes()),
+            "{} does not have what was written to it",
+            path.display()
+        );
+    }
+    Ok(())
 }
 
 /// Shows the files that have the secrets.
-fn show_written(output: Output, folder: &Path, formed: &Formed) -> anyhow::Result<()> {
+fn show_written(output: Output, paths: &[PathBuf], formed: &Formed) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct Written {
         share_files: Vec<PathBuf>,
@@ -368,9 +459,8 @@ fn show_written(output: Output, folder: &Path, formed: &Formed) -> anyhow::Resul
         cluster_id: String,
         seal_epoch: u64,
     }
-    let share_files: Vec<_> =
-        (0..formed.shares.len()).map(|index| share_file(folder, index)).collect();
-    let administrator_token_file = token_file(folder);
+    let mut share_files = paths.to_vec();
+    let administrator_token_file = share_files.pop().unwrap_or_default();
     if output.is_json() {
         return output.json(&Written {
             share_files,
@@ -413,14 +503,20 @@ fn print(output: Output, formed: &Formed) -> anyhow::Result<()> {
     output.say(text.as_str())
 }
 
-fn advise(args: &InitArgs, token_path: &Path) {
+fn advise(args: &InitArgs, shares: u32, token_path: &Path) {
+    let next = if args.unsealer.is_empty() {
+        "Next: strongroom unseal"
+    } else {
+        "The cluster serves. An unsealer with any disk or backup yields the root key.\nNext, each holder runs: \
+         strongroom share verify"
+    };
     eprintln!(
-        "\nAny {} of the {} shares unseal a node. Give each share to another operator, and delete \
+        "\nAny {} of the {shares} shares unseal a node. Give each share to {}, and delete \
          the copies here. The shares are never shown again.\nAfter the first unseal, delete the \
          init token {}.\nThe audit log grows by about 350 bytes with each operation, and is kept for ever \
-         until you set a limit: see `strongroom audit retention set --help`.\nNext: strongroom unseal",
+         until you set a limit: see `strongroom audit retention set --help`.\n{next}",
         args.threshold,
-        args.shares,
+        if args.holder.is_empty() { "another operator" } else { "its holder" },
         token_path.display()
     );
 }

@@ -10,17 +10,18 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::{
     Node,
-    proto::{BeginRekeyRequest, BeginRekeyResponse, RekeyStage, SubmitRekeyShareResponse},
+    proto::{BeginRekeyRequest, BeginRekeyResponse, Holder, RekeyStage, SubmitRekeyShareResponse},
 };
 use strongroom_files::write_together;
 use zeroize::{Zeroize as _, Zeroizing};
 
 use crate::{
-    commands::{DONE, init, unseal},
+    commands::{DONE, init},
     connect::Session,
     files::{self, Existing, Privacy},
     output::Output,
     progress::waiting,
+    shares::{self, Consent, ShareFiles},
 };
 
 /// Between two looks whether enough holders of shares have agreed.
@@ -47,8 +48,14 @@ Example:
   strongroom --profile operator rekey begin --shares 5 --threshold 3 --share-dir /mnt/ceremony --address kms-1:7400")]
 pub(crate) struct BeginArgs {
     /// Number of new shares, 1 to 255: one for each operator
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=255))]
-    shares: u32,
+    #[arg(long, value_name = "N", required_unless_present = "holder", value_parser = clap::value_parser!(u32).range(1..=255))]
+    shares: Option<u32>,
+    /// Have the node encrypt a new share for this public key of age, or a file with it. Once for each share
+    #[arg(long, value_name = "NAME=KEY")]
+    holder: Vec<String>,
+    /// Give the new root key to this unsealer of the cluster, too; all others are removed. May be repeated
+    #[arg(long, value_name = "NAME")]
+    unsealer: Vec<String>,
     /// Number of new shares that unseal a node: at least 2, or 1 with a single share
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=255))]
     threshold: u32,
@@ -80,9 +87,10 @@ pub(crate) struct ShareArgs {
     /// Number of new shares that will unseal a node
     #[arg(long, value_name = "K")]
     threshold: u32,
-    /// File with one share; - is standard input. May be repeated
-    #[arg(long, value_name = "FILE")]
-    share_file: Vec<PathBuf>,
+    #[command(flatten)]
+    files: ShareFiles,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 pub(crate) async fn run(command: RekeyCommand, session: Session) -> anyhow::Result<u8> {
@@ -103,28 +111,23 @@ fn stage_name(stage: RekeyStage) -> &'static str {
 }
 
 async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
-    init::check_threshold(args.shares, args.threshold)?;
+    let (holders, count) = shares::holders(&args.holder, args.shares)?;
+    init::check_threshold(count, args.threshold)?;
     if session.settings.identity.is_none() {
         bail!("a rekey needs an operator certificate: give --cert and --key");
     }
     let (output, node) = (session.output, &session.client.nodes()[0]);
     files::private_directory(&args.share_dir)?;
     let token_path = args.share_dir.join("rekey-token");
-    if token_path.exists() {
-        let present = waiting(output, "asking the node", node.seal_status()).await?.seal_epoch;
-        if let Some(folder) = folder_of_epoch(&args.share_dir, present)? {
-            bail!(
-                "the cluster is at seal epoch {present}, and {} has shares of that epoch: a rekey from here is probably \
-                 complete. Keep all shares until you know which ones unseal a node. To begin another rekey, delete {} \
-                 first",
-                folder.display(),
-                token_path.display()
-            );
-        }
+    require_unfinished(args, session, &token_path).await?;
+    if !holders.is_empty() || !args.unsealer.is_empty() {
+        shares::require_holders_known(std::slice::from_ref(node)).await?;
     }
     let token = init::init_token(&token_path)?;
     let request = |show_shares| BeginRekeyRequest {
-        shares: args.shares,
+        shares: count,
+        holders: holders.clone(),
+        unsealers: args.unsealer.clone(),
         threshold: args.threshold,
         rekey_token: token.to_vec(),
         discard_other: false,
@@ -133,7 +136,14 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
     let first = BeginRekeyRequest { discard_other: args.discard, ..request(false) };
     let mut answer = waiting(output, "beginning the rekey", node.begin_rekey(first)).await?;
     if answer.stage() == RekeyStage::Agreeing {
-        tell_holders(args, node, &answer, "Each holder of a present share who agrees runs this");
+        // An older node has none.
+        drop(shares::show_terms(node, &answer.rekey_id).await);
+        tell_holders(
+            (count, args.threshold),
+            node,
+            &answer,
+            "Each holder of a present share who agrees runs this",
+        );
         if !args.no_wait {
             let id = answer.rekey_id.clone();
             let agreed = async {
@@ -162,7 +172,7 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
         } else {
             let shown = node.begin_rekey(request(true));
             let mut shown = waiting(output, "getting the new shares", shown).await?;
-            files = write(&folder, &mut shown).with_context(
+            files = write(&folder, &holders, &mut shown).with_context(
                 || "the new shares were not written. Nothing is lost: run the command again",
             )?;
         }
@@ -170,7 +180,12 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
     show(output, &answer, &files)?;
     match answer.stage() {
         RekeyStage::Proving => {
-            tell_holders(args, node, &answer, "Hand out the new shares. Each new holder runs this");
+            tell_holders(
+                (count, args.threshold),
+                node,
+                &answer,
+                "Hand out the new shares. Each new holder runs this",
+            );
             eprintln!(
                 "The present shares stay valid until the last new one was entered. Keep them until then."
             );
@@ -180,6 +195,31 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
             token_path.display()
         ),
         RekeyStage::Agreeing | RekeyStage::Unspecified => {}
+    }
+    Ok(())
+}
+
+/// Refuses to begin again with the token of a rekey that is probably complete.
+async fn require_unfinished(
+    args: &BeginArgs,
+    session: &Session,
+    token_path: &Path,
+) -> anyhow::Result<()> {
+    if !token_path.exists() {
+        return Ok(());
+    }
+    let present =
+        waiting(session.output, "asking the node", session.client.nodes()[0].seal_status())
+            .await?
+            .seal_epoch;
+    if let Some(folder) = folder_of_epoch(&args.share_dir, present)? {
+        bail!(
+            "the cluster is at seal epoch {present}, and {} has shares of that epoch: a rekey from here is probably \
+             complete. Keep all shares until you know which ones unseal a node. To begin another rekey, delete {} \
+             first",
+            folder.display(),
+            token_path.display()
+        );
     }
     Ok(())
 }
@@ -196,23 +236,32 @@ fn folder_of_epoch(share_dir: &Path, epoch: u64) -> anyhow::Result<Option<PathBu
     Ok(None)
 }
 
-fn tell_holders(args: &BeginArgs, node: &Node, answer: &BeginRekeyResponse, what: &str) {
+fn tell_holders(
+    (shares, threshold): (u32, u32),
+    node: &Node,
+    answer: &BeginRekeyResponse,
+    what: &str,
+) {
     eprintln!(
-        "{what}, within a day:\n  strongroom rekey share --id {} --shares {} --threshold {} --address {}",
+        "{what}, within a day:\n  strongroom rekey share --id {} --shares {shares} --threshold {threshold} --address {}",
         answer.rekey_id,
-        args.shares,
-        args.threshold,
         node.address()
     );
 }
 
 /// Writes the new shares to a new folder, all or none, and wipes them. Present shares may be beside it.
-fn write(folder: &Path, answer: &mut BeginRekeyResponse) -> anyhow::Result<Vec<PathBuf>> {
+fn write(
+    folder: &Path,
+    holders: &[Holder],
+    answer: &mut BeginRekeyResponse,
+) -> anyhow::Result<Vec<PathBuf>> {
     let lines: Vec<_> =
         answer.new_shares.iter().map(|share| Zeroizing::new(format!("{share}\n"))).collect();
     answer.new_shares.zeroize();
+    shares::require_encrypted(holders, lines.iter().map(|line| line.as_str()))?;
     files::private_directory(folder)?;
-    let paths: Vec<_> = (0..lines.len()).map(|index| init::share_file(folder, index)).collect();
+    let names = shares::file_names(holders, u32::try_from(lines.len())?);
+    let paths: Vec<_> = names.iter().map(|name| folder.join(name)).collect();
     let written = (|| {
         let targets =
             paths.iter().map(|path| files::target(path, Privacy::Owner, Existing::Refuse));
@@ -253,7 +302,7 @@ fn show(output: Output, answer: &BeginRekeyResponse, files: &[PathBuf]) -> anyho
 async fn share(args: &ShareArgs, session: &Session) -> anyhow::Result<()> {
     let output = session.output;
     let node = &session.client.nodes()[0];
-    for share in &unseal::shares(&args.share_file)? {
+    for share in &args.consent.shares(node, (&args.id, true), &args.files).await? {
         let call = node.submit_rekey_share(&args.id, args.shares, args.threshold, share);
         let answer = waiting(output, "entering the share", call).await?;
         show_entered(output, &answer)?;

@@ -167,6 +167,7 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let lines = [
         versions(&answered),
+        custody(&answered),
         troubles(&answered, unix_ms()),
         housekeeping(&answered),
         warnings(&answered),
@@ -197,6 +198,55 @@ fn versions(answered: &[&NodeStatusResponse]) -> Vec<String> {
     });
     let in_use = seals.map(|seal| seal.cluster_version).max().filter(|version| *version != 0);
     programs.chain(in_use.map(|version| format!("Cluster version in use: {version}"))).collect()
+}
+
+/// Whom sealed nodes wait for, and the holders, unsealers and window by the node that has applied the most.
+fn custody(answered: &[&NodeStatusResponse]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for seal in answered
+        .iter()
+        .filter_map(|it| it.seal.as_ref())
+        .filter(|it| it.state() == NodeState::Sealed)
+    {
+        if !seal.waiting_for.is_empty() {
+            lines.push(format!("{} is waiting for {}", seal.node_name, seal.waiting_for));
+        }
+        if (seal.node_marked || seal.cluster_marked)
+            && (!seal.unsealers.is_empty() || seal.window_ends_ms != 0)
+        {
+            lines.push(format!(
+                "{} needs shares: it was sealed on purpose, restored, or never unsealed",
+                seal.node_name
+            ));
+        }
+    }
+    let newest =
+        answered.iter().max_by_key(|status| status.applied_index).and_then(|it| it.seal.as_ref());
+    if let Some(seal) = newest {
+        let proved = seal.holders.iter().map(|it| {
+            let name =
+                if it.name.is_empty() { format!("share {}", it.index) } else { it.name.clone() };
+            format!(
+                "{name} {:.10}",
+                if it.proved_ms == 0 { "never".to_owned() } else { time_text(it.proved_ms) }
+            )
+        });
+        let nodes = seal.window_node_ids.iter().map(ToString::to_string);
+        let window =
+            format!("Maintenance window until {} for the nodes", time_text(seal.window_ends_ms));
+        let lists: [(_, Vec<_>); 3] = [
+            ("Shares last proved", proved.collect()),
+            ("Unsealers", seal.unsealers.iter().map(|it| it.name.clone()).collect()),
+            (&window, nodes.collect()),
+        ];
+        lines.extend(
+            lists
+                .iter()
+                .filter(|(_, list)| !list.is_empty())
+                .map(|(title, list)| format!("{title}: {}", list.join(", "))),
+        );
+    }
+    lines.iter().map(|line| printable(line)).collect()
 }
 
 /// A larger difference between clocks is reported.

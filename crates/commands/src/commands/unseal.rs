@@ -1,29 +1,23 @@
 //! `strongroom unseal` and `seal`: act on every given node.
 
-use std::{
-    io::{self, IsTerminal as _},
-    path::{Path, PathBuf},
-    time::{Duration, Instant},
-};
+use std::time::{Duration, Instant};
 
-use anyhow::Context as _;
 use clap::Args;
-use futures::future::join_all;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use serde::Serialize;
 use strongroom_client::{
     Error, Node,
-    proto::{NodeState, SealStatusResponse},
+    proto::{MarkClusterSealedRequest, NodeState, SealStatusResponse},
     reason,
 };
-use strongroom_files::text;
-use zeroize::Zeroizing;
 
 use crate::{
     commands::DONE,
     connect::Session,
-    files, names,
+    names,
     output::{Output, Tone, printable},
     progress::waiting,
+    shares::ShareFiles,
     views,
 };
 
@@ -33,8 +27,8 @@ const FAILED: u8 = 1;
 const POLL: Duration = Duration::from_millis(200);
 /// Programs that know this cluster version check a share that they do not need.
 const CHECKS_UNNEEDED_SHARES: u32 = 11;
-/// Largest text that is taken for one share.
-const SHARE_BYTES_MAX: usize = 4096;
+/// Sealing waits at most this long for the cluster's mark.
+const MARKING: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -44,13 +38,13 @@ the share and does not show it. You can't give the share as an argument.
 Examples:
   strongroom unseal --address kms-1:7400,kms-2:7400,kms-3:7400
   strongroom unseal --share-file share-1.txt
-  age -d share-1.age | strongroom unseal --share-file -")]
+  strongroom unseal --share-file share-alice.age --identity key.txt
+  age -d -i yubikey.txt share-alice.age | strongroom unseal --share-file -")]
 pub(crate) struct UnsealArgs {
-    /// File with one share; - is standard input. May be repeated
-    #[arg(long, value_name = "FILE")]
-    share_file: Vec<PathBuf>,
+    #[command(flatten)]
+    files: ShareFiles,
     /// Make every node forget the shares entered so far, instead of entering one
-    #[arg(long, conflicts_with = "share_file")]
+    #[arg(long, conflicts_with_all = ["share_file", "identity"])]
     reset: bool,
     /// Seconds to wait for nodes that have all their shares and are verifying their state
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
@@ -67,7 +61,7 @@ pub(crate) async fn unseal(args: UnsealArgs, session: Session) -> anyhow::Result
         let standings = waiting(session.output, "resetting", join_all(resets)).await;
         return show(session.output, &standings);
     }
-    let shares = shares(&args.share_file)?;
+    let shares = args.files.read()?;
     let asked = nodes.iter().map(|node| async move { (node, node.seal_status().await) });
     let mut standings = waiting(session.output, "asking the nodes", join_all(asked)).await;
     let is_unsealed = |it: &SealStatusResponse| it.state() == NodeState::Unsealed;
@@ -111,31 +105,6 @@ async fn settle(standing: Standing<'_>, until: Instant) -> Standing<'_> {
         status = node.seal_status().await;
     }
     (node, status)
-}
-
-/// Reads the shares from files, otherwise from a prompt without echo, otherwise from standard
-/// input.
-pub(crate) fn shares(paths: &[PathBuf]) -> anyhow::Result<Vec<Zeroizing<String>>> {
-    if !paths.is_empty() {
-        return paths.iter().map(|path| share_from(path)).collect();
-    }
-    if !io::stdin().is_terminal() {
-        return Ok(vec![share_from(Path::new("-"))?]);
-    }
-    let typed =
-        rpassword::prompt_password("Share (not shown): ").context("can't ask for a share")?;
-    let typed = Zeroizing::new(typed);
-    let typed = files::secret_text(typed.as_bytes()).context("no share was given")?;
-    Ok(vec![text::words(&typed)])
-}
-
-fn share_from(path: &Path) -> anyhow::Result<Zeroizing<String>> {
-    if path != Path::new("-") {
-        return Ok(text::words(&files::read_secret_text(path)?));
-    }
-    let bytes = files::read_bounded(io::stdin().lock(), SHARE_BYTES_MAX)
-        .context("can't read a share from standard input")?;
-    Ok(text::words(&files::secret_text(&bytes).context("can't read a share from standard input")?))
 }
 
 fn show(output: Output, standings: &[Standing<'_>]) -> anyhow::Result<u8> {
@@ -206,14 +175,20 @@ fn progress(status: &SealStatusResponse) -> String {
         (NodeState::Unsealed | NodeState::Verifying, threshold) => {
             format!("{threshold} of {threshold}")
         }
-        (_, threshold) => format!("{} of {threshold}", status.progress),
+        (_, threshold) if status.waiting_for.is_empty() => {
+            format!("{} of {threshold}", status.progress)
+        }
+        (_, threshold) => {
+            format!("{} of {threshold}, waiting for {}", status.progress, status.waiting_for)
+        }
     }
 }
 
 #[derive(Args)]
 #[command(after_help = "\
 This needs an administrator's token or an operator certificate. A sealed node still votes and
-replicates, but refuses every use of a key until enough shares are entered again.")]
+replicates, but refuses every use of a key until enough shares are entered again. It does not unseal
+itself, also after a restart. After --all, no other node does either, until shares have unsealed one.")]
 pub(crate) struct SealArgs {
     /// Seal the node at every given address, not only at the first
     #[arg(long)]
@@ -223,6 +198,15 @@ pub(crate) struct SealArgs {
 pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8> {
     let nodes = session.client.nodes();
     let chosen = if args.all { nodes } else { &nodes[..1] };
+    if args.all {
+        let mark = |node: &Node| {
+            let node = node.with_timeout(MARKING);
+            async move { node.mark_cluster_sealed(MarkClusterSealedRequest {}).await }
+        };
+        let mut marks: FuturesUnordered<_> = nodes.iter().map(mark).collect();
+        // The states after sealing tell how it went.
+        while marks.next().await.is_some_and(|mark| !mark.is_ok_and(|it| it.marked)) {}
+    }
     let seals = chosen.iter().map(|node| async move {
         match node.seal().await {
             Ok(()) => (node, node.seal_status().await),
@@ -232,7 +216,35 @@ pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8>
         }
     });
     let standings = waiting(session.output, "sealing", join_all(seals)).await;
-    show(session.output, &standings)
+    let code = show(session.output, &standings)?;
+    Ok(if stay_sealed(&standings, args.all) { code } else { FAILED })
+}
+
+/// Says so if a node could unseal itself.
+fn stay_sealed(standings: &[Standing<'_>], all: bool) -> bool {
+    let known: Vec<_> =
+        standings.iter().filter_map(|(node, status)| Some((node, status.as_ref().ok()?))).collect();
+    let is_open = |it: &SealStatusResponse| {
+        !it.cluster_marked && (!it.unsealers.is_empty() || it.window_ends_ms != 0)
+    };
+    let unmarked: Vec<_> = known.iter().filter(|(_, it)| is_open(it) && !it.node_marked).collect();
+    // A follower may not have applied the mark yet.
+    let lacks_mark = all && !known.is_empty() && known.iter().all(|(_, it)| is_open(it));
+    if !all || lacks_mark {
+        for (node, _) in &unmarked {
+            eprintln!(
+                "{} can't check a token, and may unseal itself: repeat this with an operator's certificate",
+                node.address()
+            );
+        }
+    }
+    if lacks_mark {
+        eprintln!(
+            "The cluster's mark could not be committed: that needs a majority with an unsealed node. Nodes that were \
+             not reached, and new ones, can still unseal themselves: stop them, or switch their unsealers off."
+        );
+    }
+    !lacks_mark && (all || unmarked.is_empty())
 }
 
 #[cfg(test)]
@@ -248,16 +260,5 @@ mod tests {
         assert_eq!(super::progress(&status(NodeState::Sealed, 3, 2)), "2 of 3");
         assert_eq!(super::progress(&status(NodeState::Unsealed, 3, 0)), "3 of 3");
         assert_eq!(super::progress(&status(NodeState::Uninitialised, 0, 0)), "-");
-    }
-
-    #[test]
-    fn a_share_file_that_is_empty_or_missing_is_refused_by_name() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("share-1.txt");
-        let text =
-            |path: &PathBuf| format!("{:#}", shares(std::slice::from_ref(path)).unwrap_err());
-        assert!(text(&path).contains("share-1.txt"));
-        std::fs::write(&path, "\n").unwrap();
-        assert!(text(&path).contains("share-1.txt"));
     }
 }

@@ -110,6 +110,7 @@ pub(crate) async fn init(State(app): State<App>, request: Request) -> Result<Res
         init_token,
         administrator_name: form.trimmed("administrator_name").to_owned(),
         allow_absent: form.has("allow_absent"),
+        ..InitRequest::default()
     };
     match api.ask(request).await {
         Ok(answer) => {
@@ -157,6 +158,7 @@ struct NodeView {
     progress: u32,
     threshold: u32,
     shares: u32,
+    waiting_for: String,
     version: String,
     applied_index: u64,
     audit_size: u64,
@@ -175,6 +177,7 @@ impl From<NodeStatusResponse> for NodeView {
             progress: seal.progress,
             threshold: seal.threshold,
             shares: seal.shares,
+            waiting_for: seal.waiting_for,
             name: seal.node_name,
             version: seal.version,
             applied_index: status.applied_index,

@@ -152,7 +152,11 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
 async fn unentered_shares(visitor: &Visitor, now_ms: u64) -> Vec<u32> {
     let status = visitor.api.ask(NodeStatusRequest {}).await.ok();
     let Some(seal) = status.and_then(|status| status.seal) else { return Vec::new() };
-    visitor.app.entered_shares().missing(&visitor.api, &seal, now_ms).await
+    let mut missing = visitor.app.entered_shares().missing(&visitor.api, &seal, now_ms).await;
+    missing.retain(|index| {
+        !seal.holders.iter().any(|holder| holder.index == *index && holder.proved_ms != 0)
+    });
+    missing
 }
 
 fn needs(

@@ -7,11 +7,10 @@ use axum::{
     response::{IntoResponse as _, Redirect, Response},
 };
 use data_encoding::BASE64URL_NOPAD;
-use http::Uri;
 use strongroom_files::text::words;
 use strongroom_wire::v1::{
-    BeginRekeyRequest, BeginRekeyResponse, NodeState, RekeyStage, SubmitRekeyShareRequest,
-    SubmitRekeyShareResponse,
+    BeginRekeyRequest, BeginRekeyResponse, GetTermsRequest, GetTermsResponse, NodeState,
+    RekeyStage, SubmitRekeyShareRequest, SubmitRekeyShareResponse,
 };
 use zeroize::Zeroize as _;
 
@@ -36,6 +35,8 @@ struct Page {
     token: String,
     begun: Option<BeginRekeyResponse>,
     taken: Option<SubmitRekeyShareResponse>,
+    /// What a share for this id agrees to.
+    terms: GetTermsResponse,
     problem: String,
 }
 
@@ -58,8 +59,14 @@ impl Page {
             token: if token.is_empty() { random_text() } else { token.to_owned() },
             begun: None,
             taken: None,
+            terms: GetTermsResponse::default(),
             problem: String::new(),
         }
+    }
+
+    async fn read_terms(&mut self, api: &crate::api::Api) {
+        self.terms =
+            api.ask(GetTermsRequest { id: self.rekey_id.clone() }).await.unwrap_or_default();
     }
 
     /// The link that fills in the form of a holder.
@@ -73,12 +80,16 @@ impl Page {
 }
 
 /// The forms.
-pub(crate) async fn page(State(app): State<App>, uri: Uri) -> Answer {
+pub(crate) async fn page(State(app): State<App>, parts: http::request::Parts) -> Answer {
     if app.this_node().state != NodeState::Unsealed {
         return Ok(Redirect::to(CEREMONY).into_response());
     }
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
-    Ok(html(&Page::new(&app, &query, ""))?)
+    let query = Form::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let mut page = Page::new(&app, &query, "");
+    if !page.rekey_id.is_empty() {
+        page.read_terms(&app.api(&parts)).await;
+    }
+    Ok(html(&page)?)
 }
 
 /// Begins, shows how far it is, or takes a share.
@@ -94,16 +105,29 @@ pub(crate) async fn act(State(app): State<App>, request: Request) -> Result<Resp
         let rekey_token = BASE64URL_NOPAD.decode(page.token.as_bytes()).unwrap_or_default();
         let (discard_other, show_shares) =
             (form.has("discard_other"), form.text("action") == "show");
-        let request =
-            BeginRekeyRequest { shares, threshold, rekey_token, discard_other, show_shares };
+        let request = BeginRekeyRequest {
+            shares,
+            threshold,
+            rekey_token,
+            discard_other,
+            show_shares,
+            ..<_>::default()
+        };
         match api.ask(request).await {
             Ok(answer) => {
                 page.rekey_id.clone_from(&answer.rekey_id);
                 page.begun = Some(answer);
+                page.read_terms(&api).await;
             }
             Err(status) => page.problem = Problem::from(status).text(),
         }
     } else {
+        page.read_terms(&api).await;
+        if page.terms.needs_consent && form.text("terms_of") != page.rekey_id {
+            "Your share was not used. Read what it agrees to, then enter it again."
+                .clone_into(&mut page.problem);
+            return html(&page).map_err(|error| Problem::from(error).into_response());
+        }
         let rekey_id = page.rekey_id.clone();
         let share = words(form.text("share")).to_string();
         match api.ask(SubmitRekeyShareRequest { rekey_id, shares, threshold, share }).await {

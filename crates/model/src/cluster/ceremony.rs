@@ -31,7 +31,7 @@ use crate::{
 };
 
 /// The data needed for unsealing apart from the shares (plain record `SEAL_CONFIG`).
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct SealConfig {
     /// Counts root keys: 1 after the first `init`.
     pub seal_epoch: SealEpoch,
@@ -43,6 +43,8 @@ pub struct SealConfig {
     pub share_digests: Vec<[u8; 32]>,
     /// Digest of the init token under which `init` may be repeated.
     pub init_token: InitTokenDigest,
+    /// Who has the shares, and who else can get the root key. Empty before cluster version 12.
+    pub custody: store::Custody,
 }
 
 /// SHA-256 of an init token, under a label of its own.
@@ -78,6 +80,7 @@ impl SealConfig {
             threshold: self.threshold.into(),
             share_digests: self.share_digests.iter().map(|digest| digest.to_vec()).collect(),
             init_token_digest: self.init_token.0.to_vec(),
+            custody: Some(self.custody.clone()).filter(|it| *it != store::Custody::default()),
         })
     }
 
@@ -107,7 +110,11 @@ impl SealConfig {
         let token = record.init_token_digest.try_into().map_err(|_| field("init_token_digest"))?;
         let seal_epoch = SealEpoch(record.seal_epoch);
         let init_token = InitTokenDigest(token);
-        Ok(Self { seal_epoch, shares, threshold, share_digests, init_token })
+        let custody = record.custody.unwrap_or_default();
+        if ![0, share_digests.len()].contains(&custody.holders.len()) {
+            return Err(field("custody"));
+        }
+        Ok(Self { seal_epoch, shares, threshold, share_digests, init_token, custody })
     }
 }
 
@@ -321,14 +328,18 @@ impl Rows for NoRows {
 
 /// Completes a node's unseal: writes the mark if there is none. Guarded by the keyring and the seal
 /// configuration that were unsealed, so that a repeated `init` and the first unseal can't both
-/// succeed.
+/// succeed. `next` replaces the configuration, and `by` says what gave the root key, if not shares.
 #[must_use]
 pub fn complete_unseal(
     applied: LogIndex,
     revisions: &PlainRevisions,
     config: &SealConfig,
+    (next, by): (Option<&SealConfig>, Option<Fact>),
 ) -> Decision {
     let mut writing = Writing::new(revisions.expect_all(), applied, None);
+    if let Some(next) = next {
+        writing.put_plain(PlainName::SealConfig, next.encode());
+    }
     if revisions.unseal_mark == Revision::ABSENT {
         let mark = UnsealMark { seal_epoch: config.seal_epoch };
         writing.put_plain(PlainName::UnsealMark, mark.encode());
@@ -336,7 +347,7 @@ pub fn complete_unseal(
     let event = EventDraft::ceremony(Operation::Unseal)
         .fact(facts::seal_epoch(config.seal_epoch))
         .fact(facts::threshold(config.threshold));
-    writing.finish(event)
+    writing.finish(by.into_iter().fold(event, EventDraft::fact))
 }
 
 /// Records a step of the ceremony that changes nothing in the replicated state: a share accepted or

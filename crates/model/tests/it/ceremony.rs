@@ -30,7 +30,8 @@ fn init_is_refused_under_another_token_and_after_the_first_unseal() {
     assert_eq!(admit(&world, init_token()), Ok(SealEpoch(2)));
 
     let config = seal_config(1);
-    let mark = complete_unseal(world.now.applied, &world.now.plain_revisions(), &config);
+    let mark =
+        complete_unseal(world.now.applied, &world.now.plain_revisions(), &config, (None, None));
     assert_eq!(world.propose_leaf_only(&mark), Verdict::Admitted);
     assert_eq!(admit(&world, init_token()), Err(Refusal::AlreadyInitialised));
 }
@@ -87,7 +88,12 @@ fn of_two_inits_at_once_one_shows_shares() {
 fn the_first_unseal_and_a_repeated_init_never_both_succeed() {
     let mut world = World::empty();
     world.init(1);
-    let mark = complete_unseal(world.now.applied, &world.now.plain_revisions(), &seal_config(1));
+    let mark = complete_unseal(
+        world.now.applied,
+        &world.now.plain_revisions(),
+        &seal_config(1),
+        (None, None),
+    );
     let mut other = world.clone();
 
     assert_eq!(other.init(2).0, Verdict::Admitted);
@@ -105,7 +111,12 @@ fn the_mark_is_left_once_and_later_unseals_are_only_recorded() {
     let (mut world, _) = World::new();
     let stored = plain(&world.now.tables, PlainName::UnsealMark).unwrap().unwrap();
     assert_eq!(UnsealMark::decode(&stored.value).unwrap().seal_epoch, SealEpoch(1));
-    let again = complete_unseal(world.now.applied, &world.now.plain_revisions(), &seal_config(1));
+    let again = complete_unseal(
+        world.now.applied,
+        &world.now.plain_revisions(),
+        &seal_config(1),
+        (None, None),
+    );
     assert!(again.plain_writes.is_empty());
     assert_eq!(world.propose_leaf_only(&again), Verdict::Admitted);
     let event = world.newest_event();

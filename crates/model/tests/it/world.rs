@@ -203,6 +203,7 @@ pub(crate) fn init_token() -> InitTokenDigest {
 
 pub(crate) fn seal_config(seal_epoch: u64) -> SealConfig {
     SealConfig {
+        custody: <_>::default(),
         seal_epoch: SealEpoch(seal_epoch),
         shares: 2,
         threshold: 2,
@@ -246,8 +247,12 @@ impl World {
         let mut world = Self::empty();
         let (verdict, token) = world.init(1);
         assert_eq!(verdict, Verdict::Admitted);
-        let mark =
-            complete_unseal(world.now.applied, &world.now.plain_revisions(), &seal_config(1));
+        let mark = complete_unseal(
+            world.now.applied,
+            &world.now.plain_revisions(),
+            &seal_config(1),
+            (None, None),
+        );
         assert_eq!(world.propose_leaf_only(&mark), Verdict::Admitted);
         (world, token)
     }

@@ -121,6 +121,11 @@ pub fn require_retention(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_RETENTION, "retention of the audit log")
 }
 
+/// Whether the cluster can know holders, unsealers and maintenance windows.
+pub(crate) fn require_custody(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_CUSTODY, "holders, unsealers and maintenance windows")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

@@ -12,7 +12,7 @@ mod reclaim;
 mod size;
 
 use std::{
-    sync::Arc,
+    sync::{Arc, LazyLock},
     time::{Duration, Instant},
 };
 
@@ -20,6 +20,7 @@ use strongroom_audit::VerifierKey;
 use strongroom_base::{HistoryId, Plant, planted};
 use strongroom_model::{self as model, Basis, Decision, ReadError};
 use strongroom_state::Verdict;
+use tokio::runtime::{Builder, Runtime};
 
 use self::archiving::Archiver;
 pub use strongroom_storage::StateReader;
@@ -120,6 +121,10 @@ async fn reading<T: Send + 'static>(
     core: &Arc<Core>,
     read: impl FnOnce(&StateReader<'_>) -> anyhow::Result<T> + Send + 'static,
 ) -> anyhow::Result<T> {
+    // Allocators keep what a thread has freed. In the dozens of threads that write files, that would add up.
+    static READERS: LazyLock<Runtime> = LazyLock::new(|| {
+        Builder::new_current_thread().build().expect("it has no driver that can fail")
+    });
     let state = core.replica.state.clone();
-    tokio::task::spawn_blocking(move || state.read(read)).await?
+    READERS.spawn_blocking(move || state.read(read)).await?
 }

@@ -12,6 +12,7 @@ mod place;
 mod restore;
 mod retention;
 mod scheduled;
+pub mod trial;
 
 use strongroom_base::SealEpoch;
 use strongroom_format::store::PlainName;

@@ -20,6 +20,7 @@ mod tests;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+pub use prometheus::Error;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, TextEncoder};
 use strongroom_audit::{Operation, Reason};
 use tonic::Code;

@@ -69,6 +69,8 @@ kinds! {
     Erasure = "erasure",
     /// Expired tokens are not deleted.
     ExpiredTokens = "expired_tokens",
+    /// Too few holders have proved lately to have their shares.
+    Holders = "holders",
     /// Imported key material expires.
     MaterialExpiry = "material_expiry",
     /// A change of the members does not go on.
@@ -91,6 +93,8 @@ kinds! {
     Summaries = "summaries",
     /// Long-lived tokens expire.
     TokenExpiry = "token_expiry",
+    /// An unsealer would not unseal this node.
+    Unsealer = "unsealer",
 }
 
 /// One thing to look at.
@@ -232,6 +236,9 @@ pub fn of(core: &Core) -> Vec<Warning> {
         let advice = "correct its node.address and listen.peer, or the firewall";
         let message = format!("node {node} is running, but unreachable at {address}: {advice}");
         warn(Kind::MemberUnreachable, message);
+    }
+    for (kind, message) in crate::seal::custody::warnings(core) {
+        warn(kind, message);
     }
     for (kind, _, message) in states(core).into_iter().filter(|(_, holds, _)| *holds) {
         warn(kind, message.to_owned());

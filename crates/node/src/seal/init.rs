@@ -8,9 +8,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use strongroom_barrier::{self as barrier, InitRequest, Share};
-use strongroom_base::{ClusterId, HistoryId, SealEpoch};
+use strongroom_base::{ClusterId, HistoryId, SealEpoch, limits};
 use strongroom_crypto::{Nonces, ShareScheme, TokenSecret};
-use strongroom_format::store::PlainName;
+use strongroom_format::store::{Custody, PlainName};
+use strongroom_holder::{Holder, Recipient};
 use strongroom_model::{
     self as model, Cluster, Formation, InitTokenDigest, Leftover, Partition, PrincipalName, Region,
     RowId, RowTable, SealConfig, Version,
@@ -30,7 +31,7 @@ use crate::{
     },
     core::Core,
     entropy::{OsEntropy, random_id},
-    seal::unseal,
+    seal::{custody, unseal, unsealers::Receiver},
 };
 
 /// Name of the first administrator, if the request gives none.
@@ -61,12 +62,19 @@ pub async fn init(
     let administrator = PrincipalName::new("administrator_name", name).map_err(refused)?;
     let scheme = ShareScheme::new(request.shares, request.threshold)
         .map_err(|error| errors::invalid_argument("threshold", &error.to_string()))?;
-    let deadline = caller.deadline().0;
+    let (deadline, receivers) = (caller.deadline().0, Receivers::of(core, &request, scheme).await?);
     form::form(core, request.allow_absent, deadline).await?;
     core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
 
     let version = versions::supported_by_all(core).await;
-    let (encoded, shown) = make(core, caller, version, token, &administrator, scheme)?;
+    if version < Cluster::VERSION_WITH_CUSTODY
+        && !(request.holders.is_empty() && request.unsealers.is_empty())
+    {
+        let message = "holders and unsealers need every member to be running, with this version of the program";
+        return Err(errors::precondition("MEMBER_TOO_OLD", message));
+    }
+    let (encoded, shown) =
+        make(core, caller, version, token, &administrator, (scheme, &receivers))?;
     propose(core, encoded, deadline).await?;
     tracing::info!(
         seal_epoch = shown.seal_epoch.0,
@@ -74,7 +82,40 @@ pub async fn init(
         threshold = scheme.threshold(),
         "the cluster is formed; every node is sealed"
     );
-    Ok(shown.response())
+    Ok(shown.response(&receivers))
+}
+
+/// Who gets what `init` creates, if not its caller.
+struct Receivers {
+    holders: Vec<Holder>,
+    of_token: Option<Recipient>,
+    unsealers: Vec<Receiver>,
+}
+
+impl Receivers {
+    async fn of(
+        core: &Core,
+        request: &v1::InitRequest,
+        scheme: ShareScheme,
+    ) -> Result<Self, Status> {
+        let holders = custody::holders(&request.holders, scheme.shares())?;
+        let of_token = Some(&*request.token_recipient)
+            .filter(|it| !it.is_empty())
+            .map(Recipient::parse)
+            .transpose();
+        let of_token = of_token.map_err(|error| {
+            errors::invalid_argument("token_recipient", &format!("is refused: {error}"))
+        })?;
+        let names = std::collections::BTreeSet::from_iter(&request.unsealers);
+        if names.len() > limits::UNSEALERS_MAX {
+            return Err(errors::invalid_argument(
+                "unsealers",
+                &format!("must be at most {}", limits::UNSEALERS_MAX),
+            ));
+        }
+        let unsealers = names.into_iter().map(|name| Receiver::asked_for(core, name));
+        Ok(Self { holders, of_token, unsealers: futures::future::try_join_all(unsealers).await? })
+    }
 }
 
 /// What the operators see, once, if the transaction is committed. It is converted to text only
@@ -87,11 +128,13 @@ struct Shown {
 }
 
 impl Shown {
-    fn response(&self) -> v1::InitResponse {
-        let share = |share: &Share| share.expose_text().expose().to_owned();
+    fn response(&self, Receivers { holders, of_token, .. }: &Receivers) -> v1::InitResponse {
+        let token = self.administrator_token.expose_text();
         v1::InitResponse {
-            shares: self.shares.iter().map(share).collect(),
-            administrator_token: self.administrator_token.expose_text().expose().to_owned(),
+            shares: custody::hand_out(&self.shares, holders),
+            administrator_token: of_token
+                .as_ref()
+                .map_or_else(|| token.expose().to_owned(), |it| it.encrypt(token.expose())),
             cluster_id: self.cluster.to_string(),
             seal_epoch: self.seal_epoch.0,
         }
@@ -105,7 +148,7 @@ fn make(
     version: u32,
     token: InitTokenDigest,
     administrator: &PrincipalName,
-    scheme: ShareScheme,
+    (scheme, receivers): (ShareScheme, &Receivers),
 ) -> Result<(model::Encoded, Shown), Status> {
     let applied = core.cluster.raft.applied();
     let Present { revisions, seal, leftovers } = core
@@ -142,6 +185,15 @@ fn make(
         threshold,
         share_digests: made.config.share_digests().to_vec(),
         init_token: token,
+        custody: Custody {
+            holders: custody::records_of(&receivers.holders),
+            unsealers: receivers
+                .unsealers
+                .iter()
+                .map(|it| it.give(cluster.id, seal_epoch, &made.root))
+                .collect(),
+            ..Custody::default()
+        },
     };
     let index = record::KeyringIndex(&made.keyring);
     let formation = Formation {

@@ -103,6 +103,19 @@ impl Secrets {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ShareRound(u64);
 
+/// What gave a node the root key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Way {
+    /// The shares with these indexes.
+    Shares(Vec<u8>),
+    /// An unsealer, when the shares of `init` were stored.
+    Init,
+    /// An unsealer.
+    Unsealer,
+    /// Another member, within a maintenance window.
+    Member,
+}
+
 /// The shares entered so far in one round.
 #[derive(Default)]
 struct Given {
@@ -110,6 +123,10 @@ struct Given {
     /// Complete shares that open the keyring at the moment.
     in_use: u8,
     round: ShareRound,
+    /// It was sealed on purpose: only shares unseal it.
+    is_marked: bool,
+    /// That of the last unsealing.
+    way: Option<Way>,
 }
 
 /// The state of this node.
@@ -272,6 +289,28 @@ impl Lifecycle {
         self.progress().1
     }
 
+    /// Their indexes.
+    pub(crate) fn shares_entered(&self) -> Vec<u8> {
+        self.given.lock().sealed.iter().flat_map(|sealed| sealed.progress().indexes()).collect()
+    }
+
+    /// From now on only shares unseal this node.
+    pub(crate) fn mark(&self) {
+        self.given.lock().is_marked = true;
+    }
+
+    /// The present round, unless only shares unseal this node.
+    #[must_use]
+    pub fn unmarked_round(&self) -> Option<ShareRound> {
+        let given = self.given.lock();
+        (!given.is_marked).then_some(given.round)
+    }
+
+    /// What gave this node the root key last.
+    pub(crate) fn way(&self) -> Option<Way> {
+        self.given.lock().way.clone()
+    }
+
     /// The complete shares of `round` were used, with or without success.
     pub fn used(&self, round: ShareRound) {
         let mut given = self.given.lock();
@@ -280,13 +319,16 @@ impl Lifecycle {
         }
     }
 
-    /// The shares of `round` opened these secrets: from sealed to verifying. False, and the secrets
-    /// are wiped, if the round is over or another unsealing was faster.
-    pub fn unsealed(&self, round: ShareRound, make: impl FnOnce(u64) -> Secrets) -> bool {
+    /// These secrets were opened in `round`: from sealed to verifying. False, and the secrets are
+    /// wiped, if the round is over, another unsealing was faster, or this node waits for shares.
+    pub fn unsealed(&self, round: ShareRound, way: Way, make: impl FnOnce(u64) -> Secrets) -> bool {
         self.phase.send_if_modified(|phase| {
             let mut given = self.given.lock();
-            let may = *phase == Phase::Sealed && given.round == round;
+            let may = *phase == Phase::Sealed
+                && given.round == round
+                && (!given.is_marked || matches!(way, Way::Shares(_)));
             if may {
+                (given.is_marked, given.way) = (false, Some(way));
                 given.sealed = None;
                 given.in_use = 0;
                 let generation = self.generation.fetch_add(1, Ordering::AcqRel) + 1;

@@ -1,11 +1,13 @@
 //! A rekey: replaces the root key and its shares.
 //!
-//! An operator begins it on one unsealed node. Holders of enough present shares agree, each to this number of shares
-//! and threshold. Then this node makes the new root key and its shares, and gives the shares to who began. Once each
+//! An operator begins it on one unsealed node. Holders of enough present shares agree, each to the digest of all
+//! receivers. Then this node makes the new root key and its shares, and gives the shares to who began, encrypted if
+//! they have holders. Once each
 //! new share was entered, a transaction puts them in force (`in_force`). Until then nothing has changed, and what this
 //! node knows about the rekey may get lost.
 
 mod in_force;
+mod receivers;
 
 use std::{
     collections::BTreeSet,
@@ -25,12 +27,13 @@ use crate::{
     cluster::versions,
     commit::{caller::Caller, errors},
     core::Core,
-    entropy::{OsEntropy, random_id},
+    entropy::OsEntropy,
     replica::ReplicaParts,
-    seal::{SealParts, ceremony::NotAccepted, unseal},
+    seal::{SealParts, ceremony::NotAccepted, custody, unseal},
 };
 
 pub use self::in_force::{expect, prepare};
+use self::receivers::Receivers;
 
 /// How long shares can be entered in each stage.
 const VALID: Duration = Duration::from_secs(86_400);
@@ -46,6 +49,9 @@ struct Begun {
     /// Digest of the token that gets the new shares.
     token: [u8; 32],
     scheme: ShareScheme,
+    /// The holders and unsealers in its request.
+    asked: (Vec<v1::Holder>, Vec<String>),
+    receivers: Arc<Receivers>,
     until: Instant,
     stage: Stage,
 }
@@ -63,6 +69,14 @@ impl Rekeying {
     /// Forgets it, with all shares.
     pub(crate) fn forget(&self) {
         drop(self.0.lock().take());
+    }
+
+    pub(super) fn terms(&self, id: ChangeId) -> Option<v1::GetTermsResponse> {
+        self.0
+            .lock()
+            .as_ref()
+            .filter(|begun| begun.id == id)
+            .map(|begun| begun.receivers.terms.shown.clone())
     }
 
     fn forget_if(&self, id: ChangeId) {
@@ -138,13 +152,12 @@ impl Begun {
             Stage::Proving(rekey, _) if show_shares => rekey.shares(),
             _ => &[],
         };
-        let text = |share: &Share| share.expose_text().expose().to_owned();
         v1::BeginRekeyResponse {
             rekey_id: self.id.to_string(),
             stage: stage.into(),
             progress: progress.into(),
             needed: needed.into(),
-            new_shares: new_shares.iter().map(text).collect(),
+            new_shares: custody::hand_out(new_shares, &self.receivers.holders),
             seal_epoch: self.seal_epoch().0,
         }
     }
@@ -173,9 +186,10 @@ pub async fn begin(
     let token = token.map_err(|refusal| errors::refused(&refusal))?;
     versions::require_rekey(&core.replica)?;
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let asked = (request.holders.clone(), request.unsealers.clone());
     let (response, told, new) = core.seal.rekeying.with(&core.seal, |present, config| {
         if let Some(begun) = present.as_ref() {
-            if begun.token == token && begun.scheme == scheme {
+            if begun.token == token && begun.scheme == scheme && begun.asked == asked {
                 let response = begun.response(request.show_shares);
                 let told = (!response.new_shares.is_empty()).then(|| begun.facts());
                 return Ok((response, told, None));
@@ -184,8 +198,11 @@ pub async fn begin(
                 return Err(under_way(begun));
             }
         }
+        let receivers = Arc::new(Receivers::of(core, request, scheme)?);
         let begun = Begun {
-            id: ChangeId::from_random(random_id()),
+            id: receivers.terms.id,
+            asked,
+            receivers,
             token,
             scheme,
             until: Instant::now() + VALID,
@@ -210,8 +227,8 @@ fn under_way(begun: &Begun) -> Status {
     errors::precondition(
         "REKEY_UNDER_WAY",
         format!(
-            "another rekey is under way on this node ({shares} new shares, threshold {threshold}), with another token \
-             or other numbers. Continue that one, or discard it"
+            "another rekey is under way on this node ({shares} new shares, threshold {threshold}), with another token, \
+             other numbers, holders or unsealers. Continue that one, or discard it"
         ),
     )
 }
@@ -240,12 +257,12 @@ pub async fn submit(
         let meant = present.as_mut().filter(|it| Some(it.id) == id && it.scheme == scheme);
         let begun = meant.ok_or_else(errors::rekey_not_found)?;
         let taken = take(&core.replica, begun, &request.share)?;
-        Ok::<_, NotAccepted>((taken, begun.progress(), begun.id))
+        Ok::<_, NotAccepted>((taken, begun.progress(), Arc::clone(&begun.receivers)))
     })?;
-    let ((told, complete), (mut stage, mut progress, needed), id) = taken?;
+    let ((told, complete), (mut stage, mut progress, needed), receivers) = taken?;
     core.seal.ceremony.record(core, Operation::SubmitRekeyShare, None, &told).await;
     if let Some(rekey) = complete {
-        in_force::put(core, caller, id, &rekey).await?;
+        in_force::put(core, caller, &receivers, &rekey).await?;
         (stage, progress) = (v1::RekeyStage::Done, needed);
     }
     Ok(v1::SubmitRekeyShareResponse {

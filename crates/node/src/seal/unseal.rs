@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use strongroom_audit::{Fact, FactName};
 use strongroom_barrier as barrier;
 use strongroom_base::{Plant, Revision, planted};
 use strongroom_format::store::PlainName;
@@ -19,14 +20,15 @@ use strongroom_state::{TablesError, Verdict};
 use strongroom_storage::StateDb;
 
 use crate::{
+    cluster::clock,
     commit::{
         ledger::{Attempt, Settled},
         record,
     },
     core::Core,
     seal::{
-        lifecycle::{Lifecycle, Phase, Secrets},
-        verify,
+        lifecycle::{Lifecycle, Phase, Secrets, ShareRound, Way},
+        marks, verify,
     },
 };
 
@@ -59,6 +61,9 @@ pub enum RecordsError {
     /// The root key changed: the shares that were entered here are old.
     #[error("the cluster's root key differs from the one that this node was unsealed with")]
     OtherRoot,
+    /// The keyring is not that of the cluster's record.
+    #[error("the record of the cluster and its keyring do not belong together")]
+    Foreign,
 }
 
 /// The plain records of a formed cluster, as of this node's applied state.
@@ -73,6 +78,21 @@ pub struct Records {
     pub revisions: PlainRevisions,
 }
 
+impl Records {
+    /// Opens the keyring with a root key that did not come from shares.
+    pub(super) fn open(&self, root: &[u8]) -> Result<barrier::Unsealed, RecordsError> {
+        let root: &[u8; barrier::RootKey::LEN] =
+            root.try_into().map_err(|_| RecordsError::OtherRoot)?;
+        let root = barrier::RootKey::init_with(|bytes| bytes.copy_from_slice(root));
+        Ok(barrier::Unsealed::under_root(
+            barrier_config(self)?,
+            &root,
+            self.revisions.keyring,
+            &self.keyring,
+        )?)
+    }
+}
+
 /// Reads the plain records.
 ///
 /// # Errors
@@ -80,14 +100,18 @@ pub struct Records {
 /// [`RecordsError::NotFormed`] before `init`.
 pub fn records(state: &StateDb) -> Result<Records, RecordsError> {
     // One view of the state, because the records change together.
-    let view = state.latest();
-    let reader = view.reader();
-    let required = |name| strongroom_state::plain(&reader, name)?.ok_or(RecordsError::NotFormed);
+    records_in(&state.latest().reader())
+}
+
+pub(crate) fn records_in(
+    reader: &impl strongroom_state::TablesReader,
+) -> Result<Records, RecordsError> {
+    let required = |name| strongroom_state::plain(reader, name)?.ok_or(RecordsError::NotFormed);
     let cluster = required(PlainName::Cluster)?;
     let seal = required(PlainName::SealConfig)?;
     let keyring = required(PlainName::Keyring)?;
     Ok(Records {
-        revisions: revisions(&reader)?,
+        revisions: revisions(reader)?,
         cluster: Cluster::decode(&cluster.value)?,
         seal: SealConfig::decode(&seal.value)?,
         keyring: keyring.value,
@@ -120,12 +144,20 @@ pub(crate) fn revisions(
 ///
 /// [`RecordsError::Config`] if the record contradicts itself.
 pub fn barrier_config(records: &Records) -> Result<barrier::SealConfig, RecordsError> {
+    config_of(&records.seal, &records.cluster)
+}
+
+pub(super) fn config_of(
+    seal: &SealConfig,
+    cluster: &Cluster,
+) -> Result<barrier::SealConfig, RecordsError> {
+    let (shares, threshold) = (seal.shares.into(), seal.threshold.into());
     Ok(barrier::SealConfig::new(
-        records.cluster.id,
-        records.seal.seal_epoch,
-        records.seal.shares.into(),
-        records.seal.threshold.into(),
-        records.seal.share_digests.clone(),
+        cluster.id,
+        seal.seal_epoch,
+        shares,
+        threshold,
+        seal.share_digests.clone(),
     )?)
 }
 
@@ -154,6 +186,30 @@ pub fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError
     Ok(())
 }
 
+/// Puts secrets in force that were opened with `records`, unless `round` is over.
+///
+/// # Errors
+///
+/// [`RecordsError`]; the node stays sealed.
+pub fn begin(
+    core: &Core,
+    records: Records,
+    (round, way): (ShareRound, Way),
+    unsealed: barrier::Unsealed,
+) -> Result<(), RecordsError> {
+    let (lifecycle, cluster) = (&core.seal.lifecycle, records.cluster);
+    if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
+        return Err(RecordsError::Foreign);
+    }
+    if !lifecycle.unsealed(round, way, |generation| Secrets { unsealed, cluster, generation }) {
+        tracing::info!("the node was sealed or unsealed meanwhile");
+    }
+    // Another keyring may have been applied since the records were read.
+    reopen(lifecycle, &core.replica.state).inspect_err(|_| {
+        lifecycle.seal();
+    })
+}
+
 /// Brings a node that has its secrets to serving, however long it waits for a quorum; ends if the
 /// node is sealed before.
 pub(crate) async fn complete(core: Arc<Core>) {
@@ -161,6 +217,8 @@ pub(crate) async fn complete(core: Arc<Core>) {
     let Some(generation) = core.seal.lifecycle.secrets().map(|secrets| secrets.generation) else {
         return;
     };
+    // Shares have lifted the mark.
+    drop(marks::store(&core).await);
     tokio::select! {
         () = drive(&core, generation) => {}
         _ = phases.wait_for(|phase| !phase.has_secrets()) => {
@@ -208,13 +266,44 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
     if keyring != Some(records.revisions.keyring) {
         return Ok(false);
     }
-    let decision = model::complete_unseal(applied, &records.revisions, &records.seal);
+    let Some(way) = core.seal.lifecycle.way() else { return Ok(false) };
+    let next = custody_after(&records, &way);
+    if next.is_marked(&records.cluster) {
+        tracing::warn!(
+            "the cluster was sealed while this node unsealed itself: it waits for shares"
+        );
+        seal(core);
+        return Ok(false);
+    }
+    let by = match way {
+        Way::Shares(_) => None,
+        Way::Init | Way::Unsealer => Some(Fact::Number(FactName::UnsealedBy, 1)),
+        Way::Member => Some(Fact::Number(FactName::UnsealedBy, 2)),
+    };
+    let next = Some(&next).filter(|next| **next != records.seal);
+    let decision = model::complete_unseal(applied, &records.revisions, &records.seal, (next, by));
     let circumstances = record::circumstances(core, None);
     let encoded = model::encode_leaf_only(&decision, &circumstances, None);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Ok(false) };
     let deadline = std::time::Instant::now() + ATTEMPT;
     let settled = core.commit.ledger.commit(Attempt { transaction, guards, deadline }).await;
     Ok(matches!(settled, Settled::Verdict { verdict: Verdict::Admitted, .. }))
+}
+
+/// Shares prove that their holders have them, and lift the cluster's mark.
+fn custody_after(records: &Records, way: &Way) -> SealConfig {
+    let mut next = records.seal.clone();
+    let lifts = match way {
+        Way::Shares(indexes) if records.cluster.version >= Cluster::VERSION_WITH_CUSTODY => {
+            next.prove(indexes, clock::wall_now());
+            true
+        }
+        way => *way == Way::Init && records.revisions.unseal_mark == Revision::ABSENT,
+    };
+    if lifts && next.is_unattended() {
+        next.release(&records.cluster);
+    }
+    next
 }
 
 /// Completes an unsealing again whenever the state has to be compared again.
@@ -260,6 +349,8 @@ pub fn put_down(core: &Core) {
     core.commit.ledger.close();
     core.seal.emergency.forget();
     core.seal.rekeying.forget();
+    core.seal.handover.forget();
+    core.seal.presence.forget();
     core.jobs.transfers.forget();
     core.replica.rows.clear();
     // The node may be unsealed again already. Then its ledger was opened before this closed it, and

@@ -2,10 +2,14 @@
 
 use anyhow::Context as _;
 use serde::Serialize;
-use strongroom_node::config::Config;
+use strongroom_node::{
+    config::{Config, Sources},
+    monitoring::doctor::before_start,
+};
 
 use strongroom_commands::{
-    commands::{DONE, server::ServerArgs},
+    commands::{DONE, doctor, server::ServerArgs},
+    connect::without_session,
     output::Output,
     settings::Environment,
 };
@@ -26,6 +30,17 @@ pub(crate) fn run(
     }
     let code = crate::run_blocking(config);
     Ok(u8::try_from(code).unwrap_or(1))
+}
+
+/// `strongroom doctor --config`.
+pub(crate) fn doctor(path: std::path::PathBuf, output: Output) -> anyhow::Result<u8> {
+    let config = Config::load(&Sources { file: Some(path), overrides: Vec::new() })
+        .context("the configuration can't be used")?;
+    without_session(async {
+        let findings: Vec<_> =
+            before_start(&config).await.into_iter().map(|it| (String::new(), it)).collect();
+        doctor::show(output, &findings)
+    })
 }
 
 fn checked(config: &Config, output: Output) -> anyhow::Result<u8> {

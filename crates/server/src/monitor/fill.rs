@@ -13,7 +13,7 @@ use strongroom_node::{
         warnings::{self, Kind},
     },
     replica::key_index,
-    seal::lifecycle::Phase,
+    seal::{custody, lifecycle::Phase, unsealers},
 };
 use strongroom_raft::{RaftRole, RaftStatus};
 
@@ -40,6 +40,8 @@ pub(super) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
     let raft = node.core.cluster.raft.status();
     fill_calls(node, metrics, gauges);
     fill_seal(node, gauges);
+    fill_custody(&node.core, gauges);
+    count(&gauges.log_lines_dropped, strongroom_edge::logging::dropped());
     fill_ledger(&node.core, metrics, gauges);
     fill_raft(&node.core, &raft, gauges);
     fill_storage(&node.core, metrics, gauges);
@@ -109,6 +111,23 @@ fn fill_seal(node: &Running, gauges: &Gauges) {
             gauges.keys.with_label_values(&[state.name()]).set(whole(number));
         }
     }
+}
+
+fn fill_custody(core: &Core, gauges: &Gauges) {
+    let status = custody::status(core, core.seal.watch.records().as_deref());
+    gauges.share_proved.reset();
+    for holder in status.holders {
+        let labels = [holder.index.to_string(), holder.name];
+        gauges.share_proved.with_label_values(&labels).set(seconds(whole(holder.proved_ms)));
+    }
+    gauges.unsealer_works.reset();
+    for unsealer in status.unsealers.iter().filter(|it| it.state != unsealers::UNTESTED) {
+        gauges
+            .unsealer_works
+            .with_label_values(&[&unsealer.name])
+            .set((unsealer.state == unsealers::WORKS).into());
+    }
+    gauges.window_ends.set(seconds(whole(status.window_ends_ms)));
 }
 
 fn fill_ledger(core: &Core, metrics: &Metrics, gauges: &Gauges) {

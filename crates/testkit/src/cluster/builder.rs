@@ -73,6 +73,7 @@ pub struct Builder {
     fixed_ports: bool,
     settings: Vec<Setting>,
     regions: Vec<Table>,
+    unsealers: Vec<(u64, Table)>,
     environment: Vec<(u64, String, String)>,
     turn: Option<Arc<OwnedSemaphorePermit>>,
 }
@@ -93,6 +94,7 @@ impl Builder {
             fixed_ports: false,
             settings: Vec::new(),
             regions: Vec::new(),
+            unsealers: Vec::new(),
             environment: Vec::new(),
             turn: None,
         }
@@ -197,6 +199,18 @@ impl Builder {
     #[must_use]
     pub fn data_dir(mut self, node: u64, path: PathBuf) -> Self {
         self.data_dirs.insert(node, path);
+        self
+    }
+
+    /// Puts an unsealer, given as TOML, into the configuration of these nodes.
+    ///
+    /// # Panics
+    ///
+    /// If it is no TOML.
+    #[must_use]
+    pub fn unsealer(mut self, nodes: impl IntoIterator<Item = u64>, unsealer: &str) -> Self {
+        self.unsealers
+            .extend(nodes.into_iter().map(|node| (node, unsealer.parse().expect("it is TOML"))));
         self
     }
 
@@ -379,6 +393,9 @@ impl Builder {
         let mut config = Table::new();
         config.insert("data_dir".to_owned(), text(&places.data));
         // Old programs refuse keys that they don't know.
+        let unsealers: Vec<Value> =
+            self.unsealers.iter().filter(|it| it.0 == id).map(|it| it.1.clone().into()).collect();
+        config.extend((!unsealers.is_empty()).then(|| ("unsealers".to_owned(), unsealers.into())));
         if !self.regions.is_empty() {
             let regions: Vec<Value> = self.regions.iter().cloned().map(Value::from).collect();
             config.insert("regions".to_owned(), regions.into());

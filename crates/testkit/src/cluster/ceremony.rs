@@ -76,8 +76,8 @@ impl Cluster {
             shares: self.shares.0,
             threshold: self.shares.1,
             init_token: init_token.to_vec(),
-            administrator_name: String::new(),
             allow_absent,
+            ..InitRequest::default()
         };
         operator.seal().init(request).await.map(tonic::Response::into_inner)
     }

@@ -64,6 +64,7 @@ mod services;
 mod spread;
 mod stolen_certificate;
 mod token_ends;
+mod unsealing;
 mod upgrades;
 mod warnings;
 mod web_identities;

@@ -103,6 +103,11 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[],
     },
+    LongTest {
+        name: "unsealing",
+        tests: &["unsealing::counterparts::", "unsealing::kills::", "unsealing::windows::a_stolen"],
+        needs: &[Program::Unsealers],
+    },
     LongTest { name: UPGRADE, tests: &["upgrades::", "rights::upgraded::lint_names"], needs: &[] },
 ];
 

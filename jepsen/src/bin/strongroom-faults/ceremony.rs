@@ -15,6 +15,8 @@ use crate::scribe::{Failed, Question, Refused, Scribe};
 
 /// A node that has its shares serves within this time, even on a busy machine.
 const SERVES: Duration = Duration::from_secs(120);
+/// A node with an unsealer gets shares only after this time, unless it needs them.
+const BY_ITSELF: Duration = Duration::from_secs(8);
 /// Interval between two checks of a node that is being unsealed. It is long enough to stay below
 /// the limit on share entries.
 const LOOK: Duration = Duration::from_millis(250);
@@ -96,15 +98,24 @@ impl Scribe {
     ///
     /// When its process ends, or it does not serve within [`SERVES`].
     pub(crate) async fn unseal(&mut self, node: &Node, ceremony: &Ceremony) -> anyhow::Result<()> {
-        let began = Instant::now();
+        let (began, mut was_left_alone) = (Instant::now(), false);
         loop {
             if let Some(status) = node.exited()? {
                 bail!("node {} ended ({status}): {}", node.id, node.last_lines(5));
             }
             let seen = node.status().await;
             match seen.as_ref().map(|status| status.seal.state.as_str()) {
-                Ok("unsealed") => return Ok(()),
+                Ok("unsealed") => {
+                    if was_left_alone {
+                        self.invoke_offline("unseal-itself", Value::Nil).ok(Value::Nil);
+                    }
+                    return Ok(());
+                }
+                Ok("sealed") if began.elapsed() < BY_ITSELF && unseals_itself(node).await => {
+                    was_left_alone = true
+                }
                 Ok("sealed") => {
+                    was_left_alone = false;
                     for (text, index) in ceremony.enough().iter().zip(1..) {
                         // A refused share is entered again later.
                         let _refused =
@@ -118,6 +129,20 @@ impl Scribe {
             tokio::time::sleep(LOOK).await;
         }
     }
+}
+
+async fn unseals_itself(node: &Node) -> bool {
+    let status = node
+        .caller()
+        .seal()
+        .seal_status(SealStatusRequest {})
+        .await
+        .map(tonic::Response::into_inner);
+    status.is_ok_and(|it| {
+        !it.node_marked
+            && !it.cluster_marked
+            && it.unsealers.iter().any(|it| it.state != "not configured")
+    })
 }
 
 /// A caller with an operator's certificate.

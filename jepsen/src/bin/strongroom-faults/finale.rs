@@ -23,7 +23,7 @@ use crate::{
     monitor,
     scribe::{Failed, Scribe},
     stand::{Place, Stand},
-    workloads::{backup, deletion, import, members, retention, scheduled_work},
+    workloads::{backup, deletion, import, members, retention, scheduled_work, unsealer},
 };
 
 /// Names of the sweeps over all blobs, as in the history.
@@ -67,6 +67,7 @@ pub(crate) async fn look(stand: &Arc<Stand>) -> anyhow::Result<()> {
         scheduled_work::look(stand).await?;
         deletion::look(stand).await?;
     }
+    unsealer::look(stand).await?;
     retention::look(stand).await?;
     // The audit log comes last, because it must contain all calls before.
     for node in stand.nodes() {

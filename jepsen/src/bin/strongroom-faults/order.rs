@@ -159,7 +159,14 @@ impl Order {
             Box::new(Envelope { nodes: nodes.clone(), sweeps }),
             Box::new(KeySet),
             Box::new(Audit { first: stand.audit_first }),
-            Box::new(Seal { threshold: stand.ceremony.threshold }),
+            Box::new(Seal {
+                threshold: stand.ceremony.threshold,
+                unattended: stand
+                    .key_folder
+                    .iter()
+                    .flat_map(|_| crate::workloads::unsealer::nodes())
+                    .collect(),
+            }),
             Box::new(Hashes { nodes }),
             Box::new(LIVENESS),
             Box::new(Processes),

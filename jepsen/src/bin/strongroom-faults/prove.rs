@@ -44,7 +44,7 @@ enum Course {
     Rights,
     /// Two callers rotate the barrier at nearly the same time, again and again.
     Rotations,
-    /// Leaders are killed while they archive, prune and deliver audit events.
+    /// Leaders are killed while they archive, prune and deliver audit events. Most nodes have an unsealer.
     Retention,
 }
 
@@ -86,7 +86,7 @@ impl Course {
             Self::Rights => (vec![Workload::Rights], vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED),
             Self::Rotations => (vec![KeyState, Rotation], vec![Fault::Kill], 30, ROTATIONS_SEED),
             Self::Retention => {
-                let workloads = vec![Workload::Envelope, Workload::Retention];
+                let workloads = vec![Workload::Envelope, Workload::Retention, Workload::Unsealer];
                 (workloads, vec![Fault::Kill, Fault::KillAll], 36, KILLS_SEED)
             }
         };
@@ -161,6 +161,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::RemovedNodeHeard | Plant::MemberTwice => (Course::Changes, "members"),
         Plant::BackupBehind => (Course::Changes, "backup"),
         Plant::PrunedBeforeArchived | Plant::CursorSkips => (Course::Retention, "retention"),
+        Plant::MarkIgnored => (Course::Retention, "seal"),
     }
 }
 

@@ -156,6 +156,7 @@ impl Begun {
             failing: Failing::by(&order.faults).here(),
             answers_lost: order.faults.contains(&Fault::LostAnswers),
             prunes: order.workloads.contains(&workloads::Workload::Retention),
+            has_unsealer: order.workloads.contains(&workloads::Workload::Unsealer),
             plant,
         };
         let stand = Arc::new(Stand::start(shape).await?);

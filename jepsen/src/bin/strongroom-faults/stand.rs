@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use rand::RngExt as _;
 use strongroom_base::Plant;
 use strongroom_testkit::{
-    AwsClient, Caller, Ceremony, Cluster, Explain as _, Front, FrontOptions, Node,
+    AwsClient, Builder, Caller, Ceremony, Cluster, Explain as _, Front, FrontOptions, Node,
     create_access_key, fixture::Shell,
 };
 use tokio::sync::watch;
@@ -28,7 +28,7 @@ use crate::{
     prove,
     roster::Roster,
     scribe::{Book, Failed, Scribe},
-    workloads::{deletion::Doomed, import::Imported, retention},
+    workloads::{deletion::Doomed, import::Imported, retention, unsealer},
 };
 
 /// What users of AWS's protocol may do.
@@ -78,6 +78,8 @@ pub(crate) struct Stand {
     pub(crate) backups: Mutex<Vec<File>>,
     /// Has the archive and the feed of audit events, if the run has them.
     pub(crate) audit_folder: Option<tempfile::TempDir>,
+    /// Has the key file of the unsealer, if the run has one.
+    pub(crate) key_folder: Option<tempfile::TempDir>,
     /// Held while one node is dead, paused or sealed on purpose. Meanwhile the others must
     /// answer in time, so none of them may be stopped.
     pub(crate) one_node_away: tokio::sync::Mutex<()>,
@@ -107,8 +109,40 @@ pub(crate) struct Shape {
     pub(crate) answers_lost: bool,
     /// Whether audit events are archived and pruned.
     pub(crate) prunes: bool,
+    /// Whether nodes have an unsealer.
+    pub(crate) has_unsealer: bool,
     /// The bug planted in all servers and the front.
     pub(crate) plant: Option<Plant>,
+}
+
+impl Shape {
+    /// Machines and settings of the nodes, and the folders of audit events and of the key file.
+    fn prepare(self) -> anyhow::Result<(Machines, Builder, [Option<tempfile::TempDir>; 2])> {
+        let builder = Cluster::builder("jepsen")
+            .nodes(self.nodes)
+            .fixed_ports()
+            .snapshot_every(self.snapshot_every, self.snapshot_every / 3);
+        let all = self.nodes + self.spares;
+        let (machines, mut builder) = Machines::prepare(all, self.failing, builder)?;
+        if self.spares > 0 {
+            builder = builder.spares(self.spares);
+        }
+        if self.network == Network::Namespaces {
+            builder = builder.namespaces();
+        }
+        if let Some(plant) = self.plant {
+            builder = prove::plant(builder, plant, all)?;
+        }
+        let audit_folder = self.prunes.then(tempfile::tempdir).transpose()?;
+        if let Some(folder) = &audit_folder {
+            builder = retention::allow(builder, folder.path());
+        }
+        let key_folder = self.has_unsealer.then(tempfile::tempdir).transpose()?;
+        if let Some(folder) = &key_folder {
+            builder = unsealer::configure(builder, folder.path())?;
+        }
+        Ok((machines, builder, [audit_folder, key_folder]))
+    }
 }
 
 impl Stand {
@@ -118,25 +152,7 @@ impl Stand {
     ///
     /// The first step that fails.
     pub(crate) async fn start(shape: Shape) -> anyhow::Result<Self> {
-        let builder = Cluster::builder("jepsen")
-            .nodes(shape.nodes)
-            .fixed_ports()
-            .snapshot_every(shape.snapshot_every, shape.snapshot_every / 3);
-        let all = shape.nodes + shape.spares;
-        let (machines, mut builder) = Machines::prepare(all, shape.failing, builder)?;
-        if shape.spares > 0 {
-            builder = builder.spares(shape.spares);
-        }
-        if shape.network == Network::Namespaces {
-            builder = builder.namespaces();
-        }
-        if let Some(plant) = shape.plant {
-            builder = prove::plant(builder, plant, all)?;
-        }
-        let audit_folder = shape.prunes.then(tempfile::tempdir).transpose()?;
-        if let Some(folder) = &audit_folder {
-            builder = retention::allow(builder, folder.path());
-        }
+        let (machines, builder, [audit_folder, key_folder]) = shape.prepare()?;
         let cluster = builder.start().await?;
         let replaced = cluster.init().await?;
         let again = cluster.call_init(cluster.node(1), &replaced.init_token).await;
@@ -146,6 +162,9 @@ impl Stand {
         let tenant = cluster.tenant().await?;
         if let Some(folder) = &audit_folder {
             retention::set(&Shell::new(&cluster, &tenant.administrator), folder.path())?;
+        }
+        if shape.has_unsealer {
+            unsealer::add(&cluster, &ceremony).await?;
         }
         let options = match shape.plant {
             Some(plant) => prove::front(plant)?,
@@ -187,6 +206,7 @@ impl Stand {
             imported: Mutex::default(),
             backups: Mutex::default(),
             audit_folder,
+            key_folder,
             one_node_away: tokio::sync::Mutex::default(),
             machines,
             stopping: watch::Sender::new(false),

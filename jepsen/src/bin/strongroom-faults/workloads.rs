@@ -17,6 +17,7 @@ pub(crate) mod scheduled_work;
 mod seal;
 mod steady;
 mod undone;
+pub(crate) mod unsealer;
 
 use std::sync::Arc;
 
@@ -43,10 +44,11 @@ pub(crate) enum Workload {
     Members,
     Backup,
     Retention,
+    Unsealer,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 15] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::KeyState,
         Self::Revoke,
         Self::Rights,
@@ -62,6 +64,7 @@ impl Workload {
         Self::Members,
         Self::Backup,
         Self::Retention,
+        Self::Unsealer,
     ];
 
     /// Name in arguments and reports.
@@ -82,6 +85,7 @@ impl Workload {
             Self::Members => "members",
             Self::Backup => "backup",
             Self::Retention => "retention",
+            Self::Unsealer => "unsealer",
         }
     }
 
@@ -111,6 +115,9 @@ impl Workload {
             Self::Members => "members are replaced by new nodes, or one is added and one removed",
             Self::Backup => "backups are created and verified, and one is restored at the end",
             Self::Retention => "audit events are archived, pruned and delivered to a feed",
+            Self::Unsealer => {
+                "most nodes unseal themselves; at the end, the cluster is sealed on purpose"
+            }
         }
     }
 
@@ -134,6 +141,7 @@ impl Workload {
             Self::Members => &[("add-member", 1), ("list-members", 3)],
             Self::Backup => &[("create-backup", 2), ("verify-backup", 2), ("restore-backup", 1)],
             Self::Retention => &[("verify-archive", 1), ("read-feed", 1)],
+            Self::Unsealer => &[("unseal-itself", 1), ("mark-cluster", 1)],
         }
     }
 
@@ -154,7 +162,7 @@ impl Workload {
             Self::Import => import::start(stand, callers),
             Self::Members => members::start(stand, callers),
             Self::Backup => backup::start(stand, callers),
-            Self::Retention => {}
+            Self::Retention | Self::Unsealer => {}
         }
     }
 }

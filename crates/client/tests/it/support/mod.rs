@@ -373,6 +373,15 @@ scripted!(Seal {
     submit_emergency_share(SubmitEmergencyShareRequest) -> SubmitEmergencyShareResponse;
     begin_rekey(BeginRekeyRequest) -> BeginRekeyResponse;
     submit_rekey_share(SubmitRekeyShareRequest) -> SubmitRekeyShareResponse;
+    confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
+    verify_share(VerifyShareRequest) -> VerifyShareResponse;
+    begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
+    get_terms(GetTermsRequest) -> GetTermsResponse;
+    submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
+    test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
+    remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
+    close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
+    mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
 });
 
 #[tonic::async_trait]

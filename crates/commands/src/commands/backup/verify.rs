@@ -3,20 +3,27 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, Read},
+    io::{self, Read, Seek as _, Write as _},
     path::Path,
 };
 
 use anyhow::Context as _;
 use clap::Args;
+use futures::TryStreamExt as _;
 use strongroom_archive::{Archive, Check, Summary};
 use strongroom_client::limits::RESTORE_BYTES_MAX;
 
 use super::{
     place::{Place, StoreArgs, needs_name},
-    show,
+    show_tried,
 };
-use crate::{commands::DONE, output::Output, progress::Transfer, settings::Environment};
+use crate::{
+    commands::{DONE, ServerCommand},
+    output::Output,
+    progress::Transfer,
+    settings::Environment,
+    shares::ShareFiles,
+};
 
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
@@ -25,26 +32,58 @@ pub(crate) struct VerifyArgs {
     file: OsString,
     #[command(flatten)]
     store: StoreArgs,
+    #[command(flatten)]
+    shares: ShareFiles,
 }
 
 pub(crate) async fn verify(
     args: &VerifyArgs,
     environment: &Environment,
     output: Output,
+    open: impl FnOnce(ServerCommand) -> anyhow::Result<u8>,
 ) -> anyhow::Result<u8> {
-    let summary = match Place::find(&args.file, &args.store, environment)? {
-        Place::File(path) => read(&path, output)?,
-        Place::Archive { archive, name: Some(name), .. } => {
+    let has_shares = !args.shares.share_file.is_empty();
+    anyhow::ensure!(has_shares || args.shares.identity.is_empty(), "--identity needs --share-file");
+    let inputs = args.shares.share_file.iter().map(|it| it.as_os_str()).chain([&*args.file]);
+    anyhow::ensure!(
+        inputs.filter(|it| *it == "-").count() < 2,
+        "only one file can be standard input"
+    );
+    let shares = has_shares.then(|| args.shares.read()).transpose()?;
+    // Shares are tried on the very bytes that were checked.
+    let mut copy = has_shares
+        .then(tempfile::tempfile)
+        .transpose()
+        .context("can't create a temporary file: set TMPDIR")?;
+    let summary = match (Place::find(&args.file, &args.store, environment)?, &mut copy) {
+        (Place::File(path), copy) => read_into(&path, output, copy.as_mut())?,
+        (Place::Archive { archive, name: Some(name), .. }, None) => {
             read_archived(&archive, &name, output).await?
         }
-        Place::Archive { folder, .. } => return Err(needs_name(&folder)),
+        (Place::Archive { archive, name: Some(name), .. }, Some(copy)) => {
+            let (mut parts, mut check) = (archive.read(&name, 0, None).await?, Check::default());
+            while let Some(part) = parts.try_next().await? {
+                check.pass(&part)?;
+                copy.write_all(&part)?;
+            }
+            check.end()?
+        }
+        (Place::Archive { folder, .. }, _) => return Err(needs_name(&folder)),
     };
-    show(output, &summary, None)?;
+    if let Some((mut copy, shares)) = copy.zip(shares) {
+        copy.rewind()?;
+        open(ServerCommand::OpenBackup(copy, shares))?;
+    }
+    show_tried(output, &summary, None, has_shares)?;
     Ok(DONE)
 }
 
 /// Reads a whole backup, and checks every byte.
 pub(super) fn read(path: &Path, output: Output) -> anyhow::Result<Summary> {
+    read_into(path, output, None)
+}
+
+fn read_into(path: &Path, output: Output, mut copy: Option<&mut File>) -> anyhow::Result<Summary> {
     let shown = || format!("in {}", path.display());
     let (mut source, length): (Box<dyn Read>, _) = if path == Path::new("-") {
         (Box::new(io::stdin().lock()), None)
@@ -61,6 +100,9 @@ pub(super) fn read(path: &Path, output: Output) -> anyhow::Result<Summary> {
             break;
         }
         check.pass(&buffer[..bytes]).with_context(shown)?;
+        copy.iter_mut()
+            .try_for_each(|it| it.write_all(&buffer[..bytes]))
+            .context("can't write a temporary file: set TMPDIR")?;
         transfer.passed(bytes as u64);
     }
     transfer.end();

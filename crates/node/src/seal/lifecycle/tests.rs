@@ -50,7 +50,11 @@ fn opened(made: &Initialised, shares: &[Share], generation: u64) -> Secrets {
 /// A node that has its secrets and does not serve yet.
 fn verifying(made: &Initialised) -> Lifecycle {
     let (lifecycle, shares, round) = complete(made);
-    assert!(lifecycle.unsealed(round, |generation| opened(made, &shares, generation)));
+    assert!(
+        lifecycle.unsealed(round, Way::Shares(Vec::new()), |generation| opened(
+            made, &shares, generation
+        ))
+    );
     assert_eq!(lifecycle.phase(), Phase::Verifying);
     lifecycle
 }
@@ -61,7 +65,9 @@ fn shares_that_were_complete_before_a_seal_or_a_reset_unseal_nothing_after_it() 
     for end in [Lifecycle::seal, Lifecycle::reset] {
         let (lifecycle, shares, round) = complete(&made);
         assert!(!end(&lifecycle), "there are no secrets yet");
-        assert!(!lifecycle.unsealed(round, |generation| opened(&made, &shares, generation)));
+        assert!(!lifecycle.unsealed(round, Way::Shares(Vec::new()), |generation| opened(
+            &made, &shares, generation
+        )));
         assert_eq!(lifecycle.phase(), Phase::Sealed);
         assert!(lifecycle.secrets().is_none());
         // Nor do they wait for another last share.
@@ -76,7 +82,11 @@ fn complete_shares_count_until_they_opened_the_keyring_or_did_not() {
     let (lifecycle, shares, round) = complete(&made);
     let threshold = made.config.scheme().threshold();
     assert_eq!(lifecycle.progress(), (Phase::Sealed, threshold));
-    assert!(lifecycle.unsealed(round, |generation| opened(&made, &shares, generation)));
+    assert!(
+        lifecycle.unsealed(round, Way::Shares(Vec::new()), |generation| opened(
+            &made, &shares, generation
+        ))
+    );
     assert_eq!(lifecycle.progress(), (Phase::Verifying, 0));
 
     let (lifecycle, _, round) = complete(&made);

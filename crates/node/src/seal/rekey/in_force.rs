@@ -9,16 +9,18 @@ use std::{
 };
 
 use strongroom_barrier::{Nonces, Rekey};
-use strongroom_base::{ChangeId, NodeId, RequestId, SealEpoch, limits};
+use strongroom_base::{NodeId, RequestId, SealEpoch, limits};
 use strongroom_crypto::{TransferKey, seal_transfer};
-use strongroom_model::{self as model, SealConfig};
+use strongroom_format::store::{Custody, UnsealerRecord};
+use strongroom_model::{self as model, Cluster, SealConfig};
 use strongroom_raft::PeerPool;
 use strongroom_state::Verdict;
 use strongroom_wire::peer;
 use tonic::{Code, Status};
 
+use super::Receivers;
 use crate::{
-    cluster::{ClusterParts, peers},
+    cluster::{ClusterParts, clock, peers},
     commit::{
         caller::Caller,
         errors,
@@ -26,7 +28,7 @@ use crate::{
     },
     core::Core,
     entropy::{OsEntropy, random_id},
-    seal::{lifecycle::Secrets, unseal},
+    seal::{custody, lifecycle::Secrets, unseal, unsealers},
 };
 
 /// What key pairs for a root key are used for.
@@ -39,10 +41,17 @@ const PATIENCE: Duration = Duration::from_millis(1500);
 pub(super) async fn put(
     core: &Core,
     caller: &Caller,
-    id: ChangeId,
+    receivers: &Receivers,
     rekey: &Rekey,
 ) -> Result<(), Status> {
     let deadline = caller.deadline().0;
+    let carried = unsealers::carry_over(
+        core,
+        &receivers.unsealers,
+        rekey.config().seal_epoch(),
+        rekey.root(),
+    )
+    .await;
     for _ in 0..limits::DECISIONS_MAX {
         core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
         let records =
@@ -52,14 +61,16 @@ pub(super) async fn put(
             return Ok(());
         }
         if records.seal.seal_epoch.next() != rekey.config().seal_epoch() {
-            core.seal.rekeying.forget_if(id);
+            core.seal.rekeying.forget_if(receivers.terms.id);
             return Err(errors::rekey_overtaken());
         }
         let secrets =
             core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
-        hand_over(core, &secrets, rekey).await?;
+        hand_over(core, &secrets, rekey, &receivers.members).await?;
         core.seal.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
-        match commit(core, secrets, &records, rekey).await {
+        match commit(core, secrets, &records, (rekey, custody_after(&records, receivers, &carried)))
+            .await
+        {
             Ok(Some(Verdict::Malformed)) => {
                 return Err(errors::fault("a transaction was refused as malformed"));
             }
@@ -74,20 +85,45 @@ pub(super) async fn put(
     Err(errors::contention())
 }
 
+/// The mark stays as it is, and the window is closed. An unsealer that was removed meanwhile stays removed.
+fn custody_after(
+    present: &unseal::Records,
+    receivers: &Receivers,
+    carried: &[UnsealerRecord],
+) -> Custody {
+    let present = &present.seal.custody;
+    let stays = |it: &&UnsealerRecord| {
+        present
+            .unsealers
+            .iter()
+            .any(|now| (&now.name, &now.description) == (&it.name, &it.description))
+    };
+    Custody {
+        holders: custody::records_of(&receivers.holders),
+        unsealers: carried.iter().filter(stays).cloned().collect(),
+        window: None,
+        released_history_id: present.released_history_id.clone(),
+    }
+}
+
 async fn commit(
     core: &Core,
     secrets: Arc<Secrets>,
     present: &unseal::Records,
-    rekey: &Rekey,
+    (rekey, custody): (&Rekey, Custody),
 ) -> Result<Option<Verdict>, OwnActError> {
     let (config, scheme) = (rekey.config(), rekey.config().scheme());
-    let next = SealConfig {
+    let mut next = SealConfig {
         seal_epoch: config.seal_epoch(),
         shares: scheme.shares(),
         threshold: scheme.threshold(),
         share_digests: config.share_digests().to_vec(),
         init_token: present.seal.init_token,
+        custody,
     };
+    if present.cluster.version >= Cluster::VERSION_WITH_CUSTODY {
+        next.prove(&Vec::from_iter(1..=scheme.shares()), clock::wall_now());
+    }
     let held = Arc::clone(&secrets);
     let decide = |basis: &model::Basis<'_>| {
         let wrap = |revision| rekey.wrap(held.keyring(), revision, Nonces::draw(&mut OsEntropy));
@@ -103,11 +139,16 @@ async fn commit(
     committed.await
 }
 
-/// Gives the new root key to all other unsealed members: any that lacked it would seal itself.
-async fn hand_over(core: &Core, secrets: &Secrets, rekey: &Rekey) -> Result<(), Status> {
+/// Gives the new root key to the other unsealed ones of `members`: any that lacks it seals itself.
+async fn hand_over(
+    core: &Core,
+    secrets: &Secrets,
+    rekey: &Rekey,
+    members: &[NodeId],
+) -> Result<(), Status> {
     let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
     let mut calls = tokio::task::JoinSet::new();
-    for node in core.cluster.peers.nodes() {
+    for node in core.cluster.peers.nodes().into_iter().filter(|node| members.contains(node)) {
         let nonces = Nonces::draw(&mut OsEntropy);
         let sealed = secrets.keyring().seal_root_key(nonces, cluster, epoch, rekey.root());
         let peers = core.cluster.peers.clone();

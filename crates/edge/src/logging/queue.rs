@@ -3,9 +3,10 @@
 //! bound, so that many requests can't cause a warning to be dropped.
 
 use std::{
+    collections::VecDeque,
     io::{self, Write},
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
         mpsc::{self, TryRecvError},
     },
@@ -13,14 +14,11 @@ use std::{
     time::Duration,
 };
 
-use strongroom_edge::{
-    budget::{Budget, Portion},
-    logging,
-};
+use parking_lot::Mutex;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
 
-use crate::{config::LogConfig, record};
+use crate::budget::{Budget, Portion};
 
 /// Bytes of the access log that wait to be written: about ten thousand lines.
 const ACCESS_BYTES_MAX: usize = 4 * 1024 * 1024;
@@ -32,18 +30,41 @@ const LAST_LINES: Duration = Duration::from_secs(1);
 /// Lines that were dropped.
 static DROPPED: AtomicU64 = AtomicU64::new(0);
 
+/// Takes the lines of this process.
+static QUEUE: OnceLock<mpsc::Sender<Item>> = OnceLock::new();
+/// The last lines of our own code, and their bytes. Libraries can be made to log headers.
+static RECENT: Mutex<(VecDeque<Vec<u8>>, usize)> = Mutex::new((VecDeque::new(), 0));
+/// As much of them is kept.
+const RECENT_BYTES_MAX: usize = 512 * 1024;
+
 /// Lines of this process's log that were dropped because they were not read in time.
-pub(crate) fn dropped() -> u64 {
+pub fn dropped() -> u64 {
     DROPPED.load(Relaxed)
 }
 
-/// Installs the process's subscriber. What was logged is written when the returned value is dropped.
+/// The last lines of our own code, for a bug report.
 #[must_use]
-pub(crate) fn install(config: &LogConfig) -> Flush {
-    let lines = Lines::written_to(io::stderr(), &DROPPED);
-    let flush = Flush(lines.queue.clone());
-    logging::install(config.lines(), lines);
-    flush
+pub fn recent() -> String {
+    RECENT.lock().0.iter().map(|line| String::from_utf8_lossy(line)).collect()
+}
+
+/// Waits briefly until queued lines are written.
+pub fn flush() {
+    QUEUE.get().into_iter().for_each(wait_for);
+}
+
+fn wait_for(queue: &mpsc::Sender<Item>) {
+    let (reached, mark) = mpsc::sync_channel(1);
+    if queue.send(Item::Mark(reached)).is_ok() {
+        let _ = mark.recv_timeout(LAST_LINES);
+    }
+}
+
+/// Writes to standard error. `access` is the target of an access log.
+pub(super) fn standard_error(access: Option<&'static str>) -> Lines {
+    let lines = Lines { access_target: access, ..Lines::written_to(io::stderr(), &DROPPED) };
+    QUEUE.get_or_init(|| lines.queue.clone());
+    lines
 }
 
 enum Item {
@@ -53,7 +74,8 @@ enum Item {
 }
 
 /// Accepts lines for the thread that writes them.
-struct Lines {
+pub(super) struct Lines {
+    access_target: Option<&'static str>,
     queue: mpsc::Sender<Item>,
     access: Arc<Budget>,
     other: Arc<Budget>,
@@ -75,7 +97,7 @@ impl Lines {
             }
         });
         let (access, other) = (Budget::new(ACCESS_BYTES_MAX), Budget::new(OTHER_BYTES_MAX));
-        Self { queue, access, other, dropped }
+        Self { access_target: None, queue, access, other, dropped }
     }
 }
 
@@ -100,13 +122,22 @@ fn next(items: &mpsc::Receiver<Item>, dropped: &AtomicU64, told: &mut u64) -> Op
 }
 
 /// One line on its way into the queue. The layer writes it as a whole.
-struct Line<'a> {
+pub(super) struct Line<'a> {
+    is_kept: bool,
     lines: &'a Lines,
     budget: &'a Arc<Budget>,
 }
 
 impl Write for Line<'_> {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        if self.is_kept {
+            let (lines, bytes) = &mut *RECENT.lock();
+            lines.push_back(line.to_vec());
+            *bytes += line.len();
+            while *bytes > RECENT_BYTES_MAX {
+                *bytes -= lines.pop_front().map_or(*bytes, |oldest| oldest.len());
+            }
+        }
         let queued = self.budget.take(line.len()).is_some_and(|counted| {
             self.lines.queue.send(Item::Line(line.to_vec(), counted)).is_ok()
         });
@@ -125,31 +156,27 @@ impl<'a> MakeWriter<'a> for Lines {
     type Writer = Line<'a>;
 
     fn make_writer(&'a self) -> Line<'a> {
-        Line { lines: self, budget: &self.other }
+        Line { is_kept: false, lines: self, budget: &self.other }
     }
 
     fn make_writer_for(&'a self, metadata: &Metadata<'_>) -> Line<'a> {
-        let is_access = metadata.target() == record::TARGET;
-        Line { lines: self, budget: if is_access { &self.access } else { &self.other } }
+        let is_access = Some(metadata.target()) == self.access_target;
+        let is_kept = !is_access && metadata.target().starts_with("strongroom");
+        Line { is_kept, lines: self, budget: if is_access { &self.access } else { &self.other } }
     }
 }
 
 /// When dropped, waits briefly until queued lines are written.
-pub(crate) struct Flush(mpsc::Sender<Item>);
+pub struct Flush(pub(super) ());
 
 impl Drop for Flush {
     fn drop(&mut self) {
-        let (reached, mark) = mpsc::sync_channel(1);
-        if self.0.send(Item::Mark(reached)).is_ok() {
-            let _ = mark.recv_timeout(LAST_LINES);
-        }
+        flush();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use parking_lot::Mutex;
-
     use super::*;
 
     /// Accepts nothing while its lock is held.
@@ -174,14 +201,16 @@ mod tests {
         let lines = Lines::written_to(sink.clone(), &DROPPED);
         let stuck = sink.0.lock();
         let line = [b'x'; 1024];
-        let access = || Line { lines: &lines, budget: &lines.access }.write_all(&line).unwrap();
+        let access = || {
+            Line { is_kept: false, lines: &lines, budget: &lines.access }.write_all(&line).unwrap()
+        };
         let fits = (ACCESS_BYTES_MAX / line.len()) as u64;
         (0..fits + 7).for_each(|_| access());
         assert_eq!(DROPPED.load(Relaxed), 7);
         lines.make_writer().write_all(b"a warning").unwrap();
         assert_eq!(DROPPED.load(Relaxed), 7);
         drop(stuck);
-        drop(Flush(lines.queue.clone()));
+        wait_for(&lines.queue);
         let written = sink.0.lock();
         assert_eq!(written.len(), ACCESS_BYTES_MAX + b"a warning".len());
         assert!(written.ends_with(b"a warning"));

@@ -1,0 +1,139 @@
+//! `strongroom debug`.
+
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use flate2::{Compression, write::GzEncoder};
+use futures::future::join_all;
+use serde_json::json;
+use strongroom_client::proto::{GetDebugFilesRequest, SetLogLevelRequest};
+
+use crate::{
+    commands::{DONE, doctor},
+    connect::Session,
+    files::{self, Existing, Privacy},
+    output::printable,
+    progress::waiting,
+    times::{span_seconds, unix_ms},
+    views,
+};
+
+/// A node has refused.
+const FAILED: u8 = 1;
+
+#[derive(Subcommand)]
+pub(crate) enum DebugCommand {
+    /// Collect what a bug report needs from every node, without secrets; needs an operator certificate
+    Bundle {
+        /// The archive to write. It has names and addresses of nodes, and paths of their files
+        #[arg(long, value_name = "FILE", default_value = "strongroom-debug.tar.gz")]
+        out: PathBuf,
+        /// Replace an existing file
+        #[arg(long)]
+        force: bool,
+    },
+    /// Change for a while how much every node logs; needs an operator certificate
+    LogLevel {
+        /// The level, or reset for that of the configuration
+        #[arg(value_parser = ["error", "warn", "info", "debug", "trace", "reset"])]
+        level: String,
+        /// How long, at most 1d [default: 15m]
+        #[arg(long = "for", value_name = "SPAN", value_parser = span_seconds)]
+        length: Option<u64>,
+    },
+}
+
+pub(crate) async fn run(command: DebugCommand, session: Session) -> anyhow::Result<u8> {
+    anyhow::ensure!(
+        session.settings.identity.is_some(),
+        "this needs an operator certificate: give --cert and --key"
+    );
+    let request = match command {
+        DebugCommand::Bundle { out, force } => return bundle(&session, &out, force.into()).await,
+        DebugCommand::LogLevel { level, length } if level == "reset" => {
+            anyhow::ensure!(length.is_none(), "reset has no --for");
+            SetLogLevelRequest::default()
+        }
+        DebugCommand::LogLevel { level, length } => {
+            SetLogLevelRequest { level, seconds: length.unwrap_or(900) }
+        }
+    };
+    let asked = session.client.nodes().iter().map(|node| node.set_log_level(request.clone()));
+    let (answers, mut changed) =
+        (waiting(session.output, "asking the nodes", join_all(asked)).await, Vec::new());
+    for (node, answer) in session.client.nodes().iter().zip(&answers) {
+        match answer {
+            Ok(_) => changed.push(node.address().to_string()),
+            Err(error) => eprintln!("{}: {}", node.address(), printable(error.message())),
+        }
+    }
+    if session.output.is_json() {
+        session.output.json(&json!({ "changed": changed }))?;
+    } else {
+        changed.iter().try_for_each(|address| session.output.say(format!("{address}: changed")))?;
+    }
+    Ok(if changed.len() == answers.len() { DONE } else { FAILED })
+}
+
+/// What a node does not give is named in the bundle: a broken cluster is what it is for.
+async fn bundle(session: &Session, path: &Path, existing: Existing) -> anyhow::Result<u8> {
+    let target = files::target(path, Privacy::Owner, existing)?;
+    let asked = session.client.nodes().iter().map(|node| async move {
+        (node, tokio::join!(node.status(), node.get_debug_files(GetDebugFilesRequest {})))
+    });
+    let (answers, findings) = (
+        waiting(session.output, "collecting", join_all(asked)).await,
+        doctor::findings(session).await,
+    );
+    let mut parts = vec![
+        (
+            "client.txt".to_owned(),
+            format!("strongroom {} on {}\n", env!("CARGO_PKG_VERSION"), std::env::consts::ARCH),
+        ),
+        ("doctor.json".to_owned(), serde_json::to_string_pretty(&doctor::json(&findings))?),
+    ];
+    let mut code = DONE;
+    for (node, (status, debug)) in answers {
+        let folder: String = node
+            .address()
+            .to_string()
+            .chars()
+            .map(|it| if it.is_ascii_alphanumeric() || it == '.' { it } else { '-' })
+            .collect();
+        let mut add = |name: &str, text| parts.push((format!("{folder}/{name}"), text));
+        if let Ok(status) = &status {
+            add("status.json", serde_json::to_string_pretty(&views::NodeStatus::from(status))?);
+        }
+        match debug {
+            Ok(it) => [
+                ("configuration.txt", it.configuration),
+                ("metrics.txt", it.metrics),
+                ("log.txt", it.log),
+            ]
+            .into_iter()
+            .for_each(|(name, text)| add(name, text)),
+            Err(error) => {
+                eprintln!(
+                    "{} is missing in the bundle: {}",
+                    node.address(),
+                    printable(error.message())
+                );
+                add("error.txt", error.to_string());
+                code = FAILED;
+            }
+        }
+    }
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+    for (name, text) in &parts {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(text.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(unix_ms() / 1000);
+        archive.append_data(&mut header, format!("strongroom-debug/{name}"), text.as_bytes())?;
+    }
+    target.write(&archive.into_inner()?.finish()?).map_err(files::told)?;
+    if !strongroom_files::is_standard_output(path) {
+        eprintln!("The bundle is in {}.", path.display());
+    }
+    Ok(code)
+}

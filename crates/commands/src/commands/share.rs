@@ -1,0 +1,91 @@
+//! `strongroom share`.
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_client::proto::VerifyShareRequest;
+use strongroom_crypto::Share;
+use zeroize::Zeroizing;
+
+use crate::{
+    args::GlobalArgs,
+    commands::DONE,
+    connect::{Session, on_one, with_session},
+    output::{Output, printable},
+    progress::waiting,
+    settings::Environment,
+    shares::ShareFiles,
+};
+
+#[derive(Subcommand)]
+pub(crate) enum ShareCommand {
+    /// Find out whether your share is intact and current, without unsealing anything
+    Verify(VerifyArgs),
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Do this once a year. It needs no login. The cluster records it, and `strongroom status` shows when each holder last did it.
+
+Example:
+  strongroom share verify --share-file share-alice.age --identity key.txt --address kms-1:7400")]
+pub(crate) struct VerifyArgs {
+    #[command(flatten)]
+    files: ShareFiles,
+    /// Only check that it is intact, and ask no cluster
+    #[arg(long)]
+    offline: bool,
+}
+
+pub(crate) fn run(
+    ShareCommand::Verify(args): &ShareCommand,
+    global: &GlobalArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
+    if !args.offline {
+        return with_session(global, environment, |session| async move {
+            for share in args.files.read()? {
+                current(&session, &share).await?;
+            }
+            Ok(DONE)
+        });
+    }
+    for text in args.files.read()? {
+        show(output, &Share::parse(&text)?, None)?;
+    }
+    Ok(DONE)
+}
+
+async fn current(session: &Session, text: &Zeroizing<String>) -> anyhow::Result<()> {
+    let share = Share::parse(text)?;
+    let asked = on_one(&session.client, |node| async move {
+        node.verify_share(VerifyShareRequest { share: text.to_string() }).await
+    });
+    let answer = waiting(session.output, "asking the cluster", asked).await;
+    let answer =
+        answer.inspect_err(|_| eprintln!("The share is intact, but not known to be current."))?;
+    show(session.output, &share, Some(&answer.holder.unwrap_or_default().name))
+}
+
+/// `holder` is known if the cluster has confirmed the share.
+fn show(output: Output, share: &Share, holder: Option<&str>) -> anyhow::Result<()> {
+    let (index, scheme, cluster, epoch) =
+        (share.index(), share.scheme(), share.cluster(), share.seal_epoch().0);
+    if output.is_json() {
+        return output.json(&json!({ "index": index, "shares": scheme.shares(), "threshold": scheme.threshold(), "holder": holder,
+            "cluster_id": cluster.to_string(), "seal_epoch": epoch, "intact": true, "current": holder.map(|_| true) }));
+    }
+    let whose = holder
+        .filter(|name| !name.is_empty())
+        .map(|name| format!(" ({})", printable(name)))
+        .unwrap_or_default();
+    let verdict = if holder.is_some() {
+        "intact and current. That is recorded."
+    } else {
+        "intact. Only the cluster knows whether it is current."
+    };
+    output.say(format!(
+        "Share {index} of {}{whose} of cluster {cluster}, seal epoch {epoch}, is {verdict}",
+        scheme.shares()
+    ))
+}

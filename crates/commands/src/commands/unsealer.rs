@@ -1,0 +1,252 @@
+//! `strongroom unsealer` and `strongroom maintenance`: the two ways in which a node starts without shares.
+
+use clap::{Args, Subcommand};
+use futures::future::join_all;
+use serde_json::json;
+use strongroom_client::proto::{
+    BeginHandoverRequest, CloseMaintenanceWindowRequest, RemoveUnsealerRequest,
+    SubmitHandoverShareRequest, TestUnsealersRequest, UnsealerStatus,
+};
+
+use crate::{
+    commands::DONE,
+    connect::{Session, on_one},
+    output::{Tone, printable},
+    progress::waiting,
+    shares::{self, Consent, ShareFiles},
+    times::span_seconds,
+};
+
+/// A node could not be asked, or an unsealer fails there.
+const FAILED: u8 = 1;
+
+#[derive(Subcommand)]
+pub(crate) enum UnsealerCommand {
+    /// Begin to give the root key to an unsealer of the nodes' configuration; holders of shares must agree
+    #[command(after_help = "\
+This needs an operator certificate. Whoever can use the unsealer, and has any disk or backup of the cluster, has all keys.
+The shares go on opening the cluster and its backups, also when every unsealer is gone.
+
+Example:
+  strongroom --profile operator unsealer add hsm")]
+    Add {
+        /// Its name in the configuration
+        name: String,
+    },
+    /// Agree to that with one share, on the same node
+    Share(ShareArgs),
+    /// List the unsealers, and how each node last found them
+    List,
+    /// Have each node try its unsealers now, and show why one fails; needs an operator certificate
+    Test,
+    /// Remove an unsealer; needs an operator certificate
+    Remove {
+        /// Its name
+        name: String,
+    },
+}
+
+#[derive(Subcommand)]
+pub(crate) enum MaintenanceCommand {
+    /// Begin to open a window in which restarted members get the root key from the others; holders of shares must agree
+    #[command(after_help = "\
+This needs an operator certificate. It is for the members that are unsealed now. Restart one at a time: when all are
+down, shares are needed. Within the window, a thief of a member's disk who reaches the others can get the root key.
+
+Example:
+  strongroom --profile operator maintenance open --for 2h")]
+    Open {
+        /// How long it is open, at most 1d
+        #[arg(long = "for", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
+        length: u64,
+        /// A member that was away for longer needs shares [default: 15m]
+        #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
+        max_downtime: Option<u64>,
+    },
+    /// Agree to that with one share, on the same node
+    Share(ShareArgs),
+    /// Close the window; needs an operator certificate
+    Close,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+Ask the operator who began it for the id, in person or by phone. It is the digest of all that gets the root key. The
+command shows that, then asks for the share.")]
+pub(crate) struct ShareArgs {
+    /// Id that the operator's command printed
+    #[arg(long)]
+    id: String,
+    #[command(flatten)]
+    files: ShareFiles,
+    #[command(flatten)]
+    consent: Consent,
+}
+
+pub(crate) async fn run(command: UnsealerCommand, session: Session) -> anyhow::Result<u8> {
+    match command {
+        UnsealerCommand::Add { name } => {
+            anyhow::ensure!(!name.is_empty(), "the name is empty");
+            begin(&session, "unsealer", BeginHandoverRequest { unsealer: name, ..<_>::default() })
+                .await
+        }
+        UnsealerCommand::Share(args) => {
+            share(&session, &args, "`strongroom unsealer test` shows whether each node can use it.")
+                .await
+        }
+        UnsealerCommand::List => list(&session, false).await,
+        UnsealerCommand::Test => list(&session, true).await,
+        UnsealerCommand::Remove { name } => {
+            let name = &name;
+            let removed = on_one(&session.client, |node| async move {
+                node.remove_unsealer(RemoveUnsealerRequest { name: name.clone() }).await
+            });
+            waiting(session.output, "removing the unsealer", removed).await?;
+            eprintln!(
+                "It unseals no node any more. But with a backup, a copy of a disk, or the older files of a node, it still \
+                 yields the root key, which also opens later data.\nTo end that, destroy its key. If you can't, or it has \
+                 leaked: run `strongroom rekey begin`, then `strongroom cluster rotate-barrier`, rotate your keys, and \
+                 delete older backups."
+            );
+            done(
+                &session,
+                &json!({ "removed": name }),
+                &format!("The unsealer {} is removed.", printable(name)),
+            )
+        }
+    }
+}
+
+pub(crate) async fn maintenance(
+    command: MaintenanceCommand,
+    session: Session,
+) -> anyhow::Result<u8> {
+    match command {
+        MaintenanceCommand::Open { length, max_downtime } => {
+            let downtime_seconds = max_downtime.unwrap_or(length.min(900));
+            begin(
+                &session,
+                "maintenance",
+                BeginHandoverRequest { window_seconds: length, downtime_seconds, ..<_>::default() },
+            )
+            .await
+        }
+        MaintenanceCommand::Share(args) => share(
+            &session,
+            &args,
+            "Restart one member at a time, and wait until `strongroom status` shows it unsealed.",
+        )
+        .await,
+        MaintenanceCommand::Close => {
+            let closed = on_one(&session.client, |node| async move {
+                node.close_maintenance_window(CloseMaintenanceWindowRequest {}).await
+            });
+            waiting(session.output, "closing the window", closed).await?;
+            done(&session, &json!({ "open": false }), "No maintenance window is open any more.")
+        }
+    }
+}
+
+fn done(session: &Session, json: &serde_json::Value, text: &str) -> anyhow::Result<u8> {
+    if session.output.is_json() { session.output.json(json) } else { session.output.say(text) }
+        .map(|()| DONE)
+}
+
+async fn begin(
+    session: &Session,
+    command: &str,
+    request: BeginHandoverRequest,
+) -> anyhow::Result<u8> {
+    let begun = on_one(&session.client, |node| {
+        let request = request.clone();
+        async move { node.begin_handover(request).await.map(|answer| (node, answer)) }
+    });
+    let (node, answer) = waiting(session.output, "beginning", begun).await?;
+    let (terms, id, address) = (
+        shares::show_terms(&node, &answer.id).await?.terms,
+        &answer.id,
+        node.address().to_string(),
+    );
+    eprintln!(
+        "Nothing has changed yet. Holders of shares (threshold: {}) run this, within an hour:\n  strongroom {command} share --id {id} --address {address}",
+        answer.threshold
+    );
+    done(
+        session,
+        &json!({ "id": id, "threshold": answer.threshold, "address": address, "terms": terms }),
+        &format!("id:  {id}"),
+    )
+}
+
+async fn share(session: &Session, args: &ShareArgs, next: &str) -> anyhow::Result<u8> {
+    let node = &session.client.nodes()[0];
+    for share in args.consent.shares(node, (&args.id, false), &args.files).await? {
+        let entered = node.submit_handover_share(SubmitHandoverShareRequest {
+            id: args.id.clone(),
+            share: share.to_string(),
+        });
+        let answer = waiting(session.output, "entering the share", entered).await?;
+        let (progress, threshold, is_done) =
+            (answer.progress, answer.threshold, answer.progress == answer.threshold);
+        done(
+            session,
+            &json!({ "progress": progress, "threshold": threshold, "done": is_done }),
+            &format!("progress:  {progress} of {threshold}"),
+        )?;
+        if is_done {
+            eprintln!("It is done. {next}");
+            break;
+        }
+    }
+    Ok(DONE)
+}
+
+async fn list(session: &Session, tests: bool) -> anyhow::Result<u8> {
+    let asked = session.client.nodes().iter().map(|node| async move {
+        let unsealers = if tests {
+            node.test_unsealers(TestUnsealersRequest {}).await.map(|it| it.unsealers)
+        } else {
+            node.seal_status().await.map(|it| it.unsealers)
+        };
+        (node.address().to_string(), unsealers)
+    });
+    let (output, mut code, mut rows) = (session.output, DONE, Vec::new());
+    for (address, answer) in waiting(output, "asking the nodes", join_all(asked)).await {
+        match answer {
+            Ok(unsealers) => rows.extend(unsealers.into_iter().map(|it| (address.clone(), it))),
+            Err(error) => {
+                eprintln!("{address}: {}", printable(error.message()));
+                code = FAILED;
+            }
+        }
+    }
+    if rows.iter().any(|(_, it)| !it.problem.is_empty()) {
+        code = FAILED;
+    }
+    if output.is_json() {
+        let shown = |(address, it): &(String, UnsealerStatus)| json!({ "address": address, "name": it.name, "state": it.state, "description": it.description, "problem": it.problem });
+        output.json(&json!({ "unsealers": rows.iter().map(shown).collect::<Vec<_>>() }))?;
+    } else if !rows.is_empty() {
+        let mut table = output.table(["ADDRESS", "UNSEALER", "STATE"]);
+        for (address, UnsealerStatus { name, state, description, problem }) in rows {
+            let tone = if ["fails", "not configured"].contains(&&*state) {
+                Tone::Bad
+            } else {
+                Tone::Plain
+            };
+            let more = [problem, description]
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .map(|it| format!(": {it}"));
+            table.add_row([
+                output.cell(address, Tone::Plain),
+                output.cell(name, Tone::Plain),
+                output.cell(state + &more.unwrap_or_default(), tone),
+            ]);
+        }
+        output.show(&table)?;
+    } else if code == DONE {
+        output.say("There is no unsealer: each restart needs shares.")?;
+    }
+    Ok(code)
+}

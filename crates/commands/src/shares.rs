@@ -1,0 +1,261 @@
+//! How commands get shares, and show what these agree to.
+
+use std::{
+    fs::File,
+    io::{self, BufRead as _, BufReader, IsTerminal as _},
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use strongroom_client::{
+    Code, Node,
+    proto::{GetTermsRequest, GetTermsResponse, Holder},
+};
+use strongroom_files::text;
+use zeroize::Zeroizing;
+
+use crate::{files, output::printable};
+
+/// Largest file that is taken for a share: one of age with many recipients.
+const FILE_BYTES_MAX: usize = 64 << 10;
+/// Programs that know this cluster version encrypt shares for holders.
+const ENCRYPTS_SHARES: u32 = 12;
+
+#[derive(Args)]
+pub(crate) struct ShareFiles {
+    /// File with one share; - is standard input. May be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(crate) share_file: Vec<PathBuf>,
+    /// File with the secret key of age that opens an encrypted share. May be repeated
+    #[arg(long, value_name = "FILE")]
+    pub(crate) identity: Vec<PathBuf>,
+}
+
+impl ShareFiles {
+    /// Reads the shares from files, otherwise from a prompt without echo, otherwise from standard input.
+    pub(crate) fn read(&self) -> anyhow::Result<Vec<Zeroizing<String>>> {
+        if self.share_file.is_empty() && io::stdin().is_terminal() {
+            ensure!(self.identity.is_empty(), "--identity needs --share-file");
+            let typed = Zeroizing::new(
+                rpassword::prompt_password("Share (not shown): ")
+                    .context("can't ask for a share")?,
+            );
+            return Ok(vec![text::words(
+                &files::secret_text(typed.as_bytes()).context("no share was given")?,
+            )]);
+        }
+        let identities: Vec<_> = self
+            .identity
+            .iter()
+            .map(|path| files::read_secret_text(path))
+            .collect::<Result<_, _>>()?;
+        let (standard, mut is_encrypted) = ([PathBuf::from("-")], false);
+        let paths = if self.share_file.is_empty() { &standard[..] } else { &self.share_file };
+        let shares = paths
+            .iter()
+            .map(|path| one(path, &identities, &mut is_encrypted))
+            .collect::<Result<_, _>>()?;
+        ensure!(
+            is_encrypted || identities.is_empty(),
+            "--identity is given, but no share is encrypted"
+        );
+        Ok(shares)
+    }
+}
+
+fn one(
+    path: &Path,
+    identities: &[Zeroizing<String>],
+    is_encrypted: &mut bool,
+) -> anyhow::Result<Zeroizing<String>> {
+    let file = (path != Path::new("-")).then(|| files::open(path)).transpose()?;
+    let place = || {
+        if file.is_some() {
+            format!("in {}", path.display())
+        } else {
+            "can't read a share from standard input".to_owned()
+        }
+    };
+    let bytes = match &file {
+        Some(file) => files::read_bounded(file, FILE_BYTES_MAX),
+        None => files::read_bounded(io::stdin().lock(), FILE_BYTES_MAX),
+    };
+    let mut bytes = bytes.with_context(place)?;
+    if strongroom_holder::is_encrypted(&bytes) {
+        *is_encrypted = true;
+        let mut tries =
+            identities.iter().map(|identity| strongroom_holder::decrypt(&bytes, identity));
+        let first = tries.next().context("the share is encrypted: add --identity, or pipe the output of `age -d` into this command");
+        bytes = first
+            .with_context(place)?
+            .or_else(|error| tries.find_map(Result::ok).ok_or(error))
+            .with_context(place)?;
+    } else if let Some(file) = &file {
+        files::warn_if_open(file, path);
+    }
+    Ok(text::words(&files::secret_text(&bytes).with_context(place)?))
+}
+
+#[derive(Args)]
+pub(crate) struct Consent {
+    /// Only show what a share would agree to
+    #[arg(long, conflicts_with_all = ["share_file", "identity", "yes"])]
+    show: bool,
+    /// On a terminal, don't ask again after showing it
+    #[arg(long)]
+    yes: bool,
+}
+
+/// Shows the terms of a ceremony, after checking that its id is their digest.
+pub(crate) async fn show_terms(node: &Node, id: &str) -> anyhow::Result<GetTermsResponse> {
+    let shown = node.get_terms(GetTermsRequest { id: id.to_owned() }).await?;
+    let digest = strongroom_crypto::terms_digest(&shown.salt, &shown.terms);
+    ensure!(
+        id.parse().ok() == Some(digest),
+        "the id is not the digest of what this node shows: enter no share there"
+    );
+    eprintln!("A share for {digest} agrees to this:");
+    shown.terms.iter().for_each(|line| eprintln!("  {}", printable(line)));
+    Ok(shown)
+}
+
+/// Whether a node knows no terms for a rekey: it is too old, or will refuse the share with a better reason.
+fn has_no_terms(error: &anyhow::Error) -> bool {
+    let error = error.downcast_ref::<strongroom_client::Error>();
+    error.is_some_and(|it| it.code() == Code::Unimplemented || it.reason() == "HANDOVER_NOT_FOUND")
+}
+
+impl Consent {
+    /// The shares, if their holder agrees; none with `--show`.
+    pub(crate) async fn shares(
+        &self,
+        node: &Node,
+        (id, is_rekey): (&str, bool),
+        files: &ShareFiles,
+    ) -> anyhow::Result<Vec<Zeroizing<String>>> {
+        let needs_consent = match show_terms(node, id).await {
+            Err(error) if is_rekey && !self.show && has_no_terms(&error) => false,
+            shown => shown?.needs_consent,
+        };
+        if self.show {
+            return Ok(Vec::new());
+        }
+        let shares = files.read()?;
+        // Standard input may have been the share.
+        let terminal = (needs_consent && !self.yes && io::stderr().is_terminal())
+            .then(|| File::open("/dev/tty"));
+        if let Some(terminal) = terminal {
+            eprint!("Do you agree? [y/N] ");
+            let mut answer = String::new();
+            terminal
+                .and_then(|it| BufReader::new(it).read_line(&mut answer))
+                .context("can't ask: confirm with --yes")?;
+            ensure!(
+                ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase()),
+                "the share was not sent"
+            );
+        }
+        Ok(shares)
+    }
+}
+
+/// A public key of age, or a file with one.
+pub(crate) fn recipient(given: &str) -> anyhow::Result<String> {
+    let given = text::word(given);
+    let is_key = given
+        .get(..4)
+        .is_some_and(|it| ["age1", "age-", "ssh-"].contains(&&*it.to_ascii_lowercase()));
+    if is_key && !Path::new(&*given).exists() {
+        return Ok(given.to_string());
+    }
+    let path = Path::new(given.trim_start_matches('@'));
+    let text = files::secret_text(&files::read_bounded(files::open(path)?, FILE_BYTES_MAX)?);
+    let text = text.with_context(|| format!("in {}", path.display()))?;
+    let keys: Vec<_> = text
+        .lines()
+        .map(text::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .collect();
+    let [key] = keys[..] else { bail!("{} must have exactly one public key", path.display()) };
+    Ok(key.to_owned())
+}
+
+/// The values of `--holder`, and the number of shares.
+pub(crate) fn holders(given: &[String], shares: Option<u32>) -> anyhow::Result<(Vec<Holder>, u32)> {
+    let read = |(given, number): (&String, usize)| {
+        let (name, key) = given
+            .split_once('=')
+            .with_context(|| format!("--holder number {number} must be NAME=KEY or NAME=FILE"))?;
+        anyhow::Ok(Holder {
+            name: name.to_owned(),
+            recipient: recipient(key).with_context(|| format!("--holder number {number}"))?,
+        })
+    };
+    let holders: Vec<_> = given.iter().zip(1..).map(read).collect::<Result<_, _>>()?;
+    // Nothing that may be a secret key is sent.
+    strongroom_holder::holders(holders.iter().map(|it| (&*it.name, &*it.recipient)))
+        .map_err(|(at, error)| anyhow::anyhow!("--holder number {}: {error}", at + 1))?;
+    let count = u32::try_from(holders.len())?;
+    let shares = shares.unwrap_or(count);
+    ensure!(
+        [0, shares].contains(&count),
+        "--shares is {shares}, but there are {count} holders: each share needs one"
+    );
+    Ok((holders, shares))
+}
+
+/// An older program would ignore holders and unsealers, and return the shares in the clear.
+pub(crate) async fn require_holders_known(nodes: &[Node]) -> anyhow::Result<()> {
+    for node in nodes {
+        let is_old =
+            node.seal_status().await.is_ok_and(|it| it.cluster_version_max < ENCRYPTS_SHARES);
+        ensure!(
+            !is_old,
+            "{} runs an older program without holders and unsealers: upgrade it",
+            node.address()
+        );
+    }
+    Ok(())
+}
+
+/// The name of each share's file.
+pub(crate) fn file_names(holders: &[Holder], shares: u32) -> Vec<String> {
+    let name = |at: u32| match holders.get(at as usize) {
+        Some(holder) => format!("share-{}.age", holder.name),
+        None => format!("share-{}.txt", at + 1),
+    };
+    (0..shares).map(name).collect()
+}
+
+/// Refuses shares that should be encrypted and are not.
+pub(crate) fn require_encrypted<'a>(
+    holders: &[Holder],
+    mut shares: impl Iterator<Item = &'a str>,
+) -> anyhow::Result<()> {
+    let are_safe =
+        holders.is_empty() || shares.all(|it| strongroom_holder::is_encrypted(it.as_bytes()));
+    ensure!(
+        are_safe,
+        "a node with an older program has returned the shares in the clear, and they were dropped"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_share_file_that_is_empty_or_missing_is_refused_by_name() {
+        let folder = tempfile::tempdir().unwrap();
+        let files = ShareFiles {
+            share_file: vec![folder.path().join("share-1.txt")],
+            identity: Vec::new(),
+        };
+        let text = || format!("{:#}", files.read().unwrap_err());
+        assert!(text().contains("share-1.txt"));
+        std::fs::write(&files.share_file[0], "\n").unwrap();
+        assert!(text().contains("share-1.txt"));
+    }
+}

@@ -1,0 +1,79 @@
+//! The root key, as it is stored for an unsealer, and the digest of what holders of shares agree to.
+//!
+//! The unsealer wraps a random key, and the root key is sealed under that one. So a token or another service
+//! never sees the root key. Layout: see the table in module `sealed`; format `0x95`, the epoch is 0.
+//!
+//! ```text
+//! key = KBKDF(unsealer key, label UNSEALER, N)
+//! AAD = header(33) ‖ place
+//! ```
+
+use aws_lc_rs::digest::{Context, Digest, SHA256};
+use strongroom_base::{BarrierEpoch, ChangeId};
+use strongroom_secmem::{SecretBytes, scrubbed};
+
+use crate::{
+    Nonces, OpenError, UnsealerKey,
+    labels::{self, Label},
+    sealed::Kind,
+};
+
+const UNSEALER: Kind = Kind { format: 0x95, label: labels::UNSEALER };
+
+/// SHA-256 of the label, a zero byte, and each part after its length (8 bytes, big endian).
+fn digest<'a>(label: Label, parts: impl IntoIterator<Item = &'a [u8]>) -> Digest {
+    let mut hash = Context::new(&SHA256);
+    hash.update(label.as_bytes());
+    hash.update(&[0]);
+    for part in parts {
+        hash.update(&(part.len() as u64).to_be_bytes());
+        hash.update(part);
+    }
+    hash.finish()
+}
+
+impl UnsealerKey {
+    /// The key of a file with this content.
+    #[must_use]
+    pub fn of_file(content: &[u8]) -> Self {
+        Self::init_with(|key| {
+            scrubbed(|| key.copy_from_slice(digest(labels::KEY_FILE, [content]).as_ref()))
+        })
+    }
+
+    /// Tells keys apart, and is public.
+    #[must_use]
+    pub fn fingerprint(&self) -> u64 {
+        let digest = digest(labels::KEY_FILE, [&b"fingerprint"[..], self.expose()]);
+        u64::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
+    /// Seals a secret for one place.
+    #[must_use]
+    pub fn seal(&self, nonces: Nonces, place: &str, secret: &[u8]) -> Vec<u8> {
+        UNSEALER.seal(
+            self.expose(),
+            BarrierEpoch(0),
+            nonces,
+            |aad| aad.extend(place.as_bytes()),
+            secret,
+        )
+    }
+
+    /// Opens it.
+    ///
+    /// # Errors
+    ///
+    /// [`OpenError`]: forged, or of another key or place.
+    pub fn open(&self, place: &str, sealed: &[u8]) -> Result<SecretBytes, OpenError> {
+        UNSEALER.open(self.expose(), |aad| aad.extend(place.as_bytes()), sealed)
+    }
+}
+
+/// The id of a ceremony. It changes with each of its terms.
+#[must_use]
+pub fn terms_digest(salt: &[u8], terms: &[String]) -> ChangeId {
+    let digest =
+        digest(labels::TERMS, [salt].into_iter().chain(terms.iter().map(String::as_bytes)));
+    ChangeId::from_random(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"))
+}

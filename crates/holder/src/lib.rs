@@ -1,0 +1,244 @@
+//! Shares and tokens as [age](https://c2sp.org/age) files, which only their holders open.
+
+#![expect(deprecated, reason = "`age-keygen` makes classic keys unless it is told otherwise")]
+
+use std::{
+    collections::BTreeSet,
+    io::{Read as _, Write as _},
+    iter,
+};
+
+use age::{
+    DecryptError, Decryptor, Encryptor, IdentityFile,
+    armor::{ArmoredReader, ArmoredWriter, Format},
+};
+use data_encoding::HEXLOWER;
+use sha2::{Digest as _, Sha256};
+use strongroom_files::text;
+use strongroom_secmem::scrubbed_deep;
+use zeroize::Zeroizing;
+
+const ARMOR: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
+const BINARY: &[u8] = b"age-encryption.org/";
+/// More than a share or a token has.
+const SECRET_BYTES_MAX: usize = 4096;
+
+/// Why a holder or a recipient is refused. No text repeats a key: it may be a secret one.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum HolderError {
+    /// The name has other characters.
+    #[error("a name must have 1 to 32 characters: a-z, 0-9, and after the first . _ - @")]
+    Name,
+    /// It is the secret half.
+    #[error(
+        "this is a secret key, which only its holder may see: `age-keygen -y FILE` prints the public one"
+    )]
+    Secret,
+    /// It is something else.
+    #[error(
+        "a public key must be a whole recipient of age: age1…, age1pq1…, age1tag1… or age1tagpq1…. Keys of SSH and \
+         of plugins don't work"
+    )]
+    Recipient,
+    /// One person would hold two shares.
+    #[error("{0} has the name or the key of another holder")]
+    Twice(String),
+}
+
+/// Why a file does not open.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OpenError {
+    /// The identity is none that we read.
+    #[error(
+        "the identity must be a file of `age-keygen`. With a passphrase or a hardware token, pipe the output of \
+         `age -d` into this command"
+    )]
+    Identity,
+    /// It is for somebody else.
+    #[error("it is encrypted for another key than this identity")]
+    OtherKey,
+    /// It was changed, or cut off.
+    #[error("it is damaged: {0}")]
+    Damaged(String),
+}
+
+/// A public key.
+pub struct Recipient {
+    key: Box<dyn age::Recipient + Send + Sync>,
+    fingerprint: String,
+}
+
+impl Recipient {
+    /// Reads one, as `age-keygen -y` prints it.
+    ///
+    /// # Errors
+    ///
+    /// [`HolderError`].
+    pub fn parse(text: &str) -> Result<Self, HolderError> {
+        fn of<T: std::str::FromStr + age::Recipient + Send + Sync + 'static>(
+            text: &str,
+        ) -> Option<Box<dyn age::Recipient + Send + Sync>> {
+            Some(Box::new(text.parse::<T>().ok()?))
+        }
+        let text = Zeroizing::new(text.to_ascii_lowercase());
+        if text.contains("age-secret-key-") || text.contains("age-plugin-") {
+            return Err(HolderError::Secret);
+        }
+        let key = of::<age::x25519::Recipient>(&text)
+            .or_else(|| of::<age::pq::Recipient>(&text))
+            .or_else(|| of::<age::tag::Recipient>(&text))
+            .or_else(|| of::<age::tagpq::Recipient>(&text))
+            .ok_or(HolderError::Recipient)?;
+        let recipient =
+            Self { key, fingerprint: HEXLOWER.encode(&Sha256::digest(text.as_bytes())[..16]) };
+        // The library panics on a point of low order, for which anybody could open a file.
+        let works =
+            std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| recipient.try_encrypt("")));
+        works.ok().flatten().map(|_| recipient).ok_or(HolderError::Recipient)
+    }
+
+    /// The first 32 digits of the SHA-256 of its text.
+    #[must_use]
+    pub fn fingerprint(&self) -> &str {
+        &self.fingerprint
+    }
+
+    /// An armored file with `secret` as its one line.
+    #[must_use]
+    pub fn encrypt(&self, secret: &str) -> String {
+        scrubbed_deep(|| self.try_encrypt(secret)).expect("`parse` has tried it")
+    }
+
+    fn try_encrypt(&self, secret: &str) -> Option<String> {
+        let encryptor = Encryptor::with_recipients(iter::once(&*self.key as _)).ok()?;
+        let armor = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor).ok()?;
+        let mut file = encryptor.wrap_output(armor).ok()?;
+        writeln!(file, "{secret}").ok()?;
+        let file = String::from_utf8(file.finish().ok()?.finish().ok()?).ok()?;
+        Some(file.trim_end().to_owned())
+    }
+}
+
+/// Who gets a share.
+pub struct Holder {
+    /// It is public, and part of a file's name.
+    pub name: String,
+    /// The share is encrypted for this key.
+    pub recipient: Recipient,
+}
+
+/// Reads pairs of a name and a public key.
+///
+/// # Errors
+///
+/// [`HolderError`], with the position of the pair.
+pub fn holders<'a>(
+    pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+) -> Result<Vec<Holder>, (usize, HolderError)> {
+    let (mut names, mut keys) = (BTreeSet::new(), BTreeSet::new());
+    let mut read = |name: &'a str, key| {
+        let fits = |(at, it): (usize, u8)| {
+            it.is_ascii_lowercase() || it.is_ascii_digit() || (at > 0 && b"._-@".contains(&it))
+        };
+        if !(1..=32).contains(&name.len()) || !name.bytes().enumerate().all(fits) {
+            return Err(HolderError::Name);
+        }
+        let recipient = Recipient::parse(key)?;
+        let is_new = names.insert(name) && keys.insert(recipient.fingerprint.clone());
+        is_new
+            .then(|| Holder { name: name.to_owned(), recipient })
+            .ok_or_else(|| HolderError::Twice(name.to_owned()))
+    };
+    pairs
+        .into_iter()
+        .enumerate()
+        .map(|(at, (name, key))| read(name, key).map_err(|error| (at, error)))
+        .collect()
+}
+
+/// Whether this is a file of age.
+#[must_use]
+pub fn is_encrypted(file: &[u8]) -> bool {
+    file.starts_with(BINARY) || armored(file).is_some()
+}
+
+/// The armor in a text, as age wants it: mail and editors indent, and change the ends of lines.
+fn armored(file: &[u8]) -> Option<String> {
+    let text = text::decode(file).ok()?;
+    let lines = text[text.find(ARMOR)?..].lines().map(text::trim).filter(|line| !line.is_empty());
+    let mut armor = String::new();
+    for line in lines {
+        armor.extend([line, "\n"]);
+        if line.starts_with("-----END") {
+            break;
+        }
+    }
+    Some(armor)
+}
+
+/// Opens a file with the text of an identity file.
+///
+/// # Errors
+///
+/// [`OpenError`].
+pub fn decrypt(file: &[u8], identity: &str) -> Result<Zeroizing<Vec<u8>>, OpenError> {
+    let identities = IdentityFile::from_buffer(identity.as_bytes())
+        .ok()
+        .and_then(|it| it.into_identities().ok());
+    let identities = identities.filter(|all| !all.is_empty()).ok_or(OpenError::Identity)?;
+    let armor = armored(file);
+    let file = ArmoredReader::new(armor.as_ref().map_or(file, String::as_bytes));
+    let opened = Decryptor::new_buffered(file)
+        .and_then(|it| it.decrypt(identities.iter().map(|it| &**it as _)));
+    let opened = opened.map_err(|error| match error {
+        DecryptError::NoMatchingKeys => OpenError::OtherKey,
+        error => OpenError::Damaged(error.to_string()),
+    })?;
+    let mut secret = Zeroizing::new(Vec::with_capacity(2 * SECRET_BYTES_MAX));
+    let read = opened.take(SECRET_BYTES_MAX as u64).read_to_end(&mut secret);
+    read.map(|_| secret).map_err(|error| OpenError::Damaged(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use age::secrecy::ExposeSecret as _;
+
+    use super::*;
+
+    #[test]
+    fn a_file_opens_for_its_holder_only_also_after_mail() {
+        let (classic, hybrid) = (age::x25519::Identity::generate(), age::pq::Identity::generate());
+        let pairs = [
+            (classic.to_public().to_string(), classic.to_string()),
+            (hybrid.to_public().to_string(), hybrid.to_string()),
+        ];
+        for (at, (public, secret)) in pairs.iter().enumerate() {
+            let file = Recipient::parse(public).unwrap().encrypt("share");
+            let mailed =
+                format!("\u{feff}Hello,\r\n\r\n  {}\r\nRegards", file.replace('\n', "\r\n  "));
+            assert!(is_encrypted(mailed.as_bytes()));
+            assert_eq!(**decrypt(mailed.as_bytes(), secret.expose_secret()).unwrap(), *b"share\n");
+            assert_eq!(
+                decrypt(file.as_bytes(), pairs[1 - at].1.expose_secret()),
+                Err(OpenError::OtherKey)
+            );
+            let cut = decrypt(&file.as_bytes()[..file.len() - 50], secret.expose_secret());
+            assert!(matches!(cut, Err(OpenError::Damaged(_))));
+            assert_eq!(Recipient::parse(secret.expose_secret()).err(), Some(HolderError::Secret));
+        }
+    }
+
+    #[test]
+    fn nobody_gets_two_shares_and_no_name_leaves_its_folder() {
+        let key = age::x25519::Identity::generate().to_public().to_string();
+        let refused = |pairs: &[(&str, &str)]| holders(pairs.iter().copied()).err().unwrap();
+        assert_eq!(
+            refused(&[("a", &key), ("b", &key.to_uppercase())]),
+            (1, HolderError::Twice("b".to_owned()))
+        );
+        assert_eq!(refused(&[("../a", &key)]), (0, HolderError::Name));
+        // The point zero.
+        let zero = "age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq5cu47z";
+        assert_eq!(refused(&[("a", zero)]), (0, HolderError::Recipient));
+    }
+}

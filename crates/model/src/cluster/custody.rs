@@ -1,0 +1,114 @@
+//! Who has the shares, and who else can get the root key (ADR 0059).
+
+use strongroom_audit::{Fact, Operation};
+use strongroom_base::{NodeId, Plant, Revision, UnixMillis, planted};
+use strongroom_format::store::{HolderRecord, PlainName, WindowRecord};
+
+use crate::{
+    cluster::{Cluster, ceremony::SealConfig},
+    decision::{Basis, Decision, Reading},
+    events::{EventDraft, facts},
+};
+
+const DAY_MS: u64 = 86_400_000;
+
+impl SealConfig {
+    /// The holder of each share, by index.
+    #[must_use]
+    pub fn holders(&self) -> Vec<HolderRecord> {
+        let mut holders = self.custody.holders.clone();
+        holders.resize(self.shares.into(), HolderRecord::default());
+        holders
+    }
+
+    /// Notes that these shares were shown. A day is exact enough, and lets nodes be unsealed together without
+    /// superseding each other.
+    pub fn prove(&mut self, indexes: &[u8], now: UnixMillis) {
+        self.custody.holders = self.holders();
+        for (holder, index) in self.custody.holders.iter_mut().zip(1..=u8::MAX) {
+            if indexes.contains(&index) && holder.proved_ms.abs_diff(now.0) > DAY_MS {
+                holder.proved_ms = now.0;
+            }
+        }
+    }
+
+    /// How many shares were shown within a year.
+    #[must_use]
+    pub fn proved_lately(&self, now: UnixMillis) -> usize {
+        self.custody
+            .holders
+            .iter()
+            .filter(|it| it.proved_ms.saturating_add(365 * DAY_MS) > now.0)
+            .count()
+    }
+
+    /// Whether anything but shares could unseal a node.
+    #[must_use]
+    pub fn is_unattended(&self) -> bool {
+        !self.custody.unsealers.is_empty() || self.custody.window.is_some()
+    }
+
+    /// Whether it must not: after `init`, a restore, or sealing all nodes.
+    #[must_use]
+    pub fn is_marked(&self, cluster: &Cluster) -> bool {
+        self.is_unattended()
+            && self.custody.released_history_id != cluster.history.as_bytes()
+            && !planted(Plant::MarkIgnored)
+    }
+
+    /// Sets that mark.
+    pub fn mark(&mut self) {
+        (self.custody.released_history_id, self.custody.window) = (Vec::new(), None);
+    }
+
+    /// Lifts it. A window from before a restore is for other nodes.
+    pub fn release(&mut self, cluster: &Cluster) {
+        if self.custody.released_history_id != cluster.history.as_bytes() {
+            (self.custody.released_history_id, self.custody.window) =
+                (cluster.history.as_bytes().to_vec(), None);
+        }
+    }
+
+    /// The maintenance window, while it is open.
+    #[must_use]
+    pub fn window(&self, cluster: &Cluster, now: UnixMillis) -> Option<&WindowRecord> {
+        self.custody
+            .window
+            .as_ref()
+            .filter(|window| now.0 < window.ends_ms && !self.is_marked(cluster))
+    }
+}
+
+/// Replaces the seal's configuration of `revision` by one for the same root key.
+#[must_use]
+pub fn change_custody(
+    basis: &Basis<'_>,
+    (revision, next): (Revision, &SealConfig),
+    operation: Operation,
+    (facts, name): (&[Fact], Option<&str>),
+) -> Decision {
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::SealConfig, revision);
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::SealConfig, next.encode());
+    let event = EventDraft::ceremony(operation).fact(facts::seal_epoch(next.seal_epoch));
+    let event = name.into_iter().fold(event, |event, name| event.parameter("name", name));
+    writing.finish(facts.iter().copied().fold(event, EventDraft::fact))
+}
+
+/// Records that `node` gets the root key, if seal and members still have these revisions, and `window` is open.
+#[must_use]
+pub fn hand_over_root_key(
+    basis: &Basis<'_>,
+    (seal, members): (Revision, Revision),
+    window: &WindowRecord,
+    node: NodeId,
+) -> Decision {
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::SealConfig, seal);
+    reading.expect_plain(PlainName::Members, members);
+    reading.until(UnixMillis(window.ends_ms));
+    reading
+        .settle()
+        .finish(EventDraft::ceremony(Operation::HandOverRootKey).fact(facts::node(node)))
+}

@@ -1,0 +1,328 @@
+//! Checks of a machine and its cluster, before the first start and while a node runs. Each says what to do.
+//!
+//! Those of a running node need no login, so they name no key, user or place, and touch no disk.
+
+use std::{
+    fs,
+    io::Write as _,
+    time::{Duration, Instant},
+};
+
+use futures::future::join_all;
+use strongroom_base::UnixMillis;
+use strongroom_wire::v1::Finding;
+
+use crate::{
+    cluster::clock,
+    config::Config,
+    core::Core,
+    monitoring::{
+        status::{self, MemberView},
+        warnings::{self, Kind},
+    },
+    seal::{custody, lifecycle::Phase, unsealers::Receiver},
+};
+
+const DAY_MS: u64 = 86_400_000;
+/// Clocks that are synchronised differ by less.
+const OFFSET_MS_MAX: u64 = 1000;
+/// What the area for secrets can grow to.
+const LOCKED_BYTES: u64 = 8 << 20;
+
+/// The advice is left out if all is well.
+fn finding(check: &str, message: impl Into<String>, is_well: bool, advice: &str) -> Finding {
+    Finding {
+        check: check.to_owned(),
+        message: message.into(),
+        advice: if is_well { "" } else { advice }.to_owned(),
+    }
+}
+
+fn memory() -> [Finding; 2] {
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Memlock).current;
+    let is_locked = strongroom_secmem::arena_status().lock_refusal.is_none()
+        && limit.is_none_or(|bytes| bytes >= LOCKED_BYTES);
+    let locked = limit.map_or_else(
+        || "any amount can be locked".to_owned(),
+        |bytes| format!("{} KiB can be locked", bytes >> 10),
+    );
+    let group = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+    let limit = group.lines().find_map(|it| {
+        fs::read_to_string(format!("/sys/fs/cgroup{}/memory.swap.max", it.strip_prefix("0::")?))
+            .ok()
+    });
+    let swaps =
+        rustix::system::sysinfo().totalswap > 0 && limit.is_none_or(|limit| limit.trim() != "0");
+    [
+        finding(
+            "locked memory",
+            locked,
+            is_locked,
+            "allow 8 MiB: LimitMEMLOCK=, `ulimit -l`, or --ulimit memlock of Docker",
+        ),
+        finding(
+            "swap",
+            if swaps { "this process can be swapped" } else { "off" },
+            !swaps,
+            "switch it off, or set MemorySwapMax=0",
+        ),
+    ]
+}
+
+fn sync_latency(config: &Config, mean: Duration) -> Finding {
+    let is_well = mean * 10 <= Duration::from_millis(config.raft.election_min_ms);
+    let advice =
+        "every use of a key waits for a sync: take a faster disk, or raise the times in [raft]";
+    finding(
+        "sync latency",
+        format!("{:.1} ms on average", mean.as_secs_f64() * 1000.0),
+        is_well,
+        advice,
+    )
+}
+
+fn disk(config: &Config, free: u64, full_in_ms: Option<u64>) -> Finding {
+    let forecast =
+        full_in_ms.map(|ms| format!(", full in {} days", ms / DAY_MS)).unwrap_or_default();
+    let is_well =
+        free / 4 > config.limits.disk_reserve_bytes && full_in_ms.is_none_or(|ms| ms > 30 * DAY_MS);
+    let advice =
+        "enlarge the disk, or limit the audit log: `strongroom audit retention set --help`";
+    finding("disk", format!("{} MiB free{forecast}", free >> 20), is_well, advice)
+}
+
+fn tolerance(voters: usize, serving: usize) -> Finding {
+    let spare = serving.saturating_sub(voters / 2 + 1);
+    let advice = if serving < voters {
+        "start and unseal the others"
+    } else {
+        "run three or five nodes that do not fail together"
+    };
+    finding(
+        "failure tolerance",
+        format!("{serving} of {voters} nodes count, so {spare} can fail"),
+        spare > 0,
+        advice,
+    )
+}
+
+fn certificates(not_after: UnixMillis, notices: &[String]) -> Finding {
+    let days =
+        format!("valid for {} more days", not_after.0.saturating_sub(clock::wall_now().0) / DAY_MS);
+    let message = if notices.is_empty() { days } else { notices.join("; ") };
+    finding("certificates", message, notices.is_empty(), "renew them: see docs/configuration.md")
+}
+
+/// What a node finds from what it knows anyway.
+#[must_use]
+pub fn running(core: &Core) -> Vec<Finding> {
+    let (members, synced) = (status::members(core), &core.monitoring.metrics.log_sync_seconds);
+    let mean =
+        Duration::from_secs_f64(synced.get_sample_sum() / synced.get_sample_count().max(1) as f64);
+    let mut findings = of_members(core, &members);
+    findings.extend([
+        sync_latency(&core.config, mean),
+        disk(
+            &core.config,
+            core.replica.disk.free_bytes(),
+            core.monitoring.samples.audit().full_in_ms,
+        ),
+        certificates(core.cluster.certificates.not_after(), &core.cluster.certificates.notices()),
+    ]);
+    findings.extend(memory());
+    findings.extend(of_recovery(core));
+    let is_told =
+        |kind| matches!(kind, Kind::CertificateExpiry | Kind::DiskFilling | Kind::Holders);
+    for warning in warnings::of(core).into_iter().filter(|it| !is_told(it.kind)) {
+        let (message, advice) = warning
+            .message
+            .split_once(": ")
+            .unwrap_or((&warning.message, "see docs/operations.md"));
+        findings.push(finding(&warning.kind.name().replace('_', " "), message, false, advice));
+    }
+    findings
+}
+
+fn of_members(core: &Core, members: &[MemberView]) -> Vec<Finding> {
+    if core.seal.lifecycle.phase() == Phase::Uninitialised {
+        return vec![finding(
+            "seal",
+            "the cluster is not initialised",
+            false,
+            "run `strongroom init`",
+        )];
+    }
+    let heard = members.iter().filter(|it| it.phase.is_some());
+    let offset = heard
+        .map(|it| it.clock_offset_ms.unsigned_abs())
+        .max()
+        .unwrap_or(0)
+        .max(core.cluster.ahead.ms());
+    let silent: Vec<_> = members
+        .iter()
+        .filter(|it| it.phase.is_none())
+        .map(|it| format!("node {}", it.node))
+        .collect();
+    let reached = if silent.is_empty() {
+        "reaches all members".to_owned()
+    } else {
+        format!("does not reach {}", silent.join(", "))
+    };
+    let (voters, phase) = (members.iter().filter(|it| it.voter), core.seal.lifecycle.phase());
+    vec![
+        finding(
+            "seal",
+            phase.name(),
+            phase == Phase::Unsealed,
+            "see `strongroom status`, and run `strongroom unseal`",
+        ),
+        finding(
+            "clocks",
+            format!("differ by at most {offset} ms"),
+            offset <= OFFSET_MS_MAX,
+            "synchronise them, for example with chrony",
+        ),
+        finding(
+            "members",
+            reached,
+            silent.is_empty(),
+            "start it, or correct its address or the firewall",
+        ),
+        tolerance(
+            voters.clone().count(),
+            voters.filter(|it| it.phase == Some(Phase::Unsealed)).count(),
+        ),
+    ]
+}
+
+/// Backups, holders and unsealers.
+fn of_recovery(core: &Core) -> Vec<Finding> {
+    let (mut findings, now, backups) =
+        (Vec::new(), clock::wall_now(), core.monitoring.samples.backups());
+    if core.seal.lifecycle.phase() == Phase::Unsealed {
+        findings.push(if backups.due.0 == 0 {
+            finding(
+                "backups",
+                "there is no schedule",
+                false,
+                "set one: `strongroom backup schedule set --help`",
+            )
+        } else {
+            let age = format!(
+                "the latest is {} hours old",
+                now.0.saturating_sub(backups.last.0) / 3_600_000
+            );
+            let is_well = backups.last.0 != 0 && backups.due.plus_ms(DAY_MS / 12) > now;
+            finding(
+                "backups",
+                if backups.last.0 == 0 { "there is none yet" } else { &age },
+                is_well,
+                "see `strongroom backup schedule show`",
+            )
+        });
+    }
+    let records = core.seal.watch.records();
+    let status = custody::status(core, records.as_deref());
+    if let Some(seal) = records.as_ref().map(|it| &it.seal).filter(|_| !status.holders.is_empty()) {
+        let (proved, threshold) = (seal.proved_lately(now), seal.threshold);
+        let message = format!(
+            "{proved} of {} shares were proved within a year, and {threshold} are needed",
+            seal.shares
+        );
+        findings.push(finding(
+            "holders",
+            message,
+            proved >= threshold.into(),
+            "each holder runs `strongroom share verify`",
+        ));
+        let states: Vec<_> =
+            status.unsealers.iter().map(|it| format!("{}: {}", it.name, it.state)).collect();
+        let message = if states.is_empty() {
+            "none, so each restart needs shares".to_owned()
+        } else {
+            states.join(", ")
+        };
+        let is_well = status.unsealers.iter().all(|it| it.state == crate::seal::unsealers::WORKS);
+        findings.push(finding("unsealers", message, is_well, "see `strongroom unsealer test`"));
+    }
+    findings
+}
+
+/// What can be found without starting the node. It changes nothing.
+pub async fn before_start(config: &Config) -> Vec<Finding> {
+    let mut findings = vec![match crate::open::certificates(config) {
+        Ok(store) if !store.current().is_valid_at(clock::wall_now()) => finding(
+            "certificates",
+            "not valid at the time of this machine",
+            false,
+            "correct the clock, or renew them",
+        ),
+        Ok(store) => certificates(store.not_after(), &store.notices()),
+        Err(error) => {
+            finding("certificates", format!("{error:#}"), false, "see docs/configuration.md")
+        }
+    }];
+    findings.extend(probe_disk(config).unwrap_or_else(|error| {
+        let message = format!("can't write where {} is: {error}", config.data_dir.display());
+        vec![finding(
+            "disk",
+            message,
+            false,
+            "create the directory for the node's user, and run this as that user",
+        )]
+    }));
+    findings.extend(memory());
+    let members = &config.cluster.members;
+    findings.extend((!members.is_empty()).then(|| tolerance(members.len(), members.len())));
+    let others = members
+        .iter()
+        .filter(|it| it.id != config.node.id)
+        .map(|it| &it.address)
+        .chain(&config.cluster.join);
+    let reached = others.map(|address| async move {
+        let connected =
+            tokio::time::timeout(Duration::from_secs(3), tokio::net::TcpStream::connect(address))
+                .await;
+        let advice = "correct the address or the firewall";
+        match connected.unwrap_or_else(|late| Err(late.into())) {
+            Ok(_) => finding("members", format!("{address} answers"), true, ""),
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => finding(
+                "members",
+                format!("{address} refuses connections, as it does before its start"),
+                true,
+                "",
+            ),
+            Err(error) => {
+                finding("members", format!("can't reach {address}: {error}"), false, advice)
+            }
+        }
+    });
+    findings.extend(join_all(reached).await);
+    for name in config.unsealers.iter().map(|it| &it.name) {
+        findings.push(match Receiver::of(config, name).await {
+            Ok(it) => {
+                finding("unsealers", format!("{name} is {}", it.wrapped.description), true, "")
+            }
+            Err(error) => {
+                finding("unsealers", format!("{name}: {error:#}"), false, "see docs/unsealing.md")
+            }
+        });
+    }
+    findings
+}
+
+fn probe_disk(config: &Config) -> std::io::Result<Vec<Finding>> {
+    const SYNCS: u32 = 20;
+    let path = std::path::absolute(&config.data_dir)?;
+    let folder = path.ancestors().find(|it| it.exists()).unwrap_or(&path);
+    let (mut file, space, began) =
+        (tempfile::tempfile_in(folder)?, rustix::fs::statvfs(folder)?, Instant::now());
+    for _ in 0..SYNCS {
+        file.write_all(&[0; 4096])?;
+        file.sync_data()?;
+    }
+    Ok(vec![
+        sync_latency(config, began.elapsed() / SYNCS),
+        disk(config, space.f_bavail * space.f_frsize, None),
+    ])
+}

@@ -1,0 +1,226 @@
+//! Holders of shares, and what a node shows of them, of unsealers and of the maintenance window.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+use strongroom_audit::{Fact, Operation};
+use strongroom_barrier::Share;
+use strongroom_base::{Revision, limits};
+use strongroom_format::store::HolderRecord;
+use strongroom_holder::Holder;
+use strongroom_model::{self as model, Cluster, SealConfig, facts};
+use strongroom_state::Verdict;
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::{
+    cluster::{clock, versions},
+    commit::{caller::Caller, errors, own_acts},
+    core::Core,
+    monitoring::warnings::Kind,
+    seal::{
+        ceremony::NotAccepted,
+        lifecycle::Phase,
+        unseal::{self, Records},
+        unsealers,
+    },
+};
+
+/// What this node last saw, so that metrics and warnings wait for no disk.
+#[derive(Default)]
+pub struct Watch {
+    records: ArcSwapOption<Records>,
+    /// By name: why an unsealer failed when it was last used.
+    pub(super) problems: Mutex<BTreeMap<String, Option<String>>>,
+}
+
+impl Watch {
+    pub(super) fn look(&self, core: &Core) -> Option<Arc<Records>> {
+        let records = unseal::records(&core.replica.state).ok().map(Arc::new);
+        self.records.store(records.clone());
+        records
+    }
+
+    /// The plain records, a second old at most.
+    #[must_use]
+    pub fn records(&self) -> Option<Arc<Records>> {
+        self.records.load_full()
+    }
+}
+
+/// The holders in a request for so many shares.
+pub(super) fn holders(asked: &[v1::Holder], shares: u8) -> Result<Vec<Holder>, Status> {
+    if ![0, shares.into()].contains(&asked.len()) {
+        return Err(errors::invalid_argument("holders", "must be as many as the shares, or none"));
+    }
+    strongroom_holder::holders(asked.iter().map(|it| (&*it.name, &*it.recipient))).map_err(
+        |(at, error)| {
+            errors::invalid_argument(
+                "holders",
+                &format!("are refused at number {}: {error}", at + 1),
+            )
+        },
+    )
+}
+
+/// What the cluster keeps of them.
+pub(super) fn records_of(holders: &[Holder]) -> Vec<HolderRecord> {
+    let record = |it: &Holder| HolderRecord {
+        name: it.name.clone(),
+        fingerprint: it.recipient.fingerprint().to_owned(),
+        proved_ms: 0,
+    };
+    holders.iter().map(record).collect()
+}
+
+/// The shares as they leave this node: each for its holder, if they have holders.
+pub(super) fn hand_out(shares: &[Share], holders: &[Holder]) -> Vec<String> {
+    let text = |(at, share): (usize, &Share)| match (holders.get(at), share.expose_text()) {
+        (Some(holder), text) => holder.recipient.encrypt(text.expose()),
+        (None, text) => text.expose().to_owned(),
+    };
+    shares.iter().enumerate().map(text).collect()
+}
+
+/// Commits what `edit` makes of the seal's configuration, with an event that has these facts and this name.
+pub(super) async fn change(
+    core: &Core,
+    caller: &Caller,
+    operation: Operation,
+    told: (&[Fact], Option<&str>),
+    mut edit: impl FnMut(&mut SealConfig, &Cluster) -> Result<(), Status>,
+) -> Result<(), Status> {
+    let serving = || core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()));
+    core.seal.lifecycle.wait_for_scrub(caller.deadline().0).await;
+    serving()?;
+    for _ in 0..limits::DECISIONS_MAX {
+        core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+        versions::require_custody(&core.replica)?;
+        let Records { mut seal, cluster, revisions, .. } =
+            unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+        edit(&mut seal, &cluster)?;
+        let decide = |basis: &model::Basis<'_>| {
+            Ok(Some(model::change_custody(basis, (revisions.seal_config, &seal), operation, told)))
+        };
+        match own_acts::commit_for(core, serving()?, Some(caller), decide).await {
+            Ok(Some(Verdict::Admitted)) => {
+                // So that this node shows it at once.
+                let _late = core.replica.reads.wait(caller.deadline().0).await;
+                core.seal.watch.look(core);
+                return Ok(());
+            }
+            Ok(Some(Verdict::Malformed)) => {
+                return Err(errors::fault("a transaction was refused as malformed"));
+            }
+            Ok(_) => {}
+            Err(_) => return Err(errors::outcome_unknown()),
+        }
+    }
+    Err(errors::contention())
+}
+
+/// Checks a share, and records that its holder has it.
+pub async fn verify_share(
+    core: &Core,
+    caller: &Caller,
+    text: &str,
+) -> Result<v1::VerifyShareResponse, NotAccepted> {
+    let index = Share::parse(text).map_err(|error| NotAccepted::Share(error.into()))?.index();
+    let (mut holder, mut refusal) = (None, None);
+    let changed = change(
+        core,
+        caller,
+        Operation::VerifyShare,
+        (&[facts::share_index(index)], None),
+        |seal, cluster| {
+            let config =
+                unseal::config_of(seal, cluster).map_err(|error| errors::internal(&error))?;
+            refusal = config.check_text(text).err();
+            refusal.map_or(Ok(()), |_| Err(Status::invalid_argument("the share is refused")))?;
+            seal.custody.holders = seal.holders();
+            seal.custody.holders[usize::from(index) - 1].proved_ms = clock::wall_now().0;
+            holder = shown(seal).into_iter().nth(usize::from(index) - 1);
+            Ok(())
+        },
+    )
+    .await;
+    changed.map_err(|status| refusal.map_or(NotAccepted::Call(status), NotAccepted::Share))?;
+    Ok(v1::VerifyShareResponse { holder })
+}
+
+fn shown(seal: &SealConfig) -> Vec<v1::HolderStatus> {
+    let shown =
+        |(HolderRecord { name, proved_ms, .. }, index)| v1::HolderStatus { index, name, proved_ms };
+    seal.holders().into_iter().zip(1..).map(shown).collect()
+}
+
+/// The fields of a status that are about holders, unsealers, window and marks.
+#[must_use]
+pub fn status(core: &Core, records: Option<&Records>) -> v1::SealStatusResponse {
+    let lifecycle = &core.seal.lifecycle;
+    let mut status = v1::SealStatusResponse {
+        node_marked: lifecycle.unmarked_round().is_none(),
+        ..<_>::default()
+    };
+    let records = records.filter(|it| it.cluster.version >= Cluster::VERSION_WITH_CUSTODY);
+    let Some(Records { seal, cluster, .. }) = records else { return status };
+    (status.holders, status.cluster_marked) = (shown(seal), seal.is_marked(cluster));
+    let unsealer = |name: &String| v1::UnsealerStatus {
+        name: name.clone(),
+        state: unsealers::state(core, name).to_owned(),
+        ..<_>::default()
+    };
+    status.unsealers = seal.custody.unsealers.iter().map(|it| unsealer(&it.name)).collect();
+    if let Some(window) = seal.window(cluster, clock::wall_now()) {
+        status.window_ends_ms = window.ends_ms;
+        status.window_node_ids = window.members.iter().map(|member| member.node_id).collect();
+    }
+    let entered = lifecycle.shares_entered();
+    let missing = status
+        .holders
+        .iter()
+        .zip(1..=u8::MAX)
+        .filter(|(it, index)| !it.name.is_empty() && !entered.contains(index));
+    let names: Vec<_> = missing.map(|(holder, _)| holder.name.as_str()).collect();
+    if lifecycle.phase() == Phase::Sealed && !names.is_empty() {
+        status.waiting_for = format!(
+            "{} of {}",
+            usize::from(seal.threshold).saturating_sub(entered.len()),
+            names.join(", ")
+        );
+    }
+    status
+}
+
+/// What somebody should do about holders and unsealers.
+pub(crate) fn warnings(core: &Core) -> Vec<(Kind, String)> {
+    let records =
+        core.seal.watch.records().filter(|it| it.cluster.version >= Cluster::VERSION_WITH_CUSTODY);
+    let Some(Records { seal, cluster, revisions, .. }) = records.as_deref() else {
+        return Vec::new();
+    };
+    let (mut warnings, proved) = (Vec::new(), seal.proved_lately(clock::wall_now()));
+    if proved < seal.threshold.into() && revisions.unseal_mark != Revision::ABSENT {
+        let message = format!(
+            "{proved} shares were proved within a year, but {} are needed: each holder runs `strongroom share verify`",
+            seal.threshold
+        );
+        warnings.push((Kind::Holders, message));
+    }
+    for name in seal.custody.unsealers.iter().map(|it| &it.name) {
+        let advice = match unsealers::state(core, name) {
+            unsealers::FAILS => "fails: `strongroom unsealer test` has the reason",
+            unsealers::NOT_CONFIGURED => {
+                "is not in this node's configuration: put it there, or remove it"
+            }
+            _ => continue,
+        };
+        warnings.push((Kind::Unsealer, format!("the unsealer {name} {advice}")));
+    }
+    if seal.is_marked(cluster) && core.seal.lifecycle.phase() == Phase::Unsealed {
+        let message = "`seal --all` has not reached this node. No unsealer acts until shares have unsealed a node";
+        warnings.push((Kind::Unsealer, message.to_owned()));
+    }
+    warnings
+}

@@ -1,0 +1,85 @@
+//! What was sealed on purpose stays sealed: a mark on the node, and one for the cluster. Only shares lift them.
+
+use std::{fs, io, path::Path, time::Duration};
+
+use strongroom_audit::Operation;
+use tokio::sync::Mutex;
+use tonic::Status;
+
+use crate::{
+    commit::{caller::Caller, errors},
+    core::Core,
+    seal::{custody, unseal},
+};
+
+/// An empty file in the data directory.
+const FILE: &str = "sealed";
+/// The disk may hang.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// In doubt it is.
+pub(crate) fn is_stored(data_dir: &Path) -> bool {
+    data_dir.join(FILE).try_exists().unwrap_or(true)
+}
+
+/// Makes the disk say what the memory says.
+pub(super) async fn store(core: &Core) -> io::Result<()> {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let stored = async {
+        let (turn, folder) = (TURN.lock().await, core.config.data_dir.clone());
+        let is_marked = core.seal.lifecycle.unmarked_round().is_none();
+        let write = move || {
+            let _turn = turn;
+            if is_marked {
+                fs::File::create(folder.join(FILE))?.sync_all()?;
+            } else if is_stored(&folder) {
+                fs::remove_file(folder.join(FILE))?;
+            } else {
+                return Ok(());
+            }
+            fs::File::open(folder)?.sync_all()
+        };
+        tokio::task::spawn_blocking(write).await?
+    };
+    let stored =
+        tokio::time::timeout(PATIENCE, stored).await.unwrap_or_else(|late| Err(late.into()));
+    stored.inspect_err(
+        |error| tracing::error!(%error, "can't store whether this node was sealed on purpose"),
+    )
+}
+
+/// Seals this node, also for its next start. Returns whether it had secrets, and whether that start is safe.
+pub async fn seal_node(core: &Core) -> (bool, Result<(), Status>) {
+    core.seal.lifecycle.mark();
+    let sealed = unseal::seal(core);
+    let stored = store(core).await.or_else(|error| {
+        if !is_needed(core) {
+            return Ok(());
+        }
+        let message = format!(
+            "this node is sealed, but can't store that ({error}), so it may unseal itself after a restart: stop it, \
+             or take the unsealers out of its configuration"
+        );
+        Err(errors::precondition("MARK_NOT_STORED", message))
+    });
+    (sealed, stored)
+}
+
+/// Whether anything but shares could unseal a node, as far as this node knows.
+#[must_use]
+pub fn is_needed(core: &Core) -> bool {
+    unseal::records(&core.replica.state).is_ok_and(|records| records.seal.is_unattended())
+}
+
+/// Commits the cluster's mark.
+///
+/// # Errors
+///
+/// This node is sealed, or has no majority.
+pub async fn mark_cluster(core: &Core, caller: &Caller) -> Result<(), Status> {
+    custody::change(core, caller, Operation::MarkClusterSealed, (&[], None), |seal, _| {
+        seal.mark();
+        Ok(())
+    })
+    .await
+}

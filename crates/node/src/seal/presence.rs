@@ -1,0 +1,150 @@
+//! Which members run and are unsealed, by proofs that a stolen disk can't give.
+//!
+//! Each unsealed member sends them to all others. It does not wait to be asked: a thief can make others ask at another
+//! address.
+
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use parking_lot::Mutex;
+use sha2::{Digest as _, Sha256};
+use strongroom_base::{Incarnation, NodeId};
+use strongroom_crypto::{Question, READ_NONCE_BYTES};
+pub use strongroom_format::store::PinnedMember;
+use strongroom_wire::peer::{ProveUnsealedRequest, ProveUnsealedResponse};
+
+use crate::{cluster::peers, core::Core, entropy::random_id};
+
+/// Between two proofs.
+const EVERY: Duration = Duration::from_millis(500);
+/// A member that has sent no proof for this long does not run unsealed.
+pub(super) const SILENT: Duration = Duration::from_secs(3);
+
+type Challenge = [u8; READ_NONCE_BYTES];
+
+/// The last proof of a member.
+#[derive(Clone)]
+pub(super) struct Seen {
+    pub(super) pin: PinnedMember,
+    pub(super) boot_count: u64,
+    pub(super) applied_index: u64,
+    pub(super) at: Instant,
+}
+
+/// What the others have proved to this node since it was unsealed.
+#[derive(Default)]
+pub(crate) struct Presence {
+    seen: Mutex<BTreeMap<NodeId, Seen>>,
+    /// The last two, with their ages.
+    challenges: Mutex<Vec<(Challenge, Instant)>>,
+}
+
+/// A member, by its data directory and the public key of its certificate.
+#[must_use]
+pub fn pin(node: NodeId, incarnation: Incarnation, public_key: &[u8]) -> PinnedMember {
+    PinnedMember {
+        node_id: node.value(),
+        incarnation: incarnation.as_bytes().to_vec(),
+        key_digest: Sha256::digest(public_key).to_vec(),
+    }
+}
+
+impl Presence {
+    pub(super) fn forget(&self) {
+        self.seen.lock().clear();
+    }
+
+    pub(super) fn of(&self, node: NodeId) -> Option<Seen> {
+        self.seen.lock().get(&node).cloned()
+    }
+}
+
+/// The members that are unsealed now, with this node.
+pub(super) fn unsealed(core: &Core) -> Vec<PinnedMember> {
+    let credentials = core.cluster.certificates.current();
+    let key = strongroom_net::public_key(credentials.certificate()).unwrap_or_default();
+    let seen = core.seal.presence.seen.lock();
+    let others =
+        seen.values().filter(|seen| seen.at.elapsed() < SILENT).map(|seen| seen.pin.clone());
+    let mut members: Vec<_> =
+        others.chain([pin(core.node, core.replica.data.incarnation(), key)]).collect();
+    members.sort_by_key(|member| member.node_id);
+    members
+}
+
+fn statement(from: NodeId, to: NodeId, request: &ProveUnsealedRequest) -> Vec<u8> {
+    let numbers = [from.value(), to.value(), request.boot_count, request.applied_index];
+    [b"unsealed", numbers.map(u64::to_be_bytes).as_flattened()].concat()
+}
+
+/// Takes a proof of the member `from`.
+pub fn take(
+    core: &Core,
+    (from, pin): (NodeId, PinnedMember),
+    request: &ProveUnsealedRequest,
+) -> ProveUnsealedResponse {
+    let mut challenges = core.seal.presence.challenges.lock();
+    challenges.retain(|(_, since)| since.elapsed() < 2 * SILENT);
+    let answered = challenges.iter().find(|(challenge, _)| *challenge == *request.challenge);
+    if let Some(((challenge, _), secrets)) = answered.zip(core.seal.lifecycle.secrets())
+        && secrets
+            .keyring()
+            .verify_answer(
+                Question::Read(challenge),
+                &statement(from, core.node, request),
+                &request.mac,
+            )
+            .is_ok()
+    {
+        let ProveUnsealedRequest { boot_count, applied_index, .. } = *request;
+        core.seal
+            .presence
+            .seen
+            .lock()
+            .insert(from, Seen { pin, boot_count, applied_index, at: Instant::now() });
+    }
+    if challenges.last().is_none_or(|(_, since)| since.elapsed() > SILENT) {
+        challenges.push((random_id(), Instant::now()));
+    }
+    ProveUnsealedResponse { challenge: Bytes::copy_from_slice(&challenges[challenges.len() - 1].0) }
+}
+
+/// Sends proofs while this node has secrets, for ever.
+pub async fn run(core: Arc<Core>) {
+    let (mut challenges, mut phases) = (BTreeMap::new(), core.seal.lifecycle.watch());
+    while phases.wait_for(|phase| phase.has_secrets()).await.is_ok() {
+        let proofs = core.cluster.peers.nodes().into_iter().map(|node| {
+            let (core, known) = (&core, challenges.get(&node).copied());
+            let proved = async move {
+                let challenge = if known.is_some() { known } else { prove(core, node, None).await };
+                Some((node, prove(core, node, Some(challenge?)).await?))
+            };
+            tokio::time::timeout(2 * EVERY, proved)
+        });
+        let (answers, ()) = tokio::join!(join_all(proofs), tokio::time::sleep(EVERY));
+        challenges = answers.into_iter().filter_map(|answer| answer.ok()?).collect();
+    }
+}
+
+/// Returns the next challenge.
+async fn prove(core: &Core, to: NodeId, challenge: Option<Challenge>) -> Option<Challenge> {
+    let (boot_count, applied_index) = (core.boot.count, core.cluster.raft.applied().0);
+    let mut request = ProveUnsealedRequest { boot_count, applied_index, ..<_>::default() };
+    if let Some(challenge) = challenge {
+        let mac = core
+            .seal
+            .lifecycle
+            .secrets()?
+            .keyring()
+            .answer_mac(Question::Read(&challenge), &statement(core.node, to, &request));
+        (request.challenge, request.mac) = (challenge.to_vec().into(), mac.to_vec().into());
+    }
+    let answer =
+        peers::node_client(&core.cluster.peers, to).ok()?.prove_unsealed(request).await.ok()?;
+    answer.into_inner().challenge[..].try_into().ok()
+}

@@ -1,0 +1,95 @@
+//! All that gets something of a new root key. It is fixed when the rekey is begun.
+
+use strongroom_barrier::ShareScheme;
+use strongroom_base::NodeId;
+use strongroom_format::store::UnsealerRecord;
+use strongroom_holder::Holder;
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::{
+    cluster::versions,
+    commit::errors,
+    core::Core,
+    seal::{
+        custody,
+        terms::{self, Terms},
+        unseal, unsealers,
+    },
+};
+
+pub(super) struct Receivers {
+    /// None: the operator who began it gets the shares.
+    pub(super) holders: Vec<Holder>,
+    /// With their records for the present root key.
+    pub(super) unsealers: Vec<UnsealerRecord>,
+    pub(super) members: Vec<NodeId>,
+    pub(super) terms: Terms,
+}
+
+impl Receivers {
+    pub(super) fn of(
+        core: &Core,
+        request: &v1::BeginRekeyRequest,
+        scheme: ShareScheme,
+    ) -> Result<Self, Status> {
+        let holders = custody::holders(&request.holders, scheme.shares())?;
+        if !holders.is_empty() {
+            versions::require_custody(&core.replica)?;
+        }
+        let records =
+            unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+        let present = &records.seal.custody;
+        if let Some(name) = request
+            .unsealers
+            .iter()
+            .find(|name| present.unsealers.iter().all(|it| it.name != **name))
+        {
+            return Err(unsealers::not_found(name));
+        }
+        let (cluster, shares, threshold) =
+            (records.cluster.id, scheme.shares(), scheme.threshold());
+        let mut terms = vec![format!(
+            "Cluster {cluster} gets a new root key, with {shares} shares and a threshold of {threshold}."
+        )];
+        if holders.is_empty() {
+            terms.push("The operator who began this sees ALL new shares.".to_owned());
+        }
+        for Holder { name, recipient } in &holders {
+            let known = match present.holders.iter().find(|it| it.name == *name) {
+                Some(it) if it.fingerprint == recipient.fingerprint() => "as before",
+                Some(_) => "which is ANOTHER one than before",
+                None => "who is a NEW holder",
+            };
+            terms.push(format!(
+                "A share goes to {name}, with the key {}, {known}.",
+                recipient.fingerprint()
+            ));
+        }
+        let (unsealers, removed): (Vec<_>, Vec<_>) =
+            present.unsealers.iter().cloned().partition(|it| request.unsealers.contains(&it.name));
+        terms.extend(unsealers.iter().map(|it| {
+            format!("The unsealer {} gets the root key. It is {}.", it.name, it.description)
+        }));
+        terms.extend(removed.iter().map(|it| format!("The unsealer {} is removed.", it.name)));
+        let members = core.cluster.raft.status().members.into_iter().map(|it| it.member);
+        let line = |it: strongroom_raft::Member| {
+            (
+                it.node,
+                format!(
+                    "{} gets it, if it is unsealed.",
+                    terms::member(core, it.node, it.incarnation)
+                ),
+            )
+        };
+        let (members, lines): (_, Vec<_>) = members.map(line).unzip();
+        terms.extend(lines);
+        let has_names = !holders.is_empty() || present.holders.iter().any(|it| !it.name.is_empty());
+        Ok(Self {
+            holders,
+            unsealers,
+            members,
+            terms: Terms::new(terms, has_names || !present.unsealers.is_empty()),
+        })
+    }
+}

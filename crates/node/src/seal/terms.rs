@@ -1,0 +1,29 @@
+//! What holders of shares agree to. The id of a ceremony is the digest of these sentences.
+
+use strongroom_base::{ChangeId, Incarnation, NodeId};
+use strongroom_wire::v1;
+
+use crate::{core::Core, entropy::random_id, monitoring::status};
+
+pub(super) struct Terms {
+    pub(super) id: ChangeId,
+    pub(super) shown: v1::GetTermsResponse,
+}
+
+impl Terms {
+    pub(super) fn new(terms: Vec<String>, needs_consent: bool) -> Self {
+        let salt = random_id().to_vec();
+        Self {
+            id: strongroom_crypto::terms_digest(&salt, &terms),
+            shown: v1::GetTermsResponse { terms, salt, needs_consent },
+        }
+    }
+}
+
+/// A member, for people. It chooses its name and its address by itself.
+pub(super) fn member(core: &Core, node: NodeId, incarnation: Option<Incarnation>) -> String {
+    let member = status::members(core).into_iter().find(|member| member.node == node);
+    let (name, address) = member.map(|it| (it.name, it.address)).unwrap_or_default();
+    let directory = incarnation.map(|it| format!(", data directory {it}")).unwrap_or_default();
+    format!("Node {node} ({name:?} at {address:?}{directory})")
+}

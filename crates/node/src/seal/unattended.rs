@@ -1,0 +1,155 @@
+//! A node unseals itself: by an unsealer, or by another member within a maintenance window.
+//!
+//! It first catches up with a majority, so it sees a mark that was committed while it was down. The record of its
+//! unsealing is guarded by the same, so a leader that lies about that gains nothing.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use anyhow::anyhow;
+use futures::{FutureExt as _, StreamExt as _, TryFutureExt as _, stream::FuturesUnordered};
+use strongroom_audit::Operation;
+use strongroom_base::Revision;
+use strongroom_model::{InitTokenDigest, Refusal, facts};
+use strongroom_wire::v1;
+use tonic::Status;
+
+use crate::{
+    commit::{caller::Caller, errors},
+    core::Core,
+    seal::{
+        lifecycle::{Phase, ShareRound, Way},
+        unseal::{self, Records},
+        unsealers, window,
+    },
+};
+
+/// Between two looks.
+const LOOK: Duration = Duration::from_millis(100);
+/// The shortest and the longest pause after a failure.
+const PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(5));
+
+/// Does that whenever it may, for ever.
+pub async fn run(core: Arc<Core>) {
+    let (mut phases, mut pause, mut said) =
+        (core.seal.lifecycle.watch(), Duration::ZERO, String::new());
+    while phases.wait_for(|phase| *phase == Phase::Sealed).await.is_ok() {
+        pause = match attempt(&core).await {
+            Ok(()) => LOOK,
+            Err(error) => {
+                let problem = format!("{error:#}");
+                if problem != said {
+                    tracing::warn!(
+                        problem,
+                        "this node can't unseal itself; it tries again, and takes shares"
+                    );
+                }
+                said = problem;
+                (pause * 2).clamp(PAUSE.0, PAUSE.1)
+            }
+        };
+        tokio::time::sleep(pause).await;
+    }
+}
+
+async fn attempt(core: &Core) -> anyhow::Result<()> {
+    let allowed = || {
+        let records = unseal::records(&core.replica.state)
+            .ok()
+            .filter(|_| !core.cluster.reports.was_removed())?;
+        let has_way =
+            !records.seal.custody.unsealers.is_empty() || window::admits_this_node(core, &records);
+        (has_way && !records.seal.is_marked(&records.cluster)).then_some(records)
+    };
+    let Some(round) = core.seal.lifecycle.unmarked_round().filter(|_| allowed().is_some()) else {
+        return Ok(());
+    };
+    let caught_up = core.replica.reads.wait(Instant::now() + PAUSE.1).await;
+    match caught_up.ok().and_then(|_| allowed()) {
+        Some(records) => open(core, records, (round, Way::Unsealer)).await,
+        None => Ok(()),
+    }
+}
+
+/// Tries all ways at once, so that a dead one delays nothing.
+async fn open(
+    core: &Core,
+    records: Records,
+    (round, way): (ShareRound, Way),
+) -> anyhow::Result<()> {
+    let (mut tries, mut problems) = (FuturesUnordered::new(), Vec::new());
+    for record in &records.seal.custody.unsealers {
+        let (way, opened) = (way.clone(), unsealers::open(core, &records, record));
+        tries.push(
+            opened
+                .map_ok(|it| (it, way))
+                .map_err(|error| format!("{}: {error:#}", record.name))
+                .boxed(),
+        );
+    }
+    if window::admits_this_node(core, &records) {
+        tries.push(
+            window::ask(core, &records)
+                .map_ok(|it| (it, Way::Member))
+                .map_err(|error| format!("{error:#}"))
+                .boxed(),
+        );
+    }
+    let (unsealed, way) = loop {
+        match tries.next().await {
+            Some(Ok(opened)) => break opened,
+            Some(Err(problem)) => problems.push(problem),
+            None => {
+                problems.sort();
+                return Err(anyhow!(problems.join("; ")));
+            }
+        }
+    };
+    drop(tries);
+    tracing::info!(?way, "this node has the root key without shares");
+    Ok(unseal::begin(core, records, (round, way), unsealed)?)
+}
+
+/// The shares of `init` are stored: unseals this node for the first time.
+///
+/// # Errors
+///
+/// It is not the last `init`, or no unsealer works.
+pub async fn confirm_init(
+    core: &Core,
+    caller: &Caller,
+    request: &v1::ConfirmInitRequest,
+) -> Result<(), Status> {
+    let token = InitTokenDigest::of(&request.init_token).map_err(|it| errors::refused(&it))?;
+    core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+    if records.seal.init_token != token {
+        return Err(errors::refused(&Refusal::InitTokenMismatch));
+    }
+    if records.seal.seal_epoch.0 != request.seal_epoch {
+        return Err(errors::invalid_argument(
+            "seal_epoch",
+            "is not that of the last init, so these shares are void",
+        ));
+    }
+    if records.revisions.unseal_mark != Revision::ABSENT
+        || core.seal.lifecycle.phase().has_secrets()
+    {
+        return Ok(());
+    }
+    let failed = |problem: &str| {
+        errors::precondition("UNSEALER_FAILED", format!("only shares unseal this node: {problem}"))
+    };
+    let round =
+        core.seal.lifecycle.unmarked_round().ok_or_else(|| failed("it was sealed on purpose"))?;
+    if !records.seal.is_unattended() {
+        return Err(failed("the cluster has no unsealer"));
+    }
+    core.seal
+        .ceremony
+        .record(core, Operation::ConfirmInit, None, &[facts::seal_epoch(records.seal.seal_epoch)])
+        .await;
+    open(core, records, (round, Way::Init)).await.map_err(|error| failed(&format!("{error:#}")))
+}

@@ -1,0 +1,226 @@
+//! Within a maintenance window, a member that was restarted gets the root key from an unsealed one.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, anyhow};
+use strongroom_audit::{Operation, Reason};
+use strongroom_barrier::{Nonces, Unsealed};
+use strongroom_base::NodeId;
+use strongroom_crypto::{TransferKey, seal_transfer};
+use strongroom_format::store::{PinnedMember, WindowRecord};
+use strongroom_model::{self as model, facts};
+use strongroom_state::Verdict;
+use strongroom_wire::peer::{GetRootKeyRequest, GetRootKeyResponse};
+use tonic::Status;
+
+use crate::{
+    cluster::{clock, members, peers},
+    commit::{caller::Caller, errors, own_acts},
+    core::Core,
+    entropy::OsEntropy,
+    seal::{
+        custody,
+        lifecycle::Phase,
+        presence::{SILENT, Seen},
+        unseal::{self, Records},
+    },
+};
+
+/// What the key pair is used for.
+const ABOUT: &[u8] = b"root key in a maintenance window";
+/// A member answers within this time.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Whether asking is worth it. The others decide.
+pub(super) fn admits_this_node(core: &Core, records: &Records) -> bool {
+    let window = records.seal.window(&records.cluster, clock::wall_now());
+    window.is_some_and(|window| {
+        window.members.iter().any(|member| member.node_id == core.node.value())
+    })
+}
+
+/// Asks the unsealed members in turn.
+pub(super) async fn ask(core: &Core, records: &Records) -> anyhow::Result<Unsealed> {
+    // Until then they take the last process for running.
+    tokio::time::sleep_until((core.started + SILENT).into()).await;
+    let mut refusals = Vec::new();
+    for (node, _) in core
+        .cluster
+        .reports
+        .fresh()
+        .into_iter()
+        .filter(|(_, report)| report.phase == Phase::Unsealed)
+    {
+        let key = TransferKey::generate(&mut OsEntropy);
+        let last_index = core.cluster.raft.position_at_start().last.map_or(0, |(_, index)| index.0);
+        let request = GetRootKeyRequest {
+            public_key: key.public_key().to_vec().into(),
+            boot_count: core.boot.count,
+            last_index,
+        };
+        let mut client = peers::node_client(&core.cluster.peers, node)?;
+        match tokio::time::timeout(PATIENCE, client.get_root_key(request)).await {
+            Ok(Ok(answer)) => {
+                let root = key
+                    .open(ABOUT, &answer.into_inner().sealed)
+                    .context("a member has sent no root key")?;
+                return Ok(records.open(root.expose())?);
+            }
+            Ok(Err(status)) => refusals.push(format!("node {node} says: {}", status.message())),
+            Err(_) => refusals.push(format!("node {node} does not answer")),
+        }
+    }
+    Err(if refusals.is_empty() {
+        anyhow!("no other member is unsealed")
+    } else {
+        anyhow!(refusals.join("; "))
+    })
+}
+
+/// Why a caller does not get the root key. A thief can lie about both numbers, but not about the rest.
+fn refusal(
+    window: &WindowRecord,
+    pin: &PinnedMember,
+    seen: Option<&Seen>,
+    request: &GetRootKeyRequest,
+) -> Option<&'static str> {
+    if !window.members.contains(pin) {
+        return Some(
+            "the window was not opened for this node with this data directory and private key",
+        );
+    }
+    let Some(seen) = seen else { return Some("this member has not seen the node unsealed") };
+    let reasons = [
+        (seen.at.elapsed() < SILENT, "the node still runs elsewhere"),
+        (
+            seen.at.elapsed() > Duration::from_millis(window.downtime_ms),
+            "the node was away for too long",
+        ),
+        (
+            request.boot_count <= seen.boot_count,
+            "the node was not restarted, or has an older copy of its data directory",
+        ),
+        (
+            request.last_index < seen.applied_index,
+            "the node has an older copy of its data directory",
+        ),
+    ];
+    reasons.into_iter().find(|(holds, _)| *holds).map(|(_, reason)| reason)
+}
+
+/// Gives the root key to a member, after that is committed to the audit log.
+///
+/// # Errors
+///
+/// Why not, for the member's log.
+pub async fn give(
+    core: &Core,
+    (node, pin): (NodeId, PinnedMember),
+    request: &GetRootKeyRequest,
+) -> Result<GetRootKeyResponse, Status> {
+    let serving =
+        || core.seal.lifecycle.serving().map_err(|_| Status::failed_precondition("it is sealed"));
+    let (generation, again) =
+        (serving()?.generation, || Status::unavailable("it could not be recorded"));
+    let confirmed =
+        core.replica.reads.wait(Instant::now() + PATIENCE).await.map_err(|_| again())?;
+    let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+    let wanted = members::wanted(core).map_err(|error| errors::internal(&error))?;
+    let admitted = || {
+        let window = records.seal.window(&records.cluster, clock::wall_now().max(confirmed.stamp));
+        let window = window.ok_or("no maintenance window is open")?;
+        let is_member = wanted.members.contains(node).then_some(()).ok_or("the node is no member");
+        is_member.and_then(|()| {
+            refusal(window, &pin, core.seal.presence.of(node).as_ref(), request)
+                .map_or(Ok(window), Err)
+        })
+    };
+    let window = match admitted() {
+        Ok(window) => window,
+        Err(reason) => {
+            tracing::debug!(%node, reason, "a member does not get the root key");
+            core.seal
+                .ceremony
+                .record(
+                    core,
+                    Operation::HandOverRootKey,
+                    Some(Reason::AccessDenied),
+                    &[facts::node(node)],
+                )
+                .await;
+            return Err(Status::failed_precondition(reason));
+        }
+    };
+    let (secrets, revisions) = (serving()?, (records.revisions.seal_config, wanted.revision));
+    // The guard on the seal holds only for the root key of its epoch.
+    if secrets.unsealed.config().seal_epoch() != records.seal.seal_epoch {
+        return Err(again());
+    }
+    let sealed = seal_transfer(
+        &request.public_key,
+        Nonces::draw(&mut OsEntropy),
+        ABOUT,
+        secrets.unsealed.root().expose(),
+    );
+    let sealed = sealed.map_err(|_| Status::invalid_argument("this is no public key"))?;
+    let decide = |basis: &model::Basis<'_>| {
+        Ok(Some(model::hand_over_root_key(basis, revisions, window, node)))
+    };
+    let is_recorded =
+        matches!(own_acts::commit(core, secrets, decide).await, Ok(Some(Verdict::Admitted)));
+    if !is_recorded || admitted().is_err() || !core.seal.lifecycle.may_release(generation) {
+        return Err(again());
+    }
+    tracing::warn!(%node, "a member gets the root key within the maintenance window");
+    Ok(GetRootKeyResponse { sealed: sealed.into() })
+}
+
+/// Closes the window, if there is one.
+///
+/// # Errors
+///
+/// The cluster does not take the change.
+pub async fn close(core: &Core, caller: &Caller) -> Result<(), Status> {
+    custody::change(core, caller, Operation::CloseMaintenanceWindow, (&[], None), |seal, _| {
+        seal.custody.window = None;
+        Ok(())
+    })
+    .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_pinned_member_gets_it_after_a_short_restart_with_all_its_data() {
+        let pin = PinnedMember { node_id: 2, incarnation: vec![1], key_digest: vec![2] };
+        let window = WindowRecord { ends_ms: 1, downtime_ms: 10_000, members: vec![pin.clone()] };
+        let refused = |caller: &PinnedMember, away: Option<u64>, boot_count, last_index| {
+            let at =
+                away.map(|away| Instant::now().checked_sub(Duration::from_secs(away)).unwrap());
+            let seen =
+                at.map(|at| Seen { pin: pin.clone(), boot_count: 5, applied_index: 100, at });
+            refusal(
+                &window,
+                caller,
+                seen.as_ref(),
+                &GetRootKeyRequest { boot_count, last_index, ..<_>::default() },
+            )
+            .unwrap_or_default()
+        };
+        assert_eq!(refused(&pin, Some(5), 6, 100), "");
+        for other in [
+            PinnedMember { node_id: 4, ..pin.clone() },
+            PinnedMember { incarnation: vec![9], ..pin.clone() },
+            PinnedMember { key_digest: vec![9], ..pin.clone() },
+        ] {
+            assert!(refused(&other, Some(5), 6, 100).contains("was not opened for"));
+        }
+        assert!(refused(&pin, None, 6, 100).contains("has not seen"));
+        assert!(refused(&pin, Some(1), 6, 100).contains("still runs"));
+        assert!(refused(&pin, Some(11), 6, 100).contains("too long"));
+        assert!(refused(&pin, Some(5), 5, 100).contains("older copy"));
+        assert!(refused(&pin, Some(5), 6, 99).contains("older copy"));
+    }
+}

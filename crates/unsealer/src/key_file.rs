@@ -1,0 +1,58 @@
+//! A key in a file, which may be a credential of systemd.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use strongroom_crypto::UnsealerKey;
+use strongroom_files::{read, text};
+use tokio::sync::Mutex;
+
+use crate::{Config, blocking};
+
+const BYTES_MIN: usize = 32;
+const BYTES_MAX: usize = 4096;
+
+/// A path without links, as far as it exists.
+fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let of = |part: &Path| Some(part.canonicalize().ok()?.join(path.strip_prefix(part).ok()?));
+    path.ancestors().find_map(of).unwrap_or_else(|| path.clone())
+}
+
+pub(crate) fn require_outside(path: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    ensure!(
+        !resolved(path).starts_with(resolved(data_dir)),
+        "{} is inside the data directory, so that a copy of this would have the root key: move it",
+        path.display()
+    );
+    Ok(())
+}
+
+pub(crate) async fn read(config: &Config, data_dir: &Path) -> anyhow::Result<UnsealerKey> {
+    static TURN: Mutex<()> = Mutex::const_new(());
+    let of_systemd = || {
+        Some(
+            Path::new(&std::env::var_os("CREDENTIALS_DIRECTORY")?)
+                .join(config.credential.as_ref()?),
+        )
+    };
+    let path = config.key_file.clone().or_else(of_systemd);
+    let path = path
+        .context("systemd has passed no credentials: add LoadCredentialEncrypted= to the unit")?;
+    let data_dir = data_dir.to_owned();
+    blocking(&TURN, move |()| {
+        require_outside(&path, &data_dir)?;
+        let bytes = read::file(&path, BYTES_MAX)
+            .with_context(|| format!("can't read {}", path.display()))?;
+        // A text is the same key however it was saved. This rule is a stored format.
+        let text = text::decode(&bytes).ok().filter(|it| text::trim(it).is_ascii());
+        let content = text.as_ref().map_or(&bytes[..], |it| text::trim(it).as_bytes());
+        ensure!(
+            content.len() >= BYTES_MIN,
+            "{} has fewer than {BYTES_MIN} bytes: create it with `openssl rand -base64 32`",
+            path.display()
+        );
+        Ok(UnsealerKey::of_file(content))
+    })
+    .await
+}

@@ -1,0 +1,216 @@
+//! A key of AWS KMS, or of another cluster. Requests go to the configured server only, so never to a metadata
+//! service.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail, ensure};
+use data_encoding::BASE64;
+use object_store::aws::{AwsAuthorizer, AwsCredential};
+use reqwest::{Client, Url, redirect};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use strongroom_crypto::{SecretBytes, UnsealerKey};
+use strongroom_files::{read, text};
+use tokio::sync::Mutex;
+use zeroize::Zeroizing;
+
+use crate::{Wrapped, blocking};
+
+const ANSWER_BYTES_MAX: usize = 16 << 10;
+const FILE_BYTES_MAX: usize = 1 << 20;
+
+/// Where the key is.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct KmsConfig {
+    /// A symmetric key: its id, alias or ARN.
+    pub key_id: String,
+    /// Its region.
+    pub region: String,
+    /// URL of the service, unless it is AWS.
+    #[serde(default)]
+    pub endpoint: Option<String>,
+    /// File with further CA certificates.
+    #[serde(default)]
+    pub ca: Option<PathBuf>,
+    /// File with an access key. Without it, that of the environment is used.
+    #[serde(default)]
+    pub credentials_file: Option<PathBuf>,
+}
+
+/// The parts of an answer that we read. Its message is not one: it can repeat a session token.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Answer<'a> {
+    #[serde(rename = "__type")]
+    error: String,
+    key_id: String,
+    ciphertext_blob: String,
+    #[serde(borrow)]
+    plaintext: std::borrow::Cow<'a, str>,
+}
+
+impl KmsConfig {
+    pub(crate) fn endpoint(&self) -> anyhow::Result<Url> {
+        let is_region = self
+            .region
+            .bytes()
+            .all(|it| it.is_ascii_lowercase() || it.is_ascii_digit() || it == b'-');
+        ensure!(
+            is_region && !self.region.is_empty(),
+            "kms.region must be a region, such as eu-west-1"
+        );
+        let domain =
+            if self.region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+        let url = self
+            .endpoint
+            .clone()
+            .unwrap_or_else(|| format!("https://kms.{}.{domain}", self.region));
+        let is_bare = |url: &Url| {
+            url.scheme() == "https"
+                && url.as_str() == format!("{}/", url.origin().ascii_serialization())
+        };
+        Url::parse(&url)
+            .ok()
+            .filter(is_bare)
+            .context("kms.endpoint must be https://HOST or https://HOST:PORT")
+    }
+
+    pub(crate) async fn wrap(&self, cluster: &str, key: &UnsealerKey) -> anyhow::Result<Wrapped> {
+        let answer = self.call("Encrypt", cluster, ("Plaintext", key.expose())).await?;
+        let Answer { key_id, ciphertext_blob, .. } =
+            serde_json::from_slice(&answer).ok().context("it is no KMS")?;
+        let description = format!("the key {} at {}", key_id.escape_default(), self.endpoint()?);
+        Ok(Wrapped {
+            description,
+            blob: BASE64.decode(ciphertext_blob.as_bytes()).context("it is no KMS")?,
+        })
+    }
+
+    pub(crate) async fn unwrap(&self, cluster: &str, blob: &[u8]) -> anyhow::Result<SecretBytes> {
+        let answer = self.call("Decrypt", cluster, ("CiphertextBlob", blob)).await?;
+        let answer: Answer<'_> = serde_json::from_slice(&answer).ok().context("it is no KMS")?;
+        Ok(SecretBytes::take_from(
+            BASE64.decode(answer.plaintext.as_bytes()).context("it is no KMS")?,
+        ))
+    }
+
+    async fn call(
+        &self,
+        operation: &str,
+        cluster: &str,
+        (name, bytes): (&str, &[u8]),
+    ) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+        static TURN: Mutex<()> = Mutex::const_new(());
+        let config = self.clone();
+        let (credential, client) =
+            blocking(&TURN, move |()| Ok((config.credential()?, config.client()?))).await?;
+        let context = json!({ "strongroom:cluster": cluster });
+        let body: Value = json!({ "KeyId": self.key_id, "EncryptionContext": context, name: BASE64.encode(bytes) });
+        let (url, body) = (self.endpoint()?, body.to_string());
+        let request =
+            http::Request::post(url.as_str()).header("content-type", "application/x-amz-json-1.1");
+        let mut request = request
+            .header("x-amz-target", format!("TrentService.{operation}"))
+            .body(body.clone().into())?;
+        AwsAuthorizer::new(&credential, "kms", &self.region).try_authorize(&mut request, None)?;
+        let mut response =
+            client.post(url).headers(request.into_parts().0.headers).body(body).send().await?;
+        let mut answer = Zeroizing::new(Vec::with_capacity(ANSWER_BYTES_MAX));
+        while let Some(chunk) = response.chunk().await? {
+            ensure!(answer.len() + chunk.len() <= ANSWER_BYTES_MAX, "it is no KMS");
+            answer.extend_from_slice(&chunk);
+        }
+        if !response.status().is_success() {
+            let error = serde_json::from_slice::<Answer<'_>>(&answer).unwrap_or_default().error;
+            bail!(
+                "{operation} gets {} {:.100}",
+                response.status().as_u16(),
+                error.escape_default().to_string()
+            );
+        }
+        Ok(answer)
+    }
+
+    fn client(&self) -> anyhow::Result<Client> {
+        let read = |path: &PathBuf| {
+            read::file(path, FILE_BYTES_MAX)
+                .with_context(|| format!("can't read {}", path.display()))
+        };
+        let ca = self.ca.as_ref().map(read).transpose()?.unwrap_or_default();
+        let tls = strongroom_trust::client(&ca).ok().context("kms.ca has no certificates")?;
+        let client = Client::builder()
+            .redirect(redirect::Policy::none())
+            .https_only(true)
+            .user_agent("strongroom");
+        Ok(client.tls_backend_preconfigured(tls).build()?)
+    }
+
+    fn credential(&self) -> anyhow::Result<AwsCredential> {
+        let Some(path) = &self.credentials_file else {
+            let credential = credential_of(|name| std::env::var(name).ok());
+            return credential.context(
+                "set kms.credentials_file, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+            );
+        };
+        let text = read::text(path, FILE_BYTES_MAX)
+            .with_context(|| format!("can't read {}", path.display()))?;
+        credential_in(&text).with_context(|| {
+            format!(
+                "{} must have one access key: ID.SECRET, or the lines of one profile of AWS",
+                path.display()
+            )
+        })
+    }
+}
+
+fn credential_of(value: impl Fn(&str) -> Option<String>) -> Option<AwsCredential> {
+    let value = |name| {
+        value(name).map(|it| text::unquoted(text::trim(&it)).to_owned()).filter(|it| !it.is_empty())
+    };
+    let (key_id, token) = (value("AWS_ACCESS_KEY_ID")?, value("AWS_SESSION_TOKEN"));
+    // The library panics on other characters in a header.
+    let fits =
+        token.iter().chain([&key_id]).all(|it| it.bytes().all(|byte| byte.is_ascii_graphic()));
+    fits.then_some(AwsCredential { key_id, secret_key: value("AWS_SECRET_ACCESS_KEY")?, token })
+}
+
+fn credential_in(text: &str) -> Option<AwsCredential> {
+    let of_line = |name: &str| {
+        let pairs = text
+            .lines()
+            .filter_map(|line| line.trim().trim_start_matches("export ").split_once('='));
+        let mut values = pairs.filter(|(key, _)| key.trim().eq_ignore_ascii_case(name));
+        values.next().filter(|_| values.next().is_none()).map(|(_, value)| value.to_owned())
+    };
+    credential_of(of_line).or_else(|| {
+        let (id, secret) =
+            text::trim(text).split_once('.').filter(|(_, secret)| !secret.contains('\n'))?;
+        credential_of(|name| match name {
+            "AWS_ACCESS_KEY_ID" => Some(id.to_owned()),
+            "AWS_SECRET_ACCESS_KEY" => Some(secret.to_owned()),
+            _ => None,
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_has_one_access_key_in_any_usual_form() {
+        let profile = "[default]\r\naws_access_key_id = ID\r\naws_secret_access_key = se/cret=\r\n";
+        for text in [
+            "ID.se/cret=\n",
+            profile,
+            "export AWS_ACCESS_KEY_ID=\"ID\"\nAWS_SECRET_ACCESS_KEY=se/cret=",
+        ] {
+            let credential = credential_in(text).unwrap();
+            assert_eq!((&*credential.key_id, &*credential.secret_key), ("ID", "se/cret="));
+        }
+        for text in ["", &profile.repeat(2), &format!("{profile}aws_session_token = a\u{7f}")] {
+            assert!(credential_in(text).is_none());
+        }
+    }
+}

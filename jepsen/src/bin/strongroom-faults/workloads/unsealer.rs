@@ -1,0 +1,74 @@
+//! Most nodes have a key file, and unseal themselves after a restart. The others need shares. At the end, the cluster
+//! is marked as sealed, and all nodes are restarted.
+
+use std::{fs, path::Path, time::Duration};
+
+use futures::future::try_join_all;
+use strongroom_jepsen::value::Value;
+use strongroom_testkit::{Builder, Ceremony, Cluster, Explain as _, Who};
+use strongroom_wire::v1::{
+    BeginHandoverRequest, MarkClusterSealedRequest, SubmitHandoverShareRequest,
+};
+
+use crate::{
+    finale::repeated,
+    scribe::{Question, Scribe},
+    stand::Stand,
+};
+
+/// A node that is going to unseal itself has done so after this many looks.
+const LOOKS: u32 = 16;
+
+/// The nodes with the key file.
+pub(crate) fn nodes() -> Vec<u64> {
+    (1..=13).filter(|node| node % 4 != 2).collect()
+}
+
+/// Creates the key file in `folder`.
+pub(crate) fn configure(builder: Builder, folder: &Path) -> anyhow::Result<Builder> {
+    let path = folder.join("key");
+    fs::write(&path, rand::random::<[u8; 32]>())?;
+    Ok(builder.unsealer(nodes(), &format!("name = 'file'\nkey_file = '{}'", path.display())))
+}
+
+/// Before the history begins.
+pub(crate) async fn add(cluster: &Cluster, ceremony: &Ceremony) -> anyhow::Result<()> {
+    let mut seal = cluster.node(1).caller_as(Who::Operator)?.seal();
+    let begun = seal
+        .begin_handover(BeginHandoverRequest { unsealer: "file".to_owned(), ..<_>::default() })
+        .await;
+    let id = begun.explain("BeginHandover")?.into_inner().id;
+    for share in ceremony.enough() {
+        let request = SubmitHandoverShareRequest { id: id.clone(), share: share.clone() };
+        seal.submit_handover_share(request).await.explain("a share for the unsealer")?;
+    }
+    Ok(())
+}
+
+/// No node is sealed by itself, so only the cluster's mark keeps them sealed.
+pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
+    if stand.key_folder.is_none() {
+        return Ok(());
+    }
+    let (mut scribe, members) = (stand.book.scribe(), stand.nodes());
+    let operator = &members[0].caller_as(Who::Operator)?;
+    let mark = async |scribe: &mut Scribe| {
+        let question =
+            Question { has_id: false, ..Question::new("mark-cluster", operator, Value::Nil) };
+        let marked = |_| async move {
+            operator.seal().mark_cluster_sealed(MarkClusterSealedRequest {}).await?;
+            Ok((Value::Nil, ()))
+        };
+        scribe.ask(question, marked).await
+    };
+    repeated(&mut scribe, mark).await?;
+    stand.cluster.kill_all()?;
+    try_join_all(members.iter().map(|node| stand.start_node(node))).await?;
+    for _ in 0..LOOKS {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        for node in &members {
+            let _recorded = scribe.seal_status(node).await;
+        }
+    }
+    stand.revive_all().await
+}
