@@ -224,6 +224,8 @@ pub const REQUEST_BYTES_IN_FLIGHT_MAX: usize = 24 * 1024 * 1024;
 pub const RESERVED_CALLS_MAX: usize = 64;
 /// A request to these services: a share, or a name.
 pub const RESERVED_REQUEST_BYTES_MAX: usize = 4 * 1024;
+/// An operator's `Init` or `BeginRekey`: a post-quantum key of a holder has 2,000 bytes.
+pub const OPERATOR_REQUEST_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of all these requests: the full number in progress and as many still arriving, each in a
 /// buffer that grew by doubling. So callers that never complete a request can't keep others out.
 pub const RESERVED_BYTES_MAX: usize = 4 * RESERVED_CALLS_MAX * RESERVED_REQUEST_BYTES_MAX;

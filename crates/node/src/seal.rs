@@ -37,6 +37,8 @@ pub struct SealParts {
     pub ceremony: Arc<Ceremony>,
     /// The generation of secrets whose unsealing is recorded; 0 for none.
     pub(crate) unseal_recorded: AtomicU64,
+    /// When this node last got its secrets, or the later time of a mark that it knew then; Unix milliseconds.
+    pub(crate) opened_ms: AtomicU64,
     /// Emergency access that was begun here.
     pub(crate) emergency: EmergencyAccess,
     /// A rekey that was begun here.
@@ -61,6 +63,7 @@ impl SealParts {
             lifecycle,
             ceremony: Arc::new(Ceremony::new(backlog)),
             unseal_recorded: AtomicU64::new(0),
+            opened_ms: AtomicU64::new(0),
             emergency: EmergencyAccess::default(),
             rekeying: Rekeying::default(),
             handover: <_>::default(),

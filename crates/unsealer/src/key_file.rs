@@ -1,6 +1,9 @@
 //! A key in a file, which may be a credential of systemd.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, ensure};
 use strongroom_crypto::UnsealerKey;
@@ -29,7 +32,8 @@ pub(crate) fn require_outside(path: &Path, data_dir: &Path) -> anyhow::Result<()
 }
 
 pub(crate) async fn read(config: &Config, data_dir: &Path) -> anyhow::Result<UnsealerKey> {
-    static TURN: Mutex<()> = Mutex::const_new(());
+    // One for each configured file, so that a mount that hangs stops no other.
+    static TURNS: Mutex<BTreeMap<PathBuf, &Mutex<()>>> = Mutex::const_new(BTreeMap::new());
     let of_systemd = || {
         Some(
             Path::new(&std::env::var_os("CREDENTIALS_DIRECTORY")?)
@@ -40,7 +44,8 @@ pub(crate) async fn read(config: &Config, data_dir: &Path) -> anyhow::Result<Uns
     let path = path
         .context("systemd has passed no credentials: add LoadCredentialEncrypted= to the unit")?;
     let data_dir = data_dir.to_owned();
-    blocking(&TURN, move |()| {
+    let turn = *TURNS.lock().await.entry(path.clone()).or_insert_with(|| Box::leak(Box::default()));
+    blocking(turn, move |()| {
         require_outside(&path, &data_dir)?;
         let bytes = read::file(&path, BYTES_MAX)
             .with_context(|| format!("can't read {}", path.display()))?;

@@ -266,7 +266,13 @@ where
         request.extensions_mut().insert(info);
         let received = Received::new(bounds.request_bytes(class));
         let (parts, body) = request.into_parts();
-        let terms = Terms::new(class, &mut counted, &bounds);
+        let mut terms = Terms::new(class, &mut counted, &bounds);
+        let identity = connection.as_ref().and_then(|it| it.identity.as_deref());
+        if matches!(operation, "Init" | "BeginRekey")
+            && identity.is_some_and(|it| matches!(it.role, Role::Operator(_)))
+        {
+            terms.allow_operator();
+        }
         let body = RequestBody::new(body, parts.uri.path(), terms, Arc::clone(&received));
         let request = Request::from_parts(parts, Body::new(body));
         let span = tracing::debug_span!("call", operation, request_id = %request_id);

@@ -58,7 +58,7 @@ pub(super) enum Terms {
     /// For a reserved call. It counts as a call in progress once its request is complete. Until
     /// then it gives way to others; otherwise callers that never complete a request would lock
     /// operators out.
-    Reserved { _arriving: Place, lost: Lost, calls: Arc<Budget> },
+    Reserved { _arriving: Place, lost: Lost, calls: Arc<Budget>, bytes_max: usize },
 }
 
 type Lost = Pin<Box<WaitForCancellationFutureOwned>>;
@@ -72,10 +72,18 @@ impl Terms {
                 lost: Box::pin(place.ended()),
                 _arriving: place,
                 calls: Arc::clone(bounds.reserved_calls()),
+                bytes_max: limits::RESERVED_REQUEST_BYTES_MAX,
             }),
             Class::Stream | Class::Ordinary => None,
         }
         .unwrap_or(Self::Plain)
+    }
+
+    /// Leaves room for the public keys of holders.
+    pub(super) fn allow_operator(&mut self) {
+        if let Self::Reserved { bytes_max, .. } = self {
+            *bytes_max = limits::OPERATOR_REQUEST_BYTES_MAX;
+        }
     }
 }
 
@@ -112,8 +120,7 @@ impl RequestBody {
         let unfinished = scan.unfinished();
         let items = scan.feed(data)?;
         let fits = match &self.terms {
-            Terms::Reserved { .. } if self.taken > limits::RESERVED_REQUEST_BYTES_MAX => {
-                let most = limits::RESERVED_REQUEST_BYTES_MAX;
+            Terms::Reserved { bytes_max: most, .. } if self.taken > *most => {
                 let message = format!("a request to this service can have at most {most} bytes");
                 return Err(errors::invalid_message("MESSAGE_TOO_LARGE", &message));
             }

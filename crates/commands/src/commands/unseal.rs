@@ -198,14 +198,16 @@ pub(crate) struct SealArgs {
 pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8> {
     let nodes = session.client.nodes();
     let chosen = if args.all { nodes } else { &nodes[..1] };
+    let mut is_marked = false;
     if args.all {
         let mark = |node: &Node| {
             let node = node.with_timeout(MARKING);
             async move { node.mark_cluster_sealed(MarkClusterSealedRequest {}).await }
         };
         let mut marks: FuturesUnordered<_> = nodes.iter().map(mark).collect();
-        // The states after sealing tell how it went.
-        while marks.next().await.is_some_and(|mark| !mark.is_ok_and(|it| it.marked)) {}
+        while !is_marked && let Some(mark) = marks.next().await {
+            is_marked = mark.is_ok_and(|it| it.marked);
+        }
     }
     let seals = chosen.iter().map(|node| async move {
         match node.seal().await {
@@ -217,19 +219,19 @@ pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8>
     });
     let standings = waiting(session.output, "sealing", join_all(seals)).await;
     let code = show(session.output, &standings)?;
-    Ok(if stay_sealed(&standings, args.all) { code } else { FAILED })
+    Ok(if stay_sealed(&standings, args.all, is_marked) { code } else { FAILED })
 }
 
 /// Says so if a node could unseal itself.
-fn stay_sealed(standings: &[Standing<'_>], all: bool) -> bool {
+fn stay_sealed(standings: &[Standing<'_>], all: bool, is_marked: bool) -> bool {
     let known: Vec<_> =
         standings.iter().filter_map(|(node, status)| Some((node, status.as_ref().ok()?))).collect();
     let is_open = |it: &SealStatusResponse| {
         !it.cluster_marked && (!it.unsealers.is_empty() || it.window_ends_ms != 0)
     };
     let unmarked: Vec<_> = known.iter().filter(|(_, it)| is_open(it) && !it.node_marked).collect();
-    // A follower may not have applied the mark yet.
-    let lacks_mark = all && !known.is_empty() && known.iter().all(|(_, it)| is_open(it));
+    let is_marked = is_marked || known.iter().any(|(_, it)| it.cluster_marked);
+    let lacks_mark = all && !is_marked && known.iter().any(|(_, it)| is_open(it));
     if !all || lacks_mark {
         for (node, _) in &unmarked {
             eprintln!(

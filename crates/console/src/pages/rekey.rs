@@ -64,9 +64,18 @@ impl Page {
         }
     }
 
+    /// A rekey that is over has no terms, and takes no share.
     async fn read_terms(&mut self, api: &crate::api::Api) {
-        self.terms =
-            api.ask(GetTermsRequest { id: self.rekey_id.clone() }).await.unwrap_or_default();
+        self.terms = match api.ask(GetTermsRequest { id: self.rekey_id.clone() }).await {
+            Ok(terms) => terms,
+            Err(status) if status.code() == tonic::Code::FailedPrecondition => {
+                GetTermsResponse::default()
+            }
+            Err(status) => {
+                self.problem = Problem::from(status).text();
+                GetTermsResponse::default()
+            }
+        };
     }
 
     /// The link that fills in the form of a holder.
@@ -123,6 +132,9 @@ pub(crate) async fn act(State(app): State<App>, request: Request) -> Result<Resp
         }
     } else {
         page.read_terms(&api).await;
+        if !page.problem.is_empty() {
+            return html(&page).map_err(|error| Problem::from(error).into_response());
+        }
         if page.terms.needs_consent && form.text("terms_of") != page.rekey_id {
             "Your share was not used. Read what it agrees to, then enter it again."
                 .clone_into(&mut page.problem);

@@ -57,8 +57,15 @@ impl SealConfig {
     }
 
     /// Sets that mark.
-    pub fn mark(&mut self) {
-        (self.custody.released_history_id, self.custody.window) = (Vec::new(), None);
+    pub fn mark(&mut self, now: UnixMillis) {
+        (self.custody.released_history_id, self.custody.window) =
+            (now.0.to_be_bytes().to_vec(), None);
+    }
+
+    /// When all nodes were sealed, if no shares have lifted that mark since.
+    #[must_use]
+    pub fn marked_at(&self) -> Option<UnixMillis> {
+        Some(UnixMillis(u64::from_be_bytes(self.custody.released_history_id[..].try_into().ok()?)))
     }
 
     /// Lifts it. A window from before a restore is for other nodes.
@@ -79,18 +86,21 @@ impl SealConfig {
     }
 }
 
-/// Replaces the seal's configuration of `revision` by one for the same root key.
+/// Replaces the seal's configuration of `revision` by one for the same root key. One that stays the same keeps its
+/// revision, so that repeats supersede nobody.
 #[must_use]
 pub fn change_custody(
     basis: &Basis<'_>,
-    (revision, next): (Revision, &SealConfig),
+    (revision, present, next): (Revision, &SealConfig, &SealConfig),
     operation: Operation,
     (facts, name): (&[Fact], Option<&str>),
 ) -> Decision {
     let mut reading = Reading::by_itself(basis);
     reading.expect_plain(PlainName::SealConfig, revision);
     let mut writing = reading.settle();
-    writing.put_plain(PlainName::SealConfig, next.encode());
+    if next != present {
+        writing.put_plain(PlainName::SealConfig, next.encode());
+    }
     let event = EventDraft::ceremony(operation).fact(facts::seal_epoch(next.seal_epoch));
     let event = name.into_iter().fold(event, |event, name| event.parameter("name", name));
     writing.finish(facts.iter().copied().fold(event, EventDraft::fact))

@@ -99,9 +99,15 @@ pub(super) async fn change(
         versions::require_custody(&core.replica)?;
         let Records { mut seal, cluster, revisions, .. } =
             unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+        let present = seal.clone();
         edit(&mut seal, &cluster)?;
         let decide = |basis: &model::Basis<'_>| {
-            Ok(Some(model::change_custody(basis, (revisions.seal_config, &seal), operation, told)))
+            Ok(Some(model::change_custody(
+                basis,
+                (revisions.seal_config, &present, &seal),
+                operation,
+                told,
+            )))
         };
         match own_acts::commit_for(core, serving()?, Some(caller), decide).await {
             Ok(Some(Verdict::Admitted)) => {
@@ -126,6 +132,8 @@ pub async fn verify_share(
     caller: &Caller,
     text: &str,
 ) -> Result<v1::VerifyShareResponse, NotAccepted> {
+    // Older members could not apply the record of a refusal.
+    versions::require_custody(&core.replica)?;
     let index = Share::parse(text).map_err(|error| NotAccepted::Share(error.into()))?.index();
     let (mut holder, mut refusal) = (None, None);
     let changed = change(
@@ -138,8 +146,7 @@ pub async fn verify_share(
                 unseal::config_of(seal, cluster).map_err(|error| errors::internal(&error))?;
             refusal = config.check_text(text).err();
             refusal.map_or(Ok(()), |_| Err(Status::invalid_argument("the share is refused")))?;
-            seal.custody.holders = seal.holders();
-            seal.custody.holders[usize::from(index) - 1].proved_ms = clock::wall_now().0;
+            seal.prove(&[index], clock::wall_now());
             holder = shown(seal).into_iter().nth(usize::from(index) - 1);
             Ok(())
         },

@@ -213,6 +213,7 @@ pub async fn submit(
         .unsealed
         .config()
         .seal_epoch();
+    versions::require_custody(&core.replica)?;
     let index =
         Share::parse(&request.share).map_err(|error| NotAccepted::Share(error.into()))?.index();
     let (id, threshold, progress, complete) = {

@@ -78,7 +78,7 @@ pub fn is_needed(core: &Core) -> bool {
 /// This node is sealed, or has no majority.
 pub async fn mark_cluster(core: &Core, caller: &Caller) -> Result<(), Status> {
     custody::change(core, caller, Operation::MarkClusterSealed, (&[], None), |seal, _| {
-        seal.mark();
+        seal.mark(crate::cluster::clock::wall_now());
         Ok(())
     })
     .await

@@ -56,9 +56,9 @@ pub async fn run(core: Arc<Core>) {
 
 async fn attempt(core: &Core) -> anyhow::Result<()> {
     let allowed = || {
-        let records = unseal::records(&core.replica.state)
-            .ok()
-            .filter(|_| !core.cluster.reports.was_removed())?;
+        let records = unseal::records(&core.replica.state).ok().filter(|it| {
+            it.revisions.unseal_mark != Revision::ABSENT && !core.cluster.reports.was_removed()
+        })?;
         let has_way =
             !records.seal.custody.unsealers.is_empty() || window::admits_this_node(core, &records);
         (has_way && !records.seal.is_marked(&records.cluster)).then_some(records)

@@ -197,6 +197,8 @@ pub fn begin(
     (round, way): (ShareRound, Way),
     unsealed: barrier::Unsealed,
 ) -> Result<(), RecordsError> {
+    let opened = records.seal.marked_at().into_iter().fold(clock::wall_now(), Ord::max);
+    core.seal.opened_ms.store(opened.0, Ordering::Release);
     let (lifecycle, cluster) = (&core.seal.lifecycle, records.cluster);
     if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
         return Err(RecordsError::Foreign);
@@ -268,9 +270,12 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
     }
     let Some(way) = core.seal.lifecycle.way() else { return Ok(false) };
     let next = custody_after(&records, &way);
-    if next.is_marked(&records.cluster) {
+    let opened_ms = core.seal.opened_ms.load(Ordering::Acquire);
+    if next.is_marked(&records.cluster)
+        || records.seal.marked_at().is_some_and(|at| at.0 > opened_ms)
+    {
         tracing::warn!(
-            "the cluster was sealed while this node unsealed itself: it waits for shares"
+            "the cluster was sealed while this node was being unsealed: it waits for shares"
         );
         seal(core);
         return Ok(false);
@@ -293,6 +298,10 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
 /// Shares prove that their holders have them, and lift the cluster's mark.
 fn custody_after(records: &Records, way: &Way) -> SealConfig {
     let mut next = records.seal.clone();
+    if records.revisions.unseal_mark == Revision::ABSENT {
+        // Nobody has signed what `init` wrote, so its leader could have added these.
+        (next.custody.released_history_id, next.custody.window) = (Vec::new(), None);
+    }
     let lifts = match way {
         Way::Shares(indexes) if records.cluster.version >= Cluster::VERSION_WITH_CUSTODY => {
             next.prove(indexes, clock::wall_now());

@@ -126,24 +126,34 @@ pub(super) async fn carry_over(
     epoch: SealEpoch,
     root: &RootKey,
 ) -> Vec<UnsealerRecord> {
-    let carried = unsealers.iter().map(|UnsealerRecord { name, description, .. }| async move {
-        match Receiver::of(&core.config, name).await {
-            Ok(it) if it.wrapped.description == *description => {
-                it.give(core.config.cluster.id, epoch, root)
-            }
-            other => {
-                let problem = other
-                    .err()
-                    .map_or_else(|| "it has another key".to_owned(), |error| format!("{error:#}"));
-                tracing::warn!(name, problem, "an unsealer does not get the new root key");
-                UnsealerRecord {
-                    name: name.clone(),
-                    description: description.clone(),
-                    ..<_>::default()
+    let carried =
+        unsealers.iter().map(|UnsealerRecord { name, description, wrapped_key, .. }| async move {
+            let same = async {
+                // A description can't tell apart two keys of a token that have the same label.
+                let user = User {
+                    cluster: &core.config.cluster.id.to_string(),
+                    data_dir: &core.config.data_dir,
+                };
+                configured(&core.config, name)?.unwrap(user, wrapped_key).await.map(drop)
+            };
+            match futures::try_join!(Receiver::of(&core.config, name), same).map(|(it, ())| it) {
+                Ok(it) if it.wrapped.description == *description => {
+                    it.give(core.config.cluster.id, epoch, root)
+                }
+                other => {
+                    let problem = other.err().map_or_else(
+                        || "it has another key".to_owned(),
+                        |error| format!("{error:#}"),
+                    );
+                    tracing::warn!(name, problem, "an unsealer does not get the new root key");
+                    UnsealerRecord {
+                        name: name.clone(),
+                        description: description.clone(),
+                        ..<_>::default()
+                    }
                 }
             }
-        }
-    });
+        });
     join_all(carried).await
 }
 

@@ -122,6 +122,7 @@ pub async fn give(
         || core.seal.lifecycle.serving().map_err(|_| Status::failed_precondition("it is sealed"));
     let (generation, again) =
         (serving()?.generation, || Status::unavailable("it could not be recorded"));
+    crate::cluster::versions::require_custody(&core.replica)?;
     let confirmed =
         core.replica.reads.wait(Instant::now() + PATIENCE).await.map_err(|_| again())?;
     let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;

@@ -1,6 +1,6 @@
 //! Proves that shares open a backup, without a cluster.
 
-use std::{io::Read, sync::Arc};
+use std::{io::Read, path::Path, sync::Arc};
 
 use anyhow::{Context as _, bail, ensure};
 use strongroom_backup::{Decoder, Opening, Part};
@@ -17,10 +17,7 @@ use crate::{entropy::random_id, seal::unseal};
 /// The backup is damaged or forged, a share is not one of it, or they are too few.
 pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Result<()> {
     let folder = tempfile::tempdir().context("can't create a temporary directory: set TMPDIR")?;
-    let any_cluster = strongroom_base::ClusterId::from_random(random_id());
-    let data = DataDir::open(folder.path(), any_cluster, NodeId::new(1)?, random_id())?;
-    let state = StateDb::open(&data, StateOptions::default(), Arc::new(|_| ()))?;
-    let (opening, snapshot) = unpack(backup, &state)?;
+    let Unpacked { state, opening, snapshot, _data } = unpack(backup, folder.path())?;
     let mut records = Err(unseal::RecordsError::NotFormed);
     state.verify(&snapshot, |tables| {
         records = unseal::records_in(tables);
@@ -56,7 +53,14 @@ pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Resul
     Ok(())
 }
 
-fn unpack(backup: &mut dyn Read, state: &StateDb) -> anyhow::Result<(Box<Opening>, SnapshotDir)> {
+struct Unpacked {
+    snapshot: SnapshotDir,
+    opening: Box<Opening>,
+    state: StateDb,
+    _data: DataDir,
+}
+
+fn unpack(backup: &mut dyn Read, folder: &Path) -> anyhow::Result<Unpacked> {
     let (mut decoder, mut buffer, mut begun) =
         (Decoder::default(), vec![0; limits::RESTORE_BYTES_MAX], None);
     while let length @ 1.. = backup.read(&mut buffer)? {
@@ -64,9 +68,16 @@ fn unpack(backup: &mut dyn Read, state: &StateDb) -> anyhow::Result<(Box<Opening
         while let Some(part) = decoder.part()? {
             match (part, &mut begun) {
                 (Part::Opening(opening), _) => {
-                    begun = Some((state.receive(opening.manifest.clone())?, opening))
+                    let data = DataDir::open(
+                        folder,
+                        opening.header.cluster.parse()?,
+                        NodeId::new(1)?,
+                        random_id(),
+                    )?;
+                    let state = StateDb::open(&data, StateOptions::default(), Arc::new(|_| ()))?;
+                    begun = Some((state.receive(opening.manifest.clone())?, opening, state, data));
                 }
-                (Part::Data { file, offset, bytes }, Some((writer, opening))) => {
+                (Part::Data { file, offset, bytes }, Some((writer, opening, ..))) => {
                     writer.chunk(&opening.manifest.files[file].name, offset, &bytes)?;
                 }
                 _ => {}
@@ -74,6 +85,6 @@ fn unpack(backup: &mut dyn Read, state: &StateDb) -> anyhow::Result<(Box<Opening
         }
     }
     decoder.finish()?;
-    let (writer, opening) = begun.context("the backup is empty")?;
-    Ok((opening, writer.finish()?))
+    let (writer, opening, state, _data) = begun.context("the backup is empty")?;
+    Ok(Unpacked { snapshot: writer.finish()?, opening, state, _data })
 }

@@ -7,6 +7,8 @@ use std::{
 
 use strongroom_testkit::scan::{Canary, Scanner};
 
+use strongroom_client::{Client, Config, Token, proto::EncryptRequest};
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,7 +110,9 @@ async fn a_log_that_nobody_reads_stalls_nothing() {
     let cluster = Cluster::builder("blocked-log").nodes(1).fixed_ports().serving().await.unwrap();
     let (node, tenant, address) =
         (cluster.node(1), cluster.tenant().await.unwrap(), cluster.fixed_addresses()[0]);
-    let caller = node.caller().with_token(&tenant.user);
+    let config =
+        Config::new([address.to_string()], fs::read(cluster.pki().ca_path()).unwrap()).unwrap();
+    let client = Client::new(&config.with_token(Token::new(&tenant.user).unwrap())).unwrap();
     node.kill().unwrap();
     let mut server = Command::new(strongroom_testkit::server_binary().unwrap());
     server
@@ -117,9 +121,8 @@ async fn a_log_that_nobody_reads_stalls_nothing() {
         .stderr(Stdio::piped());
     let _server = crate::programs::serve(server, address).await;
     for share in cluster.ceremony().enough() {
-        let request = strongroom_wire::v1::SubmitShareRequest { share: share.clone() };
         wait::until("a share", PATIENCE, || async {
-            Ok(caller.seal().submit_share(request.clone()).await?)
+            Ok(client.nodes()[0].submit_share(share).await?)
         })
         .await
         .unwrap();
@@ -133,7 +136,13 @@ async fn a_log_that_nobody_reads_stalls_nothing() {
             (tokio::net::TcpStream::connect(monitor).await?, String::new());
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
         stream.read_to_string(&mut metrics).await?;
-        caller.data_key(&tenant.key_id, &[]).await?;
+        client
+            .encrypt(EncryptRequest {
+                key_id: tenant.key_id.clone(),
+                plaintext: vec![0],
+                ..<_>::default()
+            })
+            .await?;
         anyhow::ensure!(metrics.lines().any(|it| {
             it.strip_prefix("strongroom_log_lines_dropped_total ").is_some_and(|it| it != "0")
         }));

@@ -146,7 +146,7 @@ async fn an_unsealer_of_init_acts_only_when_the_shares_are_stored_and_warns_unti
         "init --init-token-file init-token --threshold 2 --unsealer file --token-holder bob {}",
         holders(&NAMES[..3])
     );
-    site.says(&init, 2, "--share-dir");
+    site.says(&init, 1, "--share-dir");
     require_no_share(
         &site,
         &site.says(&format!("{init} --share-dir out"), 0, "The cluster serves"),

@@ -182,3 +182,24 @@ async fn a_rekey_keeps_only_the_unsealers_that_it_names_and_works_when_one_is_de
     site.cluster.unseal_all().await.unwrap();
     site.cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shares_from_before_the_cluster_was_sealed_do_not_lift_its_mark() {
+    let site = Site::new("early-shares", &["file"]).await;
+    site.agrees("unsealer add file");
+    let late = site.cluster.node(3);
+    late.seal().await.unwrap();
+    site.cluster.set_links(3, Link::Cut).unwrap();
+    for share in site.cluster.ceremony().enough() {
+        late.submit_share(share).await.unwrap();
+    }
+    late.wait_seal("verifying").await.unwrap();
+    site.serves_without(3).await;
+    let others = [1, 2].map(|id| site.cluster.node(id).client_address().unwrap().to_string());
+    site.says(&format!("seal --all --address {}", others.join(",")), 0, "");
+    site.cluster.heal().unwrap();
+    late.wait_seal("sealed").await.unwrap();
+    site.stay_sealed(&NODES).await;
+    site.cluster.unseal_all().await.unwrap();
+    site.cluster.finish().await.unwrap();
+}
