@@ -156,6 +156,7 @@ tests:
             exp_annotations:
               summary: "Prometheus cannot read the metrics of a"
               description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
+              runbook_url: "docs/runbook.md#strongroomnodedown"
 
   - name: StrongroomNodeSealed
     interval: 15s
@@ -169,6 +170,7 @@ tests:
             exp_annotations:
               summary: "a is not unsealed"
               description: "The node replicates and votes, but refuses key operations until a threshold of operators has entered shares."
+              runbook_url: "docs/runbook.md#strongroomnodesealed"
 
   - name: StrongroomNoNodeUnsealed
     interval: 15s
@@ -183,6 +185,7 @@ tests:
             exp_annotations:
               summary: "no node of strongroom is unsealed"
               description: "No key can be used. A threshold of operators must enter shares on every node."
+              runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
 
   - name: StrongroomNoLeader
     interval: 15s
@@ -196,6 +199,7 @@ tests:
             exp_annotations:
               summary: "strongroom has no leader"
               description: "A majority of the members cannot be reached, or cannot agree on a leader. Until there is a leader, no key can be used and nothing can be changed."
+              runbook_url: "docs/runbook.md#strongroomnoleader"
 
   - name: StrongroomNoQuorum
     interval: 15s
@@ -210,6 +214,7 @@ tests:
             exp_annotations:
               summary: "a has no contact with a quorum"
               description: "Calls fail with NO_QUORUM, and changes in progress with OUTCOME_UNKNOWN. If only one node reports this, check its network. If several do, members are down."
+              runbook_url: "docs/runbook.md#strongroomnoquorum"
 
   - name: StrongroomUsesRefused
     interval: 15s
@@ -224,6 +229,7 @@ tests:
             exp_annotations:
               summary: "all nodes of strongroom refuse uses of keys"
               description: "Nodes are unsealed, but refuse every use of a key. `strongroom status` shows the reason. If their disks are nearly full, you can still revoke and disable."
+              runbook_url: "docs/runbook.md#strongroomusesrefused"
 
   - name: StrongroomElections
     interval: 15s
@@ -237,6 +243,7 @@ tests:
             exp_annotations:
               summary: "a saw 40 elections in ten minutes"
               description: "Disks or links are too slow for raft.election_min_ms, or a node repeatedly becomes unreachable."
+              runbook_url: "docs/runbook.md#strongroomelections"
 
   - name: StrongroomFollowerLag
     interval: 15s
@@ -250,6 +257,7 @@ tests:
             exp_annotations:
               summary: "member 3 is 1.2k entries behind the leader, a"
               description: "The member cannot keep up. Check its disk and its network link. Until it has caught up, the cluster tolerates one failure less."
+              runbook_url: "docs/runbook.md#strongroomfollowerlag"
 
   - name: StrongroomFollowerSilent
     interval: 15s
@@ -263,6 +271,7 @@ tests:
             exp_annotations:
               summary: "member 3 does not answer the leader, a"
               description: "The member is down, or cut off from the leader. The cluster tolerates one failure less."
+              runbook_url: "docs/runbook.md#strongroomfollowersilent"
 
   - name: StrongroomRestarts
     interval: 15s
@@ -276,6 +285,7 @@ tests:
             exp_annotations:
               summary: "a restarted 3 times in an hour"
               description: "The last line of the node's log has the reason. Exit code 70: a write or sync failed, or the disk hangs. 71: the state differs from the majority's. 72: a part of the server stopped."
+              runbook_url: "docs/runbook.md#strongroomrestarts"
 
   - name: StrongroomVersionsDiffer
     interval: 15s
@@ -290,6 +300,7 @@ tests:
             exp_annotations:
               summary: "nodes of strongroom run different versions"
               description: "An upgrade was started, but not finished."
+              runbook_url: "docs/runbook.md#strongroomversionsdiffer"
 
   - name: StrongroomAuditStalls
     interval: 15s
@@ -303,6 +314,7 @@ tests:
             exp_annotations:
               summary: "attempts on a have waited 6s for their audit records"
               description: "No quorum commits the node's batches. Check the leader, and the disks of the members."
+              runbook_url: "docs/runbook.md#strongroomauditstalls"
 
   - name: StrongroomAuditSilent
     interval: 15s
@@ -317,6 +329,7 @@ tests:
             exp_annotations:
               summary: "strongroom answers uses of keys, but its audit log does not grow"
               description: "The server never does this. Seal the cluster, and find out which program answers in its place."
+              runbook_url: "docs/runbook.md#strongroomauditsilent"
 
   - name: StrongroomDiskReserveNear
     interval: 15s
@@ -331,6 +344,7 @@ tests:
             exp_annotations:
               summary: "a has 1024MiB free on its data disk"
               description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
+              runbook_url: "docs/runbook.md#strongroomdiskreservenear"
 
   - name: StrongroomDiskFilling
     interval: 15s
@@ -345,6 +359,7 @@ tests:
             exp_annotations:
               summary: "the free space on the data disk of a will fall below its reserve within three days"
               description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
+              runbook_url: "docs/runbook.md#strongroomdiskfilling"
 
   - name: StrongroomDiskReserve
     interval: 15s
@@ -358,6 +373,7 @@ tests:
             exp_annotations:
               summary: "a has less free space on its data disk than its reserve"
               description: "The node refuses uses of keys and creations (DISK_RESERVE). You can still revoke and seal. Free space immediately."
+              runbook_url: "docs/runbook.md#strongroomdiskreserve"
 
   - name: StrongroomLogSyncSlow
     interval: 15s
@@ -373,6 +389,7 @@ tests:
             exp_annotations:
               summary: "1 % of the syncs of the Raft log of a take longer than 95ms"
               description: "Every commit waits for such a sync on a majority of the members. Put the data directory on a disk of its own."
+              runbook_url: "docs/runbook.md#strongroomlogsyncslow"
 
   - name: StrongroomLogSyncHangs
     interval: 15s
@@ -386,6 +403,7 @@ tests:
             exp_annotations:
               summary: "a write to the Raft log of a has waited 1.5s for the disk"
               description: "A leader hands leadership over after raft.flush_lag_max_ms, and ends with exit code 70 after twice that time."
+              runbook_url: "docs/runbook.md#strongroomlogsynchangs"
 
   - name: StrongroomScheduleLate
     interval: 15s
@@ -400,6 +418,7 @@ tests:
             exp_annotations:
               summary: "a reports that a scheduled task has been due for 1h 50m 0s"
               description: "An unsealed leader does these tasks, such as rotating and deleting keys. A deletion also waits until the clocks of a majority of the members are past its date. The leader's log has the reason for the delay."
+              runbook_url: "docs/runbook.md#strongroomschedulelate"
 
   - name: StrongroomBackupLate
     interval: 15s
@@ -418,6 +437,7 @@ tests:
             exp_annotations:
               summary: "a scheduled backup of strongroom has been due for 2h 50m 0s"
               description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
+              runbook_url: "docs/runbook.md#strongroombackuplate"
 
   - name: StrongroomFeedLags
     interval: 15s
@@ -433,6 +453,7 @@ tests:
             exp_annotations:
               summary: "audit events of strongroom have waited for a feed for 20m 0s"
               description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
+              runbook_url: "docs/runbook.md#strongroomfeedlags"
 
   - name: StrongroomAuditLogChanged
     interval: 15s
@@ -446,6 +467,7 @@ tests:
             exp_annotations:
               summary: "the audit log does not continue what w has seen"
               description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
+              runbook_url: "docs/runbook.md#strongroomauditlogchanged"
 
   - name: StrongroomUnsealerFails
     interval: 15s
@@ -460,6 +482,7 @@ tests:
             exp_annotations:
               summary: "a cannot use the unsealer hsm"
               description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
+              runbook_url: "docs/runbook.md#strongroomunsealerfails"
 
   - name: StrongroomWarning
     interval: 15s
@@ -475,10 +498,12 @@ tests:
             exp_annotations:
               summary: "a warns of erasure"
               description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
+              runbook_url: "docs/runbook.md#strongroomwarning"
           - exp_labels: { instance: "b", job: "gateway", kind: "disk_full", severity: "warning" }
             exp_annotations:
               summary: "b warns of disk_full"
               description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
+              runbook_url: "docs/runbook.md#strongroomwarning"
 
   - name: StrongroomStateUnverified
     interval: 15s
@@ -492,6 +517,7 @@ tests:
             exp_annotations:
               summary: "a has not compared its state with that of a majority"
               description: "The node cannot serve before it has. Either no majority agrees with it, or it cannot reach one. A sealed node compares its state when it is unsealed."
+              runbook_url: "docs/runbook.md#strongroomstateunverified"
 
   - name: StrongroomCertificateEnds
     interval: 15s
@@ -505,6 +531,7 @@ tests:
             exp_annotations:
               summary: "the certificate of a expires in 10d 0h 0m 0s"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
+              runbook_url: "docs/runbook.md#strongroomcertificateends"
 
   - name: StrongroomCertificateEndsSoon
     interval: 15s
@@ -519,10 +546,12 @@ tests:
             exp_annotations:
               summary: "the certificate of a expires in 1d 0h 0m 0s"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
+              runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
           - exp_labels: { instance: "b", job: "strongroom", severity: "critical" }
             exp_annotations:
               summary: "the certificate of b has expired"
               description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
+              runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
 
   - name: StrongroomCertificateRefused
     interval: 15s
@@ -536,6 +565,7 @@ tests:
             exp_annotations:
               summary: "a refused its new certificate files"
               description: "The files are incomplete, do not belong together, or name another identity. The node's log has the reason."
+              runbook_url: "docs/runbook.md#strongroomcertificaterefused"
 
   - name: StrongroomClockOffset
     interval: 15s
@@ -549,6 +579,7 @@ tests:
             exp_annotations:
               summary: "the clock of a differs from the median's by 1m 30s"
               description: "Clocks decide only when tokens, certificates and imported material expire, and when keys are deleted and rotated. Check the node's time synchronisation."
+              runbook_url: "docs/runbook.md#strongroomclockoffset"
 
   - name: StrongroomClusterTimeAhead
     interval: 15s
@@ -562,6 +593,7 @@ tests:
             exp_annotations:
               summary: "cluster time of strongroom is 90d 0h 0m 0s ahead of its members' clocks"
               description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations.md."
+              runbook_url: "docs/runbook.md#strongroomclustertimeahead"
 
   - name: StrongroomRefusals
     interval: 15s
@@ -576,6 +608,7 @@ tests:
             exp_annotations:
               summary: "strongroom refuses 10% of its calls"
               description: "strongroom_calls_total counts them by code. The audit log shows who made them."
+              runbook_url: "docs/runbook.md#strongroomrefusals"
 
   - name: StrongroomUnauthenticated
     interval: 15s
@@ -589,6 +622,7 @@ tests:
             exp_annotations:
               summary: "strongroom gets 2 calls a second without a valid token"
               description: "A caller still uses an expired or revoked token, or someone is trying to get access."
+              runbook_url: "docs/runbook.md#strongroomunauthenticated"
 
   - name: StrongroomShareRefused
     interval: 15s
@@ -602,6 +636,7 @@ tests:
             exp_annotations:
               summary: "strongroom refused shares: SHARE_MISTYPED"
               description: "Operators enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
+              runbook_url: "docs/runbook.md#strongroomsharerefused"
 
   - name: StrongroomFaults
     interval: 15s
@@ -615,6 +650,7 @@ tests:
             exp_annotations:
               summary: "Decrypt failed on a because of an internal error (INTERNAL)"
               description: "The node's log has the details."
+              runbook_url: "docs/runbook.md#strongroomfaults"
 
   - name: StrongroomBoundHit
     interval: 15s
@@ -628,6 +664,7 @@ tests:
             exp_annotations:
               summary: "a has reached its bound 'calls'"
               description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/metrics.md explains each bound."
+              runbook_url: "docs/runbook.md#strongroomboundhit"
 
   - name: StrongroomSecretsNotLocked
     interval: 15s
@@ -641,3 +678,20 @@ tests:
             exp_annotations:
               summary: "secrets of a may be written to swap"
               description: "The system refused to lock the node's memory. Raise LimitMEMLOCK, switch off swap, and restart the node."
+              runbook_url: "docs/runbook.md#strongroomsecretsnotlocked"
+
+  - name: StrongroomFrontNotReady
+    interval: 15s
+    input_series:
+      - series: 'strongroom_front_ready{job="strongroom-front", instance="f"}'
+        values: 1x4 0x40
+    alert_rule_test:
+      - { eval_time: 2m, alertname: StrongroomFrontNotReady, exp_alerts: [] }
+      - eval_time: 5m
+        alertname: StrongroomFrontNotReady
+        exp_alerts:
+          - exp_labels: { severity: warning, job: strongroom-front, instance: f }
+            exp_annotations:
+              summary: "the front f serves nobody"
+              description: "It is down, or reaches no node that serves."
+              runbook_url: "docs/runbook.md#strongroomfrontnotready"

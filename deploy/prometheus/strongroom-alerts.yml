@@ -1,11 +1,11 @@
 # Example alerts for Prometheus. What the metrics mean: docs/metrics.md. What to do:
-# docs/operations.md. Check after a change, with the tests beside this file:
+# docs/runbook.md. Check after a change, with the tests beside this file:
 #
 #   promtool check rules strongroom-alerts.yml
 #   promtool test rules strongroom-alerts.test.yml
 #
-# Each cluster is one job in Prometheus. Some rules name the job "strongroom". A comment
-# marks thresholds that depend on the configuration.
+# Each cluster is one job in Prometheus. Some rules name the job "strongroom", or "strongroom-front"
+# for its fronts. A comment marks thresholds that depend on the configuration.
 
 groups:
   - name: strongroom-availability
@@ -17,6 +17,7 @@ groups:
         annotations:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}"
           description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
+          runbook_url: "docs/runbook.md#strongroomnodedown"
 
       - alert: StrongroomNodeSealed
         # Longer than your operators need after a restart.
@@ -26,6 +27,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not unsealed"
           description: "The node replicates and votes, but refuses key operations until a threshold of operators has entered shares."
+          runbook_url: "docs/runbook.md#strongroomnodesealed"
 
       - alert: StrongroomNoNodeUnsealed
         expr: sum by (job) (strongroom_seal_state{state="unsealed"}) == 0
@@ -34,6 +36,7 @@ groups:
         annotations:
           summary: "no node of {{ $labels.job }} is unsealed"
           description: "No key can be used. A threshold of operators must enter shares on every node."
+          runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
 
       - alert: StrongroomNoLeader
         expr: sum by (job) (strongroom_raft_role{role="leader"}) == 0
@@ -42,6 +45,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} has no leader"
           description: "A majority of the members cannot be reached, or cannot agree on a leader. Until there is a leader, no key can be used and nothing can be changed."
+          runbook_url: "docs/runbook.md#strongroomnoleader"
 
       - alert: StrongroomNoQuorum
         # A leader that hears from no quorum, or an unsealed node that is not ready for another
@@ -57,6 +61,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no contact with a quorum"
           description: "Calls fail with NO_QUORUM, and changes in progress with OUTCOME_UNKNOWN. If only one node reports this, check its network. If several do, members are down."
+          runbook_url: "docs/runbook.md#strongroomnoquorum"
 
       - alert: StrongroomUsesRefused
         expr: >-
@@ -68,6 +73,7 @@ groups:
         annotations:
           summary: "all nodes of {{ $labels.job }} refuse uses of keys"
           description: "Nodes are unsealed, but refuse every use of a key. `strongroom status` shows the reason. If their disks are nearly full, you can still revoke and disable."
+          runbook_url: "docs/runbook.md#strongroomusesrefused"
 
       - alert: StrongroomElections
         expr: increase(strongroom_raft_term_changes_total[10m]) > 3
@@ -75,6 +81,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} saw {{ printf `%.0f` $value }} elections in ten minutes"
           description: "Disks or links are too slow for raft.election_min_ms, or a node repeatedly becomes unreachable."
+          runbook_url: "docs/runbook.md#strongroomelections"
 
       - alert: StrongroomFollowerLag
         # raft.keep_after_snapshot: a member that is further behind needs a snapshot.
@@ -84,6 +91,7 @@ groups:
         annotations:
           summary: "member {{ $labels.node_id }} is {{ $value | humanize }} entries behind the leader, {{ $labels.instance }}"
           description: "The member cannot keep up. Check its disk and its network link. Until it has caught up, the cluster tolerates one failure less."
+          runbook_url: "docs/runbook.md#strongroomfollowerlag"
 
       - alert: StrongroomFollowerSilent
         # Below 0: the member has not answered this leader yet.
@@ -93,6 +101,7 @@ groups:
         annotations:
           summary: "member {{ $labels.node_id }} does not answer the leader, {{ $labels.instance }}"
           description: "The member is down, or cut off from the leader. The cluster tolerates one failure less."
+          runbook_url: "docs/runbook.md#strongroomfollowersilent"
 
       - alert: StrongroomRestarts
         expr: changes(process_start_time_seconds{job="strongroom"}[1h]) > 2
@@ -100,6 +109,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} restarted {{ $value }} times in an hour"
           description: "The last line of the node's log has the reason. Exit code 70: a write or sync failed, or the disk hangs. 71: the state differs from the majority's. 72: a part of the server stopped."
+          runbook_url: "docs/runbook.md#strongroomrestarts"
 
       - alert: StrongroomVersionsDiffer
         expr: count by (job) (count by (job, version) (strongroom_build_info)) > 1
@@ -108,6 +118,16 @@ groups:
         annotations:
           summary: "nodes of {{ $labels.job }} run different versions"
           description: "An upgrade was started, but not finished."
+          runbook_url: "docs/runbook.md#strongroomversionsdiffer"
+
+      - alert: StrongroomFrontNotReady
+        expr: up{job="strongroom-front"} == 0 or strongroom_front_ready == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "the front {{ $labels.instance }} serves nobody"
+          description: "It is down, or reaches no node that serves."
+          runbook_url: "docs/runbook.md#strongroomfrontnotready"
 
   - name: strongroom-audit
     rules:
@@ -119,6 +139,7 @@ groups:
         annotations:
           summary: "attempts on {{ $labels.instance }} have waited {{ $value | humanizeDuration }} for their audit records"
           description: "No quorum commits the node's batches. Check the leader, and the disks of the members."
+          runbook_url: "docs/runbook.md#strongroomauditstalls"
 
       - alert: StrongroomAuditSilent
         # Impossible unless the server is broken or replaced: each released use has a record.
@@ -131,6 +152,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} answers uses of keys, but its audit log does not grow"
           description: "The server never does this. Seal the cluster, and find out which program answers in its place."
+          runbook_url: "docs/runbook.md#strongroomauditsilent"
 
   - name: strongroom-storage
     rules:
@@ -141,6 +163,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B free on its data disk"
           description: "With less free space than its reserve, the node refuses uses of keys. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
+          runbook_url: "docs/runbook.md#strongroomdiskreservenear"
 
       - alert: StrongroomDiskFilling
         expr: >-
@@ -150,6 +173,7 @@ groups:
         annotations:
           summary: "the free space on the data disk of {{ $labels.instance }} will fall below its reserve within three days"
           description: "This assumes that the disk keeps filling at the current rate. Limit the audit log (`strongroom audit retention`), or enlarge the disk."
+          runbook_url: "docs/runbook.md#strongroomdiskfilling"
 
       - alert: StrongroomDiskReserve
         expr: strongroom_disk_low == 1
@@ -157,6 +181,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has less free space on its data disk than its reserve"
           description: "The node refuses uses of keys and creations (DISK_RESERVE). You can still revoke and seal. Free space immediately."
+          runbook_url: "docs/runbook.md#strongroomdiskreserve"
 
       - alert: StrongroomLogSyncSlow
         # A tenth of raft.election_min_ms.
@@ -167,6 +192,7 @@ groups:
         annotations:
           summary: "1 % of the syncs of the Raft log of {{ $labels.instance }} take longer than {{ $value | humanizeDuration }}"
           description: "Every commit waits for such a sync on a majority of the members. Put the data directory on a disk of its own."
+          runbook_url: "docs/runbook.md#strongroomlogsyncslow"
 
       - alert: StrongroomLogSyncHangs
         expr: strongroom_raft_log_unsynced_age_seconds > 1
@@ -174,6 +200,7 @@ groups:
         annotations:
           summary: "a write to the Raft log of {{ $labels.instance }} has waited {{ $value | humanizeDuration }} for the disk"
           description: "A leader hands leadership over after raft.flush_lag_max_ms, and ends with exit code 70 after twice that time."
+          runbook_url: "docs/runbook.md#strongroomlogsynchangs"
 
       - alert: StrongroomScheduleLate
         # The value is the part before `and`, a duration. 0 means that nothing is scheduled.
@@ -183,6 +210,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reports that a scheduled task has been due for {{ $value | humanizeDuration }}"
           description: "An unsealed leader does these tasks, such as rotating and deleting keys. A deletion also waits until the clocks of a majority of the members are past its date. The leader's log has the reason for the delay."
+          runbook_url: "docs/runbook.md#strongroomschedulelate"
 
       - alert: StrongroomBackupLate
         # A failed attempt is repeated within an hour, and does not move the date. 0 means that the
@@ -196,6 +224,7 @@ groups:
         annotations:
           summary: "a scheduled backup of {{ $labels.job }} has been due for {{ $value | humanizeDuration }}"
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
+          runbook_url: "docs/runbook.md#strongroombackuplate"
 
       - alert: StrongroomFeedLags
         # Above the longest --every of your feeds.
@@ -205,6 +234,7 @@ groups:
         annotations:
           summary: "audit events of {{ $labels.job }} have waited for a feed for {{ $value | humanizeDuration }}"
           description: "`strongroom audit feed list` has the reason. Without an archive, the nodes keep these events beyond their retention."
+          runbook_url: "docs/runbook.md#strongroomfeedlags"
 
       - alert: StrongroomAuditLogChanged
         # From the file of `strongroom audit watch --metrics-file`.
@@ -213,6 +243,7 @@ groups:
         annotations:
           summary: "the audit log does not continue what {{ $labels.instance }} has seen"
           description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
+          runbook_url: "docs/runbook.md#strongroomauditlogchanged"
 
       - alert: StrongroomUnsealerFails
         expr: strongroom_unsealer_works == 0
@@ -221,6 +252,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use the unsealer {{ $labels.unsealer }}"
           description: "Its next restart may need shares. `strongroom unsealer test` has the reason."
+          runbook_url: "docs/runbook.md#strongroomunsealerfails"
 
       - alert: StrongroomWarning
         expr: strongroom_warning == 1 or strongroom_s3_warning == 1
@@ -229,6 +261,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} warns of {{ $labels.kind }}"
           description: "A background job fails, or something expires. `strongroom status`, or /status of a gateway, says what to do."
+          runbook_url: "docs/runbook.md#strongroomwarning"
 
       - alert: StrongroomStateUnverified
         expr: strongroom_state_verified == 0
@@ -237,22 +270,25 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not compared its state with that of a majority"
           description: "The node cannot serve before it has. Either no majority agrees with it, or it cannot reach one. A sealed node compares its state when it is unsealed."
+          runbook_url: "docs/runbook.md#strongroomstateunverified"
 
   - name: strongroom-security
     rules:
       - alert: StrongroomCertificateEnds
-        expr: strongroom_certificate_not_after_timestamp_seconds - time() < 30 * 86400
+        expr: (strongroom_certificate_not_after_timestamp_seconds or strongroom_front_certificate_not_after_timestamp_seconds) - time() < 30 * 86400
         labels: { severity: warning }
         annotations:
           summary: "the certificate of {{ $labels.instance }} {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}"
           description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
+          runbook_url: "docs/runbook.md#strongroomcertificateends"
 
       - alert: StrongroomCertificateEndsSoon
-        expr: strongroom_certificate_not_after_timestamp_seconds - time() < 3 * 86400
+        expr: (strongroom_certificate_not_after_timestamp_seconds or strongroom_front_certificate_not_after_timestamp_seconds) - time() < 3 * 86400
         labels: { severity: critical }
         annotations:
           summary: "the certificate of {{ $labels.instance }} {{ if lt $value 0.0 }}has expired{{ else }}expires in {{ $value | humanizeDuration }}{{ end }}"
           description: "Replace the certificate files; the node reloads them within seconds. When the certificate expires, the node's connections end, and it is not ready."
+          runbook_url: "docs/runbook.md#strongroomcertificateendssoon"
 
       - alert: StrongroomCertificateRefused
         expr: increase(strongroom_certificate_reloads_total{result="refused"}[15m]) > 0
@@ -260,6 +296,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} refused its new certificate files"
           description: "The files are incomplete, do not belong together, or name another identity. The node's log has the reason."
+          runbook_url: "docs/runbook.md#strongroomcertificaterefused"
 
       - alert: StrongroomClockOffset
         expr: abs(strongroom_clock_offset_seconds) > 1
@@ -268,6 +305,7 @@ groups:
         annotations:
           summary: "the clock of {{ $labels.instance }} differs from the {{ $labels.to }}'s by {{ $value | humanizeDuration }}"
           description: "Clocks decide only when tokens, certificates and imported material expire, and when keys are deleted and rotated. Check the node's time synchronisation."
+          runbook_url: "docs/runbook.md#strongroomclockoffset"
 
       - alert: StrongroomClusterTimeAhead
         expr: max by (job) (strongroom_cluster_time_ahead_seconds) > 60
@@ -276,6 +314,7 @@ groups:
         annotations:
           summary: "cluster time of {{ $labels.job }} is {{ $value | humanizeDuration }} ahead of its members' clocks"
           description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations.md."
+          runbook_url: "docs/runbook.md#strongroomclustertimeahead"
 
       - alert: StrongroomRefusals
         # Counts only calls of applications and administrators. Ignores less than one refusal in two
@@ -290,6 +329,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refuses {{ $value | humanizePercentage }} of its calls"
           description: "strongroom_calls_total counts them by code. The audit log shows who made them."
+          runbook_url: "docs/runbook.md#strongroomrefusals"
 
       - alert: StrongroomUnauthenticated
         expr: sum by (job) (rate(strongroom_unauthenticated_total[5m])) > 1
@@ -298,6 +338,7 @@ groups:
         annotations:
           summary: "{{ $labels.job }} gets {{ $value | humanize }} calls a second without a valid token"
           description: "A caller still uses an expired or revoked token, or someone is trying to get access."
+          runbook_url: "docs/runbook.md#strongroomunauthenticated"
 
       - alert: StrongroomShareRefused
         expr: sum by (job, reason) (increase(strongroom_shares_refused_total[15m])) > 0
@@ -305,13 +346,19 @@ groups:
         annotations:
           summary: "{{ $labels.job }} refused shares: {{ $labels.reason }}"
           description: "Operators enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
+          runbook_url: "docs/runbook.md#strongroomsharerefused"
 
       - alert: StrongroomFaults
-        expr: sum by (job, instance, operation, code) (increase(strongroom_calls_total{code=~"INTERNAL|DATA_LOSS|UNKNOWN"}[10m])) > 0
+        # The first fault of a kind begins its series, so that shows no increase.
+        expr: >-
+          sum by (job, instance, operation, code) (
+          increase(strongroom_calls_total{code=~"INTERNAL|DATA_LOSS|UNKNOWN"}[10m]) > 0
+          or (strongroom_calls_total{code=~"INTERNAL|DATA_LOSS|UNKNOWN"} > 0 unless strongroom_calls_total offset 10m))
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.operation }} failed on {{ $labels.instance }} because of an internal error ({{ $labels.code }})"
           description: "The node's log has the details."
+          runbook_url: "docs/runbook.md#strongroomfaults"
 
       - alert: StrongroomBoundHit
         expr: sum by (job, instance, bound) (rate(strongroom_bound_hits_total[5m])) > 0.1
@@ -320,6 +367,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reached its bound '{{ $labels.bound }}'"
           description: "The node refuses or delays everything above this bound. It has more to do than it can, or someone is flooding it. docs/metrics.md explains each bound."
+          runbook_url: "docs/runbook.md#strongroomboundhit"
 
       - alert: StrongroomSecretsNotLocked
         expr: strongroom_secret_memory_locked == 0
@@ -327,3 +375,4 @@ groups:
         annotations:
           summary: "secrets of {{ $labels.instance }} may be written to swap"
           description: "The system refused to lock the node's memory. Raise LimitMEMLOCK, switch off swap, and restart the node."
+          runbook_url: "docs/runbook.md#strongroomsecretsnotlocked"

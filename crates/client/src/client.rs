@@ -75,6 +75,7 @@ pub struct Client {
     timeout: Duration,
     hedge_decrypt_after: Option<Duration>,
     fail_fast: bool,
+    request_id: Option<crate::RequestId>,
 }
 
 impl Client {
@@ -98,6 +99,7 @@ impl Client {
             credentials,
             timeout: config.timeout,
             hedge_decrypt_after: config.hedge_decrypt_after,
+            request_id: None,
             fail_fast: config.fail_fast,
         })
     }
@@ -144,6 +146,12 @@ impl Client {
         Self { timeout, ..self.clone() }
     }
 
+    /// A client on the same connections whose calls have this id, which their audit events show.
+    #[must_use]
+    pub fn with_request_id(&self, request_id: crate::RequestId) -> Self {
+        Self { request_id: Some(request_id), ..self.clone() }
+    }
+
     /// Follows the audit log, starting at sequence number `from_sequence`.
     #[must_use]
     pub fn tail_events(&self, filter: EventFilter, from_sequence: u64) -> EventTail {
@@ -166,7 +174,7 @@ impl Client {
 
     pub(crate) fn plan(&self, call: Call) -> Plan {
         let plan = Plan::new(call.repeat, self.timeout).with_changes(call.changes);
-        plan.with_fail_fast(self.fail_fast)
+        self.request_id.into_iter().fold(plan, Plan::with_request_id).with_fail_fast(self.fail_fast)
     }
 
     /// Makes the call on any node that answers.

@@ -109,6 +109,10 @@ pub(crate) enum Command {
     /// Collect data for a bug report, or change the log level
     #[command(subcommand)]
     Debug(commands::debug::DebugCommand),
+    /// Ask a node, front or gateway on this machine whether it is ready: for health checks of containers
+    Health(commands::health::HealthArgs),
+    /// Make keys, policies, users, roles and settings as a file describes them
+    Apply(commands::apply::ApplyArgs),
     /// Manage keys
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
@@ -148,6 +152,11 @@ pub(crate) enum Command {
     /// Let the cluster decrypt the credentials of systemd services when they start
     #[command(subcommand)]
     Credential(commands::credential::CredentialCommand),
+    /// Run the KMS plugin with which Kubernetes encrypts its Secrets
+    K8sKms(commands::k8s_kms::K8sKmsArgs),
+    /// Do a step of the Helm chart; its jobs run this
+    #[command(hide = true)]
+    Chart(commands::chart::ChartArgs),
     /// Get random bytes from the cluster
     Random(commands::crypto::RandomArgs),
     /// Manage bearer tokens
@@ -192,7 +201,7 @@ pub(crate) enum Command {
     Backup(commands::backup::BackupCommand),
     /// Save what a stopped node has, when the majority of the nodes is lost for ever
     Recover(commands::recover::RecoverArgs),
-    /// Create a development CA and issue certificates
+    /// Create the CA of a cluster, and issue certificates
     #[command(subcommand)]
     Tls(commands::tls::TlsCommand),
     /// Print the completion script for a shell
@@ -242,7 +251,7 @@ fn command_of(version: &'static str) -> clap::Command {
     let mut command = Cli::command().version(version);
     // Copies the global options to the subcommands, where they can be hidden.
     command.build();
-    for name in ["server", "front", "dev", "tls", "completions", "man-pages"] {
+    for name in ["server", "front", "dev", "health", "tls", "completions", "man-pages"] {
         command = command.mut_subcommand(name, without_connection);
     }
     command

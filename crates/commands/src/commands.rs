@@ -3,10 +3,12 @@
 pub(crate) mod access_key;
 pub(crate) mod agree;
 pub(crate) mod alias;
+pub mod apply;
 pub(crate) mod approval;
 pub(crate) mod audit;
 pub(crate) mod backup;
 pub(crate) mod certificate_authority;
+pub(crate) mod chart;
 pub(crate) mod cluster;
 pub(crate) mod credential;
 pub(crate) mod crypto;
@@ -20,10 +22,12 @@ pub(crate) mod file;
 pub mod front;
 pub(crate) mod grant;
 pub(crate) mod group;
+pub(crate) mod health;
 pub(crate) mod identity_provider;
 pub mod init;
 pub(crate) mod invitation;
 pub(crate) mod join;
+pub(crate) mod k8s_kms;
 pub(crate) mod key;
 pub(crate) mod luks;
 pub(crate) mod members;
@@ -130,6 +134,14 @@ pub(crate) fn run(
         Command::Status(args) => {
             with_session(global, environment, |session| status::run(args, session, environment))
         }
+        Command::Health(args) => health::run(&args, local()),
+        Command::Apply(args) => {
+            with_session(global, environment, |session| apply::run(args, session, environment))
+        }
+        Command::K8sKms(args) => {
+            with_session(global, environment, |session| k8s_kms::run(args, session))
+        }
+        Command::Chart(args) => without_session(chart::run(args, environment, local())),
         Command::Key(command) => {
             with_session(global, environment, |session| key::run(command, session))
         }

@@ -153,6 +153,7 @@ pub struct CreateKey {
     policy: Option<NewKeyPolicy>,
     bypasses_lockout_check: bool,
     multi_region: bool,
+    id: Option<KeyId>,
 }
 
 impl CreateKey {
@@ -188,6 +189,7 @@ impl CreateKey {
             origin: Origin::AwsKms,
             made: OnceLock::new(),
             multi_region: false,
+            id: None,
         })
     }
 
@@ -220,6 +222,13 @@ impl CreateKey {
             return Err(Refusal::invalid("multi_region", problem));
         }
         Ok(Self { multi_region, ..self })
+    }
+
+    /// The same with an id and material of the right spec that are not random: for people's tests only.
+    #[must_use]
+    pub fn dangerous_fixed(self, id: Option<KeyId>, material: Option<KeyMaterial>) -> Self {
+        let material = material.filter(|it| it.spec() == self.spec);
+        Self { id, made: material.map_or_else(OnceLock::new, OnceLock::from), ..self }
     }
 
     /// The same with tags.
@@ -361,10 +370,10 @@ pub fn create_key(
     {
         return repeat(reading, event, &earlier, request);
     }
-    let id = match request.multi_region {
+    let id = request.id.unwrap_or_else(|| match request.multi_region {
         true => KeyId::from_random_multi_region(fresh_id(entropy)),
         false => KeyId::from_random(fresh_id(entropy)),
-    };
+    });
     let version = KeyVersion::FIRST;
     reading.expect_absent(RowTable::Keys, RowId::key(id));
     reading.expect_absent(RowTable::KeyMaterials, RowId::material(id, version));

@@ -1,8 +1,6 @@
-//! A development CA: certificates for trials, tests and small installations.
+//! The CA of one cluster, kept in a directory.
 //!
-//! Its key is stored unprotected in a directory: a reader of that directory can issue itself any
-//! identity. For production, have the organisation's CA issue certificates with the identities of
-//! [`PeerIdentity`].
+//! Its key is stored unprotected: a reader of that directory can issue itself any [`PeerIdentity`].
 //!
 //! Keys are ECDSA P-256. Certificates are valid from 24 hours before their issue, so that clocks
 //! that disagree don't refuse them, and expire with the CA at the latest. Files are either complete

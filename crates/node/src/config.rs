@@ -1,10 +1,16 @@
 //! Configuration of a node.
 
-use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    path::PathBuf,
+    sync::Arc,
+};
 
 use http::uri::Authority;
 use serde::Deserialize;
-use strongroom_base::{AccountId, ClusterId, NodeId, limits};
+use strongroom_base::{AccountId, ClusterId, KeyId, NodeId, limits};
+use strongroom_crypto::KeyMaterial;
 pub use strongroom_edge::{
     configuration::{ConfigError, Sources, TlsConfig},
     logging::LogFormat,
@@ -66,6 +72,24 @@ pub struct Config {
     /// Where the cluster's unsealers are.
     #[serde(default)]
     pub unsealers: Vec<strongroom_unsealer::Config>,
+    /// Where the spans of calls go.
+    #[serde(default)]
+    pub traces: Option<strongroom_traces::Config>,
+    /// Only `strongroom dev` has some: no file, variable or call can set them.
+    #[serde(skip)]
+    pub fixed_keys: FixedKeys,
+}
+
+/// Ids and material for keys that are created with a client token `NAME-NUMBER`, by that name.
+#[derive(Clone, Default)]
+pub struct FixedKeys(pub Arc<BTreeMap<String, FixedKey>>);
+
+type FixedKey = (Option<KeyId>, Option<KeyMaterial>);
+
+impl std::fmt::Debug for FixedKeys {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.len().fmt(formatter)
+    }
 }
 
 /// Another region: a cluster with the same account and partition.
@@ -340,6 +364,7 @@ impl Config {
             .chain(&mut config.backup.directory)
             .chain(&mut config.audit.directory)
             .chain(&mut config.feeds.directory)
+            .chain(config.traces.iter_mut().flat_map(|it| &mut it.ca))
             .chain(config.unsealers.iter_mut().flat_map(strongroom_unsealer::Config::paths_mut))
             .chain(of_regions);
         sources.anchor(paths.chain(of_provider));

@@ -34,7 +34,7 @@ pub fn run(
         ServerCommand::Node(args) => server::run(&args, environment, output),
         ServerCommand::Front(args) => front::run(&args, environment, output),
         ServerCommand::Gateway(args) => s3::run(args, global, environment, output),
-        ServerCommand::Dev(args) => dev::run(&args, output),
+        ServerCommand::Dev(args) => dev::run(&args, environment, output),
         ServerCommand::Recover(args) => recover::run(&args, environment, output),
         ServerCommand::Doctor(path) => server::doctor(path, output),
         ServerCommand::OpenBackup(mut file, shares) => {

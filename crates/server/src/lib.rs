@@ -120,6 +120,7 @@ fn check(config: &Config) -> anyhow::Result<()> {
         bail!("log.level {problem}");
     }
     strongroom_node::jobs::regions::check(&config.regions)?;
+    config.traces.as_ref().map(strongroom_traces::Config::receiver).transpose()?;
     strongroom_protocols::console::provider(&config.console)?;
     open::certificates(config).map(drop)
 }
@@ -132,6 +133,9 @@ fn check(config: &Config) -> anyhow::Result<()> {
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     let certificates = open::certificates(&config)?;
     strongroom_protocols::console::provider(&config.console)?;
+    if let Some(traces) = &config.traces {
+        traces.start(config.cluster.id.to_string(), config.node_name())?;
+    }
     let listeners = serve::bind(&config).await?;
     let endpoints = listeners.endpoints().context("the addresses of the listeners")?;
     // Other members and browsers are told of the port that the system chose, if it did.

@@ -5,7 +5,10 @@
 
 mod fill;
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 use axum::{
     Json, Router,
@@ -24,6 +27,9 @@ use strongroom_node::{
 
 use crate::Running;
 
+/// While `strongroom dev` creates what it was asked for, so that tests can wait for `/readyz`.
+pub(crate) static PREPARING: AtomicBool = AtomicBool::new(false);
+
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {
     let measured = Arc::clone(&node);
@@ -41,7 +47,8 @@ pub(crate) fn metrics(
 }
 
 async fn ready(State(node): State<Arc<Running>>) -> Response {
-    let reason = readiness::why_not_ready(&node.core);
+    let reason = readiness::why_not_ready(&node.core)
+        .or(PREPARING.load(Ordering::Relaxed).then_some("preparing"));
     let code = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let answer = json!({ "ready": reason.is_none(), "reason": reason, "uses": uses(&node.core) });
     (code, Json(answer)).into_response()

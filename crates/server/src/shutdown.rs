@@ -50,6 +50,7 @@ pub(super) async fn run(node: Arc<Running>) {
         }
         log.close_within(patience / 4)
     });
+    strongroom_traces::flush().await;
     let closed = tokio::time::timeout_at(end, closing).await;
     tracing::info!(clean = matches!(closed, Ok(Ok(true))), "ended");
 }

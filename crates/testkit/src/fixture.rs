@@ -21,6 +21,7 @@ mod import;
 pub mod objects;
 mod reader;
 mod shell;
+pub mod unattended;
 pub mod uses;
 
 use std::{

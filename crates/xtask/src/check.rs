@@ -31,6 +31,16 @@ pub(crate) fn run() -> anyhow::Result<bool> {
         }
         Err(error) => steps.skipped("lints of Python", &format!("{error:#}")),
     }
+    match tools::SHELLCHECK.ensure() {
+        Ok(()) => {
+            steps.step("lints of shell scripts", || {
+                let mut shellcheck = tools::SHELLCHECK.command()?;
+                shellcheck.args(["deploy/compose/up", "deploy/compose/strongroom"]);
+                steps::run(shellcheck)
+            });
+        }
+        Err(error) => steps.skipped("lints of shell scripts", &format!("{error:#}")),
+    }
     // Only a long test needs Go, and installs it.
     if std::path::Path::new(crate::prerequisites::GO_MODULE).is_dir() {
         steps.step("lints of Go", || {

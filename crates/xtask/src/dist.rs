@@ -1,10 +1,12 @@
-//! `dist`: a tarball and a Debian package that need no checkout and no compiler.
+//! `dist`: a tarball, a Debian package, an image, the Helm chart, and a bill of materials.
 //!
-//! Both contain the program, its manual pages and completions, systemd units, example
+//! The first two contain the program, its manual pages and completions, systemd units, example
 //! configurations, alerts, the documents, and the licences of everything that is compiled in.
 
 mod debian;
+mod image;
 mod licences;
+mod sbom;
 
 use std::{
     collections::BTreeMap,
@@ -72,6 +74,9 @@ pub(crate) fn pack(
         if steps.step("manual pages, completions, licences", || release.write_shared(&shared)) {
             steps.step("tarball", || release.tarball(&shared));
             steps.step("Debian package", || debian::package(&release, &shared));
+            steps.step("image", || image::archive(&release, &shared));
+            steps.step("Helm chart", || release.chart(&shared));
+            steps.step("bill of materials", || sbom::write(&release));
             steps.step("checksums", || release.checksums());
         }
         fs::remove_dir_all(&shared).context("can't remove the folder of the files")?;
@@ -134,6 +139,22 @@ impl Release {
         steps::run(tar)
     }
 
+    fn chart(&self, shared: &Path) -> anyhow::Result<()> {
+        let mut tar = Command::new("tar");
+        tar.args([
+            "--create",
+            "--gzip",
+            "--owner=0",
+            "--group=0",
+            "--numeric-owner",
+            "--sort=name",
+            "--file",
+        ]);
+        tar.arg(self.out.join(format!("strongroom-{}.tgz", self.version)));
+        tar.arg("--directory").arg(shared.join("deploy/helm")).arg("strongroom");
+        steps::run(tar)
+    }
+
     fn checksums(&self) -> anyhow::Result<()> {
         let mut names = Vec::new();
         for entry in fs::read_dir(&self.out)? {
@@ -176,10 +197,19 @@ fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     for entry in fs::read_dir(from).with_context(|| from.display().to_string())? {
         let entry = entry?;
         let to = to.join(entry.file_name());
-        if entry.file_type()?.is_dir() {
+        // Compose keeps private keys and shares there.
+        if ["compose/state", "compose/.env"].iter().any(|it| entry.path().ends_with(it)) {
+            continue;
+        }
+        let found = fs::metadata(entry.path())?;
+        if found.is_dir() {
             copy_folder(&entry.path(), &to)?;
         } else {
-            copy(&entry.path(), &to, 0o644)?;
+            copy(
+                &entry.path(),
+                &to,
+                if found.permissions().mode() & 0o100 == 0 { 0o644 } else { 0o755 },
+            )?;
         }
     }
     Ok(())

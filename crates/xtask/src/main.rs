@@ -17,6 +17,7 @@ mod boot;
 mod cargo;
 mod check;
 mod demo;
+mod deploy;
 mod dist;
 mod fixture;
 mod fuzz;
@@ -55,8 +56,9 @@ Tasks:
                  other arguments go to `cargo nextest run`
   test --all     runs the quick tests and all long ones; --ci: one long test, chosen by the commit
   demo [--once]  builds the workspace and shows a cluster at work
-  dist           writes a tarball and a Debian package of the release profile, with
-                 checksums, to target/dist; --profile dev builds faster
+  dist           writes a tarball, a Debian package and an image of the release profile, the Helm
+                 chart, a bill of materials and checksums to target/dist; --profile dev builds faster
+  deploy [NAME]  tests those: machines, image, compose, chart, k8s-kms, monitoring. Needs root
   bench quick    builds the workspace and measures the main ratios; takes two minutes
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
@@ -93,6 +95,7 @@ fn main() -> ExitCode {
     let result = match task.to_str() {
         Some("test") => test::run(&rest),
         Some("demo") => demo::run(&rest),
+        Some("deploy") => deploy::run(&rest),
         Some("dist") => dist::run(&rest),
         Some("bench") => bench::run(&rest),
         Some("jepsen") => jepsen::run(&rest),

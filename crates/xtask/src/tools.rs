@@ -46,6 +46,26 @@ pub(crate) const OPENTOFU: Tool = Tool {
 };
 pub(crate) const AGE: Tool =
     Tool { program: "age", version: "1.3.0", source: Source::CondaForge(&["age"]) };
+pub(crate) const COMPOSE: Tool = Tool {
+    program: "docker-compose",
+    version: "2.20.0",
+    source: Source::CondaForge(&["docker-compose"]),
+};
+pub(crate) const KUBERNETES: Tool = Tool {
+    program: "kube-apiserver",
+    version: "1.34.0",
+    source: Source::CondaForge(&[
+        "kubernetes-server",
+        "kubernetes-server=1.34",
+        "kubernetes-node=1.34",
+        "kubernetes-client=1.34",
+        "kubernetes-helm",
+        "etcd",
+        "coredns",
+    ]),
+};
+pub(crate) const SHELLCHECK: Tool =
+    Tool { program: "shellcheck", version: "0.9.0", source: Source::CondaForge(&["shellcheck"]) };
 pub(crate) const RUFF: Tool =
     Tool { program: "ruff", version: "0.12.0", source: Source::CondaForge(&["ruff"]) };
 

@@ -27,6 +27,7 @@ use strongroom_node::{
     seal::lifecycle::Lifecycle,
 };
 use strongroom_operations::{Place, find_call};
+use strongroom_traces::Span;
 use tonic::{body::Body, server::NamedService};
 use tower::{Layer, Service};
 use tracing::Instrument as _;
@@ -197,11 +198,15 @@ struct Ending {
     operation: &'static str,
     start: Instant,
     code: tonic::Code,
+    span: Option<Span>,
 }
 
 impl Drop for Ending {
     fn drop(&mut self) {
         self.metrics.call_ended(self.operation, self.code, self.start.elapsed());
+        if let Some(span) = self.span.take() {
+            span.end(self.code);
+        }
     }
 }
 
@@ -244,7 +249,9 @@ where
         let start = Instant::now();
         let operation = operation_of(request.uri().path());
         let metrics = Arc::clone(&self.layer.metrics);
-        let mut ending = Ending { metrics, operation, start, code: tonic::Code::Cancelled };
+        let is_probe = matches!(operation, "Check" | "Watch");
+        let span = if is_probe { None } else { Span::begin(operation, request.headers()) };
+        let mut ending = Ending { metrics, operation, start, code: tonic::Code::Cancelled, span };
         let bounds = Arc::clone(&self.layer.bounds);
         let connection = request.extensions().get::<ConnectInfo>().cloned();
         let admitted = match self.layer.admit(&request, start) {
@@ -257,6 +264,7 @@ where
             }
         };
         let Admitted { request_id, class, mut counted, credentials, share } = admitted;
+        ending.span.iter_mut().for_each(|span| span.is_known_as(request_id.to_string()));
         let deadline = deadline_of(request.headers(), start);
         let is_use = is_use(operation);
         let info =

@@ -57,6 +57,10 @@ impl Keys for KeysService {
             }
         };
         let policy = policy.transpose().map_err(|refusal| errors::refused(&refusal))?;
+        let fixed = request
+            .client_token
+            .rsplit_once('-')
+            .and_then(|(name, _)| self.core.config.fixed_keys.0.get(name));
         let asked = CreateKey::new(
             request.description,
             number(request.key_spec),
@@ -73,6 +77,13 @@ impl Keys for KeysService {
         }
         let asked = match policy {
             Some(policy) => asked.with_policy(policy),
+            None => asked,
+        };
+        let asked = match fixed {
+            Some((id, material)) => asked.dangerous_fixed(
+                *id,
+                material.as_ref().map(strongroom_crypto::KeyMaterial::duplicate),
+            ),
             None => asked,
         };
         let view = create::create_key(&self.core, caller, asked).await?;

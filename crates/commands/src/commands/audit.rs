@@ -3,7 +3,7 @@
 mod feeds;
 mod proofs;
 mod reports;
-mod retention;
+pub(crate) mod retention;
 mod watch;
 
 use std::net::IpAddr;

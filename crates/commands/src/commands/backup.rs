@@ -4,7 +4,7 @@ mod create;
 mod list;
 pub(super) mod place;
 mod restore;
-mod schedule;
+pub(crate) mod schedule;
 mod verify;
 
 use clap::Subcommand;

@@ -14,17 +14,29 @@ only for trials and tests.
 Examples:
   strongroom dev
   strongroom dev --s3                          with an S3 gateway that encrypts
+  strongroom dev --apply keys.toml             with the keys that your tests expect
   strongroom dev --dir ~/.strongroom-dev       keeps the keys for the next start")]
 pub struct DevArgs {
     /// Keep everything in this directory [default: a temporary one, removed at the end]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", env = "STRONGROOM_DEV_DIR")]
     pub dir: Option<PathBuf>,
     /// Address for callers; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7400")]
+    #[arg(
+        long,
+        value_name = "IP:PORT",
+        default_value = "127.0.0.1:7400",
+        env = "STRONGROOM_DEV_LISTEN"
+    )]
     pub listen: SocketAddr,
     /// Address for metrics and health; port 0 picks a free port
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
     pub monitor: SocketAddr,
+    /// A further host name or IP address for the certificate, such as that of a container. May be repeated
+    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    pub host: Vec<String>,
+    /// Apply this file, as `strongroom apply` does. Here its keys may have a fixed `id` and `material`
+    #[arg(long, value_name = "FILE")]
+    pub apply: Option<PathBuf>,
     /// Also run an S3 gateway, which keeps its objects in the directory
     #[arg(long)]
     pub s3: bool,

@@ -1,4 +1,4 @@
-//! `strongroom tls`: certificates by a development CA.
+//! `strongroom tls`: certificates by the cluster's own CA.
 
 use std::{
     fs,
@@ -24,6 +24,7 @@ use crate::{
     settings::{Environment, Settings},
 };
 
+mod bundle;
 pub(crate) mod config;
 
 #[derive(Subcommand)]
@@ -43,8 +44,8 @@ pub(crate) enum TlsCommand {
 #[derive(Args)]
 #[command(after_help = "\
 The CA's private key is stored in DIR without protection: anyone who can read it can impersonate
-any node or operator. In production, let your own CA issue certificates with these identities as URI
-names:
+any node or operator. In production, keep it offline (docs/install.md). A CA of your own must issue
+certificates with these identities as URI names:
   strongroom://cluster/CLUSTER-ID/node/NODE-ID
   strongroom://cluster/CLUSTER-ID/operator/NAME
   strongroom://cluster/CLUSTER-ID/client/NAME
@@ -72,7 +73,8 @@ pub(crate) struct InitArgs {
     /// Hosts of the nodes, in order [default: this machine, for all of them]
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     addresses: Vec<String>,
-    /// Also write node-N.toml for each node, and client.toml with profiles
+    /// Also write node-N.toml for each node, and client.toml with profiles. With --addresses also node-N.tar: the
+    /// files of a node as the service of the package needs them
     #[arg(long)]
     write_config: bool,
     /// Port for callers of the first node. The next two ports are for members and monitoring. On
@@ -344,6 +346,16 @@ fn init(args: &InitArgs) -> anyhow::Result<Made> {
             files::write(&path, text.as_bytes(), Privacy::Usual, Existing::Refuse)?;
             written.push(path);
         }
+        for node in nodes.iter().filter(|node| node.host.is_some()) {
+            let config = config::of_service(
+                ca.cluster(),
+                (node, &nodes),
+                &settings,
+                args.port,
+                bundle::FOLDER,
+            );
+            written.push(bundle::write(&args.dir, node.id, &config)?);
+        }
     }
     Ok(Made { cluster: ca.cluster(), nodes, files: written })
 }
@@ -475,6 +487,12 @@ fn show_init(output: Output, args: &InitArgs, made: &Made) -> anyhow::Result<()>
         for node in &made.nodes {
             let path = args.dir.join(format!("node-{}.toml", node.id));
             eprintln!("  strongroom server --config {}", shell_word(&path));
+            if let Some(host) = &node.host {
+                let bundle = format!("node-{}.tar", node.id);
+                eprintln!(
+                    "    or on {host}, with the package: sudo tar -xf {bundle} -C / && sudo systemctl enable --now strongroom"
+                );
+            }
         }
         let path = args.dir.join("client.toml");
         eprintln!("  export STRONGROOM_CLIENT_CONFIG={}", shell_word(&absolute(&path)));

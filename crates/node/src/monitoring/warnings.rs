@@ -93,6 +93,8 @@ kinds! {
     Summaries = "summaries",
     /// Long-lived tokens expire.
     TokenExpiry = "token_expiry",
+    /// Spans can't be sent.
+    Traces = "traces",
     /// An unsealer would not unseal this node.
     Unsealer = "unsealer",
 }
@@ -248,9 +250,14 @@ pub fn of(core: &Core) -> Vec<Warning> {
 }
 
 /// States that are warnings while they hold.
-fn states(core: &Core) -> [(Kind, bool, &'static str); 12] {
+fn states(core: &Core) -> [(Kind, bool, &'static str); 13] {
     let (backups, audit) = (core.monitoring.samples.backups(), core.monitoring.samples.audit());
     [
+        (
+            Kind::Traces,
+            strongroom_traces::fails(),
+            "spans can't be sent to traces.endpoint: its log has the reason",
+        ),
         (
             Kind::AuditArchive,
             audit.archive_fails && !audit.is_forked,

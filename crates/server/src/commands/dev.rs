@@ -6,7 +6,7 @@
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    sync::mpsc,
+    sync::{atomic::Ordering, mpsc},
     thread,
     time::{Duration, Instant},
 };
@@ -20,11 +20,12 @@ use strongroom_client::{
         SetAuditRetentionRequest,
     },
 };
-use strongroom_node::config::Sources;
+use strongroom_node::config::{FixedKeys, Sources};
 use zeroize::Zeroizing;
 
 use strongroom_commands::{
     commands::{
+        apply,
         dev::DevArgs,
         init::{self, Formed},
     },
@@ -32,7 +33,10 @@ use strongroom_commands::{
     files::{self, Existing, Privacy},
     output::Output,
     progress::waiting,
+    settings::Environment,
 };
+
+use crate::monitor::PREPARING;
 
 mod aws;
 mod gateway;
@@ -51,7 +55,9 @@ const POLL: Duration = Duration::from_millis(50);
 /// Timeout of each call.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(crate) fn run(args: &DevArgs, output: Output) -> anyhow::Result<u8> {
+pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> anyhow::Result<u8> {
+    let file = args.apply.as_deref().map(apply::File::read).transpose()?.unwrap_or_default();
+    let fixed_keys = FixedKeys(file.fixed_keys()?.into());
     // Removed when dropped, at the end.
     let temporary = match args.dir {
         Some(_) => None,
@@ -63,13 +69,15 @@ pub(crate) fn run(args: &DevArgs, output: Output) -> anyhow::Result<u8> {
         (None, None) => bail!("no directory"),
     };
     let home = Home::prepare(folder, args.listen, args.monitor, &args.log_level)?;
-    let server = Server::start(home.node_config())?;
+    home.name_hosts(&args.host)?;
+    PREPARING.store(true, Ordering::Relaxed);
+    let server = Server::start(home.node_config(), fixed_keys)?;
     // The gateway runs on it until the node has ended.
     let runtime = tokio::runtime::Runtime::new().context("can't start the runtime")?;
     let prepared = runtime.block_on(waiting(
         output,
         "starting the development server",
-        prepare(&home, &server, args.s3.then_some(args.s3_listen)),
+        prepare(&home, &server, args.s3.then_some(args.s3_listen), (&file, environment)),
     ));
     match prepared {
         Ok(prepared) => show(output, &home, &prepared, temporary.is_some())?,
@@ -79,6 +87,7 @@ pub(crate) fn run(args: &DevArgs, output: Output) -> anyhow::Result<u8> {
             return Err(error);
         }
     }
+    PREPARING.store(false, Ordering::Relaxed);
     let code = server.join()?;
     Ok(u8::try_from(code).unwrap_or(1))
 }
@@ -87,9 +96,12 @@ pub(crate) fn run(args: &DevArgs, output: Output) -> anyhow::Result<u8> {
 struct Server(mpsc::Receiver<i32>);
 
 impl Server {
-    fn start(config: PathBuf) -> anyhow::Result<Self> {
+    fn start(config: PathBuf, fixed_keys: FixedKeys) -> anyhow::Result<Self> {
         let sources = Sources { file: Some(config), overrides: Vec::new() };
-        let config = strongroom_node::config::Config::load(&sources)?;
+        let config = strongroom_node::config::Config {
+            fixed_keys,
+            ..strongroom_node::config::Config::load(&sources)?
+        };
         let (sender, receiver) = mpsc::channel();
         thread::Builder::new()
             .name("node".to_owned())
@@ -126,7 +138,12 @@ struct Prepared {
     s3: Option<String>,
 }
 
-async fn prepare(home: &Home, server: &Server, s3: Option<SocketAddr>) -> anyhow::Result<Prepared> {
+async fn prepare(
+    home: &Home,
+    server: &Server,
+    s3: Option<SocketAddr>,
+    (file, environment): (&apply::File, &Environment),
+) -> anyhow::Result<Prepared> {
     let until = Instant::now() + START_MAX;
     let endpoints = loop {
         server.check()?;
@@ -145,6 +162,11 @@ async fn prepare(home: &Home, server: &Server, s3: Option<SocketAddr>) -> anyhow
     let key_id = provision(home, &endpoints.client).await?;
     home.write_profiles(&endpoints.client)?;
     let aws = AwsKey::provision(home, &endpoints.client).await?;
+    let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
+    apply::Plan::of(file, &home.client(&endpoints.client, Some(token))?, environment)
+        .await?
+        .carry_out()
+        .await?;
     let s3 = match s3 {
         Some(listen) => Some(gateway::start(home, &endpoints.client, listen).await?),
         None => None,

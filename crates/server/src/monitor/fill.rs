@@ -41,6 +41,9 @@ pub(super) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
     fill_calls(node, metrics, gauges);
     fill_seal(node, gauges);
     fill_custody(&node.core, gauges);
+    let (ended, exported) = strongroom_traces::counts();
+    count(&gauges.spans, ended);
+    count(&gauges.spans_exported, exported);
     count(&gauges.log_lines_dropped, strongroom_edge::logging::dropped());
     fill_ledger(&node.core, metrics, gauges);
     fill_raft(&node.core, &raft, gauges);

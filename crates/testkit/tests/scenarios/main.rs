@@ -9,6 +9,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests measure and draw")]
 
 mod administrators;
+mod apply;
 mod approvals;
 mod arns;
 mod audit_log;

@@ -65,6 +65,15 @@ async fn a_release_below_its_disk_reserve_is_upgraded_archived_and_pruned() {
     site.cluster.finish().await.unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_unsealer_of_every_release_unseals() {
+    let mut opened = false;
+    for folder in Fixture::folders().unwrap() {
+        opened |= strongroom_testkit::fixture::unattended::open(&folder).await.unwrap();
+    }
+    assert!(opened);
+}
+
 #[test]
 fn the_audit_archive_of_every_release_verifies() {
     let archives = Fixture::folders().unwrap().into_iter().map(|it| Fixture::audit_archive(&it));

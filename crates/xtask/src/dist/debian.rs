@@ -62,6 +62,11 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
             "usr/lib/systemd/system/strongroom-front.service",
             0o644,
         ),
+        (
+            "deploy/strongroom-k8s-kms.service",
+            "usr/lib/systemd/system/strongroom-k8s-kms.service",
+            0o644,
+        ),
         ("deploy/host/keyscript", "usr/lib/cryptsetup/scripts/strongroom", 0o755),
         ("deploy/host/initramfs-hook", "usr/share/initramfs-tools/hooks/strongroom", 0o755),
         ("deploy/strongroom.toml", "etc/strongroom/strongroom.toml", 0o640),
@@ -91,6 +96,7 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
     copy_folder(&shared.join("docs"), &tree.join("usr/share/doc/strongroom/docs"))?;
     let alerts = "usr/share/doc/strongroom/prometheus";
     copy_folder(&shared.join("deploy/prometheus"), &tree.join(alerts))?;
+    copy_folder(&shared.join("deploy/grafana"), &tree.join("usr/share/doc/strongroom/grafana"))?;
     copy_folder(&shared.join("man"), &tree.join("usr/share/man/man1"))?;
     let mut gzip = Command::new("gzip");
     gzip.args(["--recursive", "--best", "--no-name"]).arg(tree.join("usr/share/man/man1"));

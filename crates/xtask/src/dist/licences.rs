@@ -12,8 +12,8 @@ const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "NOTICE", "COPYRIGHT"
 /// Third-party sources inside crates, with licences of their own.
 const INSIDE: [&str; 4] = ["rocksdb", "liblz4", "aws-lc", "c_src/mimalloc"];
 
-/// Name, version and licence of each crate, then each text once.
-pub(super) fn collect() -> anyhow::Result<String> {
+/// The crates of others in the program, as `cargo metadata` describes them.
+pub(super) fn packages() -> anyhow::Result<Vec<Value>> {
     let tree = ["tree", "--package=strongroom-cli", "--edges=normal", "--prefix=none"];
     let output = cargo(tree).args(["--format={p}"]).output()?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
@@ -26,18 +26,26 @@ pub(super) fn collect() -> anyhow::Result<String> {
     let output = cargo(["metadata", "--format-version=1"]).output()?;
     let metadata: Value = serde_json::from_slice(&output.stdout)?;
     let packages = metadata["packages"].as_array().context("cargo names no packages")?;
+    let is_used =
+        |it: &&Value| used.contains(&format!("{} {}", text(it, "name"), text(it, "version")));
+    Ok(packages.iter().filter(|it| !it["source"].is_null()).filter(is_used).cloned().collect())
+}
+
+pub(super) fn text<'a>(package: &'a Value, field: &str) -> &'a str {
+    package[field].as_str().unwrap_or_default()
+}
+
+/// Name, version and licence of each crate, then each text once.
+pub(super) fn collect() -> anyhow::Result<String> {
     let mut list = String::from("Strongroom contains these packages of others:\n\n");
     let mut texts = BTreeSet::new();
-    for package in packages.iter().filter(|package| !package["source"].is_null()) {
-        let text = |field: &str| package[field].as_str().unwrap_or_default();
-        let name = format!("{} {}", text("name"), text("version"));
-        if used.contains(&name) {
-            writeln!(list, "{name}: {}", text("license"))?;
-            let manifest = Path::new(text("manifest_path"));
-            let folder = manifest.parent().context("the manifest has no folder")?;
-            read(folder, &mut texts);
-            INSIDE.iter().for_each(|inside| read(&folder.join(inside), &mut texts));
-        }
+    for package in &packages()? {
+        let text = |field| text(package, field);
+        writeln!(list, "{} {}: {}", text("name"), text("version"), text("license"))?;
+        let folder =
+            Path::new(text("manifest_path")).parent().context("the manifest has no folder")?;
+        read(folder, &mut texts);
+        INSIDE.iter().for_each(|inside| read(&folder.join(inside), &mut texts));
     }
     for text in texts {
         write!(list, "\n{}\n\n{text}\n", "=".repeat(78))?;

@@ -16,7 +16,8 @@ use crate::{connect, settings::Environment};
 
 /// How an S3-compatible store is reached. Its keys come from the environment, because a command
 /// line is visible to other users.
-#[derive(Args)]
+#[derive(Args, Default, serde::Deserialize)]
+#[serde(default, deny_unknown_fields)]
 #[command(next_help_heading = "Object store (keys: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")]
 pub(crate) struct StoreArgs {
     /// URL of the store [default: AWS] [env: AWS_ENDPOINT_URL]
@@ -27,7 +28,8 @@ pub(crate) struct StoreArgs {
     region: Option<String>,
     /// CA certificate of the store, if the system does not know it, PEM [env: AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
-    store_ca: Option<PathBuf>,
+    #[serde(rename = "ca")]
+    pub(crate) store_ca: Option<PathBuf>,
     /// Allow an endpoint that begins with http://
     #[arg(long)]
     allow_http: bool,

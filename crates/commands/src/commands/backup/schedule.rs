@@ -57,7 +57,7 @@ pub(crate) struct SetArgs {
 }
 
 /// Reads a span of whole hours.
-fn hours(text: &str) -> Result<u32, String> {
+pub(crate) fn hours(text: &str) -> Result<u32, String> {
     let wrong = || "give whole hours or days, like 6h or 1d".to_owned();
     let seconds = span_seconds(text).map_err(|_| wrong())?;
     let whole = u32::try_from(seconds / 3600).ok().filter(|_| seconds % 3600 == 0);

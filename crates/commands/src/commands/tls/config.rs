@@ -50,6 +50,24 @@ pub(crate) fn files(
     files
 }
 
+/// The configuration of one of `nodes`, with whole paths in `folder`.
+pub(crate) fn of_service(
+    cluster: ClusterId,
+    (node, nodes): (&Node, &[Node]),
+    settings: &[(&str, String)],
+    port: u16,
+    folder: &str,
+) -> String {
+    let ports = Ports::from(port.into());
+    node_config(
+        cluster,
+        node,
+        &(lines(settings) + &member_entries(nodes, ports)),
+        &format!("/{folder}/"),
+        ports,
+    )
+}
+
 /// Name and text of the file with which a node joins the cluster of the members at `join`. `settings` has
 /// further keys of the table `cluster`. Its other files are in `folder`; `None`: beside it.
 pub(crate) fn joining(

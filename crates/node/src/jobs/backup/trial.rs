@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail, ensure};
 use strongroom_backup::{Decoder, Opening, Part};
 use strongroom_barrier::{Step, UnsealProgress};
 use strongroom_base::{NodeId, limits};
-use strongroom_storage::{DataDir, SnapshotDir, StateDb, StateOptions};
+use strongroom_storage::{DataDir, SnapshotDir, SnapshotWriter, StateDb, StateOptions};
 
 use crate::{entropy::random_id, seal::unseal};
 
@@ -61,8 +61,8 @@ struct Unpacked {
 }
 
 fn unpack(backup: &mut dyn Read, folder: &Path) -> anyhow::Result<Unpacked> {
-    let (mut decoder, mut buffer, mut begun) =
-        (Decoder::default(), vec![0; limits::RESTORE_BYTES_MAX], None);
+    let (mut decoder, mut buffer) = (Decoder::default(), vec![0; limits::RESTORE_BYTES_MAX]);
+    let mut begun: Option<(SnapshotWriter, Box<Opening>, StateDb, DataDir)> = None;
     while let length @ 1.. = backup.read(&mut buffer)? {
         decoder.push(&buffer[..length]);
         while let Some(part) = decoder.part()? {

@@ -25,6 +25,8 @@ pub struct Gauges {
     pub unsealer_works: IntGaugeVec,
     pub window_ends: Gauge,
     pub log_lines_dropped: IntCounter,
+    pub spans: IntCounter,
+    pub spans_exported: IntCounter,
     pub state_verified: IntGauge,
     pub keys: IntGaugeVec,
     pub keys_counted: IntGauge,
@@ -132,6 +134,8 @@ impl Gauges {
             unsealer_works: r.gauges("strongroom_unsealer_works", "1 if this node's last use of an unsealer has succeeded", &["unsealer"]),
             window_ends: r.seconds("strongroom_maintenance_window_end_timestamp_seconds", "When the maintenance window ends; 0: none is open"),
             log_lines_dropped: r.counter("strongroom_log_lines_dropped_total", "Lines that were dropped because the log was read too slowly"),
+spans: r.counter("strongroom_spans_total", "Spans of calls"),
+spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the receiver has taken"),
             state_verified: r.gauge(
                 "strongroom_state_verified",
                 "1 if the whole state was checked and compared with a majority's",

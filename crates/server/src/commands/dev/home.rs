@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use strongroom_client::{ClusterId, NodeId};
-use strongroom_net::{DevelopmentCa, Names, Validity};
+use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
 
 use strongroom_commands::files::{self, Existing, Privacy};
 
@@ -70,14 +70,22 @@ impl Home {
         getrandom::fill(&mut random).context("the system gives no random bytes")?;
         let valid = Validity::days(SystemTime::now(), Validity::CA_DAYS);
         let ca = DevelopmentCa::create(making.path(), ClusterId::from_random(random), valid)?;
-        let names = Names {
-            dns: vec!["localhost".to_owned()],
-            ips: vec![[127, 0, 0, 1].into(), std::net::Ipv6Addr::LOCALHOST.into()],
-        };
-        ca.issue_node(making.path(), NodeId::new(1)?, &names, valid)?;
+        ca.issue_node(making.path(), NodeId::new(1)?, &names(&[]), valid)?;
         ca.issue_operator(making.path(), "developer", valid)?;
         fs::rename(making.keep(), &folder).context("can't rename the certificates' directory")?;
         Ok(DevelopmentCa::load(&folder)?)
+    }
+
+    /// Makes the node's certificate valid for these hosts, too.
+    pub(crate) fn name_hosts(&self, hosts: &[String]) -> anyhow::Result<()> {
+        if !hosts.is_empty() {
+            let (folder, valid) =
+                (self.0.join("tls"), Validity::days(SystemTime::now(), Validity::CA_DAYS));
+            DevelopmentCa::load(&folder)?
+                .renew(&IssuedFiles::named(&folder, "node-1"), Some(names(hosts)), valid)
+                .context("--host")?;
+        }
+        Ok(())
     }
 
     fn write_node_config(
@@ -109,8 +117,13 @@ impl Home {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(error).context("can't read the node's endpoints"),
         };
-        let endpoints: Endpoints =
+        let mut endpoints: Endpoints =
             serde_json::from_slice(&text).context("the node's endpoints can't be read")?;
+        // No certificate has the address that stands for all.
+        endpoints.client = match endpoints.client.rsplit_once(':') {
+            Some(("0.0.0.0" | "[::]", port)) => format!("127.0.0.1:{port}"),
+            _ => endpoints.client,
+        };
         Ok((endpoints.pid == std::process::id()).then_some(endpoints))
     }
 
@@ -180,6 +193,19 @@ impl Home {
     fn endpoints_file(&self) -> PathBuf {
         self.0.join("data").join("endpoints.json")
     }
+}
+
+fn names(hosts: &[String]) -> Names {
+    let mut names = Names::default();
+    for host in
+        ["localhost", "127.0.0.1", "::1"].into_iter().chain(hosts.iter().map(String::as_str))
+    {
+        match host.parse() {
+            Ok(ip) => names.ips.push(ip),
+            Err(_) => names.dns.push(host.to_owned()),
+        }
+    }
+    names
 }
 
 /// A loopback address that was free a moment ago. No other node dials a single node, but its

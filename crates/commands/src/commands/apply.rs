@@ -1,0 +1,213 @@
+//! `strongroom apply`: compares a file with the cluster, then makes the calls that remove the difference.
+//!
+//! It keeps no state of its own, and deletes nothing. A run that was interrupted can be repeated.
+
+mod access;
+pub(crate) mod file;
+mod keys;
+mod settings;
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use futures::{FutureExt as _, TryFutureExt as _, future::LocalBoxFuture};
+use serde::Serialize;
+use serde_json::Value;
+use strongroom_client::{Client, Code, Error, proto::Tag};
+
+pub use self::file::{File, FixedKey};
+use crate::{
+    commands::DONE,
+    connect::Session,
+    output::{Output, printable},
+    progress::waiting,
+    settings::Environment,
+};
+
+#[derive(Args)]
+#[command(after_help = "\
+What the file does not name stays as it is, and nothing is deleted. A list or a table of tags in the file
+is complete: other entries are taken away.
+
+Example of a file:
+  [keys.orders]                    # the key with the alias alias/orders
+  rotation_days = 365
+
+  [policies]
+  orders = \"orders-policy.json\"
+
+  [users.orders]
+  policies = [\"orders\"]")]
+pub(crate) struct ApplyArgs {
+    /// The file, TOML or JSON; - is standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Only show the difference
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn run(
+    args: ApplyArgs,
+    session: Session,
+    environment: &Environment,
+) -> anyhow::Result<u8> {
+    let file = File::read(&args.file)?;
+    file.require_nothing_fixed()?;
+    let plan =
+        waiting(session.output, "comparing", Plan::of(&file, &session.client, environment)).await?;
+    plan.tell_and(session.output, !args.dry_run).await.map(|()| DONE)
+}
+
+/// One call.
+#[derive(Serialize)]
+struct Change<'a> {
+    subject: String,
+    change: String,
+    /// Of a document: its lines, each after a space, `-` or `+`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    diff: Vec<String>,
+    #[serde(skip)]
+    call: LocalBoxFuture<'a, Result<(), Error>>,
+}
+
+/// The calls, in an order in which each finds what it names.
+pub struct Plan<'a> {
+    client: &'a Client,
+    changes: Vec<Change<'a>>,
+    /// What the next changes are about.
+    subject: String,
+}
+
+impl<'a> Plan<'a> {
+    /// Only reads.
+    ///
+    /// # Errors
+    ///
+    /// The first part of the file that can't be applied.
+    pub async fn of(
+        file: &'a File,
+        client: &'a Client,
+        environment: &Environment,
+    ) -> anyhow::Result<Self> {
+        let mut plan = Self { client, changes: Vec::new(), subject: String::new() };
+        let compared = async {
+            plan.access(file).await?;
+            plan.keys(file).await?;
+            plan.settings(&file.cluster, environment).await
+        };
+        compared
+            .await
+            .with_context(|| format!("nothing was changed, because of {}", plan.subject))?;
+        Ok(plan)
+    }
+
+    /// Makes the changes, silently.
+    ///
+    /// # Errors
+    ///
+    /// The first refusal.
+    pub async fn carry_out(self) -> anyhow::Result<()> {
+        for Change { subject, change, call, .. } in self.changes {
+            call.await.with_context(|| format!("{subject}: {change}"))?;
+        }
+        Ok(())
+    }
+
+    /// Shows the changes, and makes them if `acts`. One that waits for a second person does not stop the others.
+    pub(crate) async fn tell_and(mut self, output: Output, acts: bool) -> anyhow::Result<()> {
+        let (count, mut waiting) = (self.changes.len(), Vec::new());
+        for (done, Change { subject, change, diff, call }) in self.changes.iter_mut().enumerate() {
+            if !output.is_json() {
+                output.say(printable(&format!("{subject}: {change}")))?;
+                diff.iter().try_for_each(|line| output.say(format!("    {}", printable(line))))?;
+            }
+            match if acts { call.await } else { Ok(()) } {
+                Err(error) if error.reason() == "APPROVAL_REQUIRED" => waiting.push(error),
+                result => result.with_context(|| {
+                    format!("stopped after {done} of {count} changes, at {subject}: {change}")
+                })?,
+            }
+        }
+        let waits = waiting.len();
+        if let Some(first) = waiting.into_iter().next() {
+            return Err(first).context(format!(
+                "{waits} of {count} changes wait for a second person (`strongroom approval list`): then apply the file again"
+            ));
+        }
+        if output.is_json() {
+            return output.json(&serde_json::json!({ "applied": acts, "changes": self.changes }));
+        }
+        output.say(match (count, acts) {
+            (0, _) => "Nothing to change.".to_owned(),
+            (_, true) => format!("Changes made: {count}"),
+            (_, false) => format!("Changes that would be made: {count}"),
+        })
+    }
+
+    fn add<T: 'a>(
+        &mut self,
+        change: impl Into<String>,
+        call: impl Future<Output = Result<T, Error>> + 'a,
+    ) {
+        let (subject, call) = (self.subject.clone(), call.map_ok(drop).boxed_local());
+        self.changes.push(Change { subject, change: change.into(), diff: Vec::new(), call });
+    }
+
+    /// Shows with the last change how a document differs; an empty one does not exist.
+    fn with_diff(&mut self, present: &str, wanted: &str) {
+        let (present, wanted) = (canonical(present), canonical(wanted));
+        let diff = similar::TextDiff::from_lines(&present, &wanted).unified_diff().to_string();
+        if let Some(last) = self.changes.last_mut() {
+            last.diff =
+                diff.lines().filter(|line| !line.starts_with("@@")).map(str::to_owned).collect();
+        }
+    }
+}
+
+/// A document in one layout.
+fn canonical(document: &str) -> String {
+    let sorted = |mut value: Value| {
+        value.sort_all_objects();
+        format!("{value:#}\n")
+    };
+    serde_json::from_str(document).map_or_else(|_| document.to_owned(), sorted)
+}
+
+fn found<T>(answer: Result<T, Error>) -> Result<Option<T>, Error> {
+    match answer {
+        Err(error) if error.code() == Code::NotFound => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// The value of the file, if it has one and that is not the present one.
+fn differing<'a, T: PartialEq>(wanted: Option<&'a T>, present: &T) -> Option<&'a T> {
+    wanted.filter(|wanted| *wanted != present)
+}
+
+/// What is to be added to a list, and what is to be taken from it.
+fn difference(wanted: Option<&BTreeSet<String>>, present: &[String]) -> (Vec<String>, Vec<String>) {
+    let Some(wanted) = wanted else { return <_>::default() };
+    let present = present.iter().cloned().collect();
+    (wanted.difference(&present).cloned().collect(), present.difference(wanted).cloned().collect())
+}
+
+/// The tags to set, and the keys of those to remove.
+fn tag_difference(wanted: Option<&file::Tags>, present: &[Tag]) -> (Vec<Tag>, Vec<String>) {
+    let Some(wanted) = wanted else { return <_>::default() };
+    let tags =
+        wanted.iter().map(|(key, value)| Tag { tag_key: key.clone(), tag_value: value.clone() });
+    let others = present.iter().map(|it| &it.tag_key).filter(|key| !wanted.contains_key(*key));
+    (tags.filter(|tag| !present.contains(tag)).collect(), others.cloned().collect())
+}
+
+fn tags_text(tags: &[Tag]) -> String {
+    tags.iter().map(|it| format!("{}={}", it.tag_key, it.tag_value)).collect::<Vec<_>>().join(", ")
+}
+
+fn require_exists(exists: bool, what: &str, name: &str) -> anyhow::Result<()> {
+    ensure!(exists, "neither the file nor the cluster has the {what} {name}");
+    Ok(())
+}

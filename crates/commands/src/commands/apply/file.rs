@@ -1,0 +1,297 @@
+//! The file of `strongroom apply`, and all that can be checked without a cluster.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
+
+use anyhow::{Context as _, anyhow, ensure};
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
+use sha2::{Digest as _, Sha256};
+use strongroom_base::KeyId;
+use strongroom_client::proto::{KeySpec, KeyUsage};
+use strongroom_crypto::KeyMaterial;
+use strongroom_files::{digits, pem, text};
+use strongroom_policy::Kind;
+
+use crate::commands::{backup::place::StoreArgs, policy};
+
+pub(super) type Tags = BTreeMap<String, String>;
+type Names = Option<BTreeSet<String>>;
+
+/// What a cluster should have.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct File {
+    /// By alias.
+    pub(super) keys: BTreeMap<String, Key>,
+    pub(super) aliases: BTreeMap<String, String>,
+    pub(super) policies: BTreeMap<String, Document>,
+    pub(super) groups: BTreeMap<String, Group>,
+    pub(super) users: BTreeMap<String, User>,
+    pub(super) roles: BTreeMap<String, Role>,
+    pub(super) providers: BTreeMap<String, Provider>,
+    pub(super) cluster: Cluster,
+}
+
+/// A table, JSON or PEM in a text, or the path of a file. After [`File::of`] it is the content.
+pub(super) struct Document(pub(super) String);
+
+impl<'de> Deserialize<'de> for Document {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        match Value::deserialize(deserializer)? {
+            Value::String(text) => Ok(Self(text)),
+            table @ Value::Object(_) => Ok(Self(format!("{table:#}"))),
+            _ => {
+                Err(serde::de::Error::custom("expected a document, or the path of a file with one"))
+            }
+        }
+    }
+}
+
+impl Document {
+    fn load(&mut self, folder: &Path, kind: Option<Kind>) -> anyhow::Result<()> {
+        if !self.0.trim_start().starts_with('{') && !self.0.contains("-----BEGIN") {
+            self.0 = policy::read(&folder.join(&self.0))?;
+        }
+        let parsed = kind.map(|kind| strongroom_policy::Document::parse(kind, self.0.as_bytes()));
+        Ok(parsed.transpose().map(drop)?)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Key {
+    pub(super) description: Option<String>,
+    spec: Option<String>,
+    usage: Option<String>,
+    pub(super) multi_region: Option<bool>,
+    pub(super) enabled: Option<bool>,
+    pub(super) rotation_days: Option<u32>,
+    pub(super) tags: Option<Tags>,
+    pub(super) policy: Option<Document>,
+    pub(super) id: Option<String>,
+    material: Option<String>,
+}
+
+impl Key {
+    /// Spec and usage, each unspecified if the file does not name it.
+    pub(super) fn kind(&self) -> anyhow::Result<(KeySpec, KeyUsage)> {
+        let name = |name: &Option<String>| name.clone().unwrap_or_else(|| "UNSPECIFIED".to_owned());
+        let unknown = |what| format!("there is no such {what}: see `strongroom key create --help`");
+        Ok((
+            KeySpec::from_str_name(&format!("KEY_SPEC_{}", name(&self.spec)))
+                .with_context(|| unknown("spec"))?,
+            KeyUsage::from_str_name(&format!("KEY_USAGE_{}", name(&self.usage)))
+                .with_context(|| unknown("usage"))?,
+        ))
+    }
+
+    pub(super) fn fixed(&self) -> anyhow::Result<FixedKey> {
+        let id = self
+            .id
+            .as_ref()
+            .map(|id| id.parse().ok().context("its id must be a UUID"))
+            .transpose()?;
+        ensure!(
+            self.id
+                .as_ref()
+                .is_none_or(|id| id.starts_with("mrk-") == (self.multi_region == Some(true))),
+            "the id of a key begins with mrk- exactly if it has multi_region"
+        );
+        let Some(material) = &self.material else { return Ok((id, None)) };
+        let number = (self.kind()?.0 as u32).max(KeySpec::SymmetricDefault as u32);
+        let spec =
+            strongroom_crypto::KeySpec::from_number(number).context("there is no such spec")?;
+        let bytes = match material.contains("-----BEGIN") {
+            true => pem::private_key(material.as_bytes())?.to_vec(),
+            false => digits::base64(material)
+                .context("its material must be base64, or a private key in PEM")?
+                .to_vec(),
+        };
+        Ok((id, Some(KeyMaterial::import(spec, &bytes)?)))
+    }
+}
+
+/// The id and the material that a key of a development server should have.
+pub type FixedKey = (Option<KeyId>, Option<KeyMaterial>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Group {
+    pub(super) policies: Names,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct User {
+    pub(super) policies: Names,
+    pub(super) boundary: Option<String>,
+    pub(super) tags: Option<Tags>,
+    pub(super) groups: Names,
+    pub(super) roles: Names,
+    pub(super) certificate_login: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Role {
+    pub(super) policies: Names,
+    pub(super) boundary: Option<String>,
+    pub(super) tags: Option<Tags>,
+    pub(super) trust: Document,
+    pub(super) description: Option<String>,
+    pub(super) max_session: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Provider {
+    pub(super) audiences: BTreeSet<String>,
+    pub(super) keys: Option<Document>,
+    pub(super) ca: Option<Document>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Cluster {
+    pub(super) strict_permissions: Option<bool>,
+    pub(super) second_person: Option<bool>,
+    pub(super) backups: Option<Backups>,
+    pub(super) audit_archive: Option<Archive>,
+    pub(super) audit_retention: Option<Retention>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Backups {
+    pub(super) destination: String,
+    #[serde(default)]
+    pub(super) store: StoreArgs,
+    pub(super) every: Option<String>,
+    pub(super) keep: Option<u32>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Archive {
+    pub(super) destination: String,
+    #[serde(default)]
+    pub(super) store: StoreArgs,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Retention {
+    pub(super) max_age: Option<String>,
+    pub(super) max_size: Option<String>,
+    #[serde(default)]
+    pub(super) discard_if_archive_fails: bool,
+}
+
+pub(super) fn alias(name: &str) -> String {
+    format!("alias/{}", name.strip_prefix("alias/").unwrap_or(name))
+}
+
+/// What the client tokens for the key of this name begin with.
+pub(super) fn token_name(name: &str) -> String {
+    format!("apply-{}", HEXLOWER.encode(&Sha256::digest(alias(name))))
+}
+
+impl File {
+    /// Reads and checks it.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong, and where.
+    pub fn read(path: &Path) -> anyhow::Result<Self> {
+        let bytes = crate::bytes::read_from(path, "file", 16 << 20)?;
+        let read = || {
+            let text = text::decode(&bytes)?;
+            ensure!(!text.trim().is_empty(), "it is empty");
+            ensure!(
+                path.extension().is_none_or(|it| it != "yaml" && it != "yml")
+                    || text.trim_start().starts_with('{'),
+                "it must be TOML or JSON"
+            );
+            let file = match text.trim_start().starts_with('{') {
+                true => serde_json::from_str(&text).map_err(anyhow::Error::from),
+                false => toml::from_str(&text).map_err(anyhow::Error::from),
+            };
+            let file = file.map_err(|error| match text::lookalike(&text) {
+                Some(lookalike) => anyhow!("{error}\n{lookalike}"),
+                None => error,
+            });
+            Self::of(file?, path.parent().unwrap_or(path))
+        };
+        read().with_context(|| format!("in {}", path.display()))
+    }
+
+    /// Checks it, and reads the files that it names.
+    pub(crate) fn of(mut self, folder: &Path) -> anyhow::Result<Self> {
+        let mut aliases = BTreeSet::new();
+        for name in self.keys.keys().chain(self.aliases.keys()) {
+            let fits = |c: char| c.is_ascii_alphanumeric() || "/_-".contains(c);
+            let (alias, is_reserved) = (
+                alias(name),
+                ["alias/aws/", "alias/strongroom/"].iter().any(|it| alias(name).starts_with(it)),
+            );
+            ensure!(
+                (7..=256).contains(&alias.len()) && alias.chars().all(fits) && !is_reserved,
+                "{name:?} can't be an alias: use A-Z a-z 0-9 / _ -, and don't begin with aws/ or strongroom/"
+            );
+            ensure!(aliases.insert(alias), "the alias {name} is there twice");
+        }
+        for (name, key) in &mut self.keys {
+            let loaded = key.policy.iter_mut().try_for_each(|it| it.load(folder, Some(Kind::Key)));
+            let rotates =
+                key.rotation_days.is_none_or(|days| days == 0 || (90..=2560).contains(&days));
+            ensure!(rotates, "key {name}: rotation_days must be from 90 to 2560, or 0 for none");
+            loaded.and_then(|()| key.kind()).with_context(|| format!("key {name}"))?;
+        }
+        for (name, policy) in &mut self.policies {
+            policy.load(folder, Some(Kind::Managed)).with_context(|| format!("policy {name}"))?;
+        }
+        for (name, role) in &mut self.roles {
+            role.trust.load(folder, Some(Kind::Trust)).with_context(|| format!("role {name}"))?;
+        }
+        for (url, provider) in &mut self.providers {
+            let mut documents = provider.keys.iter_mut().chain(&mut provider.ca);
+            documents
+                .try_for_each(|it| it.load(folder, None))
+                .with_context(|| format!("provider {url}"))?;
+        }
+        let stores = self.cluster.backups.iter_mut().map(|it| &mut it.store);
+        for store in stores.chain(self.cluster.audit_archive.iter_mut().map(|it| &mut it.store)) {
+            store.store_ca = store.store_ca.take().map(|path| folder.join(path));
+        }
+        Ok(self)
+    }
+
+    pub(crate) fn require_nothing_fixed(&self) -> anyhow::Result<()> {
+        match self.keys.iter().find(|(_, key)| key.id.is_some() || key.material.is_some()) {
+            Some((name, _)) => Err(anyhow!(
+                "key {name}: only `strongroom dev --apply` takes `id` and `material`. A cluster makes its own, or see \
+                 `strongroom key import --help`"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// What a development server must know before it starts, by the beginning of the client token.
+    ///
+    /// # Errors
+    ///
+    /// An id or material that can't be used.
+    pub fn fixed_keys(&self) -> anyhow::Result<BTreeMap<String, FixedKey>> {
+        let (mut fixed, mut ids) = (BTreeMap::new(), BTreeSet::new());
+        for (name, key) in &self.keys {
+            let (id, material) = key.fixed().with_context(|| format!("key {name}"))?;
+            ensure!(id.is_none_or(|id| ids.insert(id)), "key {name} has the id of another one");
+            fixed.insert(token_name(name), (id, material));
+        }
+        Ok(fixed)
+    }
+}

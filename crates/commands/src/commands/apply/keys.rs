@@ -1,0 +1,285 @@
+//! The difference in keys and aliases.
+
+use std::{cell::OnceCell, collections::BTreeMap, rc::Rc};
+
+use anyhow::{Context as _, ensure};
+use strongroom_client::{Client, Error, proto::*};
+
+use super::{
+    Plan, canonical, differing,
+    file::{File, Key, alias, token_name},
+    found, tag_difference, tags_text,
+};
+use crate::names;
+
+/// The id of a key, which a new one has only after its change was made.
+#[derive(Clone, Default)]
+struct Id(Rc<OnceCell<String>>);
+
+impl Id {
+    fn of(id: String) -> Self {
+        Self(Rc::new(id.into()))
+    }
+
+    fn text(&self) -> String {
+        self.0.get().cloned().unwrap_or_default()
+    }
+}
+
+/// Adds a call whose request names the key as `key_id`.
+macro_rules! on_key {
+    ($plan:ident, $id:ident, $change:expr, $call:ident($request:ident { $($fields:tt)* })) => {{
+        let (client, id) = ($plan.client, $id.clone());
+        $plan.add($change, async move { client.$call($request { key_id: id.text(), $($fields)* }).await });
+    }};
+}
+
+async fn describe(client: &Client, key_id: String) -> Result<Option<KeyMetadata>, Error> {
+    Ok(found(client.describe_key(DescribeKeyRequest { key_id }).await)?
+        .and_then(|it| it.key_metadata))
+}
+
+/// Creates the key, or finds the one of a run that ended before it had set the alias.
+async fn create(client: &Client, name: &str, request: CreateKeyRequest) -> Result<String, Error> {
+    let mut number = 0;
+    loop {
+        number += 1;
+        let request = CreateKeyRequest {
+            client_token: format!("{}-{number}", token_name(name)),
+            ..request.clone()
+        };
+        match client.create_key(request).await.map(|it| it.key_metadata.unwrap_or_default()) {
+            // This token is that of a key which had the alias earlier.
+            Err(error) if ["IDEMPOTENCY_MISMATCH", "KEY_NOT_FOUND"].contains(&error.reason()) => {}
+            Ok(key) if key.key_state() != KeyState::Enabled => {}
+            answer => return answer.map(|key| key.key_id),
+        }
+    }
+}
+
+/// Refuses what no call can change.
+fn require_same_kind(key: &Key, present: &KeyMetadata) -> anyhow::Result<()> {
+    let ((spec, usage), (id, material)) = (key.kind()?, key.fixed()?);
+    let is_first = present.current_version == 1 && !present.current_key_material_id.is_empty();
+    for (what, is_same) in [
+        ("spec", [KeySpec::Unspecified, present.key_spec()].contains(&spec)),
+        ("usage", [KeyUsage::Unspecified, present.key_usage()].contains(&usage)),
+        ("multi_region", key.multi_region.is_none_or(|it| it == present.multi_region)),
+        ("id", id.is_none_or(|it| it.to_string() == present.key_id)),
+        (
+            "material",
+            material.is_none_or(|it| {
+                !is_first || it.id().to_string() == present.current_key_material_id
+            }),
+        ),
+    ] {
+        ensure!(
+            is_same,
+            "it exists with another {what}, which can't be changed: give the new key another name"
+        );
+    }
+    ensure!(
+        present.deletion_date_ms == 0,
+        "it is to be deleted: take it out of the file, or run `strongroom key cancel-deletion {}`",
+        present.key_id
+    );
+    Ok(())
+}
+
+impl<'a> Plan<'a> {
+    pub(super) async fn keys(&mut self, file: &'a File) -> anyhow::Result<()> {
+        let (client, mut ids) = (self.client, BTreeMap::new());
+        for (name, key) in &file.keys {
+            self.subject = format!("key {}", alias(name));
+            let present = match (describe(client, alias(name)).await?, &key.id) {
+                (None, Some(id)) => describe(client, id.clone()).await?,
+                (present, _) => present,
+            };
+            let id = match &present {
+                Some(present) => self.existing_key(key, present).await?,
+                None => self.new_key(name, key)?,
+            };
+            self.alias(name, &id, "it").await?;
+            self.rotation_and_state(key, &id, present.as_ref()).await?;
+            ids.insert(alias(name), id);
+        }
+        for (name, target) in &file.aliases {
+            self.subject = alias(name);
+            let id = match ids.get(&alias(target)) {
+                Some(id) => id.clone(),
+                None => {
+                    let is_id = target.starts_with("arn:")
+                        || target.parse::<strongroom_base::KeyId>().is_ok();
+                    let key = describe(client, if is_id { target.clone() } else { alias(target) })
+                        .await?;
+                    ensure!(
+                        !file.aliases.keys().any(|it| alias(it) == alias(target)),
+                        "it must name a key, not another alias of the file"
+                    );
+                    Id::of(
+                        key.with_context(|| {
+                            format!("neither the file nor the cluster has the key {target}")
+                        })?
+                        .key_id,
+                    )
+                }
+            };
+            self.alias(name, &id, target).await?;
+        }
+        Ok(())
+    }
+
+    fn new_key(&mut self, name: &'a str, key: &Key) -> anyhow::Result<Id> {
+        let ((spec, usage), client, id) = (key.kind()?, self.client, Id::default());
+        let is_symmetric = matches!(spec, KeySpec::Unspecified | KeySpec::SymmetricDefault);
+        ensure!(is_symmetric || usage != KeyUsage::Unspecified, "its spec needs a usage");
+        ensure!(
+            is_symmetric || key.rotation_days.unwrap_or(0) == 0,
+            "keys of its spec can't be rotated"
+        );
+        let request = CreateKeyRequest {
+            description: key.description.clone().unwrap_or_default(),
+            key_spec: spec.into(),
+            key_usage: usage.into(),
+            tags: tag_difference(key.tags.as_ref(), &[]).0,
+            policy: key.policy.as_ref().map(|it| it.0.clone()).unwrap_or_default(),
+            multi_region: key.multi_region.unwrap_or(false),
+            ..<_>::default()
+        };
+        let (made, policy) = (id.clone(), request.policy.clone());
+        let tags = if request.tags.is_empty() {
+            String::new()
+        } else {
+            format!(", tags {}", tags_text(&request.tags))
+        };
+        let change = format!(
+            "create, {}{tags}",
+            names::key_spec(request.key_spec.max(KeySpec::SymmetricDefault.into()))
+        );
+        self.add(
+            change,
+            async move { create(client, name, request).await.map(|id| made.0.set(id)) },
+        );
+        self.with_diff("", &policy);
+        Ok(id)
+    }
+
+    async fn existing_key(&mut self, key: &'a Key, present: &KeyMetadata) -> anyhow::Result<Id> {
+        require_same_kind(key, present)?;
+        let (client, id) = (self.client, Id::of(present.key_id.clone()));
+        if let Some(wanted) = differing(key.description.as_ref(), &present.description) {
+            let change = format!("description {:?} → {wanted:?}", present.description);
+            on_key!(
+                self,
+                id,
+                change,
+                update_key_description(UpdateKeyDescriptionRequest { description: wanted.clone() })
+            );
+        }
+        if key.tags.is_some() {
+            let request =
+                ListResourceTagsRequest { key_id: id.text(), limit: 50, ..<_>::default() };
+            let (tags, tag_keys) =
+                tag_difference(key.tags.as_ref(), &client.list_resource_tags(request).await?.tags);
+            if !tag_keys.is_empty() {
+                on_key!(
+                    self,
+                    id,
+                    format!("remove tags {}", tag_keys.join(", ")),
+                    untag_resource(UntagResourceRequest { tag_keys })
+                );
+            }
+            if !tags.is_empty() {
+                on_key!(
+                    self,
+                    id,
+                    format!("set tags {}", tags_text(&tags)),
+                    tag_resource(TagResourceRequest { tags })
+                );
+            }
+        }
+        if let Some(wanted) = &key.policy {
+            let present =
+                client.get_key_policy(GetKeyPolicyRequest { key_id: id.text() }).await?.policy;
+            if canonical(&present) != canonical(&wanted.0) {
+                on_key!(
+                    self,
+                    id,
+                    "set its policy",
+                    put_key_policy(PutKeyPolicyRequest {
+                        policy: wanted.0.clone(),
+                        ..<_>::default()
+                    })
+                );
+                self.with_diff(&present, &wanted.0);
+            }
+        }
+        Ok(id)
+    }
+
+    /// Only an enabled key takes a change of its rotation.
+    async fn rotation_and_state(
+        &mut self,
+        key: &Key,
+        id: &Id,
+        present: Option<&KeyMetadata>,
+    ) -> anyhow::Result<()> {
+        let changed = differing(key.enabled.as_ref(), &present.is_none_or(|it| it.enabled));
+        if changed == Some(&true) {
+            on_key!(self, id, "enable", enable_key(EnableKeyRequest {}));
+        }
+        let mut days = 0;
+        if present.is_some() && key.rotation_days.is_some() {
+            let status = self
+                .client
+                .get_key_rotation_status(GetKeyRotationStatusRequest { key_id: id.text() })
+                .await?;
+            days = if status.key_rotation_enabled { status.rotation_period_in_days } else { 0 };
+        }
+        match differing(key.rotation_days.as_ref(), &days).copied() {
+            None => {}
+            Some(0) => on_key!(
+                self,
+                id,
+                "stop its rotation",
+                disable_key_rotation(DisableKeyRotationRequest {})
+            ),
+            Some(wanted) => {
+                let change = format!("rotation_days {days} → {wanted}");
+                on_key!(
+                    self,
+                    id,
+                    change,
+                    enable_key_rotation(EnableKeyRotationRequest {
+                        rotation_period_in_days: wanted
+                    })
+                );
+            }
+        }
+        if changed == Some(&false) {
+            on_key!(self, id, "disable", disable_key(DisableKeyRequest {}));
+        }
+        Ok(())
+    }
+
+    async fn alias(&mut self, name: &str, id: &Id, target: &str) -> anyhow::Result<()> {
+        let (client, id, alias_name) = (self.client, id.clone(), alias(name));
+        match describe(client, alias(name)).await? {
+            Some(present) if present.key_id == id.text() => {}
+            Some(present) => self.add(
+                format!("move the alias from {} to {target}", present.key_id),
+                async move {
+                    client
+                        .update_alias(UpdateAliasRequest { alias_name, target_key_id: id.text() })
+                        .await
+                },
+            ),
+            None => self.add(format!("create the alias for {target}"), async move {
+                client
+                    .create_alias(CreateAliasRequest { alias_name, target_key_id: id.text() })
+                    .await
+            }),
+        }
+        Ok(())
+    }
+}

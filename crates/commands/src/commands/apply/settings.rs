@@ -1,0 +1,153 @@
+//! The difference in the settings of the cluster. One that rests since a restore counts as different.
+
+use anyhow::ensure;
+use strongroom_client::proto::*;
+
+use super::{Plan, differing, file::Cluster};
+use crate::{
+    commands::{audit::retention::size, backup::schedule::hours},
+    connect::on_one,
+    settings::Environment,
+    times::span_seconds,
+};
+
+/// What the cluster shows of a store, which is all but the secret key.
+fn shown(store: Option<&ObjectStore>) -> Option<[&str; 4]> {
+    store.map(|it| [&*it.endpoint, &it.region, &it.access_key_id, it.ca.trim()])
+}
+
+fn parsed<T, E: ToString>(
+    key: &str,
+    text: Option<&str>,
+    parse: fn(&str) -> Result<T, E>,
+) -> anyhow::Result<Option<T>> {
+    text.map(parse).transpose().map_err(|error| anyhow::anyhow!("{key}: {}", error.to_string()))
+}
+
+impl Plan<'_> {
+    pub(super) async fn settings(
+        &mut self,
+        cluster: &Cluster,
+        environment: &Environment,
+    ) -> anyhow::Result<()> {
+        let client = self.client;
+        self.backups(cluster, environment).await?;
+        self.audit(cluster, environment).await?;
+        "cluster".clone_into(&mut self.subject);
+        if cluster.strict_permissions.is_some() {
+            let present =
+                client.get_strict_permissions(GetStrictPermissionsRequest {}).await?.enabled;
+            if let Some(&enabled) = differing(cluster.strict_permissions.as_ref(), &present) {
+                self.add(
+                    format!("strict_permissions → {enabled}"),
+                    client.set_strict_permissions(SetStrictPermissionsRequest { enabled }),
+                );
+            }
+        }
+        // Last, so that the other changes don't wait for the rule that comes with them.
+        if cluster.second_person.is_some() {
+            let present = client.list_pending_changes(ListPendingChangesRequest {}).await?;
+            if let Some(&required) = differing(cluster.second_person.as_ref(), &present.required) {
+                let request = SetApprovalRuleRequest { required, valid_hours: present.valid_hours };
+                self.add(format!("second_person → {required}"), client.set_approval_rule(request));
+            }
+        }
+        Ok(())
+    }
+
+    async fn backups(
+        &mut self,
+        cluster: &Cluster,
+        environment: &Environment,
+    ) -> anyhow::Result<()> {
+        let (client, Some(backups)) = (self.client, &cluster.backups) else { return Ok(()) };
+        "cluster.backups".clone_into(&mut self.subject);
+        let answer = on_one(client, async |node| {
+            node.get_backup_schedule(GetBackupScheduleRequest {}).await
+        })
+        .await?;
+        let present = answer.schedule.as_ref();
+        let wanted = BackupSchedule {
+            every_hours: parsed("every", backups.every.as_deref(), hours)?
+                .or(present.map(|it| it.every_hours))
+                .unwrap_or(24),
+            keep: backups.keep.or(present.map(|it| it.keep)).unwrap_or(30),
+            destination: backups.destination.clone(),
+            object_store: backups.store.of(&backups.destination, environment)?,
+        };
+        let text = |it: &BackupSchedule| {
+            format!("{} every {}h, keep {}", it.destination, it.every_hours, it.keep)
+        };
+        let is_same = |it: &BackupSchedule| {
+            text(it) == text(&wanted)
+                && shown(it.object_store.as_ref()) == shown(wanted.object_store.as_ref())
+        };
+        if !present.is_some_and(is_same) || answer.backups.is_some_and(|it| it.next_ms == 0) {
+            let change = format!("{} → {}", present.map_or("none".to_owned(), text), text(&wanted));
+            self.add(change, on_one(client, move |node| {
+                let schedule = Some(wanted.clone());
+                async move { node.set_backup_schedule(SetBackupScheduleRequest { schedule }).await }
+            }));
+        }
+        Ok(())
+    }
+
+    /// The archive comes first: without it, the retention would delete events for good.
+    async fn audit(&mut self, cluster: &Cluster, environment: &Environment) -> anyhow::Result<()> {
+        if cluster.audit_archive.is_none() && cluster.audit_retention.is_none() {
+            return Ok(());
+        }
+        "cluster.audit_archive".clone_into(&mut self.subject);
+        let (client, present) =
+            (self.client, self.client.get_audit_settings(GetAuditSettingsRequest {}).await?);
+        if let Some(archive) = &cluster.audit_archive {
+            let object_store = archive.store.of(&archive.destination, environment)?;
+            let wanted = AuditArchive { destination: archive.destination.clone(), object_store };
+            let is_same = |it: &AuditArchive| {
+                it.destination == wanted.destination
+                    && shown(it.object_store.as_ref()) == shown(wanted.object_store.as_ref())
+            };
+            if !present.archive.as_ref().is_some_and(is_same) || present.archive_rests {
+                let change = format!(
+                    "{} → {}",
+                    present.archive.as_ref().map_or("none", |it| &it.destination),
+                    wanted.destination
+                );
+                self.add(change, on_one(client, move |node| {
+                    let archive = Some(wanted.clone());
+                    async move { node.set_audit_archive(SetAuditArchiveRequest { archive }).await }
+                }));
+            }
+        }
+        let Some(retention) = &cluster.audit_retention else { return Ok(()) };
+        "cluster.audit_retention".clone_into(&mut self.subject);
+        let wanted = AuditRetention {
+            max_age_seconds: parsed("max_age", retention.max_age.as_deref(), span_seconds)?
+                .unwrap_or(0),
+            max_bytes: parsed("max_size", retention.max_size.as_deref(), size)?.unwrap_or(0),
+            discard_unarchived: retention.discard_if_archive_fails,
+        };
+        ensure!(wanted.max_age_seconds > 0 || wanted.max_bytes > 0, "it needs max_age or max_size");
+        if present.retention != Some(wanted) || present.retention_rests {
+            let text = |it: AuditRetention| {
+                let parts = [
+                    (it.max_age_seconds > 0)
+                        .then(|| crate::times::span_text(it.max_age_seconds.saturating_mul(1000))),
+                    (it.max_bytes > 0).then(|| indicatif::HumanBytes(it.max_bytes).to_string()),
+                    it.discard_unarchived.then(|| "discard if the archive fails".to_owned()),
+                ];
+                parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+            };
+            let change = format!(
+                "{} → {}",
+                present.retention.map_or("keep all".to_owned(), text),
+                text(wanted)
+            );
+            self.add(
+                change,
+                client.set_audit_retention(SetAuditRetentionRequest { retention: Some(wanted) }),
+            );
+        }
+        Ok(())
+    }
+}

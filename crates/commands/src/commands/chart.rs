@@ -1,0 +1,206 @@
+//! `strongroom chart`: the steps that the jobs of the Helm chart run (ADR 0060). Each can be repeated after a kill.
+//!
+//! Their state is in Secrets that Helm does not own, so these outlive `helm uninstall`. `docs/kubernetes.md` lists them.
+
+mod certificates;
+mod form;
+mod members;
+mod settings;
+
+use std::{
+    collections::BTreeMap,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use anyhow::Context as _;
+use clap::{Args, ValueEnum};
+use data_encoding::BASE64;
+use serde::Deserialize;
+use strongroom_client::{
+    Client, ClientIdentity, Code, Config, Error, Token, proto::SealStatusResponse,
+};
+use strongroom_kubernetes::api::{Api, Secret};
+use zeroize::Zeroizing;
+
+use crate::{commands::DONE, output::Output, settings::Environment};
+
+/// For pods to be scheduled, and their volumes to be attached.
+const PATIENCE: Duration = Duration::from_secs(600);
+/// The pods that form the cluster; others join it.
+const FOUNDERS: usize = 3;
+
+#[derive(Args)]
+pub(crate) struct ChartArgs {
+    step: Step,
+    /// What the chart says about the release, JSON
+    release: String,
+    /// The file to apply
+    #[arg(long, value_name = "FILE")]
+    settings: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Step {
+    /// Before the pods change: members, certificates, the unsealer
+    Prepare,
+    /// While they start: init and the first unseal
+    Form,
+    /// Afterwards: the settings
+    Apply,
+    /// Every day: certificates, and the keys of service accounts
+    Renew,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Release {
+    name: String,
+    /// By ordinal.
+    pods: Vec<Pod>,
+    /// Under which applications reach fronts and nodes.
+    hosts: Vec<String>,
+    cluster_id: String,
+    issues_certificates: bool,
+    generates_unsealer: bool,
+    unsealers: Vec<String>,
+    holders: BTreeMap<String, String>,
+    threshold: u32,
+    token_holder: String,
+    service_accounts: settings::ServiceAccounts,
+}
+
+#[derive(Deserialize)]
+struct Pod {
+    id: u64,
+    host: String,
+}
+
+struct Chart {
+    api: Api,
+    release: Release,
+}
+
+pub(crate) async fn run(
+    args: ChartArgs,
+    environment: &Environment,
+    output: Output,
+) -> anyhow::Result<u8> {
+    let release = serde_json::from_str(&args.release)
+        .context("the chart and the image have different versions")?;
+    let chart = Chart { api: Api::of_this_pod()?, release };
+    match args.step {
+        Step::Prepare => {
+            chart.require_same_holders().await?;
+            chart.prepare_members().await?;
+            chart.certificates(true).await?;
+            chart.unsealer().await?;
+        }
+        Step::Form => chart.form().await?,
+        Step::Apply => {
+            chart
+                .apply(
+                    args.settings.as_deref().context("--settings is missing")?,
+                    environment,
+                    output,
+                )
+                .await?
+        }
+        Step::Renew => {
+            chart.certificates(false).await?;
+            chart.renew_provider(environment, output).await?;
+        }
+    }
+    Ok(DONE)
+}
+
+impl Chart {
+    async fn secret(&self, part: &str) -> anyhow::Result<Secret> {
+        self.api.secret(&format!("{}-{part}", self.release.name)).await
+    }
+
+    /// A client with the operator's certificate, or with a token.
+    async fn client(&self, token: Option<&str>) -> anyhow::Result<Client> {
+        let operator = patiently("the operator's certificate", async || {
+            let operator = self.secret("operator").await?;
+            Ok(operator.text("ca.crt").zip(operator.text("tls.crt")).zip(operator.text("tls.key")))
+        });
+        let ((ca, certificate), key) = operator.await?;
+        let addresses = self.release.pods.iter().map(|pod| format!("{}:7400", pod.host));
+        let config = Config::new(addresses, ca.as_bytes())?.with_fail_fast(true);
+        Ok(Client::new(&match token {
+            Some(token) => config.with_token(Token::new(token)?),
+            None => config.with_identity(ClientIdentity {
+                certificate_pem: certificate.as_bytes().to_vec(),
+                key_pem: Zeroizing::new(key.as_bytes().to_vec()),
+            }),
+        })?)
+    }
+
+    /// `None` until the jobs have their token.
+    async fn administrator(&self) -> anyhow::Result<Option<Client>> {
+        let secret = self.secret("token").await?;
+        match secret.text("token") {
+            None if !secret.exists() => Ok(None),
+            token => self.client(Some(&token.with_context(|| self.no_token())?)).await.map(Some),
+        }
+    }
+
+    fn no_token(&self) -> String {
+        format!(
+            "this needs an administrator's token: kubectl create secret generic {}-token --from-file=token=FILE",
+            self.release.name
+        )
+    }
+
+    /// Of the nodes that answer.
+    async fn states(&self) -> anyhow::Result<Vec<SealStatusResponse>> {
+        let client = self.client(None).await?;
+        let asked = client
+            .nodes()
+            .iter()
+            .map(async |node| node.with_timeout(Duration::from_secs(2)).seal_status().await);
+        Ok(futures::future::join_all(asked).await.into_iter().flatten().collect())
+    }
+
+    async fn unsealer(&self) -> anyhow::Result<()> {
+        let mut secret = self.secret("unsealer").await?;
+        if self.release.generates_unsealer && !secret.exists() {
+            secret.set("key", &random_text()?);
+            self.api.store(&mut secret).await?;
+        }
+        Ok(())
+    }
+}
+
+fn random_text() -> anyhow::Result<Zeroizing<String>> {
+    let mut bytes = Zeroizing::new([0; 32]);
+    getrandom::fill(&mut *bytes).context("the system gives no random bytes")?;
+    Ok(Zeroizing::new(BASE64.encode(&*bytes)))
+}
+
+/// Tries until there is a result, while the cluster is not available.
+async fn patiently<T>(
+    what: &str,
+    mut attempt: impl AsyncFnMut() -> anyhow::Result<Option<T>>,
+) -> anyhow::Result<T> {
+    let (until, mut said) = (Instant::now() + PATIENCE, String::new());
+    loop {
+        let passes =
+            |error: &Error| matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded);
+        let waits = match attempt().await {
+            Ok(Some(result)) => return Ok(result),
+            Ok(None) => format!("waiting for {what}"),
+            Err(error) if error.downcast_ref().is_some_and(passes) => {
+                format!("waiting for {what}: {error:#}")
+            }
+            Err(error) => return Err(error),
+        };
+        anyhow::ensure!(Instant::now() < until, "gave up {waits}");
+        if waits != said {
+            eprintln!("{waits}");
+        }
+        said = waits;
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}

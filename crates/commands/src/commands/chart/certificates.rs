@@ -1,0 +1,112 @@
+//! The chart's CA, and the certificates that it issues.
+
+use std::{fs, path::Path, time::SystemTime};
+
+use anyhow::{Context as _, ensure};
+use strongroom_client::{ClusterId, NodeId};
+use strongroom_kubernetes::api::Secret;
+use strongroom_net::{DevelopmentCa, IssuedFiles, PeerIdentity, Role, Validity};
+
+use super::Chart;
+use crate::commands::tls::host_names;
+
+impl Chart {
+    /// Renews each certificate for its private key. With `is_complete` the release's pods are all that there are;
+    /// otherwise an upgrade may have changed them meanwhile.
+    pub(super) async fn certificates(&self, is_complete: bool) -> anyhow::Result<()> {
+        let release = &self.release;
+        if !release.issues_certificates {
+            return Ok(());
+        }
+        // In memory.
+        let folder = tempfile::tempdir()?;
+        let (folder, mut nodes) = (folder.path(), self.secret("nodes").await?);
+        let ca = self.authority(folder, &nodes).await?;
+        let certificate = fs::read_to_string(ca.cert_path())?;
+        let issue = |secret: &mut Secret, stem: &str, role: Role, hosts: &[String]| {
+            let (identity, keys) = (
+                PeerIdentity { cluster: ca.cluster(), role },
+                [format!("{stem}.crt"), format!("{stem}.key")],
+            );
+            let (files, names) = (IssuedFiles::of(folder, &identity), host_names(hosts));
+            let valid = Validity::days(SystemTime::now(), Validity::LEAF_DAYS);
+            if let Some((certificate, key)) = secret.text(&keys[0]).zip(secret.text(&keys[1])) {
+                fs::write(&files.cert, &*certificate)
+                    .and_then(|()| fs::write(&files.key, &*key))?;
+                ca.renew(&files, Some(names), valid)?;
+            } else {
+                ca.issue_to(&files, &identity, &names, valid)?;
+            }
+            secret.set(&keys[0], &fs::read_to_string(&files.cert)?);
+            secret.set(&keys[1], &fs::read_to_string(&files.key)?);
+            secret.set("ca.crt", &certificate);
+            secret.set("cluster-id", &ca.cluster().to_string());
+            anyhow::Ok(())
+        };
+        for pod in &release.pods {
+            let hosts = [std::slice::from_ref(&pod.host), &release.hosts].concat();
+            issue(
+                &mut nodes,
+                &format!("node-{}", pod.id),
+                Role::Node(NodeId::new(pod.id)?),
+                &hosts,
+            )?;
+        }
+        for key in nodes.keys().iter().filter(|key| is_complete && key.starts_with("node-")) {
+            if !release.pods.iter().any(|pod| key.starts_with(&format!("node-{}.", pod.id))) {
+                nodes.remove(key);
+            }
+        }
+        self.api.store(&mut nodes).await?;
+        for (part, role) in [
+            ("front", Role::Front("front".to_owned())),
+            ("operator", Role::Operator("helm".to_owned())),
+        ] {
+            let mut secret = self.secret(part).await?;
+            issue(&mut secret, "tls", role, if part == "front" { &release.hosts } else { &[] })?;
+            self.api.store(&mut secret).await?;
+        }
+        eprintln!("the certificates of cluster {} are stored", ca.cluster());
+        Ok(())
+    }
+
+    async fn authority(&self, folder: &Path, nodes: &Secret) -> anyhow::Result<DevelopmentCa> {
+        const FILES: [&str; 2] = ["ca.pem", "ca-key.pem"];
+        let (mut secret, name) = (self.secret("ca").await?, &self.release.name);
+        let wanted = Some(&self.release.cluster_id).filter(|id| !id.is_empty());
+        let wanted = wanted.map(|id| id.parse::<ClusterId>()).transpose().context("clusterId")?;
+        if !secret.exists() {
+            ensure!(
+                !nodes.exists(),
+                "the Secret {name}-ca is gone, but {name}-nodes is from it: put it back"
+            );
+            let mut random = [0; 16];
+            getrandom::fill(&mut random).context("the system gives no random bytes")?;
+            let cluster = wanted.unwrap_or_else(|| ClusterId::from_random(random));
+            DevelopmentCa::create(
+                folder,
+                cluster,
+                Validity::days(SystemTime::now(), Validity::CA_DAYS),
+            )?;
+            for file in FILES {
+                secret.set(file, &fs::read_to_string(folder.join(file))?);
+            }
+            self.api.store(&mut secret).await?;
+        }
+        for file in FILES {
+            fs::write(
+                folder.join(file),
+                &*secret
+                    .text(file)
+                    .with_context(|| format!("the Secret {name}-ca lacks {file}"))?,
+            )?;
+        }
+        let ca = DevelopmentCa::load(folder)?;
+        ensure!(
+            wanted.is_none_or(|id| id == ca.cluster()),
+            "clusterId is not that of the Secret {name}-ca, {}",
+            ca.cluster()
+        );
+        Ok(ca)
+    }
+}

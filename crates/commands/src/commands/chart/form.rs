@@ -1,0 +1,171 @@
+//! From empty pods to a cluster, with shares that only their holders can read.
+//!
+//! | Secret | key | meaning |
+//! |---|---|---|
+//! | `setup` | `init-token` | `init` may have been called |
+//! | `setup` | `first-token` | the first administrator's token, until the jobs have their own |
+//! | `shares` | | it exists: `init` is never called again |
+//! | `token` | `token` | the jobs' token: the cluster was unsealed |
+
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use data_encoding::BASE64;
+use strongroom_client::{
+    Client,
+    proto::{ConfirmInitRequest, CreateTokenRequest, Holder, InitRequest, NodeState, Role},
+};
+use strongroom_holder::Recipient;
+
+use super::{Chart, patiently, random_text};
+use crate::{commands::init, connect::on_one, shares};
+
+impl Chart {
+    /// The values must not seem to have changed who can unseal.
+    pub(super) async fn require_same_holders(&self) -> anyhow::Result<()> {
+        let release = &self.release;
+        if release.holders.is_empty() {
+            return Ok(());
+        }
+        let pairs = release.holders.iter().map(|(name, key)| (&**name, key.trim()));
+        strongroom_holder::holders(pairs)
+            .map_err(|(at, error)| anyhow::anyhow!("holders, number {}: {error}", at + 1))?;
+        init::check_threshold(release.holders.len().try_into()?, release.threshold)?;
+        if !self.secret("operator").await?.exists() {
+            return Ok(());
+        }
+        for state in self.states().await?.iter().filter(|it| it.state() == NodeState::Unsealed) {
+            let names =
+                std::collections::BTreeSet::from_iter(state.holders.iter().map(|it| &it.name));
+            ensure!(
+                names.into_iter().eq(release.holders.keys())
+                    && state.threshold == release.threshold,
+                "holders or threshold are not those of the cluster: change them with `strongroom rekey`, then in the values"
+            );
+        }
+        Ok(())
+    }
+
+    pub(super) async fn form(&self) -> anyhow::Result<()> {
+        if !self.secret("token").await?.exists() {
+            if self.release.holders.is_empty() {
+                eprintln!(
+                    "there are no holders in the values: `helm get notes` says how to form the cluster"
+                );
+                return Ok(());
+            }
+            let operator = self.client(None).await?;
+            if !self.secret("shares").await?.exists() {
+                self.init(&operator).await?;
+            }
+            if !self.release.unsealers.is_empty() {
+                self.confirm(&operator).await?;
+            } else if !self.states().await?.iter().any(|it| it.state() == NodeState::Unsealed) {
+                eprintln!("the cluster waits for its shares");
+                return Ok(());
+            }
+            self.take_token().await?;
+        }
+        let mut setup = self.secret("setup").await?;
+        if setup.text("first-token").is_some() {
+            ["first-token", "init-token"].into_iter().for_each(|key| setup.remove(key));
+            self.api.store(&mut setup).await?;
+        }
+        let states = self.states().await?;
+        if states.len() == self.release.pods.len()
+            && states.iter().all(|it| it.state() == NodeState::Uninitialised)
+        {
+            eprintln!(
+                "all volumes are empty, but this cluster was formed before: restore a backup. No second cluster is formed"
+            );
+            return Ok(());
+        }
+        patiently("the cluster to take its members", async || self.change_members().await.map(Some))
+            .await
+    }
+
+    async fn init(&self, operator: &Client) -> anyhow::Result<()> {
+        let (release, mut setup) = (&self.release, self.secret("setup").await?);
+        if setup.text("init-token").is_none() {
+            setup.set("init-token", &random_text()?);
+            self.api.store(&mut setup).await?;
+        }
+        let holder = |(name, key): (&String, &String)| Holder {
+            name: name.clone(),
+            recipient: key.trim().to_owned(),
+        };
+        let request = InitRequest {
+            holders: release.holders.iter().map(holder).collect(),
+            shares: release.holders.len().try_into()?,
+            threshold: release.threshold,
+            unsealers: release.unsealers.clone(),
+            init_token: BASE64.decode(setup.text("init-token").unwrap_or_default().as_bytes())?,
+            ..<_>::default()
+        };
+        let of_token = Recipient::parse(
+            release
+                .holders
+                .get(&release.token_holder)
+                .context("tokenHolder is none of the holders")?
+                .trim(),
+        )?;
+        let formed = patiently("the nodes", async || {
+            Ok(Some(init::form(operator, Duration::from_secs(30), request.clone()).await?))
+        })
+        .await?;
+        shares::require_encrypted(&request.holders, formed.shares.iter().map(|it| it.as_str()))?;
+        setup.set("first-token", &formed.administrator_token);
+        self.api.store(&mut setup).await?;
+        let mut stored = self.secret("shares").await?;
+        ensure!(!stored.exists(), "another job forms this cluster");
+        for (file, share) in
+            shares::file_names(&request.holders, request.shares).iter().zip(&formed.shares)
+        {
+            stored.set(file, &format!("{}\n", share.as_str()));
+        }
+        stored.set(
+            "administrator-token.age",
+            &format!("{}\n", of_token.encrypt(&formed.administrator_token)),
+        );
+        stored.set("seal-epoch", &formed.seal_epoch.to_string());
+        self.api.store(&mut stored).await?;
+        eprintln!("the shares are in the Secret {}-shares, and were read back", release.name);
+        Ok(())
+    }
+
+    /// The cluster refuses this if the stored shares are not those of the last `init`.
+    async fn confirm(&self, operator: &Client) -> anyhow::Result<()> {
+        let (setup, shares) = (self.secret("setup").await?, self.secret("shares").await?);
+        let request = ConfirmInitRequest {
+            init_token: BASE64
+                .decode(setup.text("init-token").with_context(|| self.no_token())?.as_bytes())?,
+            seal_epoch: shares
+                .text("seal-epoch")
+                .context("the shares have no seal-epoch")?
+                .parse()?,
+        };
+        let confirm =
+            async |node: strongroom_client::Node| node.confirm_init(request.clone()).await;
+        patiently("the first unseal", async || Ok(Some(on_one(operator, &confirm).await?)))
+            .await
+            .map(drop)
+    }
+
+    /// So that the audit log tells the jobs from the first administrator.
+    async fn take_token(&self) -> anyhow::Result<()> {
+        let first =
+            self.secret("setup").await?.text("first-token").with_context(|| self.no_token())?;
+        let (client, mut secret) = (self.client(Some(&first)).await?, self.secret("token").await?);
+        let request = CreateTokenRequest {
+            principal_name: "helm".to_owned(),
+            role: Role::Administrator.into(),
+            ttl_seconds: 0,
+        };
+        let created = patiently("the cluster to serve", async || {
+            Ok(Some(client.create_token(request.clone()).await?))
+        })
+        .await?;
+        secret.set("token", &created.token);
+        self.api.store(&mut secret).await
+    }
+}

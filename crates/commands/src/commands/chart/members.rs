@@ -1,0 +1,81 @@
+//! Makes the members those of the release. The key `members` of the Secret `setup` has their ids, by ordinal.
+
+use anyhow::{Context as _, ensure};
+use strongroom_client::proto::{AddMemberRequest, ListMembersRequest, RemoveMemberRequest};
+
+use super::{Chart, FOUNDERS, patiently};
+
+impl Chart {
+    fn ids(&self) -> Vec<u64> {
+        self.release.pods.iter().map(|pod| pod.id).collect()
+    }
+
+    async fn recorded(&self) -> anyhow::Result<Option<Vec<u64>>> {
+        Ok(self
+            .secret("setup")
+            .await?
+            .text("members")
+            .map(|it| serde_json::from_str(&it))
+            .transpose()?)
+    }
+
+    async fn record(&self, ids: &[u64]) -> anyhow::Result<()> {
+        let mut setup = self.secret("setup").await?;
+        setup.set("members", &serde_json::to_string(ids)?);
+        self.api.store(&mut setup).await
+    }
+
+    /// Fails the upgrade, before a pod is touched, if the cluster does not agree to it.
+    pub(super) async fn prepare_members(&self) -> anyhow::Result<()> {
+        let ids = self.ids();
+        let Some(recorded) = self.recorded().await? else {
+            ensure!(
+                ids.iter().copied().take(FOUNDERS).eq(1..=FOUNDERS as u64),
+                "a new or restored cluster needs empty nodeIds"
+            );
+            return self.record(&ids[..FOUNDERS]).await;
+        };
+        if ids.starts_with(&recorded) && !self.secret("token").await?.exists() {
+            return Ok(());
+        }
+        self.change_members()
+            .await
+            .with_context(|| format!("the node ids are {recorded:?}, and can't become {ids:?}"))
+    }
+
+    pub(super) async fn change_members(&self) -> anyhow::Result<()> {
+        let (ids, recorded) = (self.ids(), self.recorded().await?.unwrap_or_default());
+        if ids == recorded {
+            return Ok(());
+        }
+        let client = self.administrator().await?.with_context(|| self.no_token())?;
+        let present = client.list_members(ListMembersRequest {}).await?;
+        let is_member = |id: &u64| present.members.iter().any(|it| it.node_id == *id);
+        let mut new: Vec<_> =
+            ids.iter().enumerate().filter(|(at, id)| recorded.get(*at) != Some(id)).collect();
+        new.sort_by_key(|(_, id)| **id);
+        let next = present.next_node_id;
+        for (at, id) in &new {
+            ensure!(
+                !recorded.contains(id) && (is_member(id) || **id >= next),
+                "an id is used only once, and the next free one is {next}: set nodeIds.{at} to it"
+            );
+        }
+        for (at, &node_id) in new.into_iter().filter(|(_, id)| !is_member(id)) {
+            let replaces = recorded.get(at).copied().filter(is_member).unwrap_or(0);
+            client.add_member(AddMemberRequest { node_id, replaces }).await?;
+            eprintln!("node {node_id} can join");
+        }
+        for &node_id in recorded.iter().skip(ids.len()).rev().filter(|id| is_member(id)) {
+            client
+                .remove_member(RemoveMemberRequest { node_id, accept_loss_of_quorum: false })
+                .await?;
+            let gone = async || {
+                let members = client.list_members(ListMembersRequest {}).await?.members;
+                Ok(members.iter().all(|it| it.node_id != node_id).then_some(()))
+            };
+            patiently(&format!("node {node_id} to leave"), gone).await?;
+        }
+        self.record(&ids).await
+    }
+}

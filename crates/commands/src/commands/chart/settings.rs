@@ -1,0 +1,117 @@
+//! Applies the release's settings, with a role for each service account.
+
+use std::{collections::BTreeMap, path::Path};
+
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use strongroom_client::proto::NodeState;
+
+use super::{Chart, patiently};
+use crate::{
+    commands::apply::{File, Plan},
+    output::Output,
+    settings::Environment,
+};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+pub(super) struct ServiceAccounts {
+    audience: String,
+    store_keys: bool,
+    roles: BTreeMap<String, Role>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "camelCase")]
+struct Role {
+    namespace: String,
+    service_account: String,
+    policies: Vec<String>,
+}
+
+impl Chart {
+    /// Adds this Kubernetes as an identity provider, and returns its URL.
+    async fn add_provider(&self, settings: &mut Value) -> anyhow::Result<Option<String>> {
+        let accounts = &self.release.service_accounts;
+        if accounts.roles.is_empty() {
+            return Ok(None);
+        }
+        let discovered = self.api.document("/.well-known/openid-configuration").await?;
+        let issuer = discovered["issuer"].as_str().context("the API server names no issuer")?;
+        let keys = if accounts.store_keys {
+            self.api.document("/openid/v1/jwks").await?
+        } else {
+            Value::Null
+        };
+        settings["providers"][issuer] = json!({ "audiences": [accounts.audience], "keys": keys });
+        Ok(Some(issuer.to_owned()))
+    }
+
+    pub(super) async fn apply(
+        &self,
+        path: &Path,
+        environment: &Environment,
+        output: Output,
+    ) -> anyhow::Result<()> {
+        let (accounts, mut settings) = (
+            &self.release.service_accounts,
+            serde_json::from_slice::<Value>(&std::fs::read(path)?)?,
+        );
+        let issuer = self.add_provider(&mut settings).await?.unwrap_or_default();
+        let issuer = issuer.trim_start_matches("https://").trim_end_matches('/');
+        for (name, Role { namespace, service_account, policies }) in &accounts.roles {
+            ensure!(
+                settings["roles"][name].is_null(),
+                "the role {name} is in apply and in serviceAccounts"
+            );
+            let claims = json!({
+                format!("{issuer}:aud"): accounts.audience,
+                format!("{issuer}:sub"): format!("system:serviceaccount:{namespace}:{service_account}"),
+            });
+            let statement = json!({
+                "Effect": "Allow",
+                "Principal": { "Federated": issuer },
+                "Action": "sts:AssumeRoleWithWebIdentity",
+                "Condition": { "StringEquals": claims },
+            });
+            settings["roles"][name] = json!({ "policies": policies, "trust": { "Version": "2012-10-17", "Statement": [statement] } });
+        }
+        let file = checked(settings).context("in the value apply")?;
+        let (has_holders, has_unsealer) =
+            (!self.release.holders.is_empty(), !self.release.unsealers.is_empty());
+        let serves = self.states().await?.iter().any(|it| it.state() == NodeState::Unsealed);
+        if !(serves || has_holders && has_unsealer) {
+            eprintln!(
+                "the settings are not applied yet: unseal the cluster, then run `helm upgrade`"
+            );
+            return Ok(());
+        }
+        ensure!(has_holders || self.administrator().await?.is_some(), self.no_token());
+        patiently("the cluster", async || {
+            let Some(client) = self.administrator().await? else { return Ok(None) };
+            Plan::of(&file, &client, environment).await?.tell_and(output, true).await.map(Some)
+        })
+        .await
+    }
+
+    /// Only the provider: what people have changed since the last upgrade stays as it is.
+    pub(super) async fn renew_provider(
+        &self,
+        environment: &Environment,
+        output: Output,
+    ) -> anyhow::Result<()> {
+        let mut settings = json!({});
+        if self.add_provider(&mut settings).await?.is_none() {
+            return Ok(());
+        }
+        let (file, client) =
+            (checked(settings)?, self.administrator().await?.with_context(|| self.no_token())?);
+        Plan::of(&file, &client, environment).await?.tell_and(output, true).await
+    }
+}
+
+fn checked(settings: Value) -> anyhow::Result<File> {
+    let file = serde_json::from_value::<File>(settings)?.of(Path::new("/"))?;
+    file.require_nothing_fixed().map(|()| file)
+}

@@ -1,0 +1,48 @@
+//! `strongroom health`: an image has no other program that could ask.
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::{SocketAddr, TcpStream},
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+
+use crate::{
+    commands::{DONE, policy::finished},
+    output::{Output, printable},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub(crate) struct HealthArgs {
+    /// Its address for monitoring
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
+    monitor: SocketAddr,
+    /// Only ask whether it runs, which a sealed node does, too
+    #[arg(long)]
+    live: bool,
+}
+
+pub(crate) fn run(args: &HealthArgs, output: Output) -> anyhow::Result<u8> {
+    let (path, state) = if args.live { ("livez", "running") } else { ("readyz", "ready") };
+    let ask = || {
+        let (mut stream, mut answer) =
+            (TcpStream::connect_timeout(&args.monitor, TIMEOUT)?, String::new());
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(format!("GET /{path} HTTP/1.0\r\n\r\n").as_bytes())?;
+        stream.take(4096).read_to_string(&mut answer)?;
+        io::Result::Ok(answer)
+    };
+    // As text: a broken pipe as the cause would count as success.
+    let answer =
+        ask().map_err(|error| anyhow::anyhow!("{} does not answer: {error}", args.monitor))?;
+    let (head, body) =
+        answer.split_once("\r\n\r\n").context("this is no address for monitoring")?;
+    if head.split(' ').nth(1) != Some("200") {
+        bail!("not {state}: {}", printable(body.trim()));
+    }
+    finished(output, state.to_owned()).map(|()| DONE)
+}

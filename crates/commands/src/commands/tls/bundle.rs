@@ -1,0 +1,52 @@
+//! The files of a node in one archive, with the places and owners that the service of the package needs.
+
+use std::path::{Path, PathBuf};
+
+use strongroom_client::NodeId;
+use tar::{Builder, EntryType, Header};
+use zeroize::Zeroizing;
+
+use crate::{
+    files::{self, Existing, Privacy},
+    times::unix_ms,
+};
+
+/// The service may write here, so it can renew its certificate.
+pub(super) const FOLDER: &str = "var/lib/strongroom/node";
+const USER: &str = "strongroom";
+
+/// Writes `node-ID.tar` beside the certificates in `dir`.
+pub(super) fn write(dir: &Path, node: NodeId, config: &str) -> anyhow::Result<PathBuf> {
+    let mut archive = Builder::new(Vec::with_capacity(64 << 10));
+    let mut add = |path: &str, owner: &str, mode: u32, content: Option<&[u8]>| {
+        let mut header = Header::new_gnu();
+        header.set_entry_type(if content.is_some() {
+            EntryType::Regular
+        } else {
+            EntryType::Directory
+        });
+        header.set_size(content.unwrap_or_default().len() as u64);
+        header.set_mode(mode);
+        header.set_mtime(unix_ms() / 1000);
+        // `tar` takes the names if the machine has them.
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_username(owner)?;
+        header.set_groupname(USER)?;
+        archive.append_data(&mut header, path, content.unwrap_or_default())
+    };
+    add("etc/strongroom/strongroom.toml", "root", 0o640, Some(config.as_bytes()))?;
+    add("var/lib/strongroom", USER, 0o700, None)?;
+    add(FOLDER, USER, 0o700, None)?;
+    for name in ["ca.pem".to_owned(), format!("node-{node}.pem"), format!("node-{node}-key.pem")] {
+        add(
+            &format!("{FOLDER}/{name}"),
+            USER,
+            0o600,
+            Some(&strongroom_files::read::file(&dir.join(&name), 1 << 20)?),
+        )?;
+    }
+    let path = dir.join(format!("node-{node}.tar"));
+    files::write(&path, &Zeroizing::new(archive.into_inner()?), Privacy::Owner, Existing::Refuse)?;
+    Ok(path)
+}

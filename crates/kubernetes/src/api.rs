@@ -1,0 +1,151 @@
+//! The API of Kubernetes, from inside a pod.
+
+use std::{path::Path, time::Duration};
+
+use anyhow::{Context as _, ensure};
+use data_encoding::BASE64;
+use reqwest::{Client, Method, StatusCode, redirect::Policy};
+use serde_json::{Value, json};
+use strongroom_files::read;
+use zeroize::Zeroizing;
+
+const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
+
+/// A connection, with the rights of the pod's service account.
+pub struct Api {
+    client: Client,
+    url: String,
+    secrets: String,
+}
+
+/// A Secret with texts in it. One that does not exist is empty.
+pub struct Secret(Value);
+
+impl Secret {
+    /// Whether it was read from Kubernetes.
+    #[must_use]
+    pub fn exists(&self) -> bool {
+        self.0["metadata"]["resourceVersion"].is_string()
+    }
+
+    /// Its keys.
+    #[must_use]
+    pub fn keys(&self) -> Vec<String> {
+        self.0["data"].as_object().into_iter().flat_map(|data| data.keys().cloned()).collect()
+    }
+
+    /// The text of a key.
+    #[must_use]
+    pub fn text(&self, key: &str) -> Option<Zeroizing<String>> {
+        let bytes = BASE64.decode(self.0["data"][key].as_str()?.as_bytes()).ok()?;
+        String::from_utf8(bytes).ok().map(Zeroizing::new)
+    }
+
+    /// Sets it.
+    pub fn set(&mut self, key: &str, text: &str) {
+        self.0["data"][key] = BASE64.encode(text.as_bytes()).into();
+    }
+
+    /// Removes it.
+    pub fn remove(&mut self, key: &str) {
+        self.0["data"].as_object_mut().map(|data| data.remove(key));
+    }
+}
+
+fn account(file: &str) -> anyhow::Result<Zeroizing<String>> {
+    let path = Path::new(ACCOUNT).join(file);
+    read::text(&path, 1 << 20)
+        .with_context(|| format!("can't read {}: this runs only in a pod", path.display()))
+}
+
+impl Api {
+    /// Connects later.
+    ///
+    /// # Errors
+    ///
+    /// If this is no pod.
+    pub fn of_this_pod() -> anyhow::Result<Self> {
+        let secrets = format!("/api/v1/namespaces/{}/secrets", account("namespace")?.trim());
+        let variable = |name| std::env::var(name).with_context(|| format!("{name} is not set"));
+        let (host, port) =
+            (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let url = if host.contains(':') {
+            format!("https://[{host}]:{port}")
+        } else {
+            format!("https://{host}:{port}")
+        };
+        let client =
+            Client::builder().no_proxy().redirect(Policy::none()).timeout(Duration::from_secs(30));
+        let tls = strongroom_trust::client(account("ca.crt")?.as_bytes())?;
+        Ok(Self { client: client.tls_backend_preconfigured(tls).build()?, url, secrets })
+    }
+
+    /// `None`: a `GET` has found nothing.
+    async fn call(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> anyhow::Result<Option<Value>> {
+        let request = self.client.request(method.clone(), format!("{}{path}", self.url));
+        let request = request
+            .bearer_auth(account("token")?.trim())
+            .header("content-type", "application/json");
+        let request =
+            body.into_iter().fold(request, |request, body| request.body(body.to_string()));
+        let answer = request.send().await.context("can't reach the API server")?;
+        let status = answer.status();
+        if status == StatusCode::NOT_FOUND && method == Method::GET {
+            return Ok(None);
+        }
+        // Its message could repeat the data.
+        ensure!(status.is_success(), "the API server answers {status} to {method} {path}");
+        Ok(Some(serde_json::from_slice(&answer.bytes().await?)?))
+    }
+
+    /// Reads a document.
+    ///
+    /// # Errors
+    ///
+    /// If it is missing, or not shown.
+    pub async fn document(&self, path: &str) -> anyhow::Result<Value> {
+        self.call(Method::GET, path, None)
+            .await?
+            .with_context(|| format!("the API server has no {path}"))
+    }
+
+    /// Reads a Secret of the pod's namespace.
+    ///
+    /// # Errors
+    ///
+    /// If it is not known whether it exists.
+    pub async fn secret(&self, name: &str) -> anyhow::Result<Secret> {
+        let found = self.call(Method::GET, &format!("{}/{name}", self.secrets), None).await?;
+        let metadata =
+            json!({ "name": name, "labels": { "app.kubernetes.io/name": "strongroom" } });
+        Ok(Secret(found.unwrap_or_else(
+            || json!({ "apiVersion": "v1", "kind": "Secret", "metadata": metadata }),
+        )))
+    }
+
+    /// Writes it, and reads it back.
+    ///
+    /// # Errors
+    ///
+    /// Also if somebody else has created or changed it since it was read.
+    pub async fn store(&self, secret: &mut Secret) -> anyhow::Result<()> {
+        let name = secret.0["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+        let (method, path) = match secret.exists() {
+            true => (Method::PUT, format!("{}/{name}", self.secrets)),
+            false => (Method::POST, self.secrets.clone()),
+        };
+        self.call(method, &path, Some(&secret.0)).await?;
+        let read = self.secret(&name).await?;
+        ensure!(
+            read.0["data"] == secret.0["data"],
+            "the Secret {name} does not have what was written to it"
+        );
+        *secret = read;
+        Ok(())
+    }
+}

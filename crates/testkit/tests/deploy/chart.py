@@ -1,0 +1,179 @@
+"""The chart on a real Kubernetes, as docs/kubernetes.md uses it."""
+
+import base64
+import json
+import re
+from pathlib import Path
+
+import control_plane
+from common import DIST, TOOLS, Aws, Load, blocks, commands, isolate, on_failure, prometheus_programs, say, sh, until
+
+PAGE = "kubernetes.md"
+INSTALL, UPGRADE, REPLACE = commands(PAGE)
+VALUES, POD, NEW_ID = blocks(PAGE, "yaml")
+isolate(prometheus_programs)
+sh(f"cp {DIST}/strongroom-*.tgz .")
+CHART = next(Path().glob("strongroom-*.tgz"))
+for holder in "alice", "bob", "carol":
+    VALUES = VALUES.replace("age1…", sh(f"age-keygen -pq -o {holder}.key; age-keygen -y {holder}.key").strip(), 1)
+ONE_MACHINE = "node: { antiAffinity: preferred, resources: { requests: { cpu: 10m } } }\n"
+
+
+def values(more=""):
+    Path("values.yaml").write_text(VALUES + ONE_MACHINE + more)
+
+
+def kubectl(line):
+    return json.loads(sh(f"kubectl {line} -o json"))
+
+
+def pods(component="node"):
+    """The ready ones, with their ids."""
+    found = kubectl(f"get pods -l app.kubernetes.io/component={component}")["items"]
+    ready = [it for it in found if any(c["type"] == "Ready" and c["status"] == "True" for c in it["status"].get("conditions", []))]
+    return {it["metadata"]["name"]: it["metadata"]["uid"] for it in ready if "deletionTimestamp" not in it["metadata"]}
+
+
+def service(name="strongroom"):
+    return kubectl(f"get service {name}")["spec"]["clusterIP"]
+
+
+def strongroom(line):
+    return sh(f"strongroom --ca ca.pem --token-file token --address {service('strongroom-0')}:7400 {line}")
+
+
+def members():
+    return json.loads(strongroom("cluster members --output json"))
+
+
+def has_members(ids):
+    def look():
+        voters = [it["node_id"] for it in members()["members"] if it["voter"] and it["state"] == "UNSEALED"]
+        return voters == ids and len(members()["members"]) == len(pods()) == len(ids)
+
+    until(f"the members {ids}", look, 180)
+
+
+def kept():
+    return {it: kubectl(f"get secret strongroom-{it}")["data"] for it in ("ca", "shares", "unsealer", "token")}
+
+
+def notes(release):
+    return re.findall(r"^  (\S.*)", sh(f"helm get notes {release}"), re.M)
+
+
+values()
+sh(f"helm lint --strict {CHART} -f values.yaml")
+for wrong, said in ("replicas=4", "replicas"), ("replica=5", "replica"), ("threshold=4", "threshold"), ("nodeIds.0=4,replicas=5", "two pods"):
+    assert said in sh(f"! helm template x {CHART} -f values.yaml --set {wrong} 2>&1")
+everything = "monitoring.serviceMonitor=true,monitoring.rules=true,monitoring.dashboards=true,certificates.issuerRef.name=ca"
+rendered = sh(f"helm template x {CHART} -f values.yaml --set {everything},clusterId=00000000-0000-4000-8000-000000000000")
+assert rendered.count("kind: Certificate\n") == 5 and rendered.count("kind: ServiceMonitor\n") == 2 and rendered.count(".json: ") == 5
+Path("rules.yml").write_text(rendered.split("kind: PrometheusRule")[1].split("\nspec:\n")[1].split("\n---")[0])
+sh(f"{TOOLS}/prometheus/usr/bin/promtool check rules rules.yml")
+
+control_plane.etcd()
+control_plane.api_server()
+control_plane.machine()
+on_failure("kubectl get pods,jobs,pvc -A; kubectl get events | tail -30; for it in $(kubectl get pods -o name); do echo $it; kubectl logs --tail 40 $it; done")
+for number in range(12):
+    control_plane.volume(f"data-{number}")
+control_plane.volume("backups", "ReadWriteMany", "shared")
+sh("kubectl create namespace kms; kubectl label namespace kms pod-security.kubernetes.io/enforce=restricted; kubectl config set-context test --namespace kms")
+sh("kubectl apply -f -", input="""{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
+    "spec": {"storageClassName": "shared", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}}""")
+say("Kubernetes runs")
+
+sh(INSTALL)
+say("helm install has ended")
+sh("\n".join(notes("strongroom")) + "\numask 077; age -d -i alice.key -o token administrator-token.age")
+has_members([1, 2, 3])
+assert "(bob)" in strongroom("share verify --share-file share-bob.age --identity bob.key")
+assert "5.00 GiB" in strongroom("audit retention show")
+backup = until("a backup", lambda: list(Path("volumes/backups").glob("*.srb")))[0]
+sh(f"strongroom backup verify {backup} --share-file share-bob.age --share-file share-carol.age --identity bob.key --identity carol.key")
+texts = [base64.b64decode(value) for it in kubectl("get secrets")["items"] for value in it.get("data", {}).values()]
+texts += [it.read_bytes() for it in Path("/var/log/pods").rglob("*.log")]
+assert not any(b"strongroom-share-" in it or Path("token").read_bytes().strip() in it for it in texts)
+secrets = kept()
+
+sh("kubectl create namespace shop; kubectl -n shop create serviceaccount orders; kubectl -n shop create configmap strongroom-ca --from-file ca.pem")
+for name, account, phase in ("orders", "orders", "Succeeded"), ("other", "default", "Failed"):
+    pod = POD.replace("{ name: orders,", f"{{ name: {name},").replace("serviceAccountName: orders", f"serviceAccountName: {account}")
+    until("the pod is taken", lambda: sh("kubectl apply -f -", input=pod))
+    until(f"{name} has {phase}", lambda: kubectl(f"-n shop get pod {name}")["status"]["phase"] == phase)
+assert "DENIED" in sh("kubectl -n shop logs other")
+session = json.loads(sh("kubectl -n shop logs orders"))
+clients = [Aws((service(), 7400), "ca.pem", session, "strongroom.kms.svc") for _ in range(2)]
+made = clients[0].call("GenerateDataKey", KeyId="alias/orders", NumberOfBytes=32)
+say("a pod logs in with its service account, and another one can't")
+
+with Load(clients, "alias/orders") as load:
+    leader = f"strongroom-{members()['leader_id'] - 1}"
+    sh(f"kubectl logs --follow {leader} >leader.log & kubectl delete pod {leader}; wait")
+    assert "leadership handed over" in Path("leader.log").read_text()
+    has_members([1, 2, 3])
+    say("the leader's pod was deleted")
+
+    before = pods()
+    values("replicas: 5\n")
+    sh(UPGRADE)
+    has_members([1, 2, 3, 4, 5])
+    assert before.items() <= pods().items()
+    load.goes_on()
+    say("five nodes")
+
+    before = pods()
+    del before["strongroom-1"]
+    sh("kubectl delete pvc data-strongroom-1 --wait=false; kubectl delete pod strongroom-1")
+    until("the pod runs on an empty volume", lambda: "UNINITIALISED" in sh("kubectl exec strongroom-1 -- strongroom status", check=False))
+    assert pods() == before
+    values(f"replicas: 5\n{NEW_ID}")
+    sh(REPLACE)
+    has_members([1, 3, 4, 5, 6])
+    assert before.items() <= pods().items()
+    load.goes_on()
+    say("a pod whose volume was lost is replaced")
+
+    before = pods() | pods("front")
+    sh("ctr -n k8s.io images tag $(ctr -n k8s.io images list --quiet | grep strongroom:) docker.io/library/strongroom:next")
+    values(f"replicas: 5\n{NEW_ID}image: {{ tag: next }}\n")
+    sh(UPGRADE)
+    has_members([1, 3, 4, 5, 6])
+    assert not set(before.values()) & set((pods() | pods("front")).values())
+    say("every pod is upgraded")
+
+    old = kubectl("get secret strongroom-nodes")["data"]
+    sh("kubectl create job renew --from cronjob/strongroom-renew; kubectl wait job/renew --for condition=Complete --timeout 60s")
+    new = kubectl("get secret strongroom-nodes")["data"]
+    assert new["node-6.crt"] != old["node-6.crt"] and new["node-6.key"] == old["node-6.key"]
+    values("replicas: 5\nimage: { tag: next }\n")
+    sh(f"! {UPGRADE}")
+    assert "next free one is 7" in sh("kubectl logs job/strongroom-prepare")
+    values(f"{NEW_ID}image: {{ tag: next }}\n")
+    sh(UPGRADE)
+    has_members([1, 3, 6])
+    say("certificates are renewed, a used id is refused, and three nodes remain")
+
+sh("helm uninstall strongroom --wait")
+until("the pods are gone", lambda: not kubectl("get pods -l app.kubernetes.io/component=node")["items"])
+sh(INSTALL)
+assert kept() == secrets
+assert Aws((service(), 7400), "ca.pem", session).call("Decrypt", CiphertextBlob=made["CiphertextBlob"])["Plaintext"] == made["Plaintext"]
+say("the cluster outlives helm uninstall")
+sh("helm uninstall strongroom --wait; rm ca.pem")
+
+Path("values.yaml").write_text(ONE_MACHINE + "apply: { keys: { first: {} } }\n")
+sh(f"helm install manual {CHART} -f values.yaml")
+for number in range(3):
+    until("the pods run", lambda: "UNINITIALISED" in sh(f"kubectl exec manual-strongroom-{number} -- strongroom status", check=False))
+assert not pods()
+for line in notes("manual"):
+    if line.endswith("unseal"):
+        for share in 1, 2:
+            sh(f"{line.replace('-it', '-i')} <shares/share-{share}.txt")
+    else:
+        sh(line.replace(" &", " >forward.log 2>&1 & sleep 3"))
+sh(f"helm upgrade manual {CHART} -f values.yaml --wait")
+sh("strongroom --ca ca.pem --token-file shares/administrator-token.txt key describe alias/first")
+say("without holders, the notes lead through the ceremony")

@@ -1,0 +1,69 @@
+"""docs/install.md as printed, on a workstation and three hosts with systemd and SSH."""
+
+from pathlib import Path
+
+from common import CGROUP, DIST, TOOLS, blocks, commands, isolate, on_failure, say, sh, start, until
+
+SYSTEM = TOOLS / "debian-with-systemd"
+HOSTS = ["workstation", "kms-1", "kms-2", "kms-3"]
+
+
+def install_system():
+    if not SYSTEM.exists():
+        packages = "systemd-sysv,dbus,openssh-server,sudo,adduser,libstdc++6"
+        sh(f"rm -rf {SYSTEM}.part; mmdebstrap --variant=apt --include={packages} bookworm {SYSTEM}.part; mv {SYSTEM}.part {SYSTEM}")
+
+
+isolate(install_system)
+sh("ip link add bridge type bridge; ip link set bridge up")
+sh(f"cp -a {SYSTEM} system; chroot system sh -c \"useradd --create-home --shell /bin/bash --password '*' ann; su ann -c 'ssh-keygen -q -t ed25519 -N \\\"\\\" -f ~/.ssh/id_ed25519; cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys'\"")
+Path("system/home/ann/.ssh/config").write_text("StrictHostKeyChecking accept-new\n")
+Path("system/etc/sudoers.d/ann").write_text("ann ALL=(ALL) NOPASSWD: ALL\n")
+Path("system/etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(f"10.77.0.{at} {host}\n" for at, host in enumerate(HOSTS, 1)))
+machines = {}
+
+
+def boot(host):
+    # Each systemd needs a control group of its own.
+    join = f"for it in /sys/fs/cgroup/{{,systemd/,unified/}}; do [ -f $it/cgroup.procs ] || continue; mkdir -p $it/{CGROUP}-{host}; echo $$ >$it/{CGROUP}-{host}/cgroup.procs; done"
+    nspawn = f"systemd-nspawn --quiet --boot --register=no --keep-unit --resolv-conf=off --console=pipe --capability=CAP_IPC_LOCK --directory {host} --network-namespace-path /run/netns/{host}"
+    machines[host] = start(host, f"bash -c '{join}; exec {nspawn}'")
+
+
+def inside(host, script, user="ann", check=True):
+    """Runs a script on a host."""
+    pid = sh(f"pgrep --parent {machines[host].pid}").split()[0]
+    return sh(f"nsenter --all --target {pid} runuser --login {user} --command 'bash -e /dev/fd/3' 3<&0 </dev/null", check, input=script)
+
+
+for at, host in enumerate(HOSTS, 1):
+    sh(f"""cp -a system {host}; echo {host} >{host}/etc/hostname; ip netns add {host}
+        ip link add {host} type veth peer name eth0 netns {host}; ip link set {host} master bridge up
+        ip -n {host} address add 10.77.0.{at}/24 dev eth0; ip -n {host} link set eth0 up; ip -n {host} link set lo up""")
+    boot(host)
+on_failure("for it in kms-?; do journalctl --directory $it/var/log/journal --lines 60; done")
+sh(f"cp {DIST}/strongroom_*.deb workstation/home/ann/")
+for host in HOSTS[1:]:
+    until(f"{host} takes SSH", lambda: inside("workstation", f"ssh {host} echo up"))
+say("four hosts run")
+
+page = commands("install.md")
+said = inside("workstation", "\n".join(page))
+assert "plaintext" in said, said
+count = sum(it.count("$ ") for it in blocks("install.md", "console"))
+say(f"{count} commands lead to a data key and a backup")
+exports = "\n".join(line for line in "".join(page).splitlines() if line.startswith("export")) + "\n"
+inside("workstation", exports + "strongroom backup verify first.srb --share-file shares/share-2.txt --share-file shares/share-3.txt")
+inside("kms-2", "test $(systemctl show --value --property User strongroom) = strongroom; sudo -u strongroom test -w /var/lib/strongroom/node/node-2.pem")
+
+inside("workstation", "ssh kms-2 sudo systemctl restart strongroom")
+until("kms-2 is unsealed", lambda: inside("workstation", exports + "strongroom unseal --share-file shares/share-2.txt --share-file shares/share-3.txt; strongroom status"))
+say("a restarted node finds its data")
+
+Path("workstation/home/ann/kubernetes.toml").write_text(blocks("kubernetes-secrets.md", "toml")[0])
+Path("workstation/home/ann/environment").write_text(blocks("kubernetes-secrets.md", "ini")[0])
+inside("workstation", exports + commands("kubernetes-secrets.md")[0] + """
+sudo install -D -m 0600 -t /etc/strongroom-k8s-kms token pki/ca.pem environment
+sudo systemctl enable --now strongroom-k8s-kms""")
+until("the plugin listens", lambda: inside("workstation", "sudo test -S /run/strongroom-k8s-kms/kms.sock; systemctl is-active strongroom-k8s-kms"), 30)
+say("the unit of the plugin for Kubernetes starts")

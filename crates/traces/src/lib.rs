@@ -1,0 +1,240 @@
+//! One span for each call, sent by OTLP over gRPC.
+//!
+//! Spans are not made from log events. They have only the attributes that this file names, and of the caller's text only
+//! the ids in `traceparent`. No call waits for the receiver.
+
+use std::{
+    path::PathBuf,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail, ensure};
+use opentelemetry::{
+    Context, KeyValue,
+    propagation::{Extractor, TextMapPropagator as _},
+    trace::{Span as _, SpanKind, Status, Tracer as _, TracerProvider as _},
+};
+use opentelemetry_otlp::WithTonicConfig as _;
+use opentelemetry_sdk::{
+    Resource,
+    error::OTelSdkResult,
+    propagation::TraceContextPropagator,
+    runtime::Tokio,
+    trace::{
+        BatchConfigBuilder, Sampler, SdkTracer, SdkTracerProvider, SpanData, SpanExporter,
+        span_processor_with_async_runtime::BatchSpanProcessor,
+    },
+};
+use serde::Deserialize;
+use tonic::{
+    Code,
+    transport::{Certificate, ClientTlsConfig, Endpoint},
+};
+
+/// Further spans are dropped while so many wait.
+const QUEUE_MAX: usize = 8192;
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+static STARTED: OnceLock<(SdkTracerProvider, SdkTracer)> = OnceLock::new();
+static ENDED: AtomicU64 = AtomicU64::new(0);
+static EXPORTED: AtomicU64 = AtomicU64::new(0);
+static FAILS: AtomicBool = AtomicBool::new(false);
+
+/// Where spans go.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Config {
+    /// URL of the receiver.
+    pub endpoint: String,
+    /// Its CA certificates.
+    pub ca: Option<PathBuf>,
+    /// The part of the calls without a `traceparent` that get a span; `None`: all.
+    pub sample: Option<f64>,
+}
+
+impl Config {
+    /// Checks it, and reads the CA.
+    ///
+    /// # Errors
+    ///
+    /// What is wrong, with the name of the key.
+    pub fn receiver(&self) -> anyhow::Result<Endpoint> {
+        ensure!(
+            self.sample.is_none_or(|it| (0.0..=1.0).contains(&it)),
+            "traces.sample must be from 0 to 1"
+        );
+        let form = "traces.endpoint must be the URL of a receiver of OTLP over gRPC, without a path: http://HOST:4317";
+        let endpoint = Endpoint::from_shared(self.endpoint.clone()).ok().context(form)?;
+        let (endpoint, uri) =
+            (endpoint.clone().connect_timeout(TIMEOUT).timeout(TIMEOUT), endpoint.uri());
+        let is_plain = uri.authority().is_some_and(|it| !it.as_str().contains('@'));
+        ensure!(is_plain && uri.path() == "/" && uri.query().is_none(), form);
+        match (uri.scheme_str(), &self.ca) {
+            (Some("http"), None) => Ok(endpoint),
+            (Some("https"), Some(ca)) => {
+                let unusable = || format!("traces.ca: can't use {}", ca.display());
+                let pem = strongroom_files::read::text(ca, 1 << 20).with_context(unusable)?;
+                strongroom_files::pem::certificates(pem.as_bytes()).with_context(unusable)?;
+                let tls =
+                    ClientTlsConfig::new().ca_certificate(Certificate::from_pem(pem.as_str()));
+                endpoint.tls_config(tls).with_context(unusable)
+            }
+            (Some("http"), Some(_)) => bail!("traces.ca needs an endpoint with https://"),
+            (Some("https"), None) => {
+                bail!("https:// needs traces.ca, such as /etc/ssl/certs/ca-certificates.crt")
+            }
+            _ => bail!(form),
+        }
+    }
+
+    /// Calls of this process get spans from now on. Needs a runtime.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Config::receiver`].
+    pub fn start(&self, cluster: String, node: String) -> anyhow::Result<()> {
+        let exporter = opentelemetry_otlp::SpanExporter::builder().with_tonic();
+        let exporter = Counted(exporter.with_channel(self.receiver()?.connect_lazy()).build()?);
+        let batches = BatchConfigBuilder::default()
+            .with_max_queue_size(QUEUE_MAX)
+            .with_scheduled_delay(Duration::from_secs(1));
+        let resource = Resource::builder().with_service_name("strongroom").with_attributes([
+            KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
+            KeyValue::new("service.instance.id", node),
+            KeyValue::new("strongroom.cluster_id", cluster),
+        ]);
+        let provider = SdkTracerProvider::builder()
+            .with_span_processor(
+                BatchSpanProcessor::builder(exporter, Tokio)
+                    .with_batch_config(batches.build())
+                    .build(),
+            )
+            .with_sampler(Sampler::ParentBased(Box::new(Sampler::TraceIdRatioBased(
+                self.sample.unwrap_or(1.0),
+            ))))
+            .with_resource(resource.build())
+            .build();
+        let tracer = provider.tracer("strongroom");
+        STARTED.get_or_init(|| (provider, tracer));
+        Ok(())
+    }
+}
+
+#[derive(Debug)]
+struct Counted(opentelemetry_otlp::SpanExporter);
+
+impl SpanExporter for Counted {
+    async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
+        let spans = batch.len() as u64;
+        let sent = self.0.export(batch).await;
+        match (&sent, FAILS.swap(sent.is_err(), Relaxed)) {
+            (Ok(()), _) => _ = EXPORTED.fetch_add(spans, Relaxed),
+            (Err(error), false) => tracing::warn!(%error, "spans can't be sent"),
+            (Err(_), true) => {}
+        }
+        sent
+    }
+
+    fn set_resource(&mut self, resource: &Resource) {
+        self.0.set_resource(resource);
+    }
+}
+
+/// Hides `tracestate`, which is the caller's text.
+struct Parent<'a>(&'a http::HeaderMap);
+
+impl Extractor for Parent<'_> {
+    fn get(&self, key: &str) -> Option<&str> {
+        self.0.get(key).filter(|_| key == "traceparent")?.to_str().ok()
+    }
+
+    fn keys(&self) -> Vec<&str> {
+        vec!["traceparent"]
+    }
+}
+
+/// The span of a call.
+pub struct Span(Box<opentelemetry_sdk::trace::Span>);
+
+impl Span {
+    /// `None` if traces are off, or the call is not sampled.
+    #[must_use]
+    pub fn begin(operation: &'static str, headers: &http::HeaderMap) -> Option<Self> {
+        let (_, tracer) = STARTED.get()?;
+        let parent =
+            TraceContextPropagator::new().extract_with_context(&Context::new(), &Parent(headers));
+        let span = tracer
+            .span_builder(operation)
+            .with_kind(SpanKind::Server)
+            .start_with_context(tracer, &parent);
+        span.is_recording().then(|| Self(Box::new(span)))
+    }
+
+    /// The id that the call's audit event has.
+    pub fn is_known_as(&mut self, request_id: String) {
+        self.0.set_attribute(KeyValue::new("strongroom.request_id", request_id));
+    }
+
+    /// Ends it.
+    pub fn end(mut self, code: Code) {
+        self.0.set_attribute(KeyValue::new("rpc.grpc.status_code", code as i64));
+        if matches!(
+            code,
+            Code::Unknown
+                | Code::DeadlineExceeded
+                | Code::Unimplemented
+                | Code::Internal
+                | Code::Unavailable
+                | Code::DataLoss
+        ) {
+            self.0.set_status(Status::error(""));
+        }
+        ENDED.fetch_add(1, Relaxed);
+        self.0.end();
+    }
+}
+
+/// How many spans have ended, and how many of them the receiver has taken.
+#[must_use]
+pub fn counts() -> (u64, u64) {
+    (ENDED.load(Relaxed), EXPORTED.load(Relaxed))
+}
+
+/// Whether the last spans could not be sent.
+#[must_use]
+pub fn fails() -> bool {
+    FAILS.load(Relaxed)
+}
+
+/// Sends the spans that wait, for half a second at most.
+pub async fn flush() {
+    if let Some((provider, _)) = STARTED.get() {
+        let sent = tokio::task::spawn_blocking(|| provider.force_flush());
+        drop(tokio::time::timeout(Duration::from_millis(500), sent).await);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_that_would_not_be_obeyed_is_refused_by_name() {
+        for (endpoint, ca, sample, named) in [
+            ("collector:4317", None, None, "traces.endpoint"),
+            ("http://collector:4318/v1/traces", None, None, "traces.endpoint"),
+            ("http://user:word@collector", None, None, "traces.endpoint"),
+            ("https://collector", None, None, "traces.ca"),
+            ("https://collector", Some("/dev/null"), None, "traces.ca"),
+            ("http://collector", Some("ca.pem"), None, "traces.ca"),
+            ("http://collector", None, Some(10.0), "traces.sample"),
+        ] {
+            let config = Config { endpoint: endpoint.to_owned(), ca: ca.map(Into::into), sample };
+            assert!(config.receiver().unwrap_err().to_string().contains(named), "{endpoint}");
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! `deploy`: installs what `dist` writes on real machines, container engines and Kubernetes, all in namespaces.
+
+use std::ffi::OsString;
+
+use anyhow::{Context as _, ensure};
+
+use crate::{
+    cargo::{build_directory, build_tests, in_checkout},
+    dist, prerequisites, root,
+    steps::{self, Steps},
+    tools::{self, Tool},
+};
+
+/// Programs, each with its package of Debian.
+type Programs = &'static [(&'static str, &'static str)];
+
+const ALWAYS: Programs = &[("python3", "python3"), ("nft", "nftables")];
+const DOCKER: Programs = &[("dockerd", "docker.io")];
+
+/// Each is a program in `crates/testkit/tests/deploy`.
+const TESTS: [(&str, Programs, &[Tool]); 6] = [
+    ("machines", &[("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")], &[]),
+    ("image", DOCKER, &[]),
+    ("compose", DOCKER, &[tools::COMPOSE]),
+    (
+        "chart",
+        &[("containerd", "containerd"), ("iptables", "iptables")],
+        &[tools::KUBERNETES, tools::AGE],
+    ),
+    ("k8s-kms", &[], &[tools::KUBERNETES]),
+    ("monitoring", &[("faketime", "faketime"), ("strace", "strace")], &[]),
+];
+
+pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
+    let named = |arg: &OsString| {
+        let names = || TESTS.map(|test| test.0).join(", ");
+        TESTS
+            .iter()
+            .find(|test| test.0 == arg)
+            .with_context(|| format!("the tests are: {}", names()))
+    };
+    let tests: Vec<_> = if args.is_empty() {
+        TESTS.iter().collect()
+    } else {
+        args.iter().map(named).collect::<Result<_, _>>()?
+    };
+    ensure!(prerequisites::is_root(), "these tests make namespaces and mounts: run them as root");
+    if !dist::pack("build", build_tests)? {
+        return Ok(false);
+    }
+    let mut steps = Steps::new();
+    for (name, programs, needed) in tests {
+        steps.step(name, || {
+            prerequisites::ensure_programs(&[ALWAYS, programs].concat())?;
+            needed.iter().try_for_each(Tool::ensure)?;
+            let mut test = std::process::Command::new("python3");
+            in_checkout(&mut test).arg("-B").arg(
+                root().join(format!("crates/testkit/tests/deploy/{}.py", name.replace('-', "_"))),
+            );
+            test.env("STRONGROOM_TOOLS", build_directory()?.join("tools"));
+            steps::run(test)
+        });
+    }
+    Ok(steps.finish())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn chart_compose_and_their_pages_name_this_version() {
+        let version = env!("CARGO_PKG_VERSION");
+        for (file, text) in [
+            (
+                "deploy/helm/strongroom/Chart.yaml",
+                format!("version: {version}\nappVersion: {version}\n"),
+            ),
+            ("deploy/compose/compose.yaml", format!("strongroom:{version}")),
+            ("docs/containers.md", format!("strongroom:{version}")),
+            ("docs/kubernetes.md", format!("strongroom-{version}.tgz")),
+        ] {
+            assert!(
+                std::fs::read_to_string(crate::root().join(file)).unwrap().contains(&text),
+                "{file}"
+            );
+        }
+    }
+}

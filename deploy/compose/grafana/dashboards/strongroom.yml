@@ -1,0 +1,3 @@
+apiVersion: 1
+providers:
+  - { name: strongroom, folder: Strongroom, type: file, options: { path: /dashboards } }

@@ -1,0 +1,1 @@
+../../../prometheus/strongroom-alerts.yml

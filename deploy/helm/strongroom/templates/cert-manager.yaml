@@ -1,0 +1,28 @@
+{{- if .Values.certificates.issuerRef }}
+{{- $release := include "strongroom.release" . | fromJson }}
+{{- $all := list (dict "name" "front" "role" "front/front" "hosts" $release.hosts) (dict "name" "operator" "role" "operator/helm") }}
+{{- range $release.pods }}
+  {{- if gt (int .id) 32 }}{{ fail "with cert-manager, node ids end at 32" }}{{ end }}
+  {{- $all = append $all (dict "name" (printf "node-%d" (int .id)) "role" (printf "node/%d" (int .id)) "hosts" (prepend $release.hosts .host)) }}
+{{- end }}
+{{- range $all }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  {{- include "strongroom.metadata" (list $ (print "-" .name) "") | nindent 2 }}
+spec:
+  secretName: {{ $release.name }}-{{ .name }}
+  issuerRef: {{ toJson $.Values.certificates.issuerRef }}
+  commonName: {{ .name }}
+  uris: ["strongroom://cluster/{{ $.Values.clusterId }}/{{ .role }}"]
+  {{- with .hosts }}
+  dnsNames: {{ toJson . }}
+  {{- end }}
+  # Nodes warn a month before a certificate ends.
+  duration: 8760h
+  renewBefore: 2160h
+  usages: [digital signature, client auth{{ if .hosts }}, server auth{{ end }}]
+  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8 }
+{{- end }}
+{{- end }}

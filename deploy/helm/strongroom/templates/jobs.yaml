@@ -1,0 +1,50 @@
+{{- $before := dict "helm.sh/hook" "pre-install,pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- include "strongroom.account" (list . "-prepare" (merge (dict "helm.sh/hook-weight" "-1") $before)) }}
+{{- include "strongroom.account" (list . "-jobs" dict) }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "strongroom.metadata" (list . "-prepare" "job") | nindent 2 }}
+  annotations: {{ toJson $before }}
+spec:
+  {{- include "strongroom.job" (list . "prepare" "-prepare") | nindent 2 }}
+---
+# No hook: with --wait, hooks run only when the pods are ready, which this job brings about.
+{{- $form := include "strongroom.job" (list . "form" "-jobs") }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "strongroom.metadata" (list . (print "-form-" (print $form .Release.Revision | sha256sum | trunc 8)) "job") | nindent 2 }}
+spec:
+  {{- $form | nindent 2 }}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "strongroom.metadata" (list . "-renew" "job") | nindent 2 }}
+spec:
+  schedule: "17 3 * * *"
+  concurrencyPolicy: Forbid
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      {{- include "strongroom.job" (list . "renew" "-jobs") | nindent 6 }}
+{{- $settings := include "strongroom.settings" . }}
+{{- if or (ne $settings "{}") .Values.serviceAccounts.roles }}
+---
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "strongroom.metadata" (list . "-settings" "job") | nindent 2 }}
+data:
+  settings.json: {{ quote $settings }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "strongroom.metadata" (list . "-apply" "job") | nindent 2 }}
+  annotations: { helm.sh/hook: "post-install,post-upgrade,post-rollback", helm.sh/hook-delete-policy: before-hook-creation }
+spec:
+  {{- include "strongroom.job" (list . "apply" "-jobs") | nindent 2 }}
+{{- end }}

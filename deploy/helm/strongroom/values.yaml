@@ -1,0 +1,114 @@
+# docs/kubernetes.md explains these.
+
+image:
+  repository: strongroom
+  # Empty: the chart's version.
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+# 3, 5, 7 or 9.
+replicas: 3
+# The node id of a pod, by its ordinal, if that is not the ordinal plus one. A pod whose volume is lost needs a new id: {"1": 4}
+nodeIds: {}
+# Empty: a new one. Needed for a restore, and with cert-manager.
+clusterId: ""
+
+# Names with their public keys of age. Each gets one share. Without holders you form the cluster by hand.
+holders: {}
+threshold: 2
+# Who can read the first administrator's token. Empty: the first of the holders.
+tokenHolder: ""
+
+unsealer:
+  # Keeps a random key in the Secret NAME-unsealer, with which pods unseal themselves.
+  generate: false
+  # Or a Secret of your own, with the key `key`.
+  existingSecret: ""
+  # Further ones, as in a node's configuration. Their files come from node.extraVolumes.
+  others: []
+
+certificates:
+  # Further names under which applications reach the Service.
+  hosts: []
+  # An issuer of cert-manager, instead of the chart's CA: {name: …, kind: ClusterIssuer}
+  issuerRef: {}
+
+storage:
+  size: 10Gi
+  # Empty: the default class.
+  className: ""
+
+# Empty destination: none. s3://BUCKET/PREFIX, or /backups with existingClaim.
+backup:
+  destination: ""
+  every: 1d
+  keep: 30
+  # endpoint, region, allow_http
+  store: {}
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, also for an archive in `apply`.
+  credentialsSecret: ""
+  # A volume that all pods can write (ReadWriteMany), mounted at /backups.
+  existingClaim: ""
+
+# Retention. Without a limit the audit log grows until the volumes are full.
+audit:
+  maxAge: ""
+  maxSize: ""
+
+# Keys, policies, users and settings, as in a file for `strongroom apply`.
+apply: {}
+
+serviceAccounts:
+  audience: strongroom
+  # false: nodes get the keys of this Kubernetes from its issuer's URL, which must then be public.
+  storeKeys: true
+  # Roles that pods assume: {shop: {namespace: shop, serviceAccount: orders, policies: [orders]}}
+  roles: {}
+
+node:
+  # Further TOML for the nodes, in tables other than node, listen and tls.
+  config: {}
+  # `required` needs as many machines as replicas.
+  antiAffinity: required
+  resources:
+    requests: { cpu: 250m, memory: 512Mi }
+  extraVolumes: []
+  extraVolumeMounts: []
+  extraEnv: []
+
+front:
+  replicas: 2
+  config: {}
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+# For all pods.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+# On OpenShift, set the three ids to null.
+podSecurityContext: { runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532 }
+
+networkPolicy:
+  enabled: true
+  # Who may call the fronts, and who may read metrics: peers of a NetworkPolicy. Empty: everybody.
+  clients: []
+  monitoring: []
+  # Who may call the nodes themselves, beside the pods of this release. Empty: nobody.
+  operators: []
+
+monitoring:
+  # These two need the Prometheus operator.
+  serviceMonitor: false
+  rules: false
+  labels: {}
+  # Where your copy of docs/runbook.md is.
+  runbookUrl: docs/runbook.md
+  # A ConfigMap with the label grafana_dashboard.
+  dashboards: false
