@@ -186,8 +186,10 @@ async fn patiently<T>(
 ) -> anyhow::Result<T> {
     let (until, mut said) = (Instant::now() + PATIENCE, String::new());
     loop {
-        let passes =
-            |error: &Error| matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded);
+        let passes = |error: &Error| {
+            matches!(error.code(), Code::Unavailable | Code::DeadlineExceeded)
+                || error.reason() == strongroom_client::reason::SEALED
+        };
         let waits = match attempt().await {
             Ok(Some(result)) => return Ok(result),
             Ok(None) => format!("waiting for {what}"),

@@ -48,7 +48,7 @@ def members():
 
 def has_members(ids):
     def look():
-        voters = [it["node_id"] for it in members()["members"] if it["voter"] and it["state"] == "UNSEALED"]
+        voters = [it["node_id"] for it in members()["members"] if it["voter"] and it["state"] == "unsealed"]
         return voters == ids and len(members()["members"]) == len(pods()) == len(ids)
 
     until(f"the members {ids}", look, 180)
@@ -126,7 +126,7 @@ with Load(clients, "alias/orders") as load:
     before = pods()
     del before["strongroom-1"]
     sh("kubectl delete pvc data-strongroom-1 --wait=false; kubectl delete pod strongroom-1")
-    until("the pod runs on an empty volume", lambda: "UNINITIALISED" in sh("kubectl exec strongroom-1 -- strongroom status", check=False))
+    until("the pod runs on an empty volume", lambda: "uninitialised" in sh("kubectl exec strongroom-1 -- strongroom status", check=False))
     assert pods() == before
     values(f"replicas: 5\n{NEW_ID}")
     sh(REPLACE)
@@ -166,7 +166,7 @@ sh("helm uninstall strongroom --wait; rm ca.pem")
 Path("values.yaml").write_text(ONE_MACHINE + "apply: { keys: { first: {} } }\n")
 sh(f"helm install manual {CHART} -f values.yaml")
 for number in range(3):
-    until("the pods run", lambda: "UNINITIALISED" in sh(f"kubectl exec manual-strongroom-{number} -- strongroom status", check=False))
+    until("the pods run", lambda: "uninitialised" in sh(f"kubectl exec manual-strongroom-{number} -- strongroom status", check=False))
 assert not pods()
 for line in notes("manual"):
     if line.endswith("unseal"):

@@ -1,5 +1,6 @@
 """docs/install.md as printed, on a workstation and three hosts with systemd and SSH."""
 
+import shlex
 from pathlib import Path
 
 from common import CGROUP, DIST, TOOLS, blocks, commands, isolate, on_failure, say, sh, start, until
@@ -30,10 +31,10 @@ def boot(host):
     machines[host] = start(host, f"bash -c '{join}; exec {nspawn}'")
 
 
-def inside(host, script, user="ann", check=True):
+def inside(host, script):
     """Runs a script on a host."""
     pid = sh(f"pgrep --parent {machines[host].pid}").split()[0]
-    return sh(f"nsenter --all --target {pid} runuser --login {user} --command 'bash -e /dev/fd/3' 3<&0 </dev/null", check, input=script)
+    return sh(f"nsenter --all --target {pid} runuser --login ann --command {shlex.quote('set -e; ' + script)}")
 
 
 for at, host in enumerate(HOSTS, 1):

@@ -80,7 +80,9 @@ here = Path.cwd()
 PLACES = f'[backup]\ndirectory = "{here}"\n[feeds]\nallow_http = true\n'
 
 main = Cluster("strongroom", 7400)
-sh("openssl rand -base64 32 >unseal.key; mkdir strongroom/data-3 objects; mount -t tmpfs -o size=2g,mode=700 none strongroom/data-3")
+# In memory, so that no sync is slow by itself.
+sh("for it in strongroom/data-{1,2,3}; do mkdir $it; mount -t tmpfs -o size=2g,mode=700 none $it; done")
+sh("openssl rand -base64 32 >unseal.key; mkdir -p objects backups gone/backups")
 main.configure(PLACES + f'[[unsealers]]\nname = "file"\nkey_file = "{here}/unseal.key"\n[limits]\nrates = ["GenerateRandom=1"]\n')
 main.configure(blocks("monitoring.md", "toml")[0].replace("collector", "127.0.0.1") + "sample = 0\n")
 main.form("--unsealer file")
