@@ -283,14 +283,14 @@ mod tests {
         });
         let facts: Vec<_> = facts.rev().collect();
         // All of them are too many for one leaf.
-        let [_, detail] = [&facts[..facts.len() - 3], &facts[3..]].map(|facts| {
-            let detail = Detail::new(facts.to_vec()).unwrap();
-            assert_eq!(Detail::decode(&detail.encode()), Ok(detail.clone()));
-            detail
-        });
-        assert_eq!(detail.number(FactName::Progress), Some(7));
-        assert_eq!(detail.id(FactName::Token), Some([7; 16]));
-        let token = detail.facts().iter().find(|fact| fact.name() == FactName::Token).unwrap();
+        let shown: Vec<_> = (facts.chunks(10))
+            .map(|facts| Detail::new(facts.to_vec()).unwrap())
+            .inspect(|detail| assert_eq!(Detail::decode(&detail.encode()).as_ref(), Ok(detail)))
+            .collect();
+        assert_eq!(shown.iter().find_map(|it| it.number(FactName::Progress)), Some(7));
+        assert_eq!(shown.iter().find_map(|it| it.id(FactName::Token)), Some([7; 16]));
+        let mut all = shown.iter().flat_map(Detail::facts);
+        let token = all.find(|fact| fact.name() == FactName::Token).unwrap();
         assert_eq!(token.to_string(), "07070707-0707-0707-0707-070707070707");
     }
 }

@@ -112,7 +112,9 @@ fn the_example_names_every_key_and_what_it_comments_out_are_the_defaults() {
     let spelt_out = example.lines().map(uncommented).collect::<Vec<&str>>().join("\n");
     let shown = format!("{:?}", load(example, &[]).unwrap());
     assert_eq!(shown, format!("{:?}", load(&spelt_out, &[]).unwrap()));
-    for key in shown.split_whitespace().filter_map(|word| word.strip_suffix(':')) {
+    // No file can set `fixed_keys`.
+    let keys = shown.split_whitespace().filter_map(|word| word.strip_suffix(':'));
+    for key in keys.filter(|key| *key != "fixed_keys") {
         let is_there = |sign| spelt_out.contains(&format!("{key}{sign}"));
         assert!(is_there(" = ") || is_there("]"), "{key} is missing in the example");
     }

@@ -175,7 +175,7 @@ with cause("strongroom", "BoundHit"):
             Aws(("127.0.0.1", 7400), "strongroom/ca.pem", key).call("GenerateRandom", NumberOfBytes=1)
 with cause("strongroom", "Elections"):
     for _ in range(4):
-        main.run(f"cluster transfer-leader {main.leader() % 3 + 1}")
+        main.run(f"cluster transfer-leader --node-id {main.leader() % 3 + 1}")
         time.sleep(1.5)
 with cause("strongroom", "DiskReserveNear", "DiskReserve"):
     sh("fallocate -l 1850M strongroom/data-3/other")

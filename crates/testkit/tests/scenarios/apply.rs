@@ -77,13 +77,16 @@ async fn a_file_is_applied_once_and_what_differs_is_put_right_without_deleting()
     shell.says("--token-file second.token token renew --token-out own.token", 0, "");
     for (text, said) in [
         ("cluster.second_person = true", "1 of 1"),
-        ("[keys.orders]\nenabled = true\n[keys.new]", "1 of 3"),
+        ("[keys.orders]\nenabled = true\n[keys.new]", "2 of 3"),
     ] {
         applies(text, "", 1, &format!("{said} changes wait for a second person"));
         let waiting = shell.print(&["approval", "list"]).unwrap().output;
-        let change = waiting["changes"][0]["change_id"].as_str().unwrap();
-        shell.says(&format!("--token-file own.token approval approve {change}"), 0, "");
-        applies(text, "", 0, "Changes made: 1");
+        for change in waiting["changes"].as_array().unwrap() {
+            let change = change["change_id"].as_str().unwrap();
+            shell.says(&format!("--token-file own.token approval approve {change}"), 0, "");
+        }
+        applies(text, "", 0, "Changes made");
+        applies(text, "", 0, SAME);
     }
     cluster.finish().await.unwrap();
 }

@@ -121,9 +121,10 @@ fn alerts_and_documents_name_only_what_is_exported() {
         table().into_iter().map(|documented| documented.description.name).collect();
     for (place, text) in [("alerts", ALERTS), ("operations", OPERATIONS), ("security", SECURITY)] {
         let names = named(text);
-        // The command `audit watch` writes this one.
-        let unknown: Vec<_> =
-            names.difference(&known).filter(|it| *it != "strongroom_watch_consistent").collect();
+        // Fronts and the command `audit watch` export these.
+        let others = ["strongroom_front_", "strongroom_watch_consistent"];
+        let is_ours = |name: &&String| !others.iter().any(|other| name.starts_with(other));
+        let unknown: Vec<_> = names.difference(&known).filter(is_ours).collect();
         assert!(unknown.is_empty(), "{place}: {unknown:?}");
     }
     assert!(named(ALERTS).len() > 10);
