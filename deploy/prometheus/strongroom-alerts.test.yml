@@ -592,7 +592,7 @@ tests:
           - exp_labels: { job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "cluster time of strongroom is 90d 0h 0m 0s ahead of its members' clocks"
-              description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations.md."
+              description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/failures.md."
               runbook_url: "docs/runbook.md#strongroomclustertimeahead"
 
   - name: StrongroomRefusals

@@ -313,7 +313,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "cluster time of {{ $labels.job }} is {{ $value | humanizeDuration }} ahead of its members' clocks"
-          description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/operations.md."
+          description: "The clocks of a majority of the members were ahead earlier, or are behind now. Existing tokens may expire early, and keys are deleted late. See 'A clock that was ahead' in docs/failures.md."
           runbook_url: "docs/runbook.md#strongroomclustertimeahead"
 
       - alert: StrongroomRefusals

@@ -152,6 +152,8 @@ pub const KEYS_PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Keys read for one page of a search, which takes about 100 ms. It limits the cost of a search for
 /// a rare property that is not in the index. The page then ends early with a marker to continue.
 pub const KEYS_SCAN_MAX: usize = 20_000;
+/// Longest text of a search for keys: as long as an alias. Its words are compared with every key.
+pub const KEY_SEARCH_BYTES_MAX: usize = 256;
 /// Largest page of audit events: about 1 MiB at 1 KiB an event.
 pub const EVENTS_PAGE_MAX: usize = 1000;
 /// A page of audit events ends with the one that reaches this size, so that
@@ -344,7 +346,7 @@ pub const DENIALS_PER_SECOND: u32 = 50;
 pub const DENIALS_BURST: u32 = 200;
 /// Principals whose denials are counted at a time on one node.
 pub const DENIAL_PRINCIPALS_MAX: usize = 16_384;
-/// How many keys an unsealed node summarises in memory, for searches and metrics: 44 bytes each, 88
+/// How many keys an unsealed node summarises in memory, for searches and metrics: 68 bytes each, 136
 /// MB in total. If there are more, each search reads the remaining ones again, and there are no
 /// counts.
 pub const KEYS_INDEXED_MAX: usize = 2_000_000;

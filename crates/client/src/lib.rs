@@ -26,6 +26,10 @@
 
 #![allow(clippy::disallowed_methods, reason = "deadlines are measured and request ids drawn here")]
 
+#[cfg(doctest)]
+#[doc = include_str!("../../../docs/client.md")]
+struct Manual;
+
 mod access;
 mod address;
 mod attempt;

@@ -113,7 +113,7 @@ pub(crate) enum Command {
     Health(commands::health::HealthArgs),
     /// Make keys, policies, users, roles and settings as a file describes them
     Apply(commands::apply::ApplyArgs),
-    /// Manage keys
+    /// Find, create and manage keys; see and change who can use them
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
     /// Manage aliases: names that stand for keys
@@ -177,7 +177,7 @@ pub(crate) enum Command {
     /// Manage groups of users
     #[command(subcommand)]
     Group(commands::group::GroupCommand),
-    /// Manage users, and show their policies and groups
+    /// Manage users; list and revoke their credentials
     #[command(subcommand)]
     User(commands::user::UserCommand),
     /// Manage grants: they let one user use a key for some operations
@@ -188,7 +188,7 @@ pub(crate) enum Command {
     Approval(commands::approval::ApprovalCommand),
     /// Show who you are for the cluster
     Whoami,
-    /// Read the audit log
+    /// Search and export the audit log; explain a denial
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),
     /// Maintain the cluster: members, leader, epochs, snapshots
@@ -199,7 +199,7 @@ pub(crate) enum Command {
     /// Create, verify, list and restore backups, and schedule them
     #[command(subcommand)]
     Backup(commands::backup::BackupCommand),
-    /// Save what a stopped node has, when the majority of the nodes is lost for ever
+    /// Save what a stopped node has, when the majority of the nodes is permanently lost
     Recover(commands::recover::RecoverArgs),
     /// Create the CA of a cluster, and issue certificates
     #[command(subcommand)]
@@ -220,14 +220,20 @@ pub(crate) enum Command {
 impl Cli {
     /// Reads the command line. Arguments are accepted as they are, because an encryption context
     /// may hold anything. Arguments that are probably a mistake cause a warning.
-    pub(crate) fn read(version: &'static str) -> Result<Self, clap::Error> {
+    pub(crate) fn read(version: &'static str) -> Result<(Self, clap::Command), clap::Error> {
         for (argument, number) in std::env::args_os().skip(1).zip(1..) {
             if let Some(found) = argument.to_str().and_then(text::unmeant) {
                 // Never print the argument itself: it may contain a secret.
                 eprintln!("warning: {}", unmeant(number, found));
             }
         }
-        Self::from_arg_matches(&command_of(version).try_get_matches()?)
+        let mut all = command_of(version);
+        let matches = all.try_get_matches_from_mut(std::env::args_os())?;
+        let (mut command, mut below) = (&all, &matches);
+        while let Some((name, further)) = below.subcommand() {
+            (command, below) = (command.find_subcommand(name).unwrap_or(command), further);
+        }
+        Ok((Self::from_arg_matches(&matches)?, command.clone()))
     }
 }
 
@@ -248,13 +254,29 @@ pub(crate) fn command() -> clap::Command {
 }
 
 fn command_of(version: &'static str) -> clap::Command {
-    let mut command = Cli::command().version(version);
+    let mut command = crate::help::add(with_aliases(Cli::command().version(version)));
     // Copies the global options to the subcommands, where they can be hidden.
     command.build();
     for name in ["server", "front", "dev", "health", "tls", "completions", "man-pages"] {
         command = command.mut_subcommand(name, without_connection);
     }
     command
+}
+
+/// Lets every argument that is a key or an alias be written without `alias/`.
+fn with_aliases(command: clap::Command) -> clap::Command {
+    use clap::builder::{StringValueParser, TypedValueParser as _};
+    use strongroom_tasks::names;
+    let command = command.mut_args(|argument| match argument.get_id().as_str() {
+        "key_id" | "source_key_id" | "destination_key_id" => {
+            argument.value_parser(StringValueParser::new().map(|text| names::key(&text)))
+        }
+        "alias" | "alias_name" => {
+            argument.value_parser(StringValueParser::new().map(|text| names::alias(&text)))
+        }
+        _ => argument,
+    });
+    command.mut_subcommands(with_aliases)
 }
 
 fn without_connection(command: clap::Command) -> clap::Command {

@@ -17,7 +17,7 @@ pub(crate) struct Failure {
     reason: String,
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    hint: Option<&'static str>,
+    hint: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     code: Option<String>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -109,7 +109,7 @@ impl Failure {
         Self {
             reason: call.reason().to_owned(),
             message,
-            hint: hint(call, error.is::<NoToken>()),
+            hint: hint(call, error.is::<NoToken>()).map(|hint| with_ids(hint, call)),
             code: Some(format!("{:?}", call.code())),
             metadata: call.metadata().clone(),
             retry_after_ms: call.retry_after().map(|delay| delay.as_millis()),
@@ -118,6 +118,16 @@ impl Failure {
             others: others.collect(),
             broken_pipe: false,
         }
+    }
+
+    /// Names the argument of the command, where the cluster has named a field of its request.
+    pub(crate) fn of_command(mut self, command: &clap::Command) -> Self {
+        if let Some(field) = self.metadata.get("field")
+            && let Some(argument) = argument_of(command, field)
+        {
+            self.message = self.message.replacen(&format!("{field} "), &format!("{argument} "), 1);
+        }
+        self
     }
 
     /// Writes the failure to standard error; returns the exit code.
@@ -148,7 +158,7 @@ impl Failure {
             text.push_str(&format!("{}: ", printable(&self.reason)));
         }
         text.push_str(&format!("{}\n", printable(&self.message)));
-        for (name, value) in &self.metadata {
+        for (name, value) in self.metadata.iter().filter(|(name, _)| *name != "field") {
             text.push_str(&format!("  {}: {}\n", printable(name), printable(value)));
         }
         if let Some(address) = self.address.as_ref().filter(|a| !self.message.contains(*a)) {
@@ -164,7 +174,7 @@ impl Failure {
         if let Some(delay) = self.retry_after_ms {
             text.push_str(&format!("  try again in: {delay} ms\n"));
         }
-        if let Some(hint) = self.hint {
+        if let Some(hint) = &self.hint {
             let bold = anstyle::Style::new().bold();
             text.push_str(&format!("{bold}next{bold:#}: {hint}\n"));
         }
@@ -183,6 +193,76 @@ fn chain(error: &anyhow::Error) -> String {
         }
     }
     text
+}
+
+/// Fields whose arguments have other names, with those that a command may have for them.
+const ARGUMENTS: &[(&str, &str)] = &[
+    ("alias_name", "alias filter"),
+    ("ciphertext_blob", "in"),
+    ("destination_encryption_algorithm", "destination-algorithm"),
+    ("destination_encryption_context", "destination-context"),
+    ("document", "file"),
+    ("draft_policy_name", "draft-name"),
+    ("duration_seconds", "duration"),
+    ("encryption_algorithm", "algorithm"),
+    ("encryption_context", "context"),
+    ("every_hours", "every"),
+    ("grantee_principal", "user"),
+    ("key_material_id", "material-id"),
+    ("key_spec", "spec"),
+    ("key_usage", "usage"),
+    ("mac_algorithm", "algorithm"),
+    ("max_session_seconds", "max-session"),
+    ("message", "in"),
+    ("number_of_bytes", "bytes"),
+    ("pending_window_in_days", "days"),
+    ("plaintext", "in"),
+    ("primary_region", "region"),
+    ("principal", "user"),
+    ("principal_name", "user name"),
+    ("replica_region", "region"),
+    ("rotation_period_in_days", "days"),
+    ("session_name", "session"),
+    ("signing_algorithm", "algorithm"),
+    ("source_encryption_algorithm", "source-algorithm"),
+    ("source_encryption_context", "source-context"),
+    ("tag_keys", "names"),
+    ("target_key_id", "key-id"),
+    ("text", "words"),
+    ("transitive_tag_keys", "transitive-tag"),
+    ("trust_policy", "trust"),
+    ("ttl_seconds", "ttl"),
+    ("valid_hours", "hours"),
+    ("valid_to_ms", "valid-to"),
+    ("web_identity_token", "web-identity-token-file"),
+    ("wrapping_algorithm", "algorithm"),
+];
+
+/// `--operation` for `filter.operations`.
+fn argument_of(command: &clap::Command, field: &str) -> Option<String> {
+    let field = field.rsplit('.').next()?;
+    let others =
+        ARGUMENTS.iter().filter(|(name, _)| *name == field).flat_map(|(_, it)| it.split(' '));
+    let own = field.replace('_', "-");
+    let last = own.rsplit('-').next().filter(|last| ["name", "id"].contains(last));
+    let mut names = [&*own, own.trim_end_matches('s')].into_iter().chain(others).chain(last);
+    let argument = names.find_map(|name| {
+        let mut own = command.get_arguments().filter(|it| !it.is_global_set());
+        own.find(|it| it.get_long() == Some(name) || it.get_id().as_str().replace('_', "-") == name)
+    })?;
+    let value = argument.get_value_names().and_then(<[_]>::first);
+    Some(argument.get_long().map_or_else(
+        || format!("<{}>", value.map_or("", |it| it.as_str())),
+        |it| format!("--{it}"),
+    ))
+}
+
+/// Puts the ids of the error into a hint.
+fn with_ids(hint: &str, error: &Error) -> String {
+    let request = error.request_id().map(|id| id.to_string());
+    let change = error.metadata().get("change_id").map_or("ID", String::as_str);
+    hint.replace("{request}", request.as_deref().unwrap_or("ID"))
+        .replace("{change}", &printable(change))
 }
 
 /// What to do next.
@@ -212,17 +292,28 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
             "a majority of the nodes must run and reach one another: see `strongroom status`"
         }
         reason::OUTCOME_UNKNOWN | reason::DEADLINE_EXCEEDED | reason::ANSWER_LOST => {
-            "the call may have taken effect: check before you repeat it"
+            "the call may have taken effect: check before you retry it"
         }
         "MALFORMED_POLICY" if error.message().contains("will not allow you to update") => {
             "let the policy allow kms:PutKeyPolicy to you or to the account (`strongroom whoami` shows your \
              ARN), or use --bypass-lockout-check"
         }
         "APPROVAL_REQUIRED" => {
-            "after somebody else has run `strongroom approval approve` with this id, repeat your command"
+            "after somebody else has run `strongroom approval approve {change}`, repeat your command"
         }
         "INVITATION_INVALID" => {
             "an administrator creates another one with `strongroom cluster add ID --invitation FILE`"
+        }
+        "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => "`strongroom key list WORD` finds keys",
+        "KEY_DISABLED" => "an administrator enables it with `strongroom key enable KEY`",
+        "PRINCIPAL_NOT_FOUND" => "see `strongroom user list` and `strongroom role list`",
+        "POLICY_NOT_FOUND" => "see `strongroom policy list`",
+        "GROUP_NOT_FOUND" => "see `strongroom group list`",
+        "CHANGE_NOT_FOUND" => "see `strongroom approval list`",
+        "ALIAS_EXISTS" => "choose another name, or move the alias with `strongroom alias update`",
+        "ROLE_NOT_ATTACHED" => "give the user this role first: `strongroom role attach USER ROLE`",
+        "SHARED_CREDENTIALS" => {
+            "get a token that only you have seen: `strongroom token renew --token-out FILE`"
         }
         reason::CONTENTION => "other calls changed the same data at the same time: try again",
         _ => match error.code() {
@@ -235,7 +326,7 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
             }
             Code::PermissionDenied => {
                 "`strongroom whoami` shows the role of your token; an administrator sees the cause with \
-                 `strongroom audit list --request-id ID`"
+                 `strongroom audit explain {request}`"
             }
             _ => return None,
         },

@@ -8,28 +8,27 @@ use strongroom_interface::{Item, compare, hold, source};
 use crate::{args::Cli, commands, failure, profile::ProfileFile};
 
 /// What scripts rely on in an argument.
-fn of_argument(command: &str, argument: &Arg) -> Item {
-    let name = match (argument.get_long(), argument.get_short(), argument.get_index()) {
+fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
+    let name = match (long, argument.get_short(), argument.get_index()) {
         (Some(long), _, _) => format!("{command} --{long}"),
         (None, Some(short), _) => format!("{command} -{short}"),
         (None, None, index) => format!("{command} [{}]", index.unwrap_or_default()),
     };
     let takes_value = argument.get_action().takes_values();
     let shorts = argument.get_short_and_visible_aliases().unwrap_or_default();
-    let longs = argument.get_all_aliases().unwrap_or_default();
     let many = matches!(argument.get_action(), ArgAction::Append | ArgAction::Count)
         || argument.get_num_args().is_some_and(|count| count.max_values() > 1);
     let mut item = Item::new(name)
         .with_if(!argument.is_required_set(), "optional")
         .with(if takes_value { "value" } else { "switch" })
         .with_if(many, "repeated");
-    if argument.is_required_set() {
+    // A flag that was renamed is no new demand: its former name is an alias.
+    if argument.is_required_set() && argument.get_all_aliases().is_none() {
         item = item.burdening(command);
     }
     if argument.get_long().is_some() {
         item = shorts.iter().fold(item, |item, short| item.with(format!("-{short}")));
     }
-    item = longs.iter().fold(item, |item, long| item.with(format!("--{long}")));
     if let Some(delimiter) = argument.get_value_delimiter() {
         item = item.with(format!("split at {delimiter}"));
     }
@@ -51,21 +50,27 @@ fn of_argument(command: &str, argument: &Arg) -> Item {
 }
 
 fn walk(path: &str, command: &Command, items: &mut Vec<Item>) {
-    let aliases = command.get_all_aliases();
-    items.push(aliases.fold(Item::new(path), |item, alias| item.with(alias)));
+    items.push(Item::new(path));
     let root = !path.contains(' ');
     // Every command has these; they are recorded once, where they are defined.
     let general = |argument: &&Arg| {
         argument.is_global_set() || ["help", "version"].contains(&argument.get_id().as_str())
     };
     let own = command.get_arguments().filter(|argument| root || !general(argument));
-    items.extend(own.map(|argument| of_argument(path, argument)));
+    for argument in own {
+        let former = argument.get_all_aliases().unwrap_or_default().into_iter().map(Some);
+        items.extend(
+            former.chain([argument.get_long()]).map(|long| of_argument(path, argument, long)),
+        );
+    }
     for group in command.get_groups().filter(|group| group.is_required_set()) {
         let name = format!("{path} needs {}", group.get_id());
         items.push(Item::new(name).burdening(path));
     }
     for below in command.get_subcommands().filter(|below| below.get_name() != "help") {
-        walk(&format!("{path} {}", below.get_name()), below, items);
+        for name in below.get_all_aliases().chain([below.get_name()]) {
+            walk(&format!("{path} {name}"), below, items);
+        }
     }
 }
 

@@ -21,6 +21,7 @@ mod context;
 mod expiry;
 mod failure;
 pub mod files;
+mod help;
 #[cfg(test)]
 mod interface;
 mod key_socket;
@@ -32,6 +33,7 @@ pub mod progress;
 mod public_key;
 pub mod settings;
 mod shares;
+mod tasks;
 pub mod times;
 mod views;
 
@@ -42,15 +44,15 @@ use crate::{args::Cli, commands::RunServer, failure::Failure, settings::Environm
 /// Reads the arguments of the process, and runs the command. `--version` prints `version`.
 #[must_use]
 pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
-    let cli = match Cli::read(version) {
-        Ok(cli) => cli,
+    let (cli, command) = match Cli::read(version) {
+        Ok(read) => read,
         Err(error) => return misused(&error),
     };
     let environment = Environment::process();
     let format = settings::format_before_profile(&cli.global, &environment);
     match commands::run(cli, &environment, run_server) {
         Ok(code) => ExitCode::from(code),
-        Err(error) => Failure::from(error).report(format),
+        Err(error) => Failure::from(error).of_command(&command).report(format),
     }
 }
 
@@ -59,5 +61,8 @@ pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
 fn misused(error: &clap::Error) -> ExitCode {
     // If the terminal is gone, the message can't be shown.
     let _ = error.print();
+    if let Some(meant) = help::meant(error) {
+        eprintln!("next: {meant}");
+    }
     if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS }
 }

@@ -1,4 +1,4 @@
-// What every page can have: buttons that copy or save a text, and choices that send their form.
+// What every page can have: buttons that copy or save a text, choices that send their form, parts that stay current.
 
 const textOf = (id) => {
   const from = document.getElementById(id);
@@ -35,3 +35,40 @@ for (const button of document.querySelectorAll("[data-save]")) {
 for (const field of document.querySelectorAll("[data-sends]")) {
   field.addEventListener("change", () => field.form.requestSubmit());
 }
+
+// A double click must not create two of anything.
+for (const form of document.querySelectorAll("form[method=post]:has([name=csrf], [name=init_token])")) {
+  let sent = -Infinity;
+  form.addEventListener("submit", (event) => {
+    if (event.defaultPrevented) return;
+    if (event.timeStamp - sent < 500) event.preventDefault();
+    sent = event.timeStamp;
+  });
+}
+
+// The link that `strongroom dev` prints. Elsewhere than on this machine, a link must not sign anybody in unasked.
+const token = document.querySelector("input#token");
+if (token && location.hash.startsWith("#token=")) {
+  token.value = location.hash.slice("#token=".length);
+  history.replaceState(null, "", location.pathname);
+  if (["localhost", "127.0.0.1", "[::1]"].includes(location.hostname)) token.form.requestSubmit();
+}
+
+// The overview and the state of the cluster stay current, without keeping the session alive.
+const refresh = async (live) => {
+  try {
+    if (document.hidden) return;
+    const response = await fetch(location.pathname, { headers: { "x-console-background": "1" } });
+    if (response.redirected) return location.reload();
+    const fresh = new DOMParser().parseFromString(await response.text(), "text/html").getElementById("live");
+    const isInUse = live.contains(document.activeElement) && document.activeElement.matches(":focus-visible");
+    if (!isInUse) live.replaceChildren(...fresh.childNodes);
+    say("");
+  } catch {
+    say("This node does not respond. What you see is out of date.", true);
+  } finally {
+    setTimeout(refresh, 5000, live);
+  }
+};
+const live = document.getElementById("live");
+if (live) setTimeout(refresh, 5000, live);

@@ -8,6 +8,8 @@ use strongroom_wire::v1::{self, *};
 use tonic::{Request, Status, body::Body, metadata::MetadataValue};
 use tower::util::BoxCloneSyncService;
 
+use crate::problem::Problem;
+
 /// What answers the calls of a node.
 pub(crate) type Services =
     BoxCloneSyncService<http::Request<Body>, http::Response<Body>, Infallible>;
@@ -53,6 +55,21 @@ impl Api {
         self.ask(v1::WhoAmIRequest {}).await
     }
 
+    /// Those of the operations that the visitor may never do, with this key if one is given. None if the node does not say
+    /// so in time.
+    pub(crate) async fn denied(
+        &self,
+        operations: &'static [&'static str],
+        key_id: &str,
+    ) -> Vec<&'static str> {
+        let rights =
+            strongroom_edge::OwnRights { operations, key_id: key_id.to_owned(), ..<_>::default() };
+        let mut api = self.clone();
+        api.extensions.insert(rights.clone());
+        let _ = tokio::time::timeout(Duration::from_secs(1), api.ask(v1::WhoAmIRequest {})).await;
+        rights.denied.get().cloned().unwrap_or_default()
+    }
+
     /// Makes a call.
     pub(crate) async fn ask<M: Call>(&self, message: M) -> Result<M::Answer, Status> {
         M::make(self.services.clone(), self.request(message)?).await
@@ -86,6 +103,28 @@ impl Api {
         }
         Ok(request)
     }
+}
+
+macro_rules! for_tasks {
+    ($($_:ident { $($name:ident($request:ident) -> $response:ident;)* })*) => {$($(
+        async fn $name(&self, request: v1::$request) -> Result<v1::$response, Problem> {
+            Ok(self.ask(request).await?)
+        }
+    )*)*};
+}
+
+impl strongroom_tasks::Calls for Api {
+    type Error = Problem;
+
+    fn reason(problem: &Problem) -> &str {
+        problem.reason()
+    }
+
+    fn refusal(message: String) -> Problem {
+        Problem::refused(&message)
+    }
+
+    strongroom_tasks::with_calls!(for_tasks);
 }
 
 macro_rules! calls {
@@ -146,6 +185,10 @@ calls! {
             -> GetCertificateAuthorityResponse;
     }
     AuditClient {
+        get_audit_settings(GetAuditSettingsRequest) -> GetAuditSettingsResponse;
+        set_audit_retention(SetAuditRetentionRequest) -> SetAuditRetentionResponse;
+        list_audit_feeds(ListAuditFeedsRequest) -> ListAuditFeedsResponse;
+        delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
         list_events(ListEventsRequest) -> ListEventsResponse;
         get_event_proof(GetEventProofRequest) -> GetEventProofResponse;
     }
@@ -167,6 +210,8 @@ calls! {
             -> GenerateDataKeyWithoutPlaintextResponse;
     }
     KeysClient {
+        update_primary_region(UpdatePrimaryRegionRequest) -> UpdatePrimaryRegionResponse;
+        forget_region(ForgetRegionRequest) -> ForgetRegionResponse;
         create_key(CreateKeyRequest) -> CreateKeyResponse;
         describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
         get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
@@ -201,6 +246,12 @@ calls! {
         revoke_grant(RevokeGrantRequest) -> RevokeGrantResponse;
     }
     PoliciesClient {
+        set_permissions_boundary(SetPermissionsBoundaryRequest) -> SetPermissionsBoundaryResponse;
+        tag_user(TagUserRequest) -> TagUserResponse;
+        untag_user(UntagUserRequest) -> UntagUserResponse;
+        set_certificate_login(SetCertificateLoginRequest) -> SetCertificateLoginResponse;
+        put_identity_provider(PutIdentityProviderRequest) -> PutIdentityProviderResponse;
+        set_strict_permissions(SetStrictPermissionsRequest) -> SetStrictPermissionsResponse;
         put_policy(PutPolicyRequest) -> PutPolicyResponse;
         get_policy(GetPolicyRequest) -> GetPolicyResponse;
         list_policies(ListPoliciesRequest) -> ListPoliciesResponse;

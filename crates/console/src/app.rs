@@ -1,6 +1,6 @@
 //! What all pages share, and the routes.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
     Router,
@@ -18,11 +18,16 @@ use crate::{
     api::{Api, Services},
     assets, headers,
     pages::{self, overview::EnteredShares, provider::Known},
+    reload,
     session::Sessions,
+    shelf::Shelf,
 };
 
 /// Largest form: a policy with its white space, and what surrounds it.
 const FORM_BYTES_MAX: usize = 256 * 1024;
+
+/// What each shelf that needs no session may hold.
+const SHELF_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// What the console must know of its node, and no call tells everyone.
 pub trait Site: Send + Sync + 'static {
@@ -82,6 +87,8 @@ struct Inner {
     provider: Option<SignInProvider>,
     endpoints: Known,
     entered_shares: EnteredShares,
+    secret_pages: Shelf,
+    waiting_forms: Shelf,
 }
 
 impl Console {
@@ -102,6 +109,8 @@ impl Console {
             provider,
             endpoints: Known::default(),
             entered_shares: EnteredShares::default(),
+            secret_pages: Shelf::new(SHELF_BYTES_MAX, Duration::from_secs(30)),
+            waiting_forms: Shelf::new(SHELF_BYTES_MAX, Duration::from_secs(1800)),
         }));
         Self { router: router(app.clone()), app }
     }
@@ -169,6 +178,16 @@ impl App {
         &self.0.entered_shares
     }
 
+    /// Pages with secrets, until their browsers follow the redirect.
+    pub(crate) fn secret_pages(&self) -> &Shelf {
+        &self.0.secret_pages
+    }
+
+    /// Forms that wait until their senders have signed in again.
+    pub(crate) fn waiting_forms(&self) -> &Shelf {
+        &self.0.waiting_forms
+    }
+
     /// The nodes of the cluster.
     pub(crate) fn nodes(&self) -> Vec<SiteNode> {
         self.0.site.nodes()
@@ -187,8 +206,9 @@ impl App {
 
 fn router(app: App) -> Router {
     use pages::{
-        access, approvals, audit, ceremony, cluster, create_key, deletion, emergency, groups,
-        import, key, keys, overview, provider, rekey, roles, sign_in,
+        access, again, allow, approvals, audit, ceremony, cluster, create_key, deletion, emergency,
+        groups, import, key, keys, overview, policies, provider, rekey, roles, sign_in, trouble,
+        user,
     };
     Router::new()
         .route("/", get(overview::to_console))
@@ -200,6 +220,8 @@ fn router(app: App) -> Router {
         .route("/console/sign-in/provider", get(provider::begin))
         .route("/console/sign-in/done", get(provider::finish))
         .route("/console/sign-out", post(sign_in::sign_out))
+        .route("/console/resume", get(again::resume))
+        .route("/console/trouble", get(trouble::page))
         .route("/console/ceremony", get(ceremony::page))
         .route("/console/ceremony/init", get(ceremony::back).post(ceremony::init))
         .route("/console/ceremony/reset", get(ceremony::back).post(ceremony::reset))
@@ -216,21 +238,25 @@ fn router(app: App) -> Router {
         .route("/console/keys/services", get(keys::services).post(keys::create_service_key))
         .route("/console/keys/{id}", get(key::page).post(key::act))
         .route("/console/keys/{id}/delete", get(deletion::page).post(deletion::schedule))
+        .route("/console/keys/{id}/disable", get(deletion::page))
         .route("/console/keys/{id}/import", get(import::page).post(import::import))
         .route("/console/audit", get(audit::page))
+        .route("/console/audit/export", get(audit::export))
         .route("/console/audit/rows", get(audit::rows))
         .route("/console/audit/{sequence}", get(audit::event))
         .route("/console/audit/{sequence}/proof", get(audit::proof))
         .route("/console/access", get(access::page).post(access::act))
-        .route("/console/access/users/{id}", get(access::user).post(access::act_on_user))
+        .route("/console/access/allow", get(allow::page).post(allow::act))
+        .route("/console/access/users/{id}", get(user::page).post(user::act))
         .route("/console/access/groups/{name}", get(groups::page).post(groups::act))
         .route("/console/access/roles", get(roles::form).post(roles::create))
         .route("/console/access/roles/{id}", get(roles::page).post(roles::act))
-        .route("/console/access/policies", get(access::policies))
-        .route("/console/access/policies/edit", get(access::edit_policy).post(access::save_policy))
+        .route("/console/access/policies", get(policies::list))
+        .route("/console/access/policies/edit", get(policies::edit).post(policies::save))
         .route("/console/approvals", get(approvals::page).post(approvals::decide))
         .route("/console/cluster", get(cluster::page).post(cluster::act))
         .fallback(pages::not_found)
+        .layer(middleware::from_fn_with_state(app.clone(), reload::redirect))
         .layer(middleware::from_fn_with_state(app.clone(), headers::add))
         .layer(DefaultBodyLimit::max(FORM_BYTES_MAX))
         .with_state(app)

@@ -1,5 +1,7 @@
 //! Forms that browsers send.
 
+use std::collections::BTreeMap;
+
 use axum::{
     extract::{FromRequest, Request},
     response::{IntoResponse as _, Response},
@@ -9,7 +11,7 @@ use zeroize::Zeroize as _;
 use crate::{app::App, problem::Problem};
 
 /// The fields of a form or of a query, in order. Names can repeat. Wiped when dropped: a field can be a credential.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Form(Vec<(String, String)>);
 
 impl Drop for Form {
@@ -45,6 +47,30 @@ impl Form {
     pub(crate) fn pairs_without<'a>(&'a self, left_out: &[&str]) -> Vec<(&'a str, &'a str)> {
         let pairs = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         pairs.filter(|(name, _)| !left_out.contains(name)).collect()
+    }
+
+    /// What may be kept and shown again.
+    pub(crate) fn without_secrets(&self) -> Self {
+        let pairs = self.pairs_without(&["credential", "csrf", "secret_access_key", "share"]);
+        Self(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+    }
+
+    /// The pairs of an encryption context, one on each line.
+    pub(crate) fn context(&self, name: &str) -> Result<BTreeMap<String, String>, Problem> {
+        let mut pairs = BTreeMap::new();
+        for line in self.text(name).lines().map(str::trim).filter(|line| !line.is_empty()) {
+            match line.split_once('=') {
+                Some((key, value)) if !key.is_empty() && !pairs.contains_key(key) => {
+                    pairs.insert(key.to_owned(), value.to_owned());
+                }
+                _ => {
+                    return Err(Problem::refused(
+                        "Write the encryption context as key=value, each key on one line.",
+                    ));
+                }
+            }
+        }
+        Ok(pairs)
     }
 
     /// Whether a box is ticked.

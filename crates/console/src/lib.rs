@@ -9,6 +9,7 @@
 //! | `app` | what all pages share; the routes |
 //! | `api` | calls of the node's services |
 //! | `session`, `visitor` | who is signed in, and what each request must prove |
+//! | `reload`, `shelf` | what is kept so that Reload, Back and an expired session lose nothing |
 //! | `headers` | what browsers may do with a page |
 //! | `pages` | one module for each part of the console |
 //! | `text`, `form`, `problem`, `assets` | values as people read them; forms; errors; style and script |
@@ -25,7 +26,9 @@ mod form;
 mod headers;
 mod pages;
 mod problem;
+mod reload;
 mod session;
+mod shelf;
 mod text;
 mod visitor;
 

@@ -26,6 +26,7 @@ struct Page<'a> {
     title: &'a str,
     message: &'a str,
     reason: &'a str,
+    is_unavailable: bool,
 }
 
 impl Problem {
@@ -37,6 +38,11 @@ impl Problem {
     /// There is no such page.
     pub(crate) fn not_found(message: &str) -> Self {
         Self { status: StatusCode::NOT_FOUND, reason: String::new(), message: message.to_owned() }
+    }
+
+    /// The cluster's reason; empty if the console itself refuses.
+    pub(crate) fn reason(&self) -> &str {
+        &self.reason
     }
 
     /// Whether the visitor lacks the right.
@@ -57,8 +63,11 @@ impl Problem {
     /// In a sentence.
     pub(crate) fn text(&self) -> String {
         match self.reason.as_str() {
-            "" => self.message.clone(),
-            reason => format!("{} ({reason})", sentence(&self.message)),
+            "APPROVAL_REQUIRED" => {
+                "A second person must approve this change. It waits under Approvals, where you complete it afterwards."
+                    .to_owned()
+            }
+            _ => sentence(&self.message),
         }
     }
 }
@@ -66,10 +75,11 @@ impl Problem {
 /// Messages of calls begin with a small letter or the name of a field, and have no full stop.
 fn sentence(message: &str) -> String {
     let (first, rest) = message.split_once(' ').unwrap_or((message, ""));
-    let message = &match first.contains('_') && !rest.is_empty() {
-        true => format!("{} {rest}", first.replace('_', " ")),
-        false => message.to_owned(),
-    };
+    let message =
+        &match first.contains(['_', '.']) && !first.contains(['/', '`']) && !rest.is_empty() {
+            true => format!("{} {rest}", first.trim_start_matches("filter.").replace('_', " ")),
+            false => message.to_owned(),
+        };
     let mut chars = message.chars();
     let first = chars.next().map(|first| first.to_uppercase().to_string()).unwrap_or_default();
     let end = if message.ends_with(['.', '!', '?']) { "" } else { "." };
@@ -124,11 +134,14 @@ impl IntoResponse for Problem {
         let title = match self.status {
             StatusCode::NOT_FOUND => "Not found",
             StatusCode::FORBIDDEN => "You may not do this",
-            StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS => "Not now",
+            StatusCode::SERVICE_UNAVAILABLE => "The cluster is unavailable",
+            StatusCode::TOO_MANY_REQUESTS => "Too many requests",
             StatusCode::INTERNAL_SERVER_ERROR => "An error",
             _ => "This does not work",
         };
-        let page = Page { title, message: &sentence(&self.message), reason: &self.reason };
+        let is_unavailable = self.status == StatusCode::SERVICE_UNAVAILABLE;
+        let page =
+            Page { title, message: &sentence(&self.message), reason: &self.reason, is_unavailable };
         match html(&page) {
             Ok(page) => (self.status, page).into_response(),
             Err(_) => self.status.into_response(),
@@ -141,10 +154,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_a_sentence_with_its_reason() {
+    fn a_refusal_is_a_sentence() {
         let status =
             statuses::plain(Code::FailedPrecondition, "KEY_DISABLED", "the key is disabled", None);
-        assert_eq!(Problem::from(status).text(), "The key is disabled. (KEY_DISABLED)");
+        assert_eq!(Problem::from(status).text(), "The key is disabled.");
         assert_eq!(Problem::refused("No.").text(), "No.");
         assert_eq!(sentence(""), ".");
         assert_eq!(sentence("group_name must be short"), "Group name must be short.");

@@ -16,6 +16,8 @@ use strongroom_secmem::SecretText;
 use strongroom_wire::v1::WhoAmIResponse;
 use subtle::ConstantTimeEq as _;
 
+use crate::{form::Form, shelf::Shelf};
+
 /// A session without a request ends after this time.
 const IDLE_MAX: Duration = Duration::from_secs(15 * 60);
 /// Every session ends after this time.
@@ -27,6 +29,9 @@ const SESSIONS_MAX: usize = 200;
 /// Most sessions of one person, so that nobody ends those of others by signing in again and again.
 const SESSIONS_EACH_MAX: usize = 10;
 
+/// What a session keeps for Back: about twenty steps of a wizard.
+const PAGES_BYTES_MAX: usize = 192 * 1024;
+
 /// A random value for a URL, a cookie or a form.
 pub(crate) fn random_text() -> String {
     let mut bytes = [0; 32];
@@ -35,12 +40,13 @@ pub(crate) fn random_text() -> String {
 }
 
 /// Something to tell the visitor on the next page.
-#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Notice {
     /// What.
     pub(crate) text: String,
     /// Whether something failed.
     pub(crate) is_problem: bool,
+    /// The form that failed.
+    pub(crate) sent: Form,
 }
 
 /// One visitor who signed in.
@@ -53,6 +59,8 @@ pub(crate) struct Session {
     pub(crate) csrf: String,
     /// Whether an identity provider signed them in. They have no credentials that they could give again.
     pub(crate) is_federated: bool,
+    /// The latest pages that their forms led to.
+    pub(crate) pages: Shelf,
     began: Instant,
     state: Mutex<State>,
 }
@@ -71,6 +79,7 @@ impl Session {
             who,
             csrf: random_text(),
             is_federated: false,
+            pages: Shelf::new(PAGES_BYTES_MAX, LENGTH_MAX),
             began: now,
             state: Mutex::new(State { used: now, proved: Some(now), notice: None }),
         }

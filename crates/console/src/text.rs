@@ -102,6 +102,41 @@ pub(crate) fn key_spec(spec: i32) -> &'static str {
     name.trim_start_matches("KEY_SPEC_")
 }
 
+/// What a spec is, and when to choose it.
+pub(crate) fn spec_purpose(spec: KeySpec) -> &'static str {
+    match spec {
+        KeySpec::SymmetricDefault => {
+            "AES-256, for data keys, files and secrets. Right for most applications"
+        }
+        KeySpec::Rsa2048 => "RSA with 2048 bits, which all software supports",
+        KeySpec::Rsa3072 => "RSA with 3072 bits, for use beyond 2030",
+        KeySpec::Rsa4096 => "RSA with 4096 bits, the slowest",
+        KeySpec::EccNistP256 => "Curve P-256: small, fast and widely supported",
+        KeySpec::EccNistP384 => "Curve P-384, if rules ask for 192 bits of security",
+        KeySpec::EccNistP521 => "Curve P-521, the largest",
+        KeySpec::EccSecgP256k1 => "Curve secp256k1, for blockchains",
+        KeySpec::EccNistEdwards25519 => "Ed25519, as in SSH",
+        KeySpec::Hmac256 => "HMAC with SHA-256, as in JWTs and webhooks",
+        KeySpec::Hmac224 => "HMAC with SHA-224",
+        KeySpec::Hmac384 => "HMAC with SHA-384",
+        KeySpec::Hmac512 => "HMAC with SHA-512",
+        KeySpec::MlDsa44 | KeySpec::MlKem512 => "Post-quantum, the smallest",
+        KeySpec::MlDsa65 | KeySpec::MlKem768 => "Post-quantum, the usual size",
+        KeySpec::MlDsa87 | KeySpec::MlKem1024 => "Post-quantum, the strongest",
+        _ => "",
+    }
+}
+
+/// A fact or parameter of an event: `due_ms` with its number becomes `due` with a time.
+pub(crate) fn fact(name: &str, value: &str) -> (String, String) {
+    match (name.strip_suffix("_ms"), value.parse()) {
+        _ if name.contains(':') => (name.to_owned(), value.to_owned()),
+        (Some(name), Ok(0)) => (name.replace('_', " "), "never".to_owned()),
+        (Some(name), Ok(ms)) => (name.replace('_', " "), format!("{} UTC", time(ms))),
+        _ => (name.replace('_', " "), value.to_owned()),
+    }
+}
+
 /// What kind of key a spec means.
 pub(crate) fn key_type(spec: i32) -> &'static str {
     match key_spec(spec) {
@@ -130,7 +165,7 @@ pub(crate) fn node_state(state: NodeState) -> &'static str {
         NodeState::Sealed => "Sealed",
         NodeState::Verifying => "Verifying",
         NodeState::Unsealed => "Unsealed",
-        NodeState::Unspecified => "No answer",
+        NodeState::Unspecified => "Down",
     }
 }
 
@@ -162,6 +197,7 @@ mod tests {
     fn times_and_numbers_are_readable() {
         assert_eq!(time(1_766_300_000_000), "2025-12-21 06:53");
         assert_eq!((time(0), date(u64::MAX)), ("–".to_owned(), "–".to_owned()));
+        assert_eq!(fact("due_ms", "1766300000000"), ("due".into(), "2025-12-21 06:53 UTC".into()));
         assert_eq!(number(1_234_567), "1\u{202f}234\u{202f}567");
         assert_eq!((number(999), number(0)), ("999".to_owned(), "0".to_owned()));
         assert_eq!(plural(2, "key"), "2 keys");

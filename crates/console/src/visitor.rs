@@ -19,7 +19,7 @@ use crate::{
     api::Api,
     app::App,
     form::Form,
-    pages::again,
+    pages::{OFFERED, again},
     problem::{Answer, Problem},
     session::{Notice, Session},
 };
@@ -72,28 +72,32 @@ pub(crate) struct Visitor {
     pub(crate) app: App,
     /// Path of their request.
     pub(crate) path: String,
+    /// The form that they sent, without its secrets.
+    pub(crate) sent: Form,
+    /// Those of [`OFFERED`] that they may never do.
+    pub(crate) denied: Vec<&'static str>,
 }
 
 impl Visitor {
     /// Tells them on the next page that something is done.
     pub(crate) fn tell(&self, text: impl Into<String>) {
-        self.session.tell(Notice { text: text.into(), is_problem: false });
+        self.session.tell(Notice { text: text.into(), is_problem: false, sent: Form::default() });
     }
 
     /// Tells them on the next page that something failed.
     pub(crate) fn warn(&self, text: impl Into<String>) {
-        self.session.tell(Notice { text: text.into(), is_problem: true });
+        self.session.tell(Notice { text: text.into(), is_problem: true, sent: self.sent.clone() });
     }
 
     /// Tells them on the next page how a change went.
-    pub(crate) fn report<T>(&self, done: Result<T, tonic::Status>, text: &str) -> Option<T> {
+    pub(crate) fn report<T>(&self, done: Result<T, impl Into<Problem>>, text: &str) -> Option<T> {
         match done {
             Ok(answer) => {
                 self.tell(text);
                 Some(answer)
             }
-            Err(status) => {
-                self.warn(Problem::from(status).text());
+            Err(problem) => {
+                self.warn(problem.into().text());
                 None
             }
         }
@@ -130,7 +134,15 @@ impl FromRequestParts<App> for Visitor {
             return Err(Redirect::to(&format!("{SIGN_IN}?next={next}")).into_response());
         };
         let api = app.api(parts).with(Arc::clone(&session.credential));
-        Ok(Self { api, session, app: app.clone(), path: parts.uri.path().to_owned() })
+        let denied = if is_visit { api.denied(OFFERED, "").await } else { Vec::new() };
+        Ok(Self {
+            api,
+            session,
+            app: app.clone(),
+            path: parts.uri.path().to_owned(),
+            sent: Form::default(),
+            denied,
+        })
     }
 }
 
@@ -147,16 +159,27 @@ impl FromRequest<App> for Posted {
 
     async fn from_request(request: Request, app: &App) -> Result<Self, Response> {
         let (mut parts, body) = request.into_parts();
-        let visitor = Visitor::from_request_parts(&mut parts, app).await?;
-        let is_foreign = is_foreign(&parts.headers);
-        let request = Request::from_parts(parts, body);
-        let form = Form::from_request(request, app).await?;
-        let token = form.text("csrf").as_bytes();
-        if is_foreign || !bool::from(token.ct_eq(visitor.session.csrf.as_bytes())) {
-            let text = "This form is not of your present session. Go back, reload the page, and try again.";
-            return Err(Problem::refused(text).into_response());
+        let visitor = Visitor::from_request_parts(&mut parts, app).await;
+        let (is_foreign, path) = (is_foreign(&parts.headers), parts.uri.path().to_owned());
+        // Only a browser's word counts without the form's token.
+        let is_own = parts.headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin");
+        let form = Form::from_request(Request::from_parts(parts, body), app).await?;
+        let has_token = |it: &Visitor| {
+            bool::from(form.text("csrf").as_bytes().ct_eq(it.session.csrf.as_bytes()))
+        };
+        match visitor {
+            Ok(visitor) if !is_foreign && has_token(&visitor) => {
+                Ok(Self { visitor: Visitor { sent: form.without_secrets(), ..visitor }, form })
+            }
+            _ if is_own && path != "/console/sign-out" => {
+                Err(again::keep(app, &path, &form, Redirect::to(again::RESUME)))
+            }
+            Ok(_) => {
+                let text = "This form is not of your present session. Go back, reload the page, and try again.";
+                Err(Problem::refused(text).into_response())
+            }
+            Err(redirect) => Err(redirect),
         }
-        Ok(Self { visitor, form })
     }
 }
 

@@ -28,3 +28,14 @@ pub mod token_bucket;
 /// An extension of a call of `WhoAmI` within a node: somebody signs in to the console, which is recorded.
 #[derive(Clone, Copy, Debug)]
 pub struct ConsoleLogin;
+
+/// An extension of a call of `WhoAmI` within a node: the console asks what it should not offer to the caller.
+#[derive(Clone, Debug, Default)]
+pub struct OwnRights {
+    /// Names of the operations.
+    pub operations: &'static [&'static str],
+    /// The key that they are about; empty: none.
+    pub key_id: String,
+    /// The node puts here those for which every request would be denied.
+    pub denied: std::sync::Arc<std::sync::OnceLock<Vec<&'static str>>>,
+}

@@ -188,6 +188,8 @@ pub(crate) struct Reading<'a> {
     approval: Approval,
     /// Only in a simulation: what policies said about each action.
     pub(crate) explanations: Option<Vec<Explanation>>,
+    /// Only in a simulation: documents that count although they are not in force.
+    pub(crate) drafts: crate::access::rights::Drafts,
 }
 
 /// Whether a second person has a say in a change ([`crate::access::approvals`]).
@@ -210,7 +212,15 @@ impl<'a> Reading<'a> {
         let mut reads = caller.reads.clone();
         reads.expect_plain(PlainName::Keyring, basis.keyring);
         let approval = Approval::Unasked;
-        Self { basis, reads, not_after: caller.expires, alias: None, approval, explanations: None }
+        Self {
+            basis,
+            reads,
+            not_after: caller.expires,
+            alias: None,
+            approval,
+            explanations: None,
+            drafts: <_>::default(),
+        }
     }
 
     /// Begins on behalf of the cluster itself.
@@ -218,7 +228,15 @@ impl<'a> Reading<'a> {
         let mut reads = ReadSet::default();
         reads.expect_plain(PlainName::Keyring, basis.keyring);
         let approval = Approval::Unneeded;
-        Self { basis, reads, not_after: None, alias: None, approval, explanations: None }
+        Self {
+            basis,
+            reads,
+            not_after: None,
+            alias: None,
+            approval,
+            explanations: None,
+            drafts: <_>::default(),
+        }
     }
 
     /// Reads a row.

@@ -16,6 +16,7 @@ pub(crate) mod services;
 pub(crate) mod states;
 pub(crate) mod tags;
 pub(crate) mod usage;
+mod words;
 
 use std::sync::OnceLock;
 

@@ -47,6 +47,7 @@ pub use access::policies::{
 pub use access::principals::{
     PrincipalName, PrincipalReference, attach_role, detach_role, resolve_principal,
 };
+pub use access::rights::never_allowed;
 pub use access::rights::{allows, deny};
 pub use access::sessions::{
     AssumeRole, GetSessionToken, NewSession, Session, SessionLabels, SessionName, assume_role,
@@ -72,9 +73,9 @@ pub use cluster::audit::{
     record_unarchived, set_audit_archive, set_audit_retention,
 };
 pub use cluster::backups::{
-    BackupRun, ScheduledBackups, SetBackupSchedule, record_backup_run, record_first_backup,
-    remove_backup_schedule, saved_seal_epoch, scheduled_backups, set_backup_schedule,
-    view_backup_schedule,
+    BackupRun, ScheduledBackups, SetBackupSchedule, back_up_now, record_backup_run,
+    record_first_backup, remove_backup_schedule, saved_seal_epoch, scheduled_backups,
+    set_backup_schedule, view_backup_schedule,
 };
 pub use cluster::care::{
     RotatedKeyring, drop_epoch, record_act, record_console_login, record_open_step, rewrite_rows,

@@ -4,7 +4,7 @@
 //! itself after a full disk. A state that differs from the quorum's would give wrong answers. A
 //! node without one of its listeners, or without its ledger, looks alive but is useless. Each of
 //! these ends the process at once, with the reason in the last log line and in the exit code.
-//! `docs/operations.md` says what to do about each code.
+//! `docs/failures.md` says what to do about each code.
 
 use strongroom_storage::StorageError;
 

@@ -144,6 +144,11 @@ impl Grant {
         &self.id
     }
 
+    /// The same for every encryption context.
+    pub(crate) fn unconstrained(&self) -> Self {
+        Self { constraint: None, ..self.clone() }
+    }
+
     /// Whether a caller needs no policy to retire it: the retiring principal, or the grantee if the
     /// grant allows `RetireGrant`.
     #[must_use]

@@ -103,6 +103,7 @@ mod principal;
 mod text;
 mod trace;
 mod values;
+mod ways;
 
 pub use actions::{AccessLevel, Action, ActionSet, Needs, Resource, actions_of, needs};
 pub use compact::compact;
@@ -120,3 +121,4 @@ pub use managed::{MANAGED, Managed, default_key_policy};
 pub use principal::Caller;
 pub use trace::{Finding, Outcome, cause, trace};
 pub use values::{Value, Values};
+pub use ways::{Way, ways};

@@ -92,6 +92,7 @@ const TABLE: &[Row] = &[
     row("trust", &["base", "files", "identity"], Never(&["tonic"])),
     row("archive", &["audit", "backup", "files", "format", "trust"], Never(&["tonic"])),
     row("feed", &["archive", "aws", "files", "trust", "wire"], Never(&[])),
+    row("tasks", &["base", "wire"], Never(&[])),
     row("traces", &["files"], Never(&[])),
     row("kubernetes", &["client", "files", "trust"], Never(&[])),
     row("holder", &["files", "secmem"], Never(PURE_NEVER)),
@@ -191,7 +192,11 @@ const TABLE: &[Row] = &[
         ],
         Never(&[]),
     ),
-    row("console", &["edge", "files", "oidc", "operations", "secmem", "wire"], Never(&[])),
+    row(
+        "console",
+        &["edge", "files", "oidc", "operations", "policy", "secmem", "tasks", "wire"],
+        Never(&[]),
+    ),
     row(
         "front",
         &["aws", "base", "operations", "files", "wire", "net", "client", "edge"],
@@ -220,6 +225,7 @@ const TABLE: &[Row] = &[
             "kubernetes",
             "net",
             "policy",
+            "tasks",
         ],
         Never(&[]),
     ),

@@ -259,7 +259,15 @@ impl Access for AccessService {
             })
             .await?;
         }
+        let rights = request.extensions().get::<strongroom_edge::OwnRights>();
+        let key = super::convert::optional_key("key_id", rights.map_or("", |it| &it.key_id))?;
         let response = read(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
+            if let Some(rights) = rights {
+                let asked: Vec<_> =
+                    rights.operations.iter().filter_map(|it| Operation::from_name(it)).collect();
+                let never = model::never_allowed(basis, by, &asked, key.as_ref())?;
+                rights.denied.get_or_init(|| never.into_iter().map(Operation::name).collect());
+            }
             Ok(Ok(v1::WhoAmIResponse {
                 principal_id: by.principal_id().to_string(),
                 principal_name: by.principal.name.clone(),

@@ -131,7 +131,22 @@ impl Backup for BackupService {
         request: Request<v1::SetBackupScheduleRequest>,
     ) -> Result<Response<v1::SetBackupScheduleResponse>, Status> {
         let caller = Caller::of(&request)?;
-        let wanted = schedule::wanted(request.into_inner())?;
+        let request = request.into_inner();
+        if request.back_up_now {
+            if request.schedule.is_some() {
+                return Err(errors::invalid_argument(
+                    "back_up_now",
+                    "can't be given with a schedule",
+                ));
+            }
+            strongroom_node::cluster::versions::require_retention(&self.core.replica)?;
+            commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {
+                model::back_up_now(basis, by)
+            })
+            .await?;
+            return Ok(Response::new(v1::SetBackupScheduleResponse {}));
+        }
+        let wanted = schedule::wanted(request)?;
         // Nobody learns by this what the configuration allows.
         require_right(&self.core, &caller, Operation::SetBackupSchedule).await?;
         schedule::require_place(&self.core, &wanted)?;
@@ -149,7 +164,15 @@ impl Backup for BackupService {
     ) -> Result<Response<v1::GetBackupScheduleResponse>, Status> {
         let (caller, operation) = (Caller::of(&request)?, Operation::GetBackupSchedule);
         let view = read(&self.core, &caller, operation, None, model::view_backup_schedule);
-        Ok(Response::new(schedule::shown(view.await?.as_ref(), backup::rekeyed(&self.core))))
+        let scheduled = view.await?;
+        let mut shown = schedule::shown(scheduled.as_ref(), backup::rekeyed(&self.core));
+        if let Some(scheduled) = scheduled.filter(|_| request.get_ref().list_backups) {
+            match backup::stored(&self.core, scheduled).await {
+                Ok(stored) => shown.stored = stored,
+                Err(problem) => shown.listing_problem = problem,
+            }
+        }
+        Ok(Response::new(shown))
     }
 
     async fn remove_backup_schedule(

@@ -75,7 +75,7 @@ pub(crate) async fn run(command: AccessKeyCommand, session: Session) -> anyhow::
             return Ok(DONE);
         }
         AccessKeyCommand::List { user } => {
-            list(&session, user).await?;
+            show_list(output, of_user(&session, user).await?)?;
             return Ok(DONE);
         }
         AccessKeyCommand::Delete { id } => {
@@ -102,13 +102,24 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
     let request = CreateAccessKeyRequest { principal: args.user };
     let call = session.client.create_access_key(request);
     let answer = waiting(output, "creating an access key", call).await?;
+    deliver(answer, parts, file.as_ref(), for_aws_kms, output)
+}
+
+/// Shows a new access key, or writes it to the file.
+pub(super) fn deliver(
+    answer: strongroom_client::proto::CreateAccessKeyResponse,
+    parts: Parts<1>,
+    file: Option<&PathBuf>,
+    for_aws_kms: bool,
+    output: Output,
+) -> anyhow::Result<()> {
     let id = answer.access_key_id;
     let (secret, token) = (Zeroizing::new(answer.secret_access_key), Zeroizing::new(answer.token));
     let line =
         if for_aws_kms { xks_file(&id, &secret) } else { Zeroizing::new(format!("{}\n", *token)) };
     parts
         .deliver([line.as_bytes()], output, "token", |[shown]| {
-            let file = file.as_ref().filter(|_| !shown);
+            let file = file.filter(|_| !shown);
             show_created(output, &id, shown.then_some((&secret, &token)), file, for_aws_kms)
         })
         .with_context(|| format!("the access key was created; if you did not get it, delete {id}"))
@@ -175,29 +186,35 @@ fn show_created(
     Ok(())
 }
 
-async fn list(session: &Session, user: String) -> anyhow::Result<()> {
-    #[derive(Serialize)]
-    struct View<'a> {
-        access_key_id: &'a str,
-        active: bool,
-        created_ms: u64,
-        last_used_ms: u64,
-    }
-    #[derive(Serialize)]
-    struct All<'a> {
-        access_keys: Vec<View<'a>>,
-    }
-    let Session { client, output, .. } = session;
+#[derive(Serialize)]
+pub(super) struct View {
+    access_key_id: String,
+    active: bool,
+    created_ms: u64,
+    last_used_ms: u64,
+}
+
+/// The access keys of a user.
+pub(super) async fn of_user(session: &Session, user: String) -> anyhow::Result<Vec<View>> {
     let request = ListAccessKeysRequest { principal: user };
-    let answer = waiting(*output, "asking", client.list_access_keys(request)).await?;
-    let keys = answer.access_keys.iter().map(|key| View {
-        access_key_id: &key.access_key_id,
+    let answer =
+        waiting(session.output, "asking", session.client.list_access_keys(request)).await?;
+    let keys = answer.access_keys.into_iter().map(|key| View {
+        access_key_id: key.access_key_id,
         active: key.active,
         created_ms: key.created_ms,
         last_used_ms: key.last_used_ms,
     });
+    Ok(keys.collect())
+}
+
+pub(super) fn show_list(output: Output, keys: Vec<View>) -> anyhow::Result<()> {
+    #[derive(Serialize)]
+    struct All {
+        access_keys: Vec<View>,
+    }
     if output.is_json() {
-        return output.json(&All { access_keys: keys.collect() });
+        return output.json(&All { access_keys: keys });
     }
     let mut table = output.table(["ACCESS KEY ID", "ACTIVE", "CREATED", "LAST USED"]);
     for key in keys {

@@ -28,14 +28,14 @@ Example:
     Create {
         /// alias/ and a name of letters, digits, / _ and -
         alias_name: String,
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Point an alias to another key; afterwards no use of the alias reaches the old key
     Update {
         /// The alias, with alias/
         alias_name: String,
-        /// Key id or ARN of a key of the same type and usage
+        /// Key id, alias, or ARN of a key of the same type and usage
         key_id: String,
     },
     /// Delete an alias, but not its key
@@ -64,7 +64,13 @@ pub(crate) struct ListArgs {
     marker: String,
 }
 
-pub(crate) async fn run(command: AliasCommand, session: Session) -> anyhow::Result<u8> {
+pub(crate) async fn run(mut command: AliasCommand, session: Session) -> anyhow::Result<u8> {
+    if let AliasCommand::Create { key_id, .. }
+    | AliasCommand::Update { key_id, .. }
+    | AliasCommand::List(ListArgs { key_id, .. }) = &mut command
+    {
+        crate::tasks::resolve(&session, key_id, false).await?;
+    }
     let Session { client, output, .. } = &session;
     match command {
         AliasCommand::Create { alias_name, key_id } => {

@@ -157,11 +157,8 @@ impl<'a> Plan<'a> {
 
     /// Shows with the last change how a document differs; an empty one does not exist.
     fn with_diff(&mut self, present: &str, wanted: &str) {
-        let (present, wanted) = (canonical(present), canonical(wanted));
-        let diff = similar::TextDiff::from_lines(&present, &wanted).unified_diff().to_string();
         if let Some(last) = self.changes.last_mut() {
-            last.diff =
-                diff.lines().filter(|line| !line.starts_with("@@")).map(str::to_owned).collect();
+            last.diff = strongroom_tasks::changes::diff(&canonical(present), &canonical(wanted));
         }
     }
 }

@@ -1,16 +1,20 @@
 //! `strongroom approval`.
 
+use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum, builder::RangedU64ValueParser};
 use serde::Serialize;
 use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
 };
+use strongroom_tasks::changes::{self, Completed};
 
 use crate::{
     commands::{DONE, policy::finished},
     connect::Session,
-    output::{Output, printable},
+    files::{Existing, Privacy},
+    output::printable,
+    parts::Parts,
     progress::waiting,
     times::time_text,
 };
@@ -25,8 +29,13 @@ Example:
   strongroom approval list
   strongroom approval approve 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11
 
-Then the other person repeats the command that was refused.")]
+Then the other person runs `strongroom approval complete`, or repeats the refused command.")]
     Approve {
+        /// Id of the change
+        id: String,
+    },
+    /// Make a change that you asked for, after somebody else has approved it
+    Complete {
         /// Id of the change
         id: String,
     },
@@ -107,13 +116,19 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
         ApprovalCommand::List => {
             let request = ListPendingChangesRequest {};
             let answer = waiting(output, "asking", client.list_pending_changes(request)).await?;
-            show(output, &answer)?;
+            show(&session, &answer).await?;
             return Ok(DONE);
         }
         ApprovalCommand::Approve { id } => {
             let request = ApproveChangeRequest { change_id: id.clone() };
             waiting(output, "approving the change", client.approve_change(request)).await?;
-            format!("{id} is approved: whoever asked for it can now repeat the command")
+            format!(
+                "{id} is approved: the person who asked for it can now run `strongroom approval complete {id}`"
+            )
+        }
+        ApprovalCommand::Complete { id } => {
+            complete(&session, &id).await?;
+            return Ok(DONE);
         }
         ApprovalCommand::Reject { id } => {
             let request = RejectChangeRequest { change_id: id.clone() };
@@ -134,7 +149,30 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
     Ok(DONE)
 }
 
-fn show(output: Output, answer: &ListPendingChangesResponse) -> anyhow::Result<()> {
+async fn complete(session: &Session, id: &str) -> anyhow::Result<()> {
+    let Session { client, output, .. } = session;
+    let waiting = client.list_pending_changes(ListPendingChangesRequest {}).await?.changes;
+    let change = waiting.iter().find(|it| it.change_id.eq_ignore_ascii_case(id));
+    let change = change.context("no such change waits: see `strongroom approval list`")?;
+    let (title, caller) = (
+        changes::describe(session, change).await.title,
+        client.who_am_i(<_>::default()).await?.arn,
+    );
+    match changes::complete(session, change, &caller).await? {
+        Completed::Done => finished(*output, printable(&format!("done: {title}"))),
+        Completed::Token(made) => {
+            let metadata = made.metadata.unwrap_or_default();
+            super::token::show_created(*output, Some(&made.token.into()), None, &metadata)
+        }
+        Completed::AccessKey(made) => {
+            let parts = Parts::prove([(&None, Privacy::Owner)], Existing::Refuse)?;
+            super::access_key::deliver(made, parts, None, false, *output)
+        }
+    }
+}
+
+async fn show(session: &Session, answer: &ListPendingChangesResponse) -> anyhow::Result<()> {
+    let output = session.output;
     let ListPendingChangesResponse { required, valid_hours, changes } = answer;
     if output.is_json() {
         let changes = changes.iter().map(Into::into).collect();
@@ -146,7 +184,9 @@ fn show(output: Output, answer: &ListPendingChangesResponse) -> anyhow::Result<(
     })?;
     for change in changes {
         output.say(String::new())?;
+        let described = changes::describe(session, change).await;
         output.say(format!("{} {}", change.change_id, change.operation))?;
+        output.say(format!("  {}", printable(&described.title)))?;
         let approved = match change.approved_by.as_str() {
             "" => "nobody yet",
             arn => arn,
@@ -158,12 +198,16 @@ fn show(output: Output, answer: &ListPendingChangesResponse) -> anyhow::Result<(
             ("expires at", &expires),
             ("approved by", approved),
         ];
-        let parts = change.parts.iter().map(|part| (part.name.as_str(), part.value.as_str()));
+        let parts = described.parts.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         for (name, value) in known.into_iter().chain(parts) {
             // Somebody else wrote it.
             let lines: Vec<_> = value.lines().map(printable).collect();
-            output.say(format!("  {name}: {}", lines.join("\n    ")))?;
+            output.say(format!("  {}: {}", printable(name), lines.join("\n    ")))?;
         }
+        described
+            .diff
+            .iter()
+            .try_for_each(|line| output.say(format!("    {}", printable(line))))?;
     }
     Ok(())
 }

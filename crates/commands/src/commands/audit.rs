@@ -1,5 +1,6 @@
 //! `strongroom audit`.
 
+mod explain;
 mod feeds;
 mod proofs;
 mod reports;
@@ -16,6 +17,7 @@ use strongroom_client::{
     proto::{Event, EventFilter, ListEventsRequest},
 };
 use strongroom_feed::Json;
+use strongroom_tasks::csv;
 
 pub(crate) use self::proofs::verify;
 use crate::{
@@ -31,6 +33,14 @@ use crate::{
 pub(crate) enum AuditCommand {
     /// List events, newest first
     List(ListArgs),
+    /// Say why a request was denied, and how to allow it
+    Explain {
+        /// Id of the request, from its error [default: the latest denial]
+        request_id: Option<String>,
+        /// The latest denial of this user
+        #[arg(long, value_name = "NAME", conflicts_with = "request_id")]
+        user: Option<String>,
+    },
     /// Print events in order, starting at a sequence number
     Tail(TailArgs),
     /// Count events by key, caller or operation
@@ -58,11 +68,11 @@ pub(crate) enum AuditCommand {
 
 #[derive(Args)]
 struct FilterArgs {
-    /// Only events of this key: id or ARN
+    /// Only events of this key: id, alias, or ARN
     #[arg(long, value_name = "KEY", default_value = "")]
     key_id: String,
-    /// Only events of this principal: name or id
-    #[arg(long, value_name = "PRINCIPAL", default_value = "")]
+    /// Only events of this user or role: name or id
+    #[arg(long = "user", alias = "principal", value_name = "NAME", default_value = "")]
     principal: String,
     /// Only events of this operation, for example GenerateDataKey. May be repeated: any one matches
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
@@ -121,8 +131,8 @@ enum KindArg {
 #[command(after_help = "\
 Examples:
   strongroom audit list --since 1h --outcome refused
-  strongroom audit list --kind denial --request-id ID
-  strongroom audit list --key-id KEY --operation Decrypt,ReEncrypt --since 2026-11-01T00:00:00Z")]
+  strongroom audit list --key-id orders --operation Decrypt,DecryptBatch,ReEncrypt \\
+      --since yesterday --until today --all --csv > decryptions.csv")]
 pub(crate) struct ListArgs {
     #[command(flatten)]
     filter: FilterArgs,
@@ -202,6 +212,9 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         AuditCommand::List(args) => list(args, &session).await?,
+        AuditCommand::Explain { request_id, user } => {
+            explain::run(request_id, user, &session).await?
+        }
         AuditCommand::Tail(args) => tail(args, &session).await?,
         AuditCommand::Stats(args) => reports::stats(args, &session).await?,
         AuditCommand::Retention(command) => retention::retention(command, &session).await?,
@@ -256,7 +269,12 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         let events = events.iter().map(Into::into).collect();
         return output.json(&Page { events, next_page_token: &page_token });
     }
-    if args.csv { reports::csv(&events) } else { show(output, &events) }?;
+    if args.csv {
+        let lines: String = events.iter().map(csv::line).collect();
+        crate::output::write_all([csv::HEAD, &lines].concat().as_bytes())?;
+    } else {
+        show(output, &events)?;
+    }
     if !page_token.is_empty() {
         eprintln!("There are more: use --all, or --page-token {}", printable(&page_token));
     }

@@ -26,14 +26,14 @@ pub(crate) enum GrantCommand {
     List(ListArgs),
     /// End a grant; afterwards no use by it succeeds
     Revoke {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Id of the grant
         grant_id: String,
     },
     /// End a grant that you don't need any more
     Retire {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Id of the grant
         grant_id: String,
@@ -43,13 +43,13 @@ pub(crate) enum GrantCommand {
 #[derive(Args)]
 #[command(after_help = "\
 Example:
-  strongroom grant create 8a3f5c1e-2b7d-4e6f-9a0b-1c2d3e4f5a6b --grantee shop \\
+  strongroom grant create orders --user shop \\
     --operation Decrypt --operation GenerateDataKey --context-subset tenant=a")]
 pub(crate) struct CreateArgs {
-    /// Key id or ARN
+    /// Key id, alias, or ARN
     key_id: String,
     /// Name of the user, an ARN, or the name of a service
-    #[arg(long, value_name = "NAME")]
+    #[arg(long = "user", alias = "grantee", value_name = "NAME")]
     grantee: String,
     /// Operation by its name in AWS KMS, such as Decrypt; may be repeated
     #[arg(long, value_name = "NAME", required = true)]
@@ -72,14 +72,22 @@ pub(crate) struct CreateArgs {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct ListArgs {
-    /// Key id or ARN
+    /// Key id, alias, or ARN
     key_id: Option<String>,
     /// The grants that this user can retire
     #[arg(long, value_name = "NAME")]
     retirable_by: Option<String>,
 }
 
-pub(crate) async fn run(command: GrantCommand, session: Session) -> anyhow::Result<u8> {
+pub(crate) async fn run(mut command: GrantCommand, session: Session) -> anyhow::Result<u8> {
+    let destroys = matches!(command, GrantCommand::Revoke { .. } | GrantCommand::Retire { .. });
+    if let GrantCommand::Create(CreateArgs { key_id, .. })
+    | GrantCommand::List(ListArgs { key_id: Some(key_id), .. })
+    | GrantCommand::Revoke { key_id, .. }
+    | GrantCommand::Retire { key_id, .. } = &mut command
+    {
+        crate::tasks::resolve(&session, key_id, destroys).await?;
+    }
     let Session { client, output, .. } = &session;
     match command {
         GrantCommand::Create(args) => create(args, &session).await?,
@@ -195,13 +203,14 @@ fn show_list(output: Output, grants: &[GrantListEntry]) -> anyhow::Result<()> {
     if output.is_json() {
         return output.json(&All { grants: grants.iter().map(View::from).collect() });
     }
-    let mut table = output.table(["GRANT ID", "GRANTEE", "OPERATIONS", "CREATED"]);
+    let mut table = output.table(["GRANT ID", "GRANTEE", "OPERATIONS", "CREATED", "CONTEXT"]);
     for grant in grants {
         table.add_row([
             output.cell(&grant.grant_id, Tone::Plain),
             output.cell(&grant.grantee_principal, Tone::Plain),
             output.cell(joined(&grant.operations), Tone::Plain),
             output.cell(time_text(grant.created_ms), Tone::Faint),
+            output.cell(strongroom_tasks::application::constraint(grant), Tone::Plain),
         ]);
     }
     output.show(&table)

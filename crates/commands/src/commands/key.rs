@@ -1,5 +1,6 @@
 //! `strongroom key`.
 
+mod access;
 mod import;
 mod life;
 mod list;
@@ -40,45 +41,22 @@ pub(crate) enum KeyCommand {
     /// Create a key; needs the role administrator
     #[command(after_help = "\
 Examples:
-  strongroom key create --description 'orders database' --tag env=prod --client-token orders-2026
+  strongroom key create --alias orders --description 'orders database' --tag env=prod
   strongroom key create --spec ECC_NIST_P256 --usage SIGN_VERIFY
   strongroom key create --origin external    then `strongroom key import`")]
-    Create {
-        /// Description of the key
-        #[arg(long, default_value = "")]
-        description: String,
-        /// Any name that you choose. If you repeat the command with it, you get the same key
-        #[arg(long, default_value = "")]
-        client_token: String,
-        /// Kind of key material
-        #[arg(long, value_name = "SPEC", default_value = "SYMMETRIC_DEFAULT",
-            value_parser = names::key_spec_arg())]
-        spec: KeySpec,
-        /// What the key can be used for; you can't change this later [default for
-        /// SYMMETRIC_DEFAULT: ENCRYPT_DECRYPT]
-        #[arg(long, value_name = "USAGE", value_parser = names::key_usage_arg())]
-        usage: Option<KeyUsage>,
-        /// Where the key material comes from: the cluster creates it, or you import it
-        #[arg(long, value_name = "ORIGIN", default_value = "AWS_KMS", ignore_case = true,
-            value_parser = ["AWS_KMS", "EXTERNAL"])]
-        origin: String,
-        /// Tag of the key. May be repeated
-        #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag::tag)]
-        tags: Vec<Tag>,
-        /// File with the policy of the key [default: the policies of users decide]
-        #[arg(long, value_name = "FILE")]
-        policy: Option<PathBuf>,
-        /// Accept a policy that you can't change again
-        #[arg(long, requires = "policy")]
-        bypass_lockout_check: bool,
-        /// Let the key be replicated to other regions; you can't change this later
-        #[arg(long)]
-        multi_region: bool,
-    },
-    /// List keys: all, or those that match a filter
+    Create(CreateArgs),
+    /// List keys, or find them by a part of their alias, description, tags or id
     List(list::ListArgs),
     /// Show the metadata, aliases and tags of a key
-    Describe {
+    #[command(alias = "describe")]
+    Show {
+        /// Key id, alias, or ARN
+        key_id: String,
+    },
+    /// Give an application this key and nothing else, and get its credentials
+    Allow(access::AllowArgs),
+    /// Show everybody who can use a key, and by which policy, grant or role
+    Users {
         /// Key id, alias, or ARN
         key_id: String,
     },
@@ -97,7 +75,7 @@ Example:
     },
     /// Change the description of a key
     UpdateDescription {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Description of the key
         description: String,
@@ -110,12 +88,12 @@ Example:
     Policy(policy::KeyPolicyCommand),
     /// Enable a key
     Enable {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Disable a key; afterwards no use of it succeeds on any node
     Disable {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     #[command(flatten)]
@@ -124,6 +102,63 @@ Example:
     Import(ImportCommand),
     #[command(flatten)]
     Regions(RegionsCommand),
+}
+
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    /// Name of the key, by which commands and applications can use it
+    #[arg(long, value_name = "NAME")]
+    alias: Option<String>,
+    /// Description of the key
+    #[arg(long, default_value = "")]
+    description: String,
+    /// Any name that you choose. If you repeat the command with it, you get the same key
+    #[arg(long, default_value = "")]
+    client_token: String,
+    /// Kind of key material
+    #[arg(long, value_name = "SPEC", default_value = "SYMMETRIC_DEFAULT",
+            value_parser = names::key_spec_arg())]
+    spec: KeySpec,
+    /// What the key can be used for; you can't change this later [default for
+    /// SYMMETRIC_DEFAULT: ENCRYPT_DECRYPT]
+    #[arg(long, value_name = "USAGE", value_parser = names::key_usage_arg())]
+    usage: Option<KeyUsage>,
+    /// Where the key material comes from: the cluster creates it, or you import it
+    #[arg(long, value_name = "ORIGIN", default_value = "AWS_KMS", ignore_case = true,
+            value_parser = ["AWS_KMS", "EXTERNAL"])]
+    origin: String,
+    /// Tag of the key. May be repeated
+    #[arg(long = "tag", value_name = "NAME=VALUE", value_parser = tag::tag)]
+    tags: Vec<Tag>,
+    /// File with the policy of the key [default: the policies of users decide]
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+    /// Accept a policy that you can't change again
+    #[arg(long, requires = "policy")]
+    bypass_lockout_check: bool,
+    /// Let the key be replicated to other regions; you can't change this later
+    #[arg(long)]
+    multi_region: bool,
+}
+
+impl KeyCommand {
+    /// The key that the command manages, and whether the command stops or destroys something.
+    fn key(&mut self) -> Option<(&mut String, bool)> {
+        use {policy::KeyPolicyCommand as Policy, tag::TagCommand as Tag};
+        Some(match self {
+            Self::Disable { key_id } | Self::Policy(Policy::Put { key_id, .. }) => (key_id, true),
+            Self::Enable { key_id }
+            | Self::UpdateDescription { key_id, .. }
+            | Self::Policy(Policy::Show { key_id })
+            | Self::Tag(
+                Tag::Set { key_id, .. } | Tag::Remove { key_id, .. } | Tag::List { key_id },
+            ) => (key_id, false),
+            Self::Life(command) => command.key()?,
+            Self::Import(command) => command.key(),
+            Self::Regions(command) => command.key(),
+            _ => return None,
+        })
+    }
 }
 
 #[derive(Args)]
@@ -145,39 +180,17 @@ pub(crate) struct PublicKeyArgs {
     force: bool,
 }
 
-pub(crate) async fn run(command: KeyCommand, session: Session) -> anyhow::Result<u8> {
+pub(crate) async fn run(mut command: KeyCommand, session: Session) -> anyhow::Result<u8> {
+    if let Some((key, destroys)) = command.key() {
+        crate::tasks::resolve(&session, key, destroys).await?;
+    }
     let Session { client, output, .. } = &session;
     match command {
-        KeyCommand::Create {
-            description,
-            client_token,
-            spec,
-            usage,
-            origin,
-            tags,
-            policy,
-            bypass_lockout_check,
-            multi_region,
-        } => {
-            let policy = policy.as_deref().map(super::policy::read_for_new_key).transpose()?;
-            let request = CreateKeyRequest {
-                description,
-                key_spec: spec.into(),
-                key_usage: usage.unwrap_or_default().into(),
-                client_token,
-                tags: tags.clone(),
-                // The parser accepts either case, and returns the text as typed.
-                origin: origin.to_uppercase(),
-                policy: policy.unwrap_or_default(),
-                bypass_policy_lockout_safety_check: bypass_lockout_check,
-                multi_region,
-            };
-            let answer = waiting(*output, "creating the key", client.create_key(request)).await?;
-            let names = Names { aliases: Vec::new(), tags };
-            show(*output, &answer.key_metadata.context("the server sent no key")?, &names)?;
-        }
+        KeyCommand::Create(args) => create(args, &session).await?,
+        KeyCommand::Allow(args) => access::allow(args, &session).await?,
+        KeyCommand::Users { key_id } => access::users(&key_id, &session).await?,
         KeyCommand::List(args) => list::run(args, &session).await?,
-        KeyCommand::Describe { key_id } => {
+        KeyCommand::Show { key_id } => {
             let call = client.describe_key(DescribeKeyRequest { key_id });
             let answer = waiting(*output, "asking for the key", call).await?;
             let key = answer.key_metadata.context("the server sent no key")?;
@@ -215,6 +228,50 @@ pub(crate) async fn run(command: KeyCommand, session: Session) -> anyhow::Result
         KeyCommand::Regions(command) => regions::run(command, &session).await?,
     }
     Ok(DONE)
+}
+
+async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
+    let Session { client, output, .. } = session;
+    let policy = args.policy.as_deref().map(super::policy::read_for_new_key).transpose()?;
+    let mut named = None;
+    if let Some(alias) = &args.alias {
+        named = strongroom_tasks::names::owner(session, alias).await.context("--alias")?;
+        // With a client token, the key may be that of an earlier run.
+        if let Some(id) = named.as_ref().filter(|_| args.client_token.is_empty()) {
+            anyhow::bail!(
+                "{alias} is taken by the key {id}, so no key was created: choose another --alias"
+            );
+        }
+    }
+    let request = CreateKeyRequest {
+        description: args.description,
+        key_spec: args.spec.into(),
+        key_usage: args.usage.unwrap_or_default().into(),
+        client_token: args.client_token,
+        tags: args.tags.clone(),
+        // The parser accepts either case, and returns the text as typed.
+        origin: args.origin.to_uppercase(),
+        policy: policy.unwrap_or_default(),
+        bypass_policy_lockout_safety_check: args.bypass_lockout_check,
+        multi_region: args.multi_region,
+    };
+    let response = waiting(*output, "creating the key", client.create_key(request)).await?;
+    let key = response.key_metadata.context("the server sent no key")?;
+    let (mut names, id) = (Names { aliases: Vec::new(), tags: args.tags }, &key.key_id);
+    if let Some(alias_name) = args.alias {
+        if named.as_ref() != Some(id) {
+            let request = proto::CreateAliasRequest {
+                alias_name: alias_name.clone(),
+                target_key_id: id.clone(),
+            };
+            client.create_alias(request).await.with_context(|| {
+                format!("the key was created, but still needs `strongroom alias create {alias_name} {id}`")
+            })?;
+        }
+        let entry = AliasListEntry { alias_name, target_key_id: id.clone(), ..<_>::default() };
+        names.aliases = Names::of(client, id).await.map_or_else(|_| vec![entry], |it| it.aliases);
+    }
+    show(*output, &key, &names)
 }
 
 async fn public_key(args: PublicKeyArgs, session: &Session) -> anyhow::Result<()> {

@@ -41,7 +41,7 @@ pub(crate) enum PolicyCommand {
 Examples:
   strongroom policy put orders orders.json
   strongroom policy attach orders --user shop
-  strongroom token create --principal shop --role policy")]
+  strongroom token create --user shop --role policy")]
     Put {
         /// Name of the policy
         name: String,
@@ -49,7 +49,8 @@ Examples:
         file: PathBuf,
     },
     /// Show the document of a policy
-    Get {
+    #[command(alias = "get")]
+    Show {
         /// Name of the policy
         name: String,
     },
@@ -129,7 +130,7 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             advise(&answer.advice);
             format!("{name} is set")
         }
-        PolicyCommand::Get { name } => {
+        PolicyCommand::Show { name } => {
             let request = GetPolicyRequest { policy_name: name };
             let answer = waiting(output, "asking", client.get_policy(request)).await?;
             let policy = answer.policy.context("the server sent no policy")?;
@@ -189,7 +190,7 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             simulate::run(args, &session).await?;
             return Ok(DONE);
         }
-        PolicyCommand::Lint(_) => return lint::lint_cluster(&session).await,
+        PolicyCommand::Lint(args) => return lint::lint_cluster(&args, &session).await,
         PolicyCommand::Strict { state } => return strict(state, &session).await,
     };
     finished(output, text)?;

@@ -27,7 +27,7 @@ pub(crate) struct Signing {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Algorithm: one of those that `key describe` shows
+    /// Algorithm: one of those that `key show` shows
     #[arg(long, value_name = "ALGORITHM", value_parser = names::signing_algorithm_arg())]
     algorithm: SigningAlgorithm,
     /// What the input is: a message, its digest, or µ of ML-DSA

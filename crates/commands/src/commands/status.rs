@@ -173,6 +173,17 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
         warnings(&answered),
     ];
     lines.into_iter().flatten().try_for_each(|line| output.say(line))?;
+    if answered.len() < answers.len()
+        && answered.iter().any(|it| is_unsealed(it))
+        && !answered.iter().any(|it| serves(it))
+    {
+        output.say(format!(
+            "{} of {} nodes respond. The quorum needs a majority: start the others, or repair the network. \
+             See docs/failures.md",
+            answered.len(),
+            answers.len()
+        ))?;
+    }
     for (node, answer) in answers {
         if let Err(error) = answer {
             eprintln!("{}: {}", node.address(), printable(error.message()));
@@ -278,7 +289,7 @@ fn troubles(answered: &[&NodeStatusResponse], now: u64) -> Vec<String> {
     if ahead > APART_MS {
         let ahead = span_text(ahead);
         lines.push(format!(
-            "Cluster time is {ahead} ahead of the nodes' clocks: see docs/operations.md, \
+            "Cluster time is {ahead} ahead of the nodes' clocks: see docs/failures.md, \
              \"A clock that was ahead\""
         ));
     }

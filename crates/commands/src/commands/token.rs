@@ -54,11 +54,11 @@ pub(crate) struct RenewArgs {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  strongroom token create --principal orders --role user --ttl 90d --token-out orders.token
-  strongroom token create --principal ann --role auditor")]
+  strongroom token create --user orders --role user --ttl 90d --token-out orders.token
+  strongroom token create --user ann --role auditor")]
 pub(crate) struct CreateArgs {
-    /// Name of the principal; a new name creates a new principal
-    #[arg(long, value_name = "NAME")]
+    /// Name of the user; a new name creates one
+    #[arg(long = "user", alias = "principal", value_name = "NAME")]
     principal: String,
     /// Role of the token
     #[arg(long, value_name = "ROLE")]
@@ -76,6 +76,9 @@ pub(crate) struct CreateArgs {
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
+    /// All tokens of this user
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["marker", "limit"])]
+    user: Option<String>,
     /// List every page, not only one
     #[arg(long, conflicts_with = "marker")]
     all: bool,
@@ -116,7 +119,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         role: Role::from(args.role).into(),
         ttl_seconds: args.ttl.unwrap_or(0),
     };
-    let call = session.client.create_token(request);
+    let call = strongroom_tasks::credentials::create_token(session, request);
     let answer = waiting(output, "creating a token", call).await?;
     let token = Zeroizing::new(answer.token);
     let metadata = answer.metadata.context("the server sent no metadata of the token")?;
@@ -193,7 +196,7 @@ async fn renew(args: &RenewArgs, session: &Session) -> anyhow::Result<()> {
 }
 
 /// Shows a new token, or the file that has it.
-fn show_created(
+pub(super) fn show_created(
     output: Output,
     token: Option<&Zeroizing<String>>,
     token_file: Option<&PathBuf>,
@@ -234,6 +237,11 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     let output = session.output;
     let (mut tokens, mut marker) = (Vec::new(), args.marker);
     loop {
+        if let Some(name) = &args.user {
+            let user = crate::tasks::principal(session, name).await?;
+            tokens = strongroom_tasks::credentials::tokens(session, &user).await?;
+            break;
+        }
         let request = ListTokensRequest { limit: args.limit, marker };
         let page = waiting(output, "listing tokens", session.client.list_tokens(request)).await?;
         tokens.extend(page.tokens);
@@ -253,7 +261,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn show_list(output: Output, tokens: &[TokenMetadata]) -> anyhow::Result<()> {
+pub(super) fn show_list(output: Output, tokens: &[TokenMetadata]) -> anyhow::Result<()> {
     let mut table = output.table(["TOKEN ID", "PRINCIPAL", "ROLE", "CREATED", "EXPIRES", "VALID"]);
     for token in tokens {
         let valid = match token.valid {

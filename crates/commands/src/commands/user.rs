@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
+use serde_json::json;
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
     SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
 };
+use strongroom_tasks::credentials;
 
 use crate::{
     commands::{DONE, group::joined, key::tag::tag, policy::finished},
@@ -16,11 +18,22 @@ use crate::{
     names,
     output::{Output, Tone},
     progress::{all_pages, waiting},
+    tasks,
     times::time_text,
 };
 
 #[derive(Subcommand)]
 pub(crate) enum UserCommand {
+    /// List the tokens and access keys of a user, and its recent sessions
+    Credentials {
+        /// Name or id of the user, or role/NAME
+        user: String,
+    },
+    /// Revoke every token of a user, deactivate its access keys, and stop its login by certificate
+    Revoke {
+        /// Name or id of the user
+        user: String,
+    },
     /// Create a user without any rights; `token create` also creates users
     Create {
         /// Name of the user
@@ -128,6 +141,16 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
             waiting(output, "creating the user", client.create_user(request)).await?;
             finished(output, format!("{name} is created"))?;
         }
+        UserCommand::Credentials { user } => credentials(&session, &user).await?,
+        UserCommand::Revoke { user } => {
+            let found = tasks::principal(&session, &user).await?;
+            let count =
+                waiting(output, "revoking", credentials::revoke_all(&session, &found)).await?;
+            finished(
+                output,
+                format!("credentials of {user} that were revoked: {count}\n{SESSIONS}"),
+            )?;
+        }
         UserCommand::Delete { user } => {
             let request = DeleteUserRequest { principal: user.clone() };
             waiting(output, "deleting the user", client.delete_user(request)).await?;
@@ -160,6 +183,50 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
         }
     }
     Ok(DONE)
+}
+
+const SESSIONS: &str = "Sessions end by role: `strongroom role revoke-sessions ROLE`.";
+
+async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
+    let (output, user) = (session.output, tasks::principal(session, name).await?);
+    let tokens = credentials::tokens(session, &user).await?;
+    let keys = match user.arn.contains(":role/") {
+        true => Vec::new(),
+        false => super::access_key::of_user(session, user.principal_id.clone()).await?,
+    };
+    let mut sessions = Vec::new();
+    for it in credentials::sessions(session, &user, crate::times::unix_ms()).await? {
+        let role = strongroom_tasks::names::find_principal(session, &it.role_id).await?;
+        sessions.push((
+            role.map_or(it.role_id, |role| role.principal_name),
+            it.name,
+            it.event.committed_ms,
+        ));
+    }
+    if output.is_json() {
+        let view =
+            |(role, name, began)| json!({ "role": role, "session_name": name, "began_ms": began });
+        return output.json(&json!({
+            "tokens": Vec::from_iter(tokens.iter().map(crate::views::TokenMetadata::from)),
+            "access_keys": keys,
+            "certificate_login": user.certificate_login,
+            "sessions": Vec::from_iter(sessions.into_iter().map(view)),
+        }));
+    }
+    super::token::show_list(output, &tokens)?;
+    output.say("")?;
+    super::access_key::show_list(output, keys)?;
+    let mut table = output.table(["SESSION OF THE LAST 12 HOURS", "ROLE", "BEGAN"]);
+    for (role, name, began) in sessions {
+        table.add_row([name, role, time_text(began)].map(|text| output.cell(text, Tone::Plain)));
+    }
+    output.say("")?;
+    output.show(&table)?;
+    if user.certificate_login {
+        output.say("\nA client certificate with the user's name is accepted, too.")?;
+    }
+    eprintln!("\n`strongroom user revoke {}` revokes them all.\n{SESSIONS}", user.principal_name);
+    Ok(())
 }
 
 fn show(output: Output, user: &proto::User) -> anyhow::Result<()> {

@@ -1,26 +1,68 @@
-//! Asks for credentials again, and then sends the same form once more.
+//! Sends a form once more, after its sender has given credentials again or signed in anew.
 
 use askama::Template;
+use axum::response::{IntoResponse, Redirect, Response};
+use http::{HeaderMap, header};
 
 use crate::{
+    app::App,
     form::Form,
-    pages::{Frame, html},
+    pages::{Frame, html, sign_in::next_page},
     problem::Answer,
-    visitor::Visitor,
+    visitor::{Visitor, cookie, cookie_name},
 };
+
+/// The page with a form that has waited.
+pub(crate) const RESUME: &str = "/console/resume";
 
 #[derive(Template)]
 #[template(path = "again.html")]
 struct Page<'a> {
     frame: Frame,
+    /// Where the form goes.
+    path: &'a str,
     /// The form that was sent.
     fields: Vec<(&'a str, &'a str)>,
     /// Whether other credentials were given.
     is_wrong: bool,
+    /// Whether the visitor has just signed in anew.
+    is_resumed: bool,
 }
 
 /// The page, for a form that needs credentials.
 pub(crate) fn page(visitor: &Visitor, form: &Form, is_wrong: bool) -> Answer {
-    let fields = form.pairs_without(&["credential", "csrf"]);
-    Ok(html(&Page { frame: Frame::of(visitor), fields, is_wrong })?)
+    let (frame, fields) = (Frame::of(visitor), form.pairs_without(&["credential", "csrf"]));
+    let page = html(&Page { frame, path: &visitor.path, fields, is_wrong, is_resumed: false })?;
+    // The way to the identity provider and back loses the fields of the page.
+    Ok(if visitor.session.is_federated {
+        keep(&visitor.app, &visitor.path, form, page)
+    } else {
+        page
+    })
+}
+
+/// Keeps a form for [`resume`]. Its id is in a cookie, and not in a link, which an attacker could send.
+pub(crate) fn keep(app: &App, path: &str, form: &Form, response: impl IntoResponse) -> Response {
+    let mut kept = form_urlencoded::Serializer::new(String::new());
+    let kept = kept
+        .append_pair("resume", path)
+        .extend_pairs(form.without_secrets().pairs_without(&[]))
+        .finish();
+    let id = app.waiting_forms().put(kept.into_bytes());
+    let cookie = format!(
+        "{}-form={id}; Path=/; Secure; HttpOnly; SameSite=Strict; Max-Age=1800",
+        cookie_name(app)
+    );
+    ([(header::SET_COOKIE, cookie)], response).into_response()
+}
+
+/// Shows the form that has waited, to be sent again.
+pub(crate) async fn resume(visitor: Visitor, headers: HeaderMap) -> Answer {
+    let id = cookie(&headers, &format!("{}-form", cookie_name(&visitor.app)));
+    let Some(kept) = id.and_then(|id| visitor.app.waiting_forms().take(&id)) else {
+        return Ok(Redirect::to("/console/").into_response());
+    };
+    let form = Form::parse(&kept);
+    let (path, fields) = (next_page(form.text("resume")), form.pairs_without(&["resume"]));
+    Ok(html(&Page { frame: Frame::of(&visitor), path, fields, is_wrong: false, is_resumed: true })?)
 }

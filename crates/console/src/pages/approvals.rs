@@ -2,14 +2,17 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
+use strongroom_tasks::{
+    changes::{self, Completed, Described},
+    names,
+};
 use strongroom_wire::v1::{
-    ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
-    RejectChangeRequest,
+    ApproveChangeRequest, ListPendingChangesRequest, PendingChange, RejectChangeRequest,
 };
 
 use crate::{
-    pages::{Frame, html},
-    problem::Answer,
+    pages::{Frame, html, secret},
+    problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
 };
@@ -18,24 +21,53 @@ use crate::{
 #[template(path = "approvals.html")]
 struct Page {
     frame: Frame,
-    pending: ListPendingChangesResponse,
+    required: bool,
+    changes: Vec<(PendingChange, Described)>,
+    /// ARN of the visitor.
+    own: String,
 }
 
 /// The list.
 pub(crate) async fn page(visitor: Visitor) -> Answer {
     let pending = visitor.api.ask(ListPendingChangesRequest {}).await?;
-    Ok(html(&Page { frame: Frame::of(&visitor), pending })?)
+    let mut changes = Vec::new();
+    for change in pending.changes {
+        let described = changes::describe(&visitor.api, &change).await;
+        changes.push((change, described));
+    }
+    let (frame, own) = (Frame::of(&visitor), visitor.session.who.arn.clone());
+    Ok(html(&Page { frame, required: pending.required, changes, own })?)
 }
 
-/// Approves or rejects a change.
+/// Approves, completes or rejects a change.
 pub(crate) async fn decide(Posted { visitor, form }: Posted) -> Answer {
     let change_id = form.text("change_id").to_owned();
     if form.text("action") == "approve" {
         if let Some(page) = visitor.ask_again(&form) {
             return page;
         }
-        let text = "Approved. The person who asked for the change can now repeat it.";
+        let text = "Approved. The person who asked for the change can now complete it.";
         visitor.report(visitor.api.ask(ApproveChangeRequest { change_id }).await, text);
+    } else if form.text("action") == "complete" {
+        if let Some(page) = visitor.ask_again(&form) {
+            return page;
+        }
+        let waiting = visitor.api.ask(ListPendingChangesRequest {}).await?.changes;
+        let done = match waiting.iter().find(|change| change.change_id == change_id) {
+            Some(change) => changes::complete(&visitor.api, change, &visitor.session.who.arn).await,
+            None => Err(Problem::refused(
+                "This change no longer waits: it was completed or rejected, or has expired.",
+            )),
+        };
+        match visitor.report(done, "The change is made.") {
+            Some(Completed::Token(made)) => {
+                return secret::token(&visitor, made, "/console/approvals");
+            }
+            Some(Completed::AccessKey(made)) => {
+                return secret::access_key(&visitor, made, "", "/console/approvals");
+            }
+            Some(Completed::Done) | None => {}
+        }
     } else {
         let done = visitor.api.ask(RejectChangeRequest { change_id }).await;
         visitor.report(done, "The change is rejected.");

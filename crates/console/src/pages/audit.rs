@@ -3,7 +3,12 @@
 //! The browser checks the proof itself: it computes the root from the event's record, and compares it with the roots
 //! that the nodes report.
 
-use std::collections::HashMap;
+mod query;
+
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 
 use askama::Template;
 use axum::{
@@ -12,22 +17,33 @@ use axum::{
     response::{IntoResponse as _, Response},
 };
 use data_encoding::HEXLOWER;
-use http::Uri;
+use http::{Uri, header};
 use serde::Serialize;
-use strongroom_operations::Operation;
+use strongroom_tasks::{
+    csv,
+    denials::{self, Denial},
+    names::Aliases,
+};
 use strongroom_wire::v1::{
-    Event, EventFilter, GetEventProofRequest, ListEventsRequest, NodeStatusRequest,
+    Event, EventFilter, GetEventProofRequest, ListEventsRequest, ListEventsResponse,
+    NodeStatusRequest,
 };
 
+use self::query::Query;
 use crate::{
+    api::Api,
     app::SiteNode,
     form::Form,
-    pages::{Choice, Frame, html},
+    pages::{Frame, html},
     problem::{Answer, Problem},
     text,
     visitor::Visitor,
 };
 
+/// How long a page searches before it shows what it has.
+const SEARCH_MAX: Duration = Duration::from_secs(3);
+/// Largest export, and the longest time for it. The command line has no limit.
+const EXPORT_MAX: (usize, Duration) = (6 * 1024 * 1024, Duration::from_secs(40));
 /// Events of one page.
 const EVENTS: u32 = 50;
 /// Uses that the charts count.
@@ -38,11 +54,18 @@ const BARS: usize = 10;
 /// An event in a list.
 pub(crate) struct Row {
     pub(crate) event: Event,
+    /// That of its key; empty: it has none.
+    pub(crate) alias: String,
 }
 
 impl Row {
-    pub(crate) fn new(event: Event) -> Self {
-        Self { event }
+    pub(crate) async fn all(api: &Api, events: Vec<Event>) -> Vec<Self> {
+        let aliases =
+            Aliases::of(api, events.iter().map(|event| event.key_id.clone()).collect()).await;
+        events
+            .into_iter()
+            .map(|event| Self { alias: aliases.alias(&event.key_id).to_owned(), event })
+            .collect()
     }
 
     pub(crate) fn who(&self) -> &str {
@@ -53,8 +76,16 @@ impl Row {
         }
     }
 
-    pub(crate) fn outcome(&self) -> &str {
-        if self.event.reason.is_empty() { &self.event.outcome } else { &self.event.reason }
+    pub(crate) fn outcome(&self) -> String {
+        let name =
+            if self.event.reason.is_empty() { &self.event.outcome } else { &self.event.reason };
+        name.replace('_', " ").to_lowercase()
+    }
+
+    /// Facts and names.
+    pub(crate) fn facts(&self) -> Vec<(String, String)> {
+        let facts = self.event.detail.iter().chain(&self.event.parameters);
+        facts.map(|(name, value)| text::fact(name, value)).collect()
     }
 
     pub(crate) fn is_good(&self) -> bool {
@@ -63,9 +94,10 @@ impl Row {
 
     /// Facts, names and encryption context.
     pub(crate) fn details(&self) -> String {
-        let event = &self.event;
-        let facts = event.detail.iter().chain(&event.parameters).chain(&event.encryption_context);
-        facts.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
+        let facts = self.facts().into_iter().map(|(name, value)| format!("{name}: {value}"));
+        let context =
+            self.event.encryption_context.iter().map(|(name, value)| format!("{name}={value}"));
+        facts.chain(context).collect::<Vec<_>>().join(", ")
     }
 }
 
@@ -80,6 +112,8 @@ struct Page {
     /// Sequence number from which on new events are shown.
     following: u64,
     charts: Vec<Chart>,
+    /// Of the keys in the charts.
+    aliases: Aliases,
 }
 
 #[derive(Template)]
@@ -112,144 +146,119 @@ impl Chart {
     }
 }
 
-/// What the list shows, as its URL says.
-struct Query {
-    key: String,
-    principal: String,
-    operation: String,
-    outcome: String,
-    kind: String,
-    request: String,
-    page: String,
-    charts: bool,
-}
-
-impl Query {
-    fn read(uri: &Uri) -> Self {
-        let form = Form::parse(uri.query().unwrap_or_default().as_bytes());
-        let text = |name: &str| form.trimmed(name).to_owned();
-        Self {
-            key: text("key"),
-            principal: text("principal"),
-            operation: text("operation"),
-            outcome: text("outcome"),
-            kind: text("kind"),
-            request: text("request"),
-            page: text("page"),
-            charts: form.has("charts"),
+/// Up to `limit` events, newest first. A call returns fewer if few match.
+async fn search(
+    api: &Api,
+    filter: &EventFilter,
+    page: &str,
+    limit: u32,
+) -> Result<ListEventsResponse, Problem> {
+    let (began, mut found) =
+        (Instant::now(), ListEventsResponse { next_page_token: page.to_owned(), ..<_>::default() });
+    loop {
+        let left = limit - u32::try_from(found.events.len()).unwrap_or(limit);
+        let (filter, page_token) = (Some(filter.clone()), found.next_page_token);
+        let page = api
+            .ask(ListEventsRequest { filter, limit: left, page_token, ascending: false })
+            .await?;
+        found.events.extend(page.events);
+        found.lacks_events |= page.lacks_events;
+        found.next_page_token = page.next_page_token;
+        if found.next_page_token.is_empty()
+            || found.events.len() >= limit as usize
+            || began.elapsed() > SEARCH_MAX
+        {
+            return Ok(found);
         }
-    }
-
-    fn filter(&self) -> EventFilter {
-        let operations = Some(self.operation.clone()).filter(|name| !name.is_empty());
-        EventFilter {
-            key_id: self.key.clone(),
-            principal: self.principal.clone(),
-            operations: operations.into_iter().collect(),
-            outcome: self.outcome.clone(),
-            kind: self.kind.clone(),
-            request_id: self.request.clone(),
-            ..EventFilter::default()
-        }
-    }
-
-    /// The same events, from a page on.
-    fn link(&self, page: &str) -> String {
-        self.link_with("page", page)
-    }
-
-    /// The same events with another value of a field, from the first page on.
-    fn link_with(&self, field: &str, value: &str) -> String {
-        let mut query = form_urlencoded::Serializer::new(String::new());
-        for (name, present) in [
-            ("key", &*self.key),
-            ("principal", &self.principal),
-            ("operation", &self.operation),
-            ("outcome", &self.outcome),
-            ("kind", &self.kind),
-            ("request", &self.request),
-            ("page", ""),
-        ] {
-            let value = if name == field { value } else { present };
-            if !value.is_empty() {
-                query.append_pair(name, value);
-            }
-        }
-        format!("?{}", query.finish())
-    }
-
-    fn operations(&self) -> Vec<Choice> {
-        let mut names: Vec<_> = Operation::ALL.iter().map(|operation| operation.name()).collect();
-        names.sort_unstable();
-        let names = names.into_iter().map(|name| (name, name));
-        Choice::of([("", "Any operation")].into_iter().chain(names), &self.operation)
-    }
-
-    fn kinds(&self) -> Vec<Choice> {
-        let kinds = [
-            ("", "Any kind"),
-            ("use", "Uses of keys"),
-            ("denial", "Denials"),
-            ("administration", "Administration"),
-            ("ceremony", "Ceremony"),
-        ];
-        Choice::of(kinds, &self.kind)
-    }
-
-    fn outcomes(&self) -> Vec<Choice> {
-        let outcomes = [("", "Any outcome"), ("success", "Success"), ("refused", "Refused")];
-        Choice::of(outcomes, &self.outcome)
     }
 }
 
 /// The list, newest first.
 pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
-    let query = Query::read(&uri);
-    let (mut rows, mut next, mut problem) = (Vec::new(), String::new(), String::new());
-    let mut charts = Vec::new();
-    let limit = if query.charts { COUNTED } else { EVENTS };
-    let mut filter = query.filter();
-    if query.charts {
-        "use".clone_into(&mut filter.kind);
+    let (api, query) = (&visitor.api, Query::read(&uri));
+    let following = api.ask(NodeStatusRequest {}).await?.audit_size;
+    let (rows, next, problem, charts, aliases) = <_>::default();
+    let mut page =
+        Page { frame: Frame::of(&visitor), rows, query, next, problem, following, charts, aliases };
+    if let Err(problem) = page.fill(api).await {
+        page.problem = problem.shown()?;
     }
-    let request = ListEventsRequest {
-        filter: Some(filter),
-        limit,
-        page_token: query.page.clone(),
-        ascending: false,
-    };
-    match visitor.api.ask(request).await {
-        Ok(answer) if query.charts => {
-            let rows: Vec<_> = answer.events.into_iter().map(Row::new).collect();
-            charts = vec![
-                Chart::new("Uses by key", "key", rows.iter().map(|row| row.event.key_id.clone())),
-                Chart::new(
-                    "Uses by caller",
-                    "principal",
-                    rows.iter().map(|row| row.who().to_owned()),
-                ),
+    Ok(html(&page)?)
+}
+
+impl Page {
+    async fn fill(&mut self, api: &Api) -> Result<(), Problem> {
+        let mut filter = self.query.filter()?;
+        if self.query.charts {
+            "use".clone_into(&mut filter.kind);
+        }
+        let found = search(
+            api,
+            &filter,
+            &self.query.page,
+            if self.query.charts { COUNTED } else { EVENTS },
+        )
+        .await?;
+        if found.lacks_events {
+            "Some events of this time were pruned, and are in no archive."
+                .clone_into(&mut self.problem);
+        }
+        if self.query.charts {
+            let rows: Vec<_> =
+                found.events.into_iter().map(|event| Row { event, alias: String::new() }).collect();
+            let keys = Chart::new(
+                "Operations by key",
+                "key",
+                rows.iter().map(|row| row.event.key_id.clone()),
+            );
+            let callers = Chart::new(
+                "Operations by caller",
+                "principal",
+                rows.iter().map(|row| row.who().to_owned()),
+            );
+            self.aliases =
+                Aliases::of(api, keys.bars.iter().map(|(id, _)| id.clone()).collect()).await;
+            self.charts = vec![keys, callers];
+        } else {
+            self.rows = Row::all(api, found.events).await;
+            if !found.next_page_token.is_empty() {
+                self.next = self.query.pinned(filter.from_ms).link(&found.next_page_token);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// All events that match, as CSV. A file that would lack some is refused.
+pub(crate) async fn export(visitor: Visitor, uri: Uri) -> Answer {
+    let (filter, began) = (Query::read(&uri).filter()?, Instant::now());
+    let (mut text, mut page) = (csv::HEAD.to_owned(), String::new());
+    loop {
+        let found = search(&visitor.api, &filter, &page, COUNTED).await?;
+        text.extend(found.events.iter().map(csv::line));
+        page = found.next_page_token;
+        if text.len() > EXPORT_MAX.0 || (!page.is_empty() && began.elapsed() > EXPORT_MAX.1) {
+            let text = "Too many events match. Narrow the search, or use: strongroom audit list --all --csv";
+            return Err(Problem::refused(text));
+        } else if page.is_empty() {
+            let name = "attachment; filename=\"strongroom-audit.csv\"";
+            let headers = [
+                (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
+                (header::CONTENT_DISPOSITION, name),
             ];
+            return Ok((headers, text).into_response());
         }
-        Ok(answer) => {
-            rows = answer.events.into_iter().map(Row::new).collect();
-            next = answer.next_page_token;
-        }
-        Err(status) => problem = Problem::from(status).shown()?,
     }
-    let following = visitor.api.ask(NodeStatusRequest {}).await?.audit_size;
-    let next = if next.is_empty() { next } else { query.link(&next) };
-    let frame = Frame::of(&visitor);
-    Ok(html(&Page { frame, rows, query, next, problem, following, charts })?)
 }
 
 /// Rows for events from a sequence number on: a page that follows the log asks for them.
 pub(crate) async fn rows(visitor: Visitor, uri: Uri) -> Result<Response, Problem> {
     let from = Form::parse(uri.query().unwrap_or_default().as_bytes());
     let from = from.text("from").parse().unwrap_or_default();
-    let part = visitor.api.events_from(Query::read(&uri).filter(), from).await?;
+    let part = visitor.api.events_from(Query::read(&uri).filter()?, from).await?;
     let mut events = part.events;
     events.reverse();
-    let rows = html(&Rows { rows: events.into_iter().map(Row::new).collect() })?;
+    let rows = html(&Rows { rows: Row::all(&visitor.api, events).await })?;
     Ok(([("x-next-sequence", part.next_sequence.to_string())], rows).into_response())
 }
 
@@ -259,6 +268,7 @@ struct EventPage {
     frame: Frame,
     row: Row,
     nodes: Vec<SiteNode>,
+    denial: Option<Denial>,
 }
 
 /// One event.
@@ -269,7 +279,9 @@ pub(crate) async fn event(visitor: Visitor, Path(sequence): Path<String>) -> Ans
     let event = part.events.into_iter().find(|event| event.sequence == sequence);
     let event = event.ok_or_else(|| Problem::not_found("there is no such event"))?;
     let (frame, nodes) = (Frame::of(&visitor), visitor.app.nodes());
-    Ok(html(&EventPage { frame, row: Row::new(event), nodes })?)
+    let denial = denials::explain(&visitor.api, &event).await;
+    let row = Row::all(&visitor.api, vec![event]).await.remove(0);
+    Ok(html(&EventPage { frame, row, nodes, denial })?)
 }
 
 /// A proof in a form that a script reads. Numbers are text: a script would round large ones.
@@ -311,14 +323,5 @@ mod tests {
         let chart = Chart::new("", "", names.into_iter());
         assert_eq!(chart.bars, [("b".into(), 3), ("a".into(), 2), ("c".into(), 1)]);
         assert_eq!(chart.highest(), 3);
-    }
-
-    #[test]
-    fn the_next_page_has_the_same_filter() {
-        let uri: Uri = "/console/audit?key=a%20b&kind=use&page=x".parse().unwrap();
-        let query = Query::read(&uri);
-        assert_eq!((&*query.filter().key_id, &*query.filter().kind), ("a b", "use"));
-        assert_eq!(query.link("y"), "?key=a+b&kind=use&page=y");
-        assert_eq!(query.link_with("principal", "ann"), "?key=a+b&principal=ann&kind=use");
     }
 }

@@ -27,7 +27,7 @@ use crate::{
     problem::{Answer, Problem},
     session::random_text,
     text,
-    visitor::{CEREMONY, Posted, is_foreign},
+    visitor::{CEREMONY, Posted, cookie, cookie_name, is_foreign},
 };
 
 /// A share has about 150 characters.
@@ -40,6 +40,8 @@ struct Page {
     nodes: Vec<SiteNode>,
     status: NodeStatusResponse,
     init_token: String,
+    /// Whether this browser has initialised the cluster, and has the token to do so again.
+    has_initialised: bool,
     problem: String,
 }
 
@@ -65,13 +67,19 @@ impl Page {
     }
 }
 
+fn init_cookie(app: &App) -> String {
+    format!("{}-init", cookie_name(app))
+}
+
 async fn show(app: &App, parts: &Parts, problem: String) -> Answer {
     let status = app.api(parts).ask(NodeStatusRequest {}).await?;
+    let kept = cookie(&parts.headers, &init_cookie(app));
     let page = Page {
+        has_initialised: kept.is_some(),
         this: app.this_node(),
         nodes: app.nodes(),
         status,
-        init_token: random_text(),
+        init_token: kept.unwrap_or_else(random_text),
         problem,
     };
     Ok(html(&page)?)
@@ -104,6 +112,11 @@ pub(crate) async fn init(State(app): State<App>, request: Request) -> Result<Res
             .await;
     };
     let init_token = BASE64URL_NOPAD.decode(form.text("init_token").as_bytes()).unwrap_or_default();
+    let kept = BASE64URL_NOPAD.encode(&init_token);
+    let kept = format!(
+        "{}={kept}; Path=/; Secure; HttpOnly; SameSite=Strict; Max-Age=86400",
+        init_cookie(&app)
+    );
     let request = InitRequest {
         shares,
         threshold,
@@ -115,7 +128,8 @@ pub(crate) async fn init(State(app): State<App>, request: Request) -> Result<Res
     match api.ask(request).await {
         Ok(answer) => {
             let page = Shares { this: app.this_node(), answer, threshold };
-            html(&page).map_err(|error| Problem::from(error).into_response())
+            let page = html(&page).map_err(|error| Problem::from(error).into_response())?;
+            Ok(([(header::SET_COOKIE, kept)], crate::reload::once(page)).into_response())
         }
         Err(status) => again(Problem::from(status).text()).await,
     }

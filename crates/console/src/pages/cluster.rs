@@ -5,8 +5,9 @@ use axum::response::{IntoResponse as _, Redirect};
 use strongroom_wire::v1::*;
 
 use crate::{
+    api::{Api, Call},
     form::Form,
-    pages::{Frame, html},
+    pages::{Frame, html, trouble},
     problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
@@ -22,9 +23,24 @@ struct Page {
     authority: Option<GetCertificateAuthorityResponse>,
     epochs: Option<ListEpochsResponse>,
     approvals: Option<ListPendingChangesResponse>,
+    audit: Option<GetAuditSettingsResponse>,
+    feeds: Option<ListAuditFeedsResponse>,
 }
 
+/// Backups that the page lists.
+const BACKUPS_SHOWN: usize = 30;
+
 impl Page {
+    /// The schedule with which the form opens.
+    fn schedule(&self) -> BackupSchedule {
+        let present = self.backups.as_ref().and_then(|it| it.schedule.clone());
+        present.unwrap_or(BackupSchedule { every_hours: 24, keep: 30, ..<_>::default() })
+    }
+
+    fn store(&self) -> ObjectStore {
+        self.schedule().object_store.unwrap_or_default()
+    }
+
     /// Entries of the Raft log that a member has not applied yet.
     fn lag(&self, applied: &u64) -> u64 {
         let most = self.members.members.iter().map(|member| member.applied_index).max();
@@ -32,18 +48,38 @@ impl Page {
     }
 }
 
+async fn if_allowed<M: Call>(api: &Api, is_allowed: bool, message: M) -> Option<M::Answer> {
+    if is_allowed { api.ask(message).await.ok() } else { None }
+}
+
 /// The page.
 pub(crate) async fn page(visitor: Visitor) -> Answer {
     let api = &visitor.api;
+    let Some(members) = trouble::unless_down(api.ask(ListMembersRequest {})).await else {
+        return Ok(trouble::redirect());
+    };
+    let frame = Frame::of(&visitor);
     let page = Page {
-        members: api.ask(ListMembersRequest {}).await?,
+        members: members?,
         status: api.ask(NodeStatusRequest {}).await?,
-        // Not every role may see these.
-        backups: api.ask(GetBackupScheduleRequest {}).await.ok(),
-        authority: api.ask(GetCertificateAuthorityRequest {}).await.ok(),
-        epochs: api.ask(ListEpochsRequest {}).await.ok(),
-        approvals: api.ask(ListPendingChangesRequest {}).await.ok(),
-        frame: Frame::of(&visitor),
+        backups: if_allowed(
+            api,
+            frame.may("GetBackupSchedule"),
+            GetBackupScheduleRequest { list_backups: true },
+        )
+        .await,
+        authority: if_allowed(
+            api,
+            frame.may("GetCertificateAuthority"),
+            GetCertificateAuthorityRequest {},
+        )
+        .await,
+        epochs: if_allowed(api, frame.may("ListEpochs"), ListEpochsRequest {}).await,
+        approvals: if_allowed(api, frame.may("ListPendingChanges"), ListPendingChangesRequest {})
+            .await,
+        audit: if_allowed(api, frame.may("GetAuditSettings"), GetAuditSettingsRequest {}).await,
+        feeds: if_allowed(api, frame.may("ListAuditFeeds"), ListAuditFeedsRequest {}).await,
+        frame,
     };
     Ok(html(&page)?)
 }
@@ -79,9 +115,19 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
     let api = &visitor.api;
     match form.text("action") {
         "schedule-backups" => {
-            let request = SetBackupScheduleRequest { schedule: Some(schedule(&form)?) };
-            let text = "The schedule is set. A backup that is due begins now.";
-            visitor.report(api.ask(request).await, text);
+            let done = async {
+                let request = SetBackupScheduleRequest {
+                    schedule: Some(schedule(&form)?),
+                    back_up_now: false,
+                };
+                Ok::<_, Problem>(api.ask(request).await?)
+            };
+            visitor.report(done.await, "The schedule is set. A backup that is due begins now.");
+        }
+        "back-up" => {
+            let done =
+                api.ask(SetBackupScheduleRequest { schedule: None, back_up_now: true }).await;
+            visitor.report(done, "A backup begins within seconds. Reload the page to see it.");
         }
         "remove-schedule" => {
             let done = api.ask(RemoveBackupScheduleRequest {}).await;

@@ -29,6 +29,9 @@ const STEPS: [(&str, &str); 5] = [
     ("review", "Review"),
 ];
 
+/// Position of the step with the alias.
+const LABELS: usize = 1;
+
 /// Users and roles that can be chosen.
 const PRINCIPALS: u32 = 200;
 
@@ -295,7 +298,8 @@ impl Page {
     fn groups(&self) -> Vec<(&'static str, Vec<Choice>)> {
         let group = |(usage, specs): (KeyUsage, Vec<KeySpec>)| {
             let choice = |spec: &KeySpec| {
-                (kind_name(usage, *spec), text::key_spec((*spec).into()).to_owned())
+                let name = text::key_spec((*spec).into());
+                (kind_name(usage, *spec), format!("{} ({name})", text::spec_purpose(*spec)))
             };
             (text::key_usage(usage.into()), Choice::of(specs.iter().map(choice), &self.draft.kind))
         };
@@ -361,8 +365,23 @@ pub(crate) async fn step(Posted { visitor, form }: Posted) -> Answer {
     let at = STEPS.iter().position(|(name, _)| *name == form.text("step")).unwrap_or(0);
     match form.text("go") {
         "back" => show(&visitor, at.saturating_sub(1), draft, String::new()).await,
+        "next" | "create"
+            if (at == LABELS || at == STEPS.len() - 1)
+                && let Some(problem) = alias_problem(&visitor, &draft).await =>
+        {
+            show(&visitor, LABELS, draft, problem).await
+        }
         "create" if at == STEPS.len() - 1 => create(&visitor, at, draft).await,
         _ => show(&visitor, (at + 1).min(STEPS.len() - 1), draft, String::new()).await,
+    }
+}
+
+async fn alias_problem(visitor: &Visitor, draft: &Draft) -> Option<String> {
+    let alias = Some(&draft.alias).filter(|alias| !alias.is_empty())?;
+    match strongroom_tasks::names::owner(&visitor.api, &format!("alias/{alias}")).await {
+        Ok(owner) => owner
+            .map(|id| format!("The alias {alias} is taken by the key {id}. Choose another one.")),
+        Err(problem) => Some(problem.text()),
     }
 }
 
@@ -378,15 +397,21 @@ async fn create(visitor: &Visitor, at: usize, draft: Draft) -> Answer {
         }
         Err(status) => return show(visitor, at, draft, Problem::from(status).text()).await,
     };
-    visitor.tell("The key is created.");
+    let mut told = Ok("The key is created.");
     if !draft.alias.is_empty() {
         let alias_name = format!("alias/{}", draft.alias);
         let request = CreateAliasRequest { alias_name, target_key_id: key.key_id.clone() };
         if let Err(status) = visitor.api.ask(request).await {
-            let problem = Problem::from(status).text();
-            visitor.warn(format!("The key is created, but not its alias. {problem}"));
+            let problem = Problem::from(status);
+            let text = format!("The key is created, but not its alias. {}", problem.text());
+            if problem.reason() == "ALIAS_EXISTS" {
+                // With the same token, the next try names the same key.
+                return show(visitor, LABELS, draft, text).await;
+            }
+            told = Err(text);
         }
     }
+    told.map_or_else(|text| visitor.warn(text), |text| visitor.tell(text));
     let next = if draft.origin == "EXTERNAL" { "/import" } else { "" };
     Ok(Redirect::to(&format!("/console/keys/{}{next}", key.key_id)).into_response())
 }

@@ -1,10 +1,11 @@
-//! Scheduling the deletion of a key, with what used it lately.
+//! Disabling a key or scheduling its deletion, with what used it lately.
 
 use askama::Template;
 use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
+use strongroom_tasks::names::Aliases;
 use strongroom_wire::v1::{
     DescribeKeyRequest, EventFilter, GetKeyLastUsageRequest, KeyLastUsage, KeyMetadata,
     ListEventsRequest, ScheduleKeyDeletionRequest,
@@ -28,6 +29,9 @@ struct Page {
     last: Option<KeyLastUsage>,
     uses: Vec<Row>,
     problem: String,
+    /// Alias and id.
+    label: String,
+    only_disables: bool,
 }
 
 async fn show(visitor: &Visitor, id: String, problem: String) -> Answer {
@@ -42,15 +46,17 @@ async fn show(visitor: &Visitor, id: String, problem: String) -> Answer {
     let uses = api.ask(request).await.map(|answer| answer.events).unwrap_or_default();
     let page = Page {
         frame: Frame::of(visitor),
+        label: Aliases::of(api, [key.key_id.clone()].into()).await.label(&key.key_id),
+        only_disables: visitor.path.ends_with("/disable"),
         last: last.ok().and_then(|last| last.key_last_usage).filter(|last| last.timestamp_ms > 0),
-        uses: uses.into_iter().map(Row::new).collect(),
+        uses: Row::all(api, uses).await,
         key,
         problem,
     };
     Ok(html(&page)?)
 }
 
-/// The form.
+/// The form for either.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> Answer {
     show(&visitor, id, String::new()).await
 }

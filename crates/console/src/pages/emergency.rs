@@ -93,5 +93,6 @@ pub(crate) async fn act(State(app): State<App>, request: Request) -> Result<Resp
             Err(status) => page.problem = Problem::from(status).text(),
         }
     }
-    html(&page).map_err(|error| Problem::from(error).into_response())
+    let shown = html(&page).map_err(|error| Problem::from(error).into_response())?;
+    Ok(if page.begun.is_some() { crate::reload::once(shown) } else { shown })
 }

@@ -8,11 +8,16 @@ use axum::{
 use data_encoding::BASE64;
 use http::Uri;
 use strongroom_files::public_key::{PublicKey, to_pem};
+use strongroom_tasks::{
+    application,
+    key_users::{self, KeyUser},
+    names,
+};
 use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
-    pages::{Frame, audit::Row, html},
+    pages::{Frame, audit::Row, html, trial::Trial},
     problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
@@ -24,6 +29,17 @@ const ROWS: u32 = 100;
 const TAGS: u32 = 50;
 /// Events on one page.
 const EVENTS: u32 = 25;
+
+/// What a visitor must be allowed to see a tab.
+const NEEDED: [(&str, &str); 7] = [
+    ("versions", "ListKeyRotations"),
+    ("public-key", "GetPublicKey"),
+    ("users", "SimulatePrincipalPolicy"),
+    ("tags", "ListResourceTags"),
+    ("policy", "GetKeyPolicy"),
+    ("grants", "ListGrants"),
+    ("events", "ListEvents"),
+];
 
 #[derive(Template)]
 #[template(path = "key.html")]
@@ -52,7 +68,9 @@ enum Tab {
     },
     Aliases,
     Tags(Vec<Tag>),
-    Policy(String),
+    Policy(String, Trial),
+    /// With the marker of the next page.
+    Users(Vec<KeyUser>, String),
     Grants(Vec<GrantListEntry>),
     Use {
         data_key: Option<GenerateDataKeyWithoutPlaintextResponse>,
@@ -97,7 +115,12 @@ fn tabs(key: &KeyMetadata) -> Vec<(&'static str, &'static str)> {
     if kind == "Asymmetric" {
         tabs.push(("public-key", "Public key"));
     }
-    tabs.extend([("aliases", "Aliases"), ("tags", "Tags"), ("policy", "Policy")]);
+    tabs.extend([
+        ("users", "Who can use it"),
+        ("aliases", "Aliases"),
+        ("tags", "Tags"),
+        ("policy", "Policy"),
+    ]);
     tabs.extend([("grants", "Grants"), ("events", "Audit events")]);
     tabs
 }
@@ -105,19 +128,21 @@ fn tabs(key: &KeyMetadata) -> Vec<(&'static str, &'static str)> {
 /// The page.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> Answer {
     let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
-    show(&visitor, id, query.text("tab"), Told::Nothing).await
+    show(&visitor, id, query.text("tab"), Told::Marker(query.text("marker").to_owned())).await
 }
 
 /// What a form led to, if its page shows that.
 enum Told {
     Nothing,
     DataKey(GenerateDataKeyWithoutPlaintextResponse),
-    /// A policy that was refused.
-    Policy(String),
+    /// A policy that is not in force.
+    Policy(String, Trial),
+    /// Where a list goes on.
+    Marker(String),
 }
 
 async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
-    let described = visitor.api.ask(DescribeKeyRequest { key_id: id.clone() }).await?;
+    let described = visitor.api.ask(DescribeKeyRequest { key_id: names::key(&id) }).await?;
     let key = described.key_metadata.unwrap_or_default();
     if key.key_id != id {
         // Forms of this page need the id, not an alias.
@@ -126,11 +151,14 @@ async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
     let request =
         ListAliasesRequest { key_id: key.key_id.clone(), limit: ROWS, ..Default::default() };
     let aliases = visitor.api.ask(request).await.map(|it| it.aliases).unwrap_or_default();
-    let tabs = tabs(&key);
+    let frame = Frame::of_key(visitor, &key.key_id).await;
+    let mut tabs = tabs(&key);
+    tabs.retain(|(name, _)| {
+        NEEDED.iter().all(|(own, operation)| own != name || frame.may(operation))
+    });
     let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
     let tab = content(visitor, &key, name, told).await?;
     let command = command(name, &key.key_id);
-    let frame = Frame::of(visitor);
     Ok(html(&Page { frame, key, aliases, tabs, name, tab, command })?)
 }
 
@@ -140,10 +168,11 @@ fn command(tab: &str, id: &str) -> String {
         "versions" => format!("strongroom key rotations {id}"),
         "public-key" => format!("strongroom key public-key {id}"),
         "aliases" => format!("strongroom alias list --key-id {id}"),
-        "policy" => format!("strongroom key policy get {id}"),
+        "policy" => format!("strongroom key policy show {id}"),
+        "users" => format!("strongroom key users {id}"),
         "grants" => format!("strongroom grant list {id}"),
         "events" => format!("strongroom audit list --key-id {id}"),
-        _ => format!("strongroom key describe {id}"),
+        _ => format!("strongroom key show {id}"),
     }
 }
 
@@ -181,11 +210,16 @@ async fn content(
             Tab::Tags(api.ask(request).await?.tags)
         }
         "policy" => {
-            if let Told::Policy(refused) = told {
-                return Ok(Tab::Policy(refused));
+            if let Told::Policy(draft, trial) = told {
+                return Ok(Tab::Policy(draft, trial));
             }
             let policy = api.ask(GetKeyPolicyRequest { key_id }).await?.policy;
-            Tab::Policy(pretty(&policy))
+            Tab::Policy(pretty(&policy), Trial::default())
+        }
+        "users" => {
+            let marker = if let Told::Marker(marker) = &told { marker } else { "" };
+            let (users, next) = key_users::page(api, key, marker).await?;
+            Tab::Users(users, next)
         }
         "grants" => {
             let request = ListGrantsRequest { key_id, limit: ROWS, ..Default::default() };
@@ -200,7 +234,7 @@ async fn content(
             let request =
                 ListEventsRequest { filter: Some(filter), limit: EVENTS, ..Default::default() };
             let events = api.ask(request).await?.events;
-            Tab::Events(events.into_iter().map(Row::new).collect())
+            Tab::Events(Row::all(api, events).await)
         }
         _ => Tab::Configuration,
     })
@@ -269,32 +303,44 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
             let made = visitor.report(made, "Here is a new data key, encrypted under this key.");
             return show(&visitor, id, "use", made.map_or(Told::Nothing, Told::DataKey)).await;
         }
-        "put-policy" => {
-            if let Some(page) = visitor.ask_again(&form) {
-                return page;
-            }
-            let request = PutKeyPolicyRequest {
-                key_id,
-                policy: form.text("policy").to_owned(),
-                bypass_policy_lockout_safety_check: form.has("bypass"),
-            };
-            let done = api.ask(request).await;
-            match visitor.report(done, "The policy is in force.") {
-                Some(answer) if !answer.advice.is_empty() => {
-                    visitor.tell(format!("The policy is in force. {}", answer.advice.join(" ")));
-                }
-                Some(_) => {}
-                None => {
-                    let sent = Told::Policy(form.text("policy").to_owned());
-                    return show(&visitor, id, "policy", sent).await;
-                }
-            }
-            "policy"
-        }
+        "put-policy" | "check" => return policy(&visitor, id, &form).await,
         "add-grant" if let Some(page) = visitor.ask_again(&form) => return page,
         _ => lists(&visitor, &form, action, key_id).await?,
     };
     Ok(Redirect::to(&format!("/console/keys/{}?tab={tab}", encoded(&id))).into_response())
+}
+
+/// Checks or simulates a key policy, or puts it in force.
+async fn policy(visitor: &Visitor, id: String, form: &Form) -> Answer {
+    let policy = form.text("policy").to_owned();
+    let mut trial = Trial::of(strongroom_policy::Kind::Key, &policy, form);
+    if form.text("action") == "check" {
+        let request = SimulatePrincipalPolicyRequest {
+            principal: form.trimmed("user").to_owned(),
+            key_id: id.clone(),
+            draft_key_policy: policy.clone(),
+            ..<_>::default()
+        };
+        trial.simulate(&visitor.api, request).await;
+    } else if trial.is_passed() {
+        if let Some(page) = visitor.ask_again(form) {
+            return page;
+        }
+        let request = PutKeyPolicyRequest {
+            key_id: id.clone(),
+            policy: policy.clone(),
+            bypass_policy_lockout_safety_check: form.has("bypass"),
+        };
+        match visitor.api.ask(request).await {
+            Ok(answer) => {
+                visitor.tell(format!("The policy is in force. {}", answer.advice.join(" ")));
+                return Ok(Redirect::to(&format!("/console/keys/{}?tab=policy", encoded(&id)))
+                    .into_response());
+            }
+            Err(status) => trial.problem = Problem::from(status).text(),
+        }
+    }
+    show(visitor, id, "policy", Told::Policy(policy, trial)).await
 }
 
 /// Does what a form about aliases, tags or grants says; returns the tab.
@@ -332,14 +378,27 @@ async fn lists(
             "tags"
         }
         "add-grant" => {
-            let request = CreateGrantRequest {
-                key_id,
-                grantee_principal: text("grantee"),
-                operations: form.all("operation").map(str::to_owned).collect(),
-                name: text("name"),
-                ..Default::default()
+            let done = async {
+                let (pairs, mut constraints) =
+                    (form.context("context")?, GrantConstraints::default());
+                match form.has("exactly") {
+                    true if pairs.is_empty() => {
+                        return Err(Problem::refused("Enter the pairs of the encryption context."));
+                    }
+                    true => constraints.encryption_context_equals = pairs,
+                    false => constraints.encryption_context_subset = pairs,
+                }
+                let request = CreateGrantRequest {
+                    key_id,
+                    grantee_principal: text("grantee"),
+                    operations: form.all("operation").map(str::to_owned).collect(),
+                    name: text("name"),
+                    constraints: Some(constraints),
+                    ..Default::default()
+                };
+                Ok(api.ask(request).await?)
             };
-            visitor.report(api.ask(request).await, "The grant is in force.");
+            visitor.report(done.await, "The grant is in force.");
             "grants"
         }
         "revoke-grant" => {

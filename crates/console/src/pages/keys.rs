@@ -181,9 +181,10 @@ impl Query {
                 filter.tags.push(TagFilter { tag_key: key.to_owned(), tag_values });
             }
             None if self.search.is_empty() => {}
-            None => {
+            None if self.search.ends_with('/') || self.search.starts_with("arn:") => {
                 filter.alias_name = alias_name(&self.search);
             }
+            None => filter.text.clone_from(&self.search),
         }
         Ok(filter)
     }
@@ -349,7 +350,7 @@ mod tests {
         assert_eq!(key_id(several), Some(several));
         assert_eq!(alias_name("arn:aws:kms:local:111122223333:alias/shop/a"), "alias/shop/a");
         let filter = |search: &str| Query::read(&format!("search={search}")).filter().unwrap();
-        assert_eq!(filter("orders").alias_name, "alias/orders");
+        assert_eq!(filter("orders").text, "orders");
         assert_eq!(filter("alias/shop/").alias_name, "alias/shop/");
         let tags = filter("tag:env%3Dprod").tags;
         assert_eq!((&*tags[0].tag_key, &tags[0].tag_values[..]), ("env", &["prod".to_owned()][..]));

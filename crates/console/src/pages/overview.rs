@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect, Response};
+use strongroom_tasks::names::Aliases;
 use strongroom_wire::v1::{
     GetBackupScheduleRequest, GetBackupScheduleResponse, GetOverviewRequest, GetOverviewResponse,
     ListMembersRequest, ListPendingChangesRequest, Member, Minute, NodeState, NodeStatusRequest,
@@ -14,7 +15,7 @@ use strongroom_wire::v1::{
 use tonic::Code;
 
 use crate::{
-    pages::{Frame, html},
+    pages::{Frame, html, trouble},
     problem::Answer,
     text,
     visitor::Visitor,
@@ -62,6 +63,8 @@ struct Chart {
     bars: Vec<Bar>,
     highest: String,
     summary: String,
+    /// At the beginning, the middle and the end of the axis.
+    times: Vec<String>,
 }
 
 struct Bar {
@@ -92,7 +95,16 @@ impl Chart {
                 label: format!("{}: {}", text::time(minute.from_ms), name(this)),
             }
         });
-        Self { bars: bars.collect(), highest: name(highest), summary }
+        let first = minutes.first().map_or(0, |it| it.from_ms);
+        let clock = |minute: u64| {
+            text::time(first + minute * 60_000).rsplit(' ').next().unwrap_or_default().to_owned()
+        };
+        Self {
+            bars: bars.collect(),
+            highest: name(highest),
+            summary,
+            times: [0, 30, 60].map(clock).into(),
+        }
     }
 }
 
@@ -104,7 +116,10 @@ pub(crate) async fn to_console() -> Response {
 /// The page.
 pub(crate) async fn page(visitor: Visitor) -> Answer {
     let api = &visitor.api;
-    let overview = match api.ask(GetOverviewRequest {}).await {
+    let Some(overview) = trouble::unless_down(api.ask(GetOverviewRequest {})).await else {
+        return Ok(trouble::redirect());
+    };
+    let overview = match overview {
         // Policies may give somebody a few keys, and nothing else.
         Err(status) if status.code() == Code::PermissionDenied => {
             return Ok(html(&Welcome { frame: Frame::of(&visitor) })?);
@@ -114,12 +129,24 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
     // Not everyone may see these.
     let (members, backups, pending, unentered) = tokio::join!(
         api.ask(ListMembersRequest {}),
-        api.ask(GetBackupScheduleRequest {}),
+        api.ask(GetBackupScheduleRequest::default()),
         api.ask(ListPendingChangesRequest {}),
         unentered_shares(&visitor, overview.cluster_time_ms),
     );
     let (members, backups) = (members.unwrap_or_default().members, backups.ok());
-    let pending = pending.map_or(0, |it| it.changes.len());
+    let changes = pending.unwrap_or_default().changes;
+    let pending = changes.iter().filter(|it| it.approved_by.is_empty()).count();
+    let aliases =
+        Aliases::of(api, overview.deletions.iter().map(|it| it.key_id.clone()).collect()).await;
+    let mut needs = needs(&members, backups.as_ref(), pending, &overview, &unentered, &aliases);
+    if changes
+        .iter()
+        .any(|it| !it.approved_by.is_empty() && it.requested_by == visitor.session.who.arn)
+    {
+        let (text, link) =
+            ("Your change is approved: complete it.".to_owned(), "/console/approvals".to_owned());
+        needs.push(Need { text, link, is_urgent: false });
+    }
     let voters = members.iter().filter(|member| member.voter).count();
     let serves = |member: &&Member| member.voter && member.state() == NodeState::Unsealed;
     let serving = members.iter().filter(serves).count();
@@ -127,18 +154,18 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
     let records: u64 = minutes.iter().map(|minute| minute.records).sum();
     let uses: u64 = minutes.iter().map(|minute| minute.uses).sum();
     let page = Page {
-        needs: needs(&members, backups.as_ref(), pending, &overview, &unentered),
+        needs,
         uses: Chart::new(
             minutes,
             |minute| minute.records,
-            |count| text::plural(count, "record"),
-            text::plural(records, "record"),
+            |count| text::plural(count, "event"),
+            text::plural(records, "event"),
         ),
         latency: Chart::new(
             minutes,
             |minute| minute.p99_us,
             text::millis,
-            format!("{} answered by this node", text::plural(uses, "use")),
+            format!("{} on this node", text::plural(uses, "key operation")),
         ),
         frame: Frame::of(&visitor),
         overview,
@@ -165,6 +192,7 @@ fn needs(
     pending: usize,
     overview: &GetOverviewResponse,
     unentered: &[u32],
+    aliases: &Aliases,
 ) -> Vec<Need> {
     let mut needs = Vec::new();
     let mut need = |is_urgent, link: &str, text: String| {
@@ -175,7 +203,7 @@ fn needs(
         match member.state() {
             NodeState::Unsealed => {}
             NodeState::Unspecified => {
-                need(true, "/console/cluster", format!("{} does not answer.", member.name));
+                need(true, "/console/cluster", format!("{} is down.", member.name));
             }
             state => {
                 let state = text::node_state(state).to_lowercase();
@@ -185,7 +213,8 @@ fn needs(
         let ends = member.certificate_not_after_ms;
         // Programs before 0.9.0 have no warnings.
         if member.warnings.is_empty() && ends != 0 && ends < now + CERTIFICATE_MS {
-            let text = format!("The certificate of {} ends on {}.", member.name, text::date(ends));
+            let text =
+                format!("The certificate of {} expires on {}.", member.name, text::date(ends));
             need(true, "/console/cluster", text);
         }
     }
@@ -234,8 +263,8 @@ fn needs(
     }
     for deletion in &overview.deletions {
         let what = if deletion.material_only { "Imported material of key" } else { "Key" };
-        let id = deletion.key_id.get(..8).unwrap_or_default();
-        let text = format!("{what} {id}… will be deleted on {}.", text::time(deletion.due_ms));
+        let id = aliases.label(&deletion.key_id);
+        let text = format!("{what} {id} will be deleted on {}.", text::time(deletion.due_ms));
         need(false, &format!("/console/keys/{}", deletion.key_id), text);
     }
     needs
@@ -259,15 +288,16 @@ mod tests {
         let backups = |last_ms, failures| GetBackupScheduleResponse {
             schedule: Some(schedule.clone()),
             backups: Some(ScheduledBackups { last_ms, failures, ..Default::default() }),
+            ..Default::default()
         };
         let texts = |members: &[Member], backups: &GetBackupScheduleResponse, pending| {
-            let needs = needs(members, Some(backups), pending, &overview, &[]);
+            let needs = needs(members, Some(backups), pending, &overview, &[], &Aliases::default());
             needs.into_iter().map(|need| need.text).collect::<Vec<_>>()
         };
         let well = [member("a", NodeState::Unsealed)];
         assert_eq!(texts(&well, &backups(now, 0), 0), Vec::<String>::new());
         let sealed = [member("b", NodeState::Sealed), member("c", NodeState::Unspecified)];
-        assert_eq!(texts(&sealed, &backups(now, 0), 0), ["b is sealed.", "c does not answer."]);
+        assert_eq!(texts(&sealed, &backups(now, 0), 0), ["b is sealed.", "c is down."]);
         assert_eq!(texts(&well, &backups(now, 2), 1).len(), 2);
         assert_eq!(texts(&well, &backups(now - 3 * 86_400_000, 0), 0).len(), 1);
         assert_eq!(texts(&well, &GetBackupScheduleResponse::default(), 0).len(), 1);

@@ -5,6 +5,8 @@ use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
+use strongroom_policy::Kind;
+use strongroom_tasks::credentials::{self, Session};
 use strongroom_wire::v1::*;
 
 use crate::{
@@ -14,6 +16,7 @@ use crate::{
         access::policies_without,
         html,
         key::{encoded, pretty},
+        trial::Trial,
     },
     problem::{Answer, Problem},
     visitor::{Posted, Visitor},
@@ -40,7 +43,8 @@ struct Page {
     trust_policy: String,
     /// Those that it does not have.
     policies: Vec<String>,
-    problem: String,
+    sessions: Vec<Session>,
+    trial: Trial,
 }
 
 impl Page {
@@ -49,13 +53,10 @@ impl Page {
     }
 }
 
-fn new(visitor: &Visitor, role: IamRole, problem: String) -> Answer {
-    let trust_policy = match role.trust_policy.as_str() {
-        "" => NEW_TRUST.replace("ISSUER", &issuer(&visitor.session.who.arn)),
-        text => text.to_owned(),
-    };
-    let (frame, policies) = (Frame::of(visitor), Vec::new());
-    Ok(html(&Page { frame, is_new: true, role, trust_policy, policies, problem })?)
+fn new(visitor: &Visitor, trial: Trial) -> Answer {
+    let trust_policy = NEW_TRUST.replace("ISSUER", &issuer(&visitor.session.who.arn));
+    let (frame, (role, policies, sessions)) = (Frame::of(visitor), <_>::default());
+    Ok(html(&Page { frame, is_new: true, role, trust_policy, policies, sessions, trial })?)
 }
 
 /// What ARNs of users begin with, from any ARN of the cluster.
@@ -66,12 +67,15 @@ fn issuer(arn: &str) -> String {
 
 /// The form for a new role.
 pub(crate) async fn form(visitor: Visitor) -> Answer {
-    new(&visitor, IamRole::default(), String::new())
+    new(&visitor, Trial::default())
 }
 
 /// Creates a role.
 pub(crate) async fn create(Posted { visitor, form }: Posted) -> Answer {
-    if let Some(page) = visitor.ask_again(&form) {
+    let trial = Trial::of(Kind::Trust, form.text("trust_policy"), &form);
+    if !trial.is_passed() {
+        return new(&visitor, trial);
+    } else if let Some(page) = visitor.ask_again(&form) {
         return page;
     }
     let request = CreateRoleRequest {
@@ -81,22 +85,13 @@ pub(crate) async fn create(Posted { visitor, form }: Posted) -> Answer {
         description: form.trimmed("description").to_owned(),
         path: form.trimmed("path").to_owned(),
     };
-    match visitor.api.ask(request.clone()).await {
+    match visitor.api.ask(request).await {
         Ok(answer) => {
             tell(&visitor, "The role is created. Give it policies.", &answer.advice);
             Ok(Redirect::to(&format!("/console/access/roles/{}", answer.principal_id))
                 .into_response())
         }
-        Err(status) => {
-            let principal = User { principal_name: request.role_name, ..User::default() };
-            let role = IamRole {
-                principal: Some(principal),
-                trust_policy: request.trust_policy,
-                max_session_seconds: request.max_session_seconds,
-                description: request.description,
-            };
-            new(&visitor, role, Problem::from(status).text())
-        }
+        Err(status) => new(&visitor, Trial { problem: Problem::from(status).text(), ..trial }),
     }
 }
 
@@ -112,22 +107,21 @@ fn seconds(form: &Form) -> Option<u32> {
 
 /// A role.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> Answer {
-    show(&visitor, id, None, String::new()).await
+    show(&visitor, id, Trial::default()).await
 }
 
-/// `trust_policy` is what somebody wrote and the cluster refused.
-async fn show(
-    visitor: &Visitor,
-    id: String,
-    trust_policy: Option<String>,
-    problem: String,
-) -> Answer {
+async fn show(visitor: &Visitor, id: String, trial: Trial) -> Answer {
     let role = visitor.api.ask(GetRoleRequest { role: id }).await?.role.unwrap_or_default();
     let held = role.principal.as_ref().map(|it| it.policy_names.clone()).unwrap_or_default();
     let policies = policies_without(&visitor.api, &held).await;
-    let trust_policy = trust_policy.unwrap_or_else(|| pretty(&role.trust_policy));
-    let frame = Frame::of(visitor);
-    Ok(html(&Page { frame, is_new: false, role, trust_policy, policies, problem })?)
+    let (frame, trust_policy, mut sessions) =
+        (Frame::of(visitor), pretty(&role.trust_policy), Vec::new());
+    if let Some(principal) = role.principal.as_ref().filter(|_| frame.may("ListEvents")) {
+        sessions = credentials::sessions(&visitor.api, principal, crate::text::now_ms())
+            .await
+            .unwrap_or_default();
+    }
+    Ok(html(&Page { frame, is_new: false, role, trust_policy, policies, sessions, trial })?)
 }
 
 /// Changes a role.
@@ -142,6 +136,10 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
     let text = |name: &str| form.text(name).to_owned();
     match form.text("action") {
         "save" => {
+            let trial = Trial::of(Kind::Trust, form.text("trust_policy"), &form);
+            if !trial.is_passed() {
+                return show(&visitor, id, trial).await;
+            }
             let request = UpdateRoleRequest {
                 role,
                 trust_policy: Some(text("trust_policy")),
@@ -152,7 +150,7 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
                 Ok(answer) => tell(&visitor, "The role is changed.", &answer.advice),
                 Err(status) => {
                     let problem = Problem::from(status).shown()?;
-                    return show(&visitor, id, Some(text("trust_policy")), problem).await;
+                    return show(&visitor, id, Trial { problem, ..trial }).await;
                 }
             }
         }

@@ -13,7 +13,7 @@ use strongroom_wire::v1::NodeState;
 use crate::{
     app::App,
     form::Form,
-    pages::html,
+    pages::{html, trouble},
     problem::{Answer, Problem},
     visitor::{CEREMONY, Posted, cookie_name, is_foreign, session_id},
 };
@@ -49,6 +49,9 @@ pub(crate) async fn page(State(app): State<App>, uri: Uri) -> Answer {
     let problem = match query.has("ended") {
         true => {
             "Your credentials are no longer valid: they have expired, or somebody revoked them."
+        }
+        false if query.text("next") == super::again::RESUME => {
+            "Your session has expired. Sign in again: your input is kept."
         }
         false => "",
     };
@@ -90,7 +93,11 @@ pub(crate) async fn sign_in(
     };
     drop(form);
     let copy = SecretText::take_from(credential.expose().to_owned());
-    match api.with(std::sync::Arc::new(copy)).sign_in().await {
+    let Some(who) = trouble::unless_down(api.with(std::sync::Arc::new(copy)).sign_in()).await
+    else {
+        return Ok(trouble::redirect());
+    };
+    match who {
         Ok(who) => {
             if let Some(old) = old {
                 app.sessions().end(&old);

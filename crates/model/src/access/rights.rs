@@ -16,7 +16,7 @@ use strongroom_audit::Operation;
 use strongroom_policy::{Action, Document, actions_of};
 
 pub(crate) use ask::{Ask, Detail, NewKey};
-pub(crate) use documents::{CallerNames, Documents};
+pub(crate) use documents::{CallerNames, Documents, Drafts};
 pub(crate) use judge::{Explanation, Permitted};
 
 use self::judge::{Need, judge};
@@ -236,6 +236,30 @@ pub fn allows(
 ) -> Result<Result<(), Refusal>, ReadError> {
     denied(&mut Reading::by(basis, caller), caller, operation, key)
         .map(|denial| denial.map_or(Ok(()), Err))
+}
+
+/// Those of the operations for which every request of the caller would be denied.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn never_allowed(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operations: &[Operation],
+    key: Option<&KeyReference>,
+) -> Result<Vec<Operation>, ReadError> {
+    let mut never = Vec::new();
+    for operation in operations {
+        let mut reading = Reading::by(basis, caller);
+        reading.explanations = Some(Vec::new());
+        let is_denied = denied(&mut reading, caller, *operation, key)?.is_some();
+        let last = reading.explanations.iter().flatten().next_back();
+        if is_denied && last.is_none_or(|last| last.ways.is_empty()) {
+            never.push(*operation);
+        }
+    }
+    Ok(never)
 }
 
 fn denied(

@@ -14,7 +14,7 @@ use crate::{
     access::{
         Authenticated, Login,
         principals::{PrincipalReference, find_principal},
-        rights::view,
+        rights::{Drafts, view},
         sessions::Session,
     },
     decision::{Basis, Reading, Viewed},
@@ -38,6 +38,7 @@ pub struct Simulate {
     values: Vec<(policy::Key, String, String)>,
     assumed: Option<PrincipalReference>,
     object: Option<String>,
+    drafts: Drafts,
 }
 
 impl Simulate {
@@ -74,6 +75,7 @@ impl Simulate {
             values,
             assumed: None,
             object: None,
+            drafts: Drafts::default(),
         })
     }
 
@@ -105,6 +107,26 @@ impl Simulate {
         Self { object: Some(arn).filter(|arn| !arn.is_empty()), ..self }
     }
 
+    /// The same with an identity-based policy and a key policy that are not in force. Either can be empty.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::MalformedPolicy`].
+    pub fn with_drafts(self, name: &str, identity: &str, key: &str) -> Result<Self, Refusal> {
+        let parse = |kind, text: &str| {
+            let document =
+                (!text.is_empty()).then(|| policy::Document::parse(kind, text.as_bytes()));
+            document.transpose().map_err(|error| Refusal::MalformedPolicy(error.to_string().into()))
+        };
+        let name = if name.is_empty() { "the draft" } else { name };
+        let drafts = Drafts {
+            identity: parse(policy::Kind::Managed, identity)?
+                .map(|it| Arc::new((name.to_owned(), it))),
+            key: parse(policy::Kind::Key, key)?.map(Arc::new),
+        };
+        Ok(Self { drafts, ..self })
+    }
+
     /// The same, about assuming a role.
     #[must_use]
     pub fn assuming(self, role: PrincipalReference) -> Self {
@@ -125,6 +147,8 @@ pub struct Simulated {
     pub message: Option<Box<str>>,
     /// What each statement says about it.
     pub statements: Vec<String>,
+    /// What allows it, also with other values of the request.
+    pub ways: Vec<String>,
 }
 
 /// Says what a principal may do, and why.
@@ -226,5 +250,9 @@ fn combined(mut decisions: Vec<(&str, Simulated)>) -> Simulated {
         decided.statements.iter().map(move |statement| format!("{way}{statement}"))
     });
     let statements = statements.collect();
-    Simulated { reason, statements, ..decisions.swap_remove(0).1 }
+    let ways = decisions
+        .iter()
+        .flat_map(|(way_in, decided)| decided.ways.iter().map(move |way| format!("{way_in}{way}")));
+    let ways = ways.collect();
+    Simulated { reason, statements, ways, ..decisions.swap_remove(0).1 }
 }

@@ -101,6 +101,37 @@ pub fn set_backup_schedule(
     Ok(writing.allow(event, ()))
 }
 
+/// Makes the next scheduled backup due at once. If it pushes an old one out, that needs a second person.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn back_up_now(basis: &Basis<'_>, caller: &Authenticated) -> Result<Decided<()>, ReadError> {
+    let operation = Operation::SetBackupSchedule;
+    let event = EventDraft::by(caller, operation).parameter("back_up_now", "true");
+    let mut reading = Reading::by(basis, caller);
+    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let schedule = reading.find::<BackupSchedule>(RowId::only())?;
+    let Some(schedule) = schedule.filter(|it| it.history == basis.cluster.history) else {
+        let problem = crate::errors::Problem::Malformed(
+            "used with a schedule that is in force: set one first",
+        );
+        return Ok(reading.refuse(event, crate::errors::Refusal::invalid("back_up_now", problem)));
+    };
+    let runs = reading.find::<BackupRuns>(RowId::only())?.as_deref().cloned().unwrap_or_default();
+    let request = ChangeRequest::new(operation).with("back_up_now", true);
+    if schedule.keep.is_none() {
+        reading.approval(Approval::Unneeded);
+    } else if let Err(refusal) = second_person(&mut reading, caller, request)? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let mut writing = reading.settle();
+    writing.put(RowId::only(), BackupRuns { rotated: basis.cluster_time, ..runs });
+    Ok(writing.allow(event, ()))
+}
+
 /// A schedule without its number of backups, for a second person. Even a shorter time between backups does harm:
 /// the older ones are deleted sooner.
 fn described(basis: &Basis<'_>, schedule: &BackupSchedule) -> ChangeRequest {

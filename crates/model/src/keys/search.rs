@@ -1,4 +1,4 @@
-//! Finding keys by their alias, tags, state, spec or usage.
+//! Finding keys by words, or by their alias, tags, state, spec or usage.
 //!
 //! Rows are sealed and ordered by id, so no order helps a filter. An index of summaries, kept in
 //! memory by frequent searchers, shows which keys *may* match ([`KeyFilter::may_fit`]); the rows
@@ -17,7 +17,10 @@ use crate::{
     },
     decision::{Basis, Reading, Viewed},
     errors::{Problem, Refusal},
-    keys::aliases::{AliasName, alias_row},
+    keys::{
+        aliases::{AliasName, alias_row},
+        words::{Trigrams, Word, folded},
+    },
     rows::{
         Alias, Key, KeyAliases, KeyManager, KeyState, KeyTags, Origin,
         read::{ReadError, ReadSet},
@@ -33,6 +36,7 @@ pub struct KeyFilter {
     usages: Vec<KeyUsage>,
     alias: Option<AliasFilter>,
     tags: Vec<TagFilter>,
+    words: Vec<Word>,
 }
 
 /// An alias, or if it ends with `/`, any alias that begins with it.
@@ -71,6 +75,15 @@ impl KeyFilter {
         let marks = Marks::of(&("alias", beginning));
         self.alias = Some(AliasFilter { name, marks });
         Ok(self)
+    }
+
+    /// Also requires each word of the text in an alias, the description or a tag, or as the beginning of the id.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`] if the text is too long.
+    pub fn with_text(self, field: &'static str, text: &str) -> Result<Self, Refusal> {
+        Ok(Self { words: Word::all(field, text)?, ..self })
     }
 
     /// Also requires a tag with this key and any of `values`, or with any value if `values` is
@@ -132,11 +145,12 @@ impl KeyFilter {
             && self.usages.is_empty()
             && self.alias.is_none()
             && self.tags.is_empty()
+            && self.words.is_empty()
     }
 
     /// Whether a key may fit. Never false for one that does.
     #[must_use]
-    pub fn may_fit(&self, key: &KeySummary) -> bool {
+    pub fn may_fit(&self, id: KeyId, key: &KeySummary) -> bool {
         let tag = |tag: &TagFilter| {
             key.marks.hold(tag.marks)
                 && (tag.values.is_empty()
@@ -145,6 +159,7 @@ impl KeyFilter {
         self.fits_kind(key.state, key.spec, key.usage)
             && self.alias.as_ref().is_none_or(|alias| key.marks.hold(alias.marks))
             && self.tags.iter().all(tag)
+            && self.words.iter().all(|word| word.may_fit(id, &key.trigrams))
     }
 
     fn fits_kind(&self, state: KeyState, spec: KeySpec, usage: KeyUsage) -> bool {
@@ -181,13 +196,14 @@ pub struct KeySummary {
     spec: KeySpec,
     usage: KeyUsage,
     marks: Marks,
+    trigrams: Trigrams,
 }
 
 impl KeySummary {
     /// Bytes of [`KeySummary::encode`].
-    pub const BYTES: usize = 19;
+    pub const BYTES: usize = 19 + Trigrams::BYTES;
 
-    /// Positions of state, spec and usage among all of them (1 each) ‖ Bloom filter (16). Only a
+    /// Positions of state, spec and usage among all of them (1 each) ‖ Bloom filter (16) ‖ trigrams. Only a
     /// program with the same [`KeySummary::encoding`] may decode them.
     #[must_use]
     pub fn encode(&self) -> [u8; Self::BYTES] {
@@ -199,7 +215,8 @@ impl KeySummary {
         bytes[0] = position(&KeyState::ALL, &self.state);
         bytes[1] = position(KeySpec::ALL, &self.spec);
         bytes[2] = position(KeyUsage::ALL, &self.usage);
-        bytes[3..].copy_from_slice(self.marks.0.map(u32::to_be_bytes).as_flattened());
+        bytes[3..19].copy_from_slice(self.marks.0.map(u32::to_be_bytes).as_flattened());
+        bytes[19..].iter_mut().zip(self.trigrams.encode()).for_each(|(to, from)| *to = from);
         bytes
     }
 
@@ -212,6 +229,7 @@ impl KeySummary {
             spec: *KeySpec::ALL.get(usize::from(bytes[1]))?,
             usage: *KeyUsage::ALL.get(usize::from(bytes[2]))?,
             marks: Marks(std::array::from_fn(|word| u32::from_be_bytes(words[word]))),
+            trigrams: Trigrams::decode(*bytes.last_chunk()?),
         })
     }
 
@@ -224,6 +242,7 @@ impl KeySummary {
             spec: KeySpec::SymmetricDefault,
             usage: KeyUsage::EncryptDecrypt,
             marks: Marks::default(),
+            trigrams: Trigrams::new(1),
         };
         sample.add_aliases(&KeyAliases(["alias/one/two".to_owned()].into()));
         sample.add_tags(&KeyTags([("three".to_owned(), "four".to_owned())].into()));
@@ -234,12 +253,21 @@ impl KeySummary {
     /// Of a key without aliases and tags.
     #[must_use]
     pub fn of(key: &Key) -> Self {
-        Self { state: key.state, spec: key.spec, usage: key.usage, marks: Marks::default() }
+        let mut trigrams = Trigrams::new(key.id.as_bytes()[15]);
+        trigrams.add(&key.description);
+        Self {
+            state: key.state,
+            spec: key.spec,
+            usage: key.usage,
+            marks: Marks::default(),
+            trigrams,
+        }
     }
 
     /// The key has these aliases, too.
     pub fn add_aliases(&mut self, aliases: &KeyAliases) {
         for name in &aliases.0 {
+            self.trigrams.add(without_prefix(name));
             for (end, _) in name.match_indices('/') {
                 self.marks.add(Marks::of(&("alias", &name[..=end])));
             }
@@ -249,10 +277,15 @@ impl KeySummary {
     /// The key has these tags, too.
     pub fn add_tags(&mut self, tags: &KeyTags) {
         for (key, value) in &tags.0 {
+            self.trigrams.add(&format!("{key}={value}"));
             self.marks.add(Marks::of(&("tag", key)));
             self.marks.add(Marks::of(&("tag", key, value)));
         }
     }
+}
+
+fn without_prefix(alias: &str) -> &str {
+    alias.strip_prefix(AliasName::PREFIX).unwrap_or(alias)
 }
 
 /// A Bloom filter of 128 bits: each property of a key sets five. Among a million keys with three
@@ -349,6 +382,20 @@ pub fn find_key(
         let is_described =
             !key.description.is_empty() && shows(Operation::DescribeKey, Target::Key(&key))?;
         let aliases = aliases.as_deref().cloned().unwrap_or_default();
+        if !filter.words.is_empty() {
+            let mut texts: Vec<_> =
+                aliases.0.iter().map(|name| folded(without_prefix(name))).collect();
+            texts.extend(is_described.then(|| folded(&key.description)));
+            if let Some(tags) = reads.find::<KeyTags>(basis.rows, row)?
+                && shows(Operation::ListResourceTags, Target::Key(&key))?
+            {
+                texts.extend(tags.0.iter().map(|(key, value)| folded(&format!("{key}={value}"))));
+            }
+            let id = id.to_string();
+            if !filter.words.iter().all(|word| word.fits(&id, &texts)) {
+                return Ok(Ok(None));
+            }
+        }
         let listing = filter.fits_aliases(&aliases).then(|| KeyListing {
             id,
             state: key.state,
@@ -372,6 +419,8 @@ mod tests {
     use strongroom_base::{KeyVersion, PrincipalId};
 
     use super::*;
+
+    const ID: KeyId = KeyId::from_bytes([1; 16]);
 
     fn key(state: KeyState) -> Key {
         Key {
@@ -419,7 +468,13 @@ mod tests {
         let marks = Marks([1, 2, 3, u32::MAX]);
         for (state, spec) in KeyState::ALL.into_iter().cycle().zip(KeySpec::ALL) {
             for usage in KeyUsage::ALL {
-                let summary = KeySummary { state, spec: *spec, usage: *usage, marks };
+                let summary = KeySummary {
+                    state,
+                    spec: *spec,
+                    usage: *usage,
+                    marks,
+                    ..summary(&["alias/orders"], &[])
+                };
                 assert!(KeySummary::decode(&summary.encode()) == Some(summary));
             }
         }
@@ -430,12 +485,12 @@ mod tests {
     fn a_summary_holds_each_alias_each_beginning_of_it_and_each_tag() {
         let key = summary(&["alias/shop/orders"], &[("env", "prod")]);
         for name in ["alias/", "alias/shop/", "alias/shop/orders"] {
-            assert!(alias(name).may_fit(&key), "{name}");
+            assert!(alias(name).may_fit(ID, &key), "{name}");
         }
-        assert!(tag("env", &[]).may_fit(&key));
-        assert!(tag("env", &["test", "prod"]).may_fit(&key));
+        assert!(tag("env", &[]).may_fit(ID, &key));
+        assert!(tag("env", &["test", "prod"]).may_fit(ID, &key));
         let disabled = KeyFilter::of_kinds(vec![KeyState::Disabled], vec![], vec![]);
-        assert!(!disabled.may_fit(&key));
+        assert!(!disabled.may_fit(ID, &key));
     }
 
     #[test]
@@ -444,7 +499,7 @@ mod tests {
             let name = format!("alias/service-{number}");
             let owner = format!("owner-{number}");
             let tags = [("env", "prod"), ("owner", owner.as_str()), ("tier", "2")];
-            tag("owner", &["somebody"]).may_fit(&summary(&[&name], &tags))
+            tag("owner", &["somebody"]).may_fit(ID, &summary(&[&name], &tags))
         });
         let in_vain = in_vain.count();
         assert!(in_vain < 200, "{in_vain} of 20,000");

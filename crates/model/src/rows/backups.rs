@@ -125,7 +125,8 @@ pub struct BackupRuns {
     pub saved: Option<SealEpoch>,
     /// Why older backups were not deleted after the latest good one; empty: they were.
     pub not_deleted: String,
-    /// When the audit key was last rotated while there was an archive. Earlier backups can't read what follows.
+    /// A backup that began before is outdated: somebody asked for another one, or the audit key was rotated while
+    /// there was an archive, so that earlier backups can't read what follows.
     pub rotated: UnixMillis,
 }
 

@@ -101,7 +101,7 @@ pub async fn watch(core: Arc<Core>) {
             Report::Ahead => tracing::warn!(
                 ahead_seconds = ahead_ms / 1000,
                 "cluster time is ahead of the members' clocks: they were ahead once, or are \
-                 behind at present; see docs/operations.md, \"A clock that was ahead\""
+                 behind at present; see docs/failures.md, \"A clock that was ahead\""
             ),
             Report::Over => tracing::info!("cluster time follows the members' clocks again"),
         }

@@ -24,7 +24,7 @@ pub(crate) use contents::Contents;
 pub use create::{Wanted, confirm, create};
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
-pub use scheduled::{run as run_schedule, sample as sample_schedule};
+pub use scheduled::{run as run_schedule, sample as sample_schedule, stored};
 
 /// The seal epoch, if a rekey made it, so that earlier backups need other shares. `None` also while the state
 /// can't say which shares open a backup, and if the cluster was restored since: that took such a backup.

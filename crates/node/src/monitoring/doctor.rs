@@ -134,10 +134,8 @@ pub fn running(core: &Core) -> Vec<Finding> {
     let is_told =
         |kind| matches!(kind, Kind::CertificateExpiry | Kind::DiskFilling | Kind::Holders);
     for warning in warnings::of(core).into_iter().filter(|it| !is_told(it.kind)) {
-        let (message, advice) = warning
-            .message
-            .split_once(": ")
-            .unwrap_or((&warning.message, "see docs/operations.md"));
+        let (message, advice) =
+            warning.message.split_once(": ").unwrap_or((&warning.message, "see docs/health.md"));
         findings.push(finding(&warning.kind.name().replace('_', " "), message, false, advice));
     }
     findings

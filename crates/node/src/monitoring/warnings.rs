@@ -17,7 +17,7 @@ use crate::{cluster::clock, core::Core};
 /// Declares [`Kind`], with the name of each.
 macro_rules! kinds {
     ($($(#[$doc:meta])* $kind:ident = $name:literal,)*) => {
-        /// What a warning is about. `docs/operations.md` lists them.
+        /// What a warning is about. `docs/health.md` lists them.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Kind {
             $($(#[$doc])* $kind,)*
@@ -341,7 +341,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_exactly_these_kinds() {
-        let manual = include_str!("../../../../docs/operations.md");
+        let manual = include_str!("../../../../docs/health.md");
         let (_, table) = manual.split_once("| warning |").unwrap();
         let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
         let firsts = rows.map(|row| row.split('|').nth(1).unwrap());

@@ -1,7 +1,7 @@
 //! An index of all keys, for searches and for metrics.
 //!
 //! Rows are encrypted and ordered by random ids, so the disk does not show which keys are disabled
-//! or have a tag. An unsealed node therefore keeps a summary of each key in memory: 44 bytes,
+//! or have a tag. An unsealed node therefore keeps a summary of each key in memory: 68 bytes,
 //! without any name. A search checks the summaries first, and reads only the keys that may match.
 //! The index is dropped when the node is sealed. (ADR 0017.)
 //!

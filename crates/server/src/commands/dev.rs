@@ -134,6 +134,8 @@ struct Prepared {
     monitor: String,
     key_id: String,
     aws: AwsKey,
+    /// With every right.
+    console_token: Zeroizing<String>,
     /// Endpoint of the gateway.
     s3: Option<String>,
 }
@@ -162,6 +164,8 @@ async fn prepare(
     let key_id = provision(home, &endpoints.client).await?;
     home.write_profiles(&endpoints.client)?;
     let aws = AwsKey::provision(home, &endpoints.client).await?;
+    // An older directory with the second-person rule must still start.
+    let console_token = console_token(home, &endpoints.client).await.unwrap_or_default();
     let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
     apply::Plan::of(file, &home.client(&endpoints.client, Some(token))?, environment)
         .await?
@@ -171,7 +175,40 @@ async fn prepare(
         Some(listen) => Some(gateway::start(home, &endpoints.client, listen).await?),
         None => None,
     };
-    Ok(Prepared { address: endpoints.client, monitor: endpoints.monitor, key_id, aws, s3 })
+    Ok(Prepared {
+        address: endpoints.client,
+        monitor: endpoints.monitor,
+        key_id,
+        aws,
+        console_token,
+        s3,
+    })
+}
+
+/// A token that may both manage and use keys, which no fixed role does.
+async fn console_token(home: &Home, address: &str) -> anyhow::Result<Zeroizing<String>> {
+    use strongroom_client::proto::{
+        AttachPolicyRequest, PutPolicyRequest, attach_policy_request::Holder,
+    };
+    const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
+    let (file, name) = (home.folder().join("console-token.txt"), || "console".to_owned());
+    if !file.exists() {
+        let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
+        let client = home.client(address, Some(token))?;
+        client
+            .put_policy(PutPolicyRequest { policy_name: name(), document: POLICY.to_owned() })
+            .await?;
+        let request = CreateTokenRequest {
+            principal_name: name(),
+            role: Role::Policy.into(),
+            ttl_seconds: 0,
+        };
+        let token = Zeroizing::new(client.create_token(request).await?.token);
+        let holder = Some(Holder::Principal(name()));
+        client.attach_policy(AttachPolicyRequest { policy_name: name(), holder }).await?;
+        keep(&file, &token)?;
+    }
+    Ok(Zeroizing::new(files::read_secret_text(&file)?.trim().to_owned()))
 }
 
 /// Waits a moment, or fails if time is up.
@@ -269,7 +306,7 @@ fn show(output: Output, home: &Home, prepared: &Prepared, temporary: bool) -> an
         #[serde(skip_serializing_if = "Option::is_none")]
         s3_endpoint: Option<&'a str>,
     }
-    let Prepared { address, monitor, key_id, aws, s3 } = prepared;
+    let Prepared { address, monitor, key_id, aws, console_token, s3 } = prepared;
     if output.is_json() {
         return output.json(&Ready {
             address,
@@ -293,11 +330,13 @@ fn show(output: Output, home: &Home, prepared: &Prepared, temporary: bool) -> an
         if temporary { " It is removed at the end, with all keys." } else { "" }
     );
     output.say(format!("# callers: {address}    monitoring: http://{monitor}/status"))?;
-    let token = home.administrator_token();
-    output.say(format!(
-        "# console: https://{address}/console/    sign in with the token in {}",
-        token.display()
-    ))?;
+    output.say(Zeroizing::new(format!(
+        "# console: https://{address}/console/sign-in#token={}\n\
+         #   This link signs you in with every right. Your browser warns, because it does not know this\n\
+         #   server's own CA: choose Advanced and go on, or import {}.",
+        console_token.as_str(),
+        home.ca().display()
+    )).as_str())?;
     output.say(format!("export STRONGROOM_CLIENT_CONFIG={}", home.profiles().display()))?;
     output.say(format!("export KEY={key_id}"))?;
     output.say("# or, without a profile:")?;

@@ -1,10 +1,10 @@
 // Signing in, users and their rights, and changes that need a second person.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, readFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { check, click, follow, nodes, open, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
 
 export const signInAndOut = async ({ token }) => {
   const page = await open();
@@ -39,6 +39,13 @@ export const manageUsers = async ({ token, orders }) => {
   await page.getByRole("alert").waitFor();
   const statement = { Effect: "Allow", Action: ["kms:Encrypt", "kms:ListKeys", "strongroom:WhoAmI"], Resource: "*" };
   await page.getByLabel("Document").fill(JSON.stringify({ Version: "2012-10-17", Statement: statement }));
+  await page.getByText("Simulate a request with this draft").click();
+  await page.getByLabel("User").fill("ann");
+  await page.getByLabel(/^Key/).fill("orders");
+  await page.getByLabel("Encryption context").fill("tenant=a");
+  await click(page, "Check and simulate");
+  await page.getByRole("rowheader", { name: "kms:Encrypt", exact: true }).waitFor();
+  assert.throws(() => strongroom(token, "policy", "show", "shop"), /POLICY_NOT_FOUND/);
   await click(page, "Save and put in force");
   await sees(page, "The policy shop is in force.");
   await check(page);
@@ -47,7 +54,7 @@ export const manageUsers = async ({ token, orders }) => {
   await page.getByLabel("Name", { exact: true }).first().fill("shop-server");
   await click(page, "Create the user");
   await check(page);
-  await page.getByLabel("Policy").selectOption("shop");
+  await page.locator("select[name=policy]").selectOption("shop");
   await click(page, "Attach");
   await sees(page, "The user has the policy.");
   await page.getByLabel("Key", { exact: true }).fill(orders);
@@ -58,6 +65,9 @@ export const manageUsers = async ({ token, orders }) => {
   await click(page, "Create an access key");
   const id = await page.locator("#new-id").textContent();
   const secret = await page.locator("#new-secret").textContent();
+  await page.reload();
+  assert.equal(strongroom(token, "access-key", "list", "shop-server").access_keys.length, 1);
+  assert(!(await page.content()).includes(secret), "the secret is shown again");
   const who = strongroom(`${id}.${secret}`, "whoami");
   assert(JSON.stringify(who).includes("shop-server"), JSON.stringify(who));
 
@@ -145,27 +155,94 @@ export const approveChange = async ({ token }) => {
   // The rule itself needs a second person.
   assert.throws(() => strongroom(token, "approval", "rule", "on"), /APPROVAL_REQUIRED/);
   await follow(other, "Approvals");
-  await click(other, "Approve SetApprovalRule");
+  await click(other, "Approve: Change the second-person rule");
   await sees(other, "Approved.");
   strongroom(token, "approval", "rule", "on");
-  await visit(first, "/console/access/policies/edit");
-  const name = "second";
-  const save = async () => {
-    await first.getByLabel("Name", { exact: true }).fill(name);
-    await click(first, "Save and put in force");
-  };
-  await save();
-  await sees(first, "APPROVAL_REQUIRED");
+  await visit(first, "/console/access/policies/edit?name=shop");
+  const document = first.getByLabel("Document");
+  await document.fill((await document.inputValue()).replace("kms:Encrypt", "kms:Decrypt"));
+  await click(first, "Save and put in force");
+  await sees(first, "A second person must approve");
   await visit(other, "/console/", nodes[1]);
   await sees(other, "1 change waits for a second person.");
   await follow(other, "Approvals");
-  await click(other, "Approve PutPolicy");
+  assert.match(await other.locator("del").textContent(), /kms:Encrypt/);
+  assert.match(await other.locator("ins").textContent(), /kms:Decrypt/);
+  await picture(other, "approval");
+  await click(other, "Approve: Set the policy shop");
   await sees(other, "Approved.");
-  await visit(first, "/console/access/policies/edit");
-  await save();
-  await sees(first, "The policy second is in force.");
-  await visit(other, "/console/approvals", nodes[1]);
-  strongroom(token, "approval", "list");
+  await follow(first, "Approvals");
+  await click(first, "Complete: Set the policy shop");
+  await sees(first, "The change is made.");
+  assert.match(strongroom(token, "policy", "show", "shop").document, /kms:Decrypt/);
   await first.context().close();
   await other.context().close();
+};
+
+// One application gets one key, is denied something, gets that, too, and loses its credentials.
+export const giveAndRevoke = async ({ token, orders }) => {
+  const page = await open();
+  await signIn(page, token);
+  await visit(page, "/console/keys/orders");
+  await follow(page, "Give it to an application");
+  await page.getByLabel("Name of the application").fill("checkout");
+  await page.getByLabel("Decrypt", { exact: true }).uncheck();
+  await click(page, "Give access");
+  const application = await page.locator("#new-token").textContent();
+  const blob = join(mkdtempSync(join(tmpdir(), "console-")), "blob");
+  writeFileSync(`${blob}.txt`, "text");
+  strongroom(application, "encrypt", "--key-id", "orders", "--in", `${blob}.txt`, "--out", blob);
+  assert.throws(() => strongroom(application, "decrypt", "--in", blob), /ACCESS_DENIED/);
+
+  await follow(page, "Audit");
+  await follow(page, "Denied requests");
+  await follow(page, "Why, and how to allow it");
+  await sees(page, "allows it");
+  await follow(page, "Allow it");
+  await click(page, "Give access");
+  await sees(page, "checkout has the grant.");
+  strongroom(application, "decrypt", "--in", blob);
+
+  await follow(page, "Who can use it");
+  assert.deepEqual(await page.getByRole("rowheader").allTextContents(), ["bob", "checkout", "shop-server"]);
+  await picture(page, "users");
+
+  await follow(page, "Audit events");
+  await follow(page, "Who decrypted with it yesterday");
+  await sees(page, "There are no events.");
+  await page.getByLabel("When").selectOption("Last hour");
+  await click(page, "Search");
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download CSV" }).click()]);
+  const lines = readFileSync(await download.path(), "utf8").trim().split("\r\n").slice(1);
+  assert(lines.length === 2 && lines.every((line) => line.includes('"checkout"') && line.includes(orders)), lines.join());
+
+  await visit(page, "/console/access/users/checkout");
+  await click(page, "Create a token");
+  const further = await page.locator("#new-token").textContent();
+  await follow(page, "Done");
+  await click(page, `Revoke ${strongroom(further, "whoami").token_id}`);
+  assert.throws(() => strongroom(further, "whoami"), /UNAUTHENTICATED/);
+  await page.getByText("Revoke everything").click();
+  await click(page, "Revoke all credentials");
+  assert.throws(() => strongroom(application, "whoami"), /UNAUTHENTICATED/);
+  await page.context().close();
+};
+
+export const resumeForm = async ({ token }) => {
+  const page = await open();
+  // The link of `strongroom dev`.
+  await page.goto(`https://${nodes[0]}/console/sign-in#token=${token}`);
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  await visit(page, "/console/keys/orders");
+  await page.getByLabel("What the key is for").fill("Typed before the session ended");
+  await page.context().clearCookies();
+  await click(page, "Save the description");
+  await sees(page, "your input is kept");
+  await page.getByLabel("Token").fill(token);
+  await page.getByLabel("Token").press("Enter");
+  await sees(page, "Your form was not sent yet");
+  await check(page);
+  await click(page, "Send it");
+  assert.equal(strongroom(token, "key", "show", "orders").key_metadata.description, "Typed before the session ended");
+  await page.context().close();
 };

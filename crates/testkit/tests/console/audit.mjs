@@ -25,7 +25,7 @@ export const readLog = async ({ token, user, orders }) => {
 
   await visit(page, "/console/audit");
   await follow(page, "Show charts");
-  await sees(page, "Uses by caller");
+  await sees(page, "Operations by caller");
   await sees(page, "bob");
   await visit(page, "/console/");
   await picture(page, "overview");

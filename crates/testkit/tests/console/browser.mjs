@@ -1,6 +1,6 @@
 // A browser at the consoles of a cluster, and the command line of the cluster to check what came of a click.
 //
-// Every page that is visited must have no accessibility violation, no message in the browser's console, a strict
+// Every page that is visited must have no accessibility violation in light and dark, no message in the browser's console, a strict
 // policy for its content, and at most 100 KB.
 
 import { execFile, execFileSync } from "node:child_process";
@@ -46,6 +46,7 @@ export const open = async (certificate, options = {}) => {
       : undefined,
     ...options,
   });
+  context.hasScripts = options.javaScriptEnabled ?? true;
   context.setDefaultTimeout(15_000);
   return watch(await context.newPage());
 };
@@ -61,11 +62,21 @@ export const check = async (page) => {
   seen.add(shown);
   // The content policy of the page allows no script from elsewhere, but this one comes from the debugger.
   await page.evaluate(axe);
-  const { violations } = await page.evaluate(() => globalThis.axe.run());
-  for (const violation of violations) {
-    const where = violation.nodes.map((node) => `${node.target} ${node.failureSummary}`).join("; ");
-    problems.push(`${page.url()}: ${violation.id}: ${where}`);
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme });
+    const { violations } = await page.evaluate(() => globalThis.axe.run());
+    for (const violation of violations) {
+      const where = violation.nodes.map((node) => `${node.target} ${node.failureSummary}`).join("; ");
+      problems.push(`${page.url()}, ${colorScheme}: ${violation.id}: ${where}`);
+    }
   }
+  // On a phone, only tables scroll sideways.
+  const size = page.viewportSize();
+  await page.setViewportSize({ width: 375, height: 700 });
+  const width = await page.evaluate(() => document.documentElement.scrollWidth);
+  if (width > 375) problems.push(`${page.url()}: ${width} pixels wide on a phone`);
+  await page.setViewportSize(size);
+  if (process.env.CONSOLE_ALL_PAGES) await page.screenshot({ path: `${process.env.CONSOLE_ALL_PAGES}/${seen.size}.png`, fullPage: true });
 };
 
 // Opens a path of a node's console.
@@ -77,6 +88,7 @@ export const visit = async (page, path, node = nodes[0]) => {
 export const click = async (page, name) => {
   await page.getByRole("button", { name, exact: true }).click();
   await page.waitForLoadState();
+  if (page.context().hasScripts) await check(page);
 };
 
 export const follow = async (page, name) => {

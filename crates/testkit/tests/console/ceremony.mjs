@@ -33,6 +33,10 @@ export const formAndUnseal = async () => {
   const text = (id) => page.locator(`#${id}`).textContent();
   const shares = [await text("share-1"), await text("share-2"), await text("share-3")];
   const token = await text("token");
+  // These shares stay valid, and are not shown again.
+  await page.reload();
+  await sees(page, "I have lost them");
+  assert(!(await page.content()).includes(shares[0]));
   await page.context().close();
 
   // Each operator has a browser of their own.

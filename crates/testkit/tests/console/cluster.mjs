@@ -1,7 +1,7 @@
 // Settings of the cluster.
 
 import assert from "node:assert/strict";
-import { click, follow, nodes, open, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, sees, signIn, strongroom, visit } from "./browser.mjs";
 
 export const changeCluster = async ({ token }) => {
   const page = await open();
@@ -12,12 +12,26 @@ export const changeCluster = async ({ token }) => {
   const epochs = strongroom(token, "cluster", "epochs");
   assert(JSON.stringify(epochs).includes('"epoch":2'), JSON.stringify(epochs));
 
-  // The nodes of this test write backups nowhere, and say so.
+  // The nodes of this test write backups only to one directory, and say so.
   await page.getByText("Set the schedule").first().click();
   await page.getByLabel("Destination").fill("/mnt/backup");
   await click(page, "Set the schedule");
   await sees(page, /backup\.directory/);
+  assert.equal(await page.getByLabel("Destination").inputValue(), "/mnt/backup");
+  await page.getByLabel("Destination").fill(process.env.BACKUPS);
+  await page.getByLabel("Keep the newest").fill("200");
+  await click(page, "Set the schedule");
+  for (const count of [1, 2]) {
+    const listed = page.getByText(`Backups in the destination: ${count}`);
+    for (let tries = 0; tries < 120 && !(await listed.count()); tries += 1) {
+      await page.waitForTimeout(500);
+      await page.reload();
+    }
+    await listed.waitFor();
+    if (count === 1) await click(page, "Back up now");
+  }
   await page.getByText("Set the schedule").first().click();
+  assert.equal(await page.getByLabel("Keep the newest").inputValue(), "200");
   await page.getByLabel("Destination").fill("s3://backups/strongroom");
   await page.getByLabel("Endpoint").fill("https://127.0.0.1:9");
   await page.getByLabel("Access key id of the store").fill("nobody");
@@ -46,5 +60,28 @@ export const changeCluster = async ({ token }) => {
     await other.context().close();
   }
   assert.equal(handed, 1);
+  await page.context().close();
+};
+
+export const loseQuorum = async ({ token }) => {
+  const [, second, third] = process.env.CONSOLE_PIDS.split(",").map(Number);
+  const page = await open();
+  await signIn(page, token);
+  page.setDefaultTimeout(60_000);
+  try {
+    process.kill(third, "SIGSTOP");
+    process.kill(second, "SIGSTOP");
+    // Nobody reloads the overview.
+    await page.getByRole("heading", { name: "The quorum is lost" }).waitFor();
+    await check(page);
+    await visit(page, "/console/cluster");
+    assert.equal(await page.getByText("Start it, or repair the network").count(), 2);
+    process.kill(second, "SIGCONT");
+    await follow(page, "To the overview");
+    await visit(page, "/console/cluster");
+    assert.equal(await page.locator("tr", { hasText: "Down" }).getByText("unknown").count(), 1);
+  } finally {
+    for (const pid of [second, third]) process.kill(pid, "SIGCONT");
+  }
   await page.context().close();
 };

@@ -42,8 +42,22 @@ export const createKeys = async (cluster) => {
   const stored = strongroom(cluster.token, "key", "policy", "get", cluster.orders);
   assert(JSON.stringify(stored).includes("Key Administrators"));
 
+  // A taken alias is refused at its step, and the browser's Back works.
+  await visit(page, "/console/keys/new");
+  await click(page, "Next");
+  await page.getByLabel("Alias").fill("orders");
+  await click(page, "Next");
+  await sees(page, "The alias orders is taken");
+  await page.getByLabel("Alias").fill("free");
+  await click(page, "Next");
+  await page.goBack();
+  await page.reload();
+  assert.equal(await page.getByLabel("Alias").inputValue(), "orders");
+  assert.equal(strongroom(cluster.token, "key", "list").keys.length, 1);
+
   // A key pair, whose public key can be taken away.
   await visit(page, "/console/keys/new");
+  await page.getByText("Keys for signatures").click();
   await page.locator("fieldset", { hasText: "Sign and verify" }).getByRole("radio", { name: "ECC_NIST_P256" }).check();
   for (let step = 0; step < 4; step += 1) await click(page, "Next");
   await click(page, "Create the key");
@@ -76,8 +90,21 @@ export const useKeys = async (cluster) => {
   await click(page, "Remove env");
   assert.deepEqual(describe(cluster.token, cluster.orders).tags, [{ tag_key: "team", tag_value: "shop" }]);
 
+  await follow(page, "Grants");
+  await page.getByLabel("User or role").fill("ann");
+  await page.getByLabel("Decrypt", { exact: true }).check();
+  await page.getByLabel("Only with this encryption context").fill("tenant");
+  await click(page, "Create the grant");
+  await sees(page, "Write the encryption context as key=value");
+  await page.getByLabel("Only with this encryption context").fill("tenant=a");
+  await click(page, "Create the grant");
+  await sees(page, "at least tenant=a");
+  await click(page, "Revoke the grant of ann");
+
   await follow(page, "Configuration");
-  await click(page, "Disable");
+  await follow(page, "Disable");
+  await sees(page, "Recent use");
+  await click(page, "Disable the key");
   await sees(page, "no use of it succeeds");
   assert.equal(describe(cluster.token, cluster.orders).key_metadata.key_state, "Disabled");
   await click(page, "Enable");
@@ -88,6 +115,7 @@ export const useKeys = async (cluster) => {
   const other = await open();
   await signIn(other, user, nodes[1]);
   await visit(other, `/console/keys/${cluster.orders}?tab=use`, nodes[1]);
+  assert.equal(await other.getByRole("link", { name: /Disable|Schedule deletion|Access|Audit/ }).count(), 0);
   await click(other, "Generate a data key");
   const blob = await other.locator("#data-key").textContent();
   assert(Buffer.from(blob, "base64").length > 32);
@@ -134,7 +162,7 @@ export const findKeys = async (cluster) => {
   await signIn(page, cluster.token);
   await visit(page, "/console/keys");
   await picture(page, "keys");
-  await page.getByLabel("Search").fill("orders");
+  await page.getByLabel("Search").fill("ORDER");
   await page.getByLabel("Search").press("Enter");
   await page.getByRole("link", { name: cluster.orders }).waitFor();
   assert.equal(await page.locator("tbody tr").count(), 1);
@@ -165,7 +193,7 @@ export const deleteKey = async (cluster) => {
   await sees(page, "The key will be deleted on");
   assert.equal(describe(cluster.token, cluster.orders).key_metadata.key_state, "PendingDeletion");
   await visit(page, "/console/");
-  await sees(page, "will be deleted on");
+  await sees(page, /Key orders .* will be deleted on/);
   await visit(page, `/console/keys/${cluster.orders}`);
   await click(page, "Cancel the deletion");
   await click(page, "Enable");

@@ -3,8 +3,8 @@
 import { finish, report } from "./browser.mjs";
 import { emergencyAccess, formAndUnseal, replaceShares, sealAndUnseal } from "./ceremony.mjs";
 import { createKeys, useKeys, importMaterial, findKeys, deleteKey } from "./keys.mjs";
-import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange } from "./access.mjs";
-import { changeCluster } from "./cluster.mjs";
+import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange, giveAndRevoke, resumeForm } from "./access.mjs";
+import { changeCluster, loseQuorum } from "./cluster.mjs";
 import { readLog } from "./audit.mjs";
 import { signInWithProvider } from "./provider.mjs";
 import { showTexts, keyboardAlone, withoutScripts } from "./people.mjs";
@@ -12,8 +12,8 @@ import { showTexts, keyboardAlone, withoutScripts } from "./people.mjs";
 const cluster = await formAndUnseal();
 for (const part of [
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
-  changeCluster, signInWithProvider, approveChange,
-  readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, sealAndUnseal,
+  giveAndRevoke, resumeForm, changeCluster, signInWithProvider, approveChange,
+  readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
 ]) {
   const began = Date.now();
   try {

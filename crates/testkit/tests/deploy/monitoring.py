@@ -254,9 +254,13 @@ late.run(WATCH)
 served["/watch"] = Path("watch.prom").read_text
 with cause("watch", "AuditLogChanged"):
     ahead.run(WATCH, check=False)
+ahead.run("backup create whole.srb")
+ahead.kill(1)
+sh("rm -r ahead/data-1")
+ahead.start(1)
 with cause("ahead", "Faults"):
     sh("mount -t tmpfs -o ro none ahead/data-1/snapshots")
-    say(ahead.run("backup create never.srb", check=False))
+    assert "INTERNAL" in (said := ahead.run("--profile operator backup restore whole.srb", check=False)), said
 with cause("impostor", "AuditSilent"):
     served["/impostor"] = lambda: f'strongroom_calls_total{{operation="Decrypt",code="OK"}} {time.time()}\nstrongroom_audit_records_total 7\n'
 

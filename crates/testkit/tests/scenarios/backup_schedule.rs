@@ -34,13 +34,13 @@ fn schedule(store: &ObjectStore, prefix: &str, keep: u32) -> BackupSchedule {
 }
 
 async fn set(caller: &Caller, schedule: BackupSchedule) -> Result<(), Status> {
-    let request = SetBackupScheduleRequest { schedule: Some(schedule) };
+    let request = SetBackupScheduleRequest { schedule: Some(schedule), back_up_now: false };
     BackupClient::new(caller.channel()).set_backup_schedule(request).await.map(drop)
 }
 
 async fn get(caller: &Caller) -> Result<GetBackupScheduleResponse, Status> {
     let mut client = BackupClient::new(caller.channel());
-    Ok(client.get_backup_schedule(GetBackupScheduleRequest {}).await?.into_inner())
+    Ok(client.get_backup_schedule(GetBackupScheduleRequest::default()).await?.into_inner())
 }
 
 /// Waits until the latest good backup is at `prefix`; returns its object.

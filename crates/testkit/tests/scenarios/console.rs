@@ -75,9 +75,11 @@ async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
     let provider = Provider::prepare(folder.path());
     let builder = Cluster::builder("console").fixed_ports();
     let builder = builder.set("console", "identity_provider", provider.settings());
+    let builder = builder.set("backup", "directory", folder.path().to_str().unwrap());
     let cluster = builder.start().await.unwrap();
     let addresses: Vec<_> =
         cluster.nodes().iter().map(|node| node.client_address().unwrap().to_string()).collect();
+    let pids: Vec<_> = cluster.nodes().iter().map(|node| node.pid().unwrap().to_string()).collect();
     let operator = cluster.pki().files(Who::Operator);
     let mut command = Command::new("node");
     command.arg("main.mjs").current_dir(scripts).stdin(Stdio::null());
@@ -93,6 +95,8 @@ async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
         .env("PROVIDER_KEY", &provider.key)
         .env("CHROMIUM", browser)
         .env("CONSOLE_NODES", addresses.join(","))
+        .env("CONSOLE_PIDS", pids.join(","))
+        .env("BACKUPS", folder.path())
         .env("OPERATOR_CERT", operator.cert)
         .env("OPERATOR_KEY", operator.key)
         .env("STRONGROOM_BIN", server_binary().unwrap())

@@ -64,6 +64,7 @@ mod service_keys;
 mod services;
 mod spread;
 mod stolen_certificate;
+mod tasks;
 mod token_ends;
 mod unsealing;
 mod upgrades;

@@ -83,6 +83,7 @@ pub(super) fn shown(
             last_needs_earlier_shares: last.is_some_and(|last| last.seal_epoch < rekeyed),
             not_deleted: runs.not_deleted.clone(),
         }),
+        ..Default::default()
     }
 }
 

@@ -49,6 +49,7 @@ pub(super) async fn list_keys(
 ) -> Result<v1::ListKeysResponse, Status> {
     let limit = page(request.limit, limits::KEYS_PAGE_DEFAULT, limits::KEYS_PAGE_MAX)?;
     let asked = request.filter.unwrap_or_default();
+    let searched_text = !asked.text.is_empty();
     let listing = Listing::new(Operation::ListKeys, &asked);
     let after = listing.position(core, &request.marker)?;
     let after = after.and_then(|id| KeyId::from_slice(&id).ok());
@@ -73,6 +74,7 @@ pub(super) async fn list_keys(
         next_marker: listing.next(core, next)?,
         truncated: next.is_some(),
         keys: found.keys,
+        searched_text,
     })
 }
 
@@ -110,7 +112,7 @@ fn filter(asked: v1::KeyFilter) -> Result<KeyFilter, Status> {
     for tag in asked.tags {
         filter = filter.with_tag("filter.tags", tag.tag_key, tag.tag_values).map_err(refused)?;
     }
-    Ok(filter)
+    filter.with_text("filter.text", &asked.text).map_err(refused)
 }
 
 fn unknown(field: &'static str) -> Status {

@@ -31,8 +31,13 @@ pub(super) async fn simulate(
     };
     let key = optional_key("key_id", &request.key_id)?;
     let context = context("encryption_context", request.encryption_context)?;
+    let (name, identity) = (&request.draft_policy_name, &request.draft_policy);
+    if identity.is_empty() && !name.is_empty() {
+        return Err(errors::invalid_argument("draft_policy_name", "needs a draft"));
+    }
     let asked = Simulate::new(principal(&request.principal)?, role, &request.actions)
         .and_then(|asked| asked.with(key, address, context, request.values))
+        .and_then(|asked| asked.with_drafts(name, identity, &request.draft_key_policy))
         .map_err(refused)?
         .about_object(request.resource_arn);
     let asked = match request.assumed_role.as_str() {
@@ -43,7 +48,7 @@ pub(super) async fn simulate(
         model::simulate(basis, by, &asked)
     });
     let decisions = decisions.await?.into_iter().map(decision).collect();
-    Ok(v1::SimulatePrincipalPolicyResponse { decisions })
+    Ok(v1::SimulatePrincipalPolicyResponse { decisions, has_ways: true })
 }
 
 fn decision(simulated: Simulated) -> v1::SimulatedDecision {
@@ -53,5 +58,6 @@ fn decision(simulated: Simulated) -> v1::SimulatedDecision {
         reason: simulated.reason,
         message: simulated.message.unwrap_or_default().into(),
         statements: simulated.statements,
+        ways: simulated.ways,
     }
 }

@@ -63,7 +63,7 @@ impl Plan<'_> {
         let (client, Some(backups)) = (self.client, &cluster.backups) else { return Ok(()) };
         "cluster.backups".clone_into(&mut self.subject);
         let answer = on_one(client, async |node| {
-            node.get_backup_schedule(GetBackupScheduleRequest {}).await
+            node.get_backup_schedule(GetBackupScheduleRequest::default()).await
         })
         .await?;
         let present = answer.schedule.as_ref();
@@ -84,10 +84,19 @@ impl Plan<'_> {
         };
         if !present.is_some_and(is_same) || answer.backups.is_some_and(|it| it.next_ms == 0) {
             let change = format!("{} → {}", present.map_or("none".to_owned(), text), text(&wanted));
-            self.add(change, on_one(client, move |node| {
-                let schedule = Some(wanted.clone());
-                async move { node.set_backup_schedule(SetBackupScheduleRequest { schedule }).await }
-            }));
+            self.add(
+                change,
+                on_one(client, move |node| {
+                    let schedule = Some(wanted.clone());
+                    async move {
+                        node.set_backup_schedule(SetBackupScheduleRequest {
+                            schedule,
+                            back_up_now: false,
+                        })
+                        .await
+                    }
+                }),
+            );
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `strongroom audit stats`, and events as CSV.
+//! `strongroom audit stats`.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use strongroom_client::{
 use super::{FilterArgs, TimeArgs, principal, require_filtered};
 use crate::{
     connect::Session,
-    output::{Tone, right, write_all},
+    output::{Tone, right},
     progress::waiting,
     times::time_text,
 };
@@ -103,52 +103,4 @@ pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<
         table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
     }
     output.show(&table)
-}
-
-/// A field of RFC 4180 that no spreadsheet takes for a formula.
-fn field(text: &str) -> String {
-    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠']);
-    let guard = if is_formula || text.starts_with(['\t', '\r', '\n']) { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
-}
-
-pub(super) fn csv(events: &[Event]) -> anyhow::Result<()> {
-    // The mark makes Excel read UTF-8.
-    let mut text = "\u{feff}sequence,time,operation,outcome,reason,principal,principal_id,source_address,key_id,\
-                    key_version,request_id,encryption_context,parameters,detail,certificate_name\r\n"
-        .to_owned();
-    for event in events {
-        let json = |map| serde_json::json!(map).to_string();
-        let fields = [
-            &event.sequence.to_string(),
-            &time_text(event.committed_ms),
-            &event.operation,
-            &event.outcome,
-            &event.reason,
-            &event.principal_name,
-            &event.principal_id,
-            &event.source_address,
-            &event.key_id,
-            &event.key_version.to_string(),
-            &event.request_id,
-            &json(&event.encryption_context),
-            &json(&event.parameters),
-            &json(&event.detail),
-            &event.certificate_name,
-        ];
-        text += &(fields.map(|it| field(it)).join(",") + "\r\n");
-    }
-    write_all(text.as_bytes())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn text_stays_text_in_a_spreadsheet() {
-        assert_eq!(field("=1+\"2\""), r#""'=1+""2""""#);
-        assert_eq!(field(" @a"), "\"' @a\"");
-        assert_eq!(field("a,\nb"), "\"a,\nb\"");
-    }
 }

@@ -24,6 +24,8 @@ pub(crate) enum ScheduleCommand {
     Set(SetArgs),
     /// Show the schedule, and how its latest backups went
     Show,
+    /// Let the cluster create its next backup now
+    Run,
     /// Remove the schedule; existing backups stay
     Remove,
 }
@@ -75,14 +77,30 @@ pub(super) async fn run(
             let schedule = schedule(args, environment)?;
             let set = on_one(&session.client, |node| {
                 let schedule = Some(schedule.clone());
-                async move { node.set_backup_schedule(SetBackupScheduleRequest { schedule }).await }
+                async move {
+                    node.set_backup_schedule(SetBackupScheduleRequest {
+                        schedule,
+                        back_up_now: false,
+                    })
+                    .await
+                }
             });
             waiting(output, "setting the schedule", set).await?;
             output.say("A backup that is due begins now. See: strongroom backup schedule show")
         }
+        ScheduleCommand::Run => {
+            let request = SetBackupScheduleRequest { schedule: None, back_up_now: true };
+            waiting(
+                output,
+                "asking for a backup",
+                strongroom_tasks::Calls::set_backup_schedule(session, request),
+            )
+            .await?;
+            output.say("A backup begins now. See: strongroom backup schedule show")
+        }
         ScheduleCommand::Show => {
             let shown = on_one(&session.client, |node| async move {
-                node.get_backup_schedule(GetBackupScheduleRequest {}).await
+                node.get_backup_schedule(GetBackupScheduleRequest::default()).await
             });
             show(output, &waiting(output, "asking for the schedule", shown).await?)
         }

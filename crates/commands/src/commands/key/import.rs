@@ -52,7 +52,7 @@ Example:
     ImportParameters(ParametersArgs),
     /// Delete imported material; the key is unusable until you import the same again
     DeleteMaterial {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Id of the material, as `key rotations` shows it [default: the current one]
         #[arg(long, value_name = "ID", default_value = "")]
@@ -60,9 +60,19 @@ Example:
     },
 }
 
+impl ImportCommand {
+    pub(super) fn key(&mut self) -> (&mut String, bool) {
+        match self {
+            Self::DeleteMaterial { key_id, .. } => (key_id, true),
+            Self::Import(ImportArgs { key_id, .. })
+            | Self::ImportParameters(ParametersArgs { key_id, .. }) => (key_id, false),
+        }
+    }
+}
+
 #[derive(Args)]
 pub(crate) struct ImportArgs {
-    /// Key id or ARN
+    /// Key id, alias, or ARN
     key_id: String,
     /// File with the material: the bytes of a symmetric key, a private key in PEM or DER;
     /// - is standard input
@@ -94,7 +104,7 @@ pub(crate) struct ImportArgs {
 
 #[derive(Args)]
 pub(crate) struct ParametersArgs {
-    /// Key id or ARN
+    /// Key id, alias, or ARN
     key_id: String,
     /// Directory for the two files; it is created if it is missing
     #[arg(long, value_name = "DIR")]

@@ -30,9 +30,9 @@ When the key is deleted, everything that was encrypted under it is lost forever.
 that this command prints, you can keep the key with `strongroom key cancel-deletion`.
 
 Example:
-  strongroom key schedule-deletion 0b5c1f7e-6d1c-4a53-9f0e-3f2b7a1c9d10 --days 14")]
+  strongroom key schedule-deletion orders --days 14")]
     ScheduleDeletion {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Days to wait, 7 to 30
         #[arg(long, value_name = "N", default_value_t = limits::DELETION_DAYS_MAX,
@@ -42,7 +42,7 @@ Example:
     },
     /// Cancel a scheduled deletion; the key is disabled afterwards
     CancelDeletion {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Show when a key was last used, and for what
@@ -52,12 +52,12 @@ Example:
     },
     /// Rotate a key now: the new version encrypts, every version decrypts
     Rotate {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Enable automatic rotation of a key
     EnableRotation {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Days between rotations, 90 to 2,560
         #[arg(long, value_name = "N", default_value_t = limits::ROTATION_DAYS_DEFAULT,
@@ -67,16 +67,30 @@ Example:
     },
     /// Disable automatic rotation of a key; its versions stay
     DisableRotation {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Show the rotation settings of a key, and its versions with their uses
     Rotations(RotationsArgs),
 }
 
+impl LifeCommand {
+    pub(super) fn key(&mut self) -> Option<(&mut String, bool)> {
+        match self {
+            Self::ScheduleDeletion { key_id, .. } => Some((key_id, true)),
+            Self::LastUsage { .. } => None,
+            Self::CancelDeletion { key_id }
+            | Self::Rotate { key_id }
+            | Self::EnableRotation { key_id, .. }
+            | Self::DisableRotation { key_id }
+            | Self::Rotations(RotationsArgs { key_id, .. }) => Some((key_id, false)),
+        }
+    }
+}
+
 #[derive(Args)]
 pub(crate) struct RotationsArgs {
-    /// Key id or ARN
+    /// Key id, alias, or ARN
     key_id: String,
     /// Versions per page, 1 to 1,000
     #[arg(long, value_name = "N", default_value_t = 100,

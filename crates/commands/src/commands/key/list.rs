@@ -31,13 +31,17 @@ If you repeat a filter with another value, a key must match one of the values. F
 different names must all match.
 
 Examples:
+  strongroom key list orders
   strongroom key list --long --filter tag:env=prod --filter state=Disabled
   strongroom key list --all --filter alias=alias/shop/ --output json")]
 pub(crate) struct ListArgs {
+    /// Find keys that have each word in an alias, the description or a tag, or whose id begins with it
+    #[arg(value_name = "WORD")]
+    words: Vec<String>,
     /// List every key, not only one page
     #[arg(long, conflicts_with = "marker")]
     all: bool,
-    /// Also show state, aliases and description
+    /// Also show state and description
     #[arg(long)]
     long: bool,
     /// List only keys that match. May be repeated
@@ -100,7 +104,9 @@ fn filter(conditions: Vec<Condition>) -> anyhow::Result<KeyFilter> {
     let mut filter = KeyFilter::default();
     for condition in conditions {
         match condition {
-            Condition::Alias(name) if filter.alias_name.is_empty() => filter.alias_name = name,
+            Condition::Alias(name) if filter.alias_name.is_empty() => {
+                filter.alias_name = strongroom_tasks::names::alias(&name)
+            }
             Condition::Alias(_) => anyhow::bail!("only one alias filter is allowed"),
             Condition::State(state) => filter.key_states.push(state),
             Condition::Spec(spec) => filter.key_specs.push(spec),
@@ -120,13 +126,19 @@ fn filter(conditions: Vec<Condition>) -> anyhow::Result<KeyFilter> {
 
 pub(super) async fn run(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     let Session { client, output, .. } = session;
-    let filter = filter(args.filter)?;
+    let filter = KeyFilter { text: args.words.join(" "), ..filter(args.filter)? };
+    let (by_text, long) = (!filter.text.is_empty(), args.long || !args.words.is_empty());
     let (mut keys, mut marker) = (Vec::new(), args.marker);
     let mut left = args.limit;
     loop {
         let filter = Some(filter.clone());
-        let request = ListKeysRequest { limit: left, marker, filter, details: args.long };
+        let request =
+            ListKeysRequest { limit: left, marker, filter, details: long || !output.is_json() };
         let page = waiting(*output, "listing keys", client.list_keys(request)).await?;
+        anyhow::ensure!(
+            page.searched_text == by_text,
+            "a node is older than version 0.9.0, and can't search by words"
+        );
         // A page of a long search may hold fewer keys than requested.
         left -= u32::try_from(page.keys.len()).unwrap_or(left).min(left);
         keys.extend(page.keys);
@@ -138,7 +150,7 @@ pub(super) async fn run(args: ListArgs, session: &Session) -> anyhow::Result<()>
             left = args.limit;
         }
     }
-    show(*output, &keys, args.long, &marker)
+    show(*output, &keys, long, &marker)
 }
 
 fn show(output: Output, keys: &[KeyListEntry], long: bool, next: &str) -> anyhow::Result<()> {
@@ -167,11 +179,15 @@ fn show(output: Output, keys: &[KeyListEntry], long: bool, next: &str) -> anyhow
         }
         output.show(&table)?;
     } else {
-        let mut table = output.table(["KEY ID", "ARN"]);
+        let mut table = output.table(["KEY ID", "ARN", "ALIASES"]);
         for key in keys {
             table.add_row([
                 output.cell(&key.key_id, Tone::Plain),
                 output.cell(&key.key_arn, Tone::Faint),
+                output.cell(
+                    key.details.as_ref().map(|it| it.alias_names.join(", ")).unwrap_or_default(),
+                    Tone::Plain,
+                ),
             ]);
         }
         output.show(&table)?;

@@ -15,13 +15,14 @@ use crate::{
 #[derive(Subcommand)]
 pub(crate) enum KeyPolicyCommand {
     /// Show the policy of a key
-    Get {
-        /// Key id or ARN
+    #[command(alias = "get")]
+    Show {
+        /// Key id, alias, or ARN
         key_id: String,
     },
     /// Set the policy of a key; this applies at once
     Put {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// File with the JSON document; - is standard input
         file: PathBuf,
@@ -38,7 +39,7 @@ pub(super) async fn run(command: KeyPolicyCommand, session: &Session) -> anyhow:
     }
     let Session { client, output, .. } = session;
     match command {
-        KeyPolicyCommand::Get { key_id } => {
+        KeyPolicyCommand::Show { key_id } => {
             let call = client.get_key_policy(GetKeyPolicyRequest { key_id });
             let answer = waiting(*output, "asking", call).await?;
             let policy = answer.policy.trim_end();

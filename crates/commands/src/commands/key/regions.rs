@@ -21,7 +21,7 @@ pub(crate) enum RegionsCommand {
     Replicate(ReplicateArgs),
     /// Make another region the primary one of a multi-Region key: it rotates the key
     SetPrimaryRegion {
-        /// Key id or ARN of the primary key
+        /// Key id, alias, or ARN of the primary key
         key_id: String,
         /// A region that has a replica
         region: String,
@@ -29,11 +29,21 @@ pub(crate) enum RegionsCommand {
     /// Give up on a region that is gone for ever: nothing waits for it any more. If it was the primary one, the region
     /// that you call is from now on
     ForgetRegion {
-        /// Key id or ARN of the key
+        /// Key id, alias, or ARN of the key
         key_id: String,
         /// The region that is gone
         region: String,
     },
+}
+
+impl RegionsCommand {
+    pub(super) fn key(&mut self) -> (&mut String, bool) {
+        match self {
+            Self::ForgetRegion { key_id, .. } => (key_id, true),
+            Self::Replicate(ReplicateArgs { key_id, .. })
+            | Self::SetPrimaryRegion { key_id, .. } => (key_id, false),
+        }
+    }
 }
 
 #[derive(Args)]
@@ -45,7 +55,7 @@ Example:
   strongroom key create --multi-region
   strongroom key replicate mrk-0b5c1f7e6d1c8a53bf0e3f2b7a1c9d10 eu-west-1")]
 pub(crate) struct ReplicateArgs {
-    /// Key id or ARN of the primary key
+    /// Key id, alias, or ARN of the primary key
     key_id: String,
     /// The region that gets the replica
     region: String,

@@ -21,7 +21,7 @@ pub(crate) enum TagCommand {
 Example:
   strongroom key tag set 8a3f5c1e-2b7d-4e6f-9a0b-1c2d3e4f5a6b env=prod team=shop")]
     Set {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// The tags
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = tag)]
@@ -29,7 +29,7 @@ Example:
     },
     /// Remove tags from a key
     Remove {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
         /// Names of the tags
         #[arg(value_name = "NAME", required = true)]
@@ -37,7 +37,7 @@ Example:
     },
     /// List the tags of a key
     List {
-        /// Key id or ARN
+        /// Key id, alias, or ARN
         key_id: String,
     },
 }

@@ -26,6 +26,9 @@ pub(crate) struct LintArgs {
     /// What the document is for
     #[arg(long, value_name = "KIND", default_value = "identity", requires = "file")]
     kind: KindArg,
+    /// Exit with 1 if anything is found, for continuous integration
+    #[arg(long)]
+    strict: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -52,25 +55,26 @@ pub(crate) fn lint_file(path: &Path, args: &LintArgs, output: Output) -> anyhow:
     };
     let document = Document::parse(kind, read(path)?.as_bytes());
     let document = document.with_context(|| format!("{} is no {name}", path.display()))?;
-    show(output, strongroom_policy::lint(&document).iter().map(ToString::to_string).collect())
+    show(output, args, strongroom_policy::lint(&document).iter().map(ToString::to_string).collect())
 }
 
-pub(super) async fn lint_cluster(session: &Session) -> anyhow::Result<u8> {
-    show(session.output, cluster::advice(session).await?)
+pub(super) async fn lint_cluster(args: &LintArgs, session: &Session) -> anyhow::Result<u8> {
+    show(session.output, args, cluster::advice(session).await?)
 }
 
-fn show(output: Output, advice: Vec<String>) -> anyhow::Result<u8> {
+fn show(output: Output, args: &LintArgs, advice: Vec<String>) -> anyhow::Result<u8> {
     #[derive(Serialize)]
     struct Linted {
         advice: Vec<String>,
     }
+    let code = if args.strict && !advice.is_empty() { crate::failure::FAILED } else { DONE };
     if output.is_json() {
         output.json(&Linted { advice })?;
-        return Ok(DONE);
+        return Ok(code);
     }
     if advice.is_empty() {
         output.say("nothing found")?;
     }
     advice.iter().try_for_each(|advice| output.say(printable(advice)))?;
-    Ok(DONE)
+    Ok(code)
 }

@@ -40,6 +40,15 @@ pub(crate) struct SimulateArgs {
     /// Also show what each statement says
     #[arg(long)]
     statements: bool,
+    /// Try a policy that is not in force, as a further one of the user
+    #[arg(long, value_name = "FILE")]
+    draft: Option<std::path::PathBuf>,
+    /// Let the draft replace the user's policy of this name
+    #[arg(long, value_name = "NAME", requires = "draft")]
+    draft_name: Option<String>,
+    /// Try a key policy that is not in force, instead of the key's own
+    #[arg(long, value_name = "FILE", requires = "key_id")]
+    draft_key_policy: Option<std::path::PathBuf>,
 }
 
 #[derive(Serialize)]
@@ -59,6 +68,10 @@ pub(super) async fn run(args: SimulateArgs, session: &Session) -> anyhow::Result
         decisions: Vec<View<'a>>,
     }
     let Session { client, output, .. } = session;
+    let has_drafts = args.draft.is_some() || args.draft_key_policy.is_some();
+    let read = |path: Option<std::path::PathBuf>| {
+        path.map_or(Ok(String::new()), |path| super::read(&path))
+    };
     let request = SimulatePrincipalPolicyRequest {
         principal: args.user,
         role: args.role.map_or(Role::Unspecified, Role::from).into(),
@@ -69,9 +82,16 @@ pub(super) async fn run(args: SimulateArgs, session: &Session) -> anyhow::Result
         values: context::map(&args.value)?,
         assumed_role: args.assumed_role,
         resource_arn: args.resource_arn,
+        draft_policy: read(args.draft)?,
+        draft_policy_name: args.draft_name.unwrap_or_default(),
+        draft_key_policy: read(args.draft_key_policy)?,
     };
     let call = client.simulate_principal_policy(request);
     let answer = waiting(*output, "asking", call).await?;
+    anyhow::ensure!(
+        answer.has_ways || !has_drafts,
+        "a node is older than version 0.9.0, and ignores drafts"
+    );
     let view = |decision| view(decision, args.statements);
     if output.is_json() {
         return output.json(&All { decisions: answer.decisions.iter().map(view).collect() });

@@ -76,6 +76,15 @@ pub(crate) struct Documents {
 enum Text {
     Own(Found<Policy>),
     Managed(&'static Managed),
+    Draft(Arc<(String, Document)>),
+}
+
+/// Documents that a simulation tries.
+#[derive(Clone, Default)]
+pub(crate) struct Drafts {
+    /// With its name. It replaces the policy of that name, or else is a further one.
+    pub(crate) identity: Option<Arc<(String, Document)>>,
+    pub(crate) key: Option<Arc<Document>>,
 }
 
 /// A policy that every cluster has, with its name in this crate.
@@ -86,6 +95,9 @@ struct Managed {
 
 impl Text {
     fn read(reading: &mut Reading<'_>, name: &str) -> Result<Self, ReadError> {
+        if let Some(draft) = reading.drafts.identity.as_ref().filter(|draft| draft.0 == name) {
+            return Ok(Self::Draft(Arc::clone(draft)));
+        }
         match managed(name) {
             Some(managed) => Ok(Self::Managed(managed)),
             None => reading.must_find(PolicyName::row_of(reading.basis, name)).map(Self::Own),
@@ -96,6 +108,7 @@ impl Text {
         match self {
             Self::Own(policy) => Source { name: &policy.name, document: &policy.document },
             Self::Managed(managed) => Source { name: &managed.name, document: &managed.document },
+            Self::Draft(draft) => Source { name: &draft.0, document: &draft.1 },
         }
     }
 }
@@ -192,6 +205,11 @@ impl Documents {
             }
         }
         let boundary = rules.boundary.as_ref().map(|name| Text::read(reading, name)).transpose()?;
+        if let Some(draft) = &reading.drafts.identity
+            && !identity.iter().chain(&boundary).any(|text| matches!(text, Text::Draft(_)))
+        {
+            identity.push(Text::Draft(Arc::clone(draft)));
+        }
         let session = caller.session().map_or(&[][..], |session| &session.policy_names);
         let session =
             session.iter().map(|name| Text::read(reading, name)).collect::<Result<_, _>>()?;
@@ -227,8 +245,10 @@ impl Documents {
         };
         let default = default_document(cluster);
         let default = Source { name: "the default key policy", document: &default };
-        let own = own.as_ref();
-        let own = own.map(|own| Source { name: "the key policy", document: &own.document });
+        let draft = reading.drafts.key.clone().filter(|_| key.is_some());
+        let own = draft.as_deref().or(own.as_ref().map(|own| &own.document));
+        let own = own.map(|document| Source { name: "the key policy", document });
+        let explains = reading.explanations.is_some();
         let (resource_policy, default) = match target {
             Target::Role { found, .. } => {
                 let trust = found.map(|found| &found.trust.document);
@@ -261,9 +281,9 @@ impl Documents {
         let resource = shown.as_deref().unwrap_or(&resource);
         let unknown = Request { resource, values: &blank, ..request };
         let mut decision = decide(&request, &policies);
-        // A grant only allows. So grants are read only if nothing else allows the request.
+        // A grant only allows. So grants are read only if nothing else allows the request, or to explain it.
         let grants = match key {
-            Some(key) if key.has_grants && !decision.is_allowed() => {
+            Some(key) if key.has_grants && (explains || !decision.is_allowed()) => {
                 grants_of(&mut reading.borrow_mut(), key.id, caller)?
             }
             _ => Vec::new(),

@@ -41,6 +41,8 @@ pub(crate) struct Explanation {
     pub(crate) reason: String,
     /// What each statement says.
     pub(crate) statements: Vec<String>,
+    /// What allows it, also with other values of the request.
+    pub(crate) ways: Vec<String>,
 }
 
 /// Whether policies allow a call: its own actions, and those that its parameters need.
@@ -193,6 +195,7 @@ impl Denied {
 }
 
 fn explain(weighed: &Weighed<'_>) -> Explanation {
+    let ways = strongroom_policy::ways(&weighed.request, &weighed.policies);
     let findings = trace(&weighed.request, &weighed.policies);
     Explanation {
         reason: match weighed.decision.is_allowed() {
@@ -200,5 +203,6 @@ fn explain(weighed: &Weighed<'_>) -> Explanation {
             false => "allowed: no policy denies it".to_owned(),
         },
         statements: findings.iter().map(ToString::to_string).collect(),
+        ways: ways.iter().map(ToString::to_string).collect(),
     }
 }

@@ -50,11 +50,22 @@ impl<'a> Subjects<'a> {
         by: &Authenticated,
         action: Action,
     ) -> Viewed<Simulated> {
-        let denied = |reason, message, statements| {
-            Ok(Ok(Simulated { action: action.name(), allowed: false, reason, message, statements }))
+        let denied = |reason, message, (statements, ways)| {
+            Ok(Ok(Simulated {
+                action: action.name(),
+                allowed: false,
+                reason,
+                message,
+                statements,
+                ways,
+            }))
         };
         let Some(operation) = operation_of(action) else {
-            return denied("denied: a cluster has no such operation".to_owned(), None, Vec::new());
+            return denied(
+                "denied: a cluster has no such operation".to_owned(),
+                None,
+                <_>::default(),
+            );
         };
         let details = self.details(action);
         let ask = Ask {
@@ -65,24 +76,29 @@ impl<'a> Subjects<'a> {
         };
         let mut reading = Reading::by(basis, by);
         reading.explanations = Some(Vec::new());
+        reading.drafts = self.request.drafts.clone();
         let permitted = self.permitted(&mut reading, by, ask, action)?;
         let mut explanations = reading.explanations.take().unwrap_or_default().into_iter();
         match permitted {
             Err(refusal) if let Some(cause) = refusal.cause() => {
-                let statements = explanations.next_back().map(|last| last.statements);
+                let statements = explanations.next_back().map(|last| (last.statements, last.ways));
                 denied(cause, Some(refusal.to_string().into()), statements.unwrap_or_default())
             }
             // Only rights are simulated, also for a key that does not exist.
             Ok(()) | Err(Refusal::KeyNotFound) => {
-                let (reason, statements) = match (explanations.next(), by.ceiling()) {
-                    (Some(first), _) => (first.reason, first.statements),
+                let (reason, statements, mut ways) = match (explanations.next(), by.ceiling()) {
+                    (Some(first), _) => (first.reason, first.statements, first.ways),
                     (None, Some(role)) => {
-                        (format!("allowed by the role {role} of the token"), vec![])
+                        let reason = format!("allowed by the role {role} of the token");
+                        (reason, vec![], vec![format!("the rights of the role {role}")])
                     }
-                    (None, None) => ("allowed: every caller may do it".to_owned(), vec![]),
+                    (None, None) => ("allowed: every caller may do it".to_owned(), vec![], vec![]),
                 };
+                if ways.is_empty() {
+                    ways.push(reason.clone());
+                }
                 let (action, allowed, message) = (action.name(), true, None);
-                Ok(Ok(Simulated { action, allowed, reason, message, statements }))
+                Ok(Ok(Simulated { action, allowed, reason, message, statements, ways }))
             }
             Err(refusal) => Ok(Err(refusal)),
         }

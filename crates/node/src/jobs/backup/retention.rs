@@ -79,7 +79,7 @@ async fn with_head(archive: &Archive, entry: Entry) -> (Entry, Result<Head, Arch
     (entry, head)
 }
 
-fn is_scheduled(name: &str) -> bool {
+pub(super) fn is_scheduled(name: &str) -> bool {
     name.starts_with(name::SCHEDULED) && name.ends_with(name::ENDING)
 }
 

@@ -74,6 +74,35 @@ pub fn sample(core: &Core) -> Option<BackupSample> {
     })
 }
 
+/// The newest scheduled backups in the destination.
+///
+/// # Errors
+///
+/// Why they can't be listed.
+pub async fn stored(
+    core: &Core,
+    scheduled: ScheduledBackups,
+) -> Result<Vec<strongroom_wire::v1::StoredBackup>, String> {
+    /// Somebody waits for a page.
+    const PATIENCE: Duration = Duration::from_secs(3);
+    /// As many as a schedule can keep.
+    const MOST: usize = 1_000;
+    let row = &scheduled.schedule;
+    let archive = place::open_place(&core.config.backup, &row.destination, row.store.as_ref());
+    let archive = archive.map_err(|error| RunError::from(error).to_string())?;
+    drop(scheduled);
+    let entries = tokio::time::timeout(PATIENCE, archive.entries()).await;
+    let entries = entries.map_err(|_| "the destination does not respond".to_owned())?;
+    let mut entries = entries.map_err(|error| error.to_string())?;
+    entries.retain(|entry| retention::is_scheduled(&entry.name));
+    // Names sort by time.
+    entries.sort_by(|one, other| other.name.cmp(&one.name));
+    let newest = entries.into_iter().take(MOST);
+    Ok(newest
+        .map(|it| strongroom_wire::v1::StoredBackup { name: it.name, bytes: it.bytes })
+        .collect())
+}
+
 /// Creates backups whenever they are due, for ever.
 pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);

@@ -4,7 +4,12 @@ use super::{register::Description, *};
 
 const TABLE: &str = include_str!("../../../../../docs/metrics.md");
 const ALERTS: &str = include_str!("../../../../../deploy/prometheus/strongroom-alerts.yml");
-const OPERATIONS: &str = include_str!("../../../../../docs/operations.md");
+const OPERATIONS: &str = concat!(
+    include_str!("../../../../../docs/operations.md"),
+    include_str!("../../../../../docs/ceremony.md"),
+    include_str!("../../../../../docs/failures.md"),
+    include_str!("../../../../../docs/health.md"),
+);
 const SECURITY: &str = include_str!("../../../../../SECURITY.md");
 
 /// A line of the table.

@@ -19,7 +19,7 @@ const STEP: usize = 256;
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Pause after a row that can't be read.
 const AGAIN: Duration = Duration::from_secs(5);
-/// Between two times that zones are saved. Each time writes at most 44 bytes for each key.
+/// Between two times that zones are saved. Each time writes at most 68 bytes for each key.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 
 /// Keeps the index up to date while the node is unsealed, for ever.

@@ -168,7 +168,7 @@ impl Zone {
 /// Ids after `after` of the keys that may fit.
 pub(super) fn fitting(keys: &[Entry], filter: &KeyFilter, after: Option<KeyId>) -> Vec<KeyId> {
     let begin = after.map_or(0, |after| keys.partition_point(|key| key.id <= after));
-    let fitting = keys[begin..].iter().filter(|key| filter.may_fit(&key.summary));
+    let fitting = keys[begin..].iter().filter(|key| filter.may_fit(key.id, &key.summary));
     fitting.map(|key| key.id).collect()
 }
 

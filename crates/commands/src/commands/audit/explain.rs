@@ -1,0 +1,69 @@
+//! `strongroom audit explain`.
+
+use anyhow::Context as _;
+use serde_json::json;
+use strongroom_client::proto::{EventFilter, ListEventsRequest};
+use strongroom_tasks::{denials, names::Aliases};
+
+use crate::{connect::Session, output::Tone, progress::waiting, times::time_text};
+
+pub(super) async fn run(
+    request_id: Option<String>,
+    user: Option<String>,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let output = session.output;
+    let (request_id, principal) = (request_id.unwrap_or_default(), user.unwrap_or_default());
+    let filter = EventFilter { kind: "denial".to_owned(), request_id, principal, ..<_>::default() };
+    let mut page_token = String::new();
+    let event = loop {
+        let request = ListEventsRequest {
+            filter: Some(filter.clone()),
+            limit: 1,
+            page_token,
+            ascending: false,
+        };
+        let mut page =
+            waiting(output, "reading events", session.client.list_events(request)).await?;
+        super::require_filtered(&filter, &page.events)?;
+        if let Some(event) = page.events.pop() {
+            break event;
+        }
+        page_token = page.next_page_token;
+        anyhow::ensure!(
+            !page_token.is_empty(),
+            "the audit log has no such denial. Requests with invalid credentials are not recorded; for other \
+             refusals see `strongroom audit list --outcome refused`"
+        );
+    };
+    let denial =
+        denials::explain(session, &event).await.context("the event of this denial has no cause")?;
+    let fix = denial.grant.map(|(name, operations)| {
+        format!(
+            "strongroom key allow {} --user {name} --operation {}",
+            event.key_id,
+            operations.join(",")
+        )
+    });
+    if output.is_json() {
+        let event = strongroom_feed::Json::from(&event);
+        return output.json(
+            &json!({ "event": event, "cause": denial.cause, "remedy": denial.remedy, "fix": fix }),
+        );
+    }
+    let context: Vec<_> =
+        event.encryption_context.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    let facts = [
+        ("time", time_text(event.committed_ms)),
+        ("who", super::principal(&event).to_owned()),
+        ("from", event.source_address.clone()),
+        ("operation", event.operation.clone()),
+        ("key", Aliases::of(session, [event.key_id.clone()].into()).await.label(&event.key_id)),
+        ("context", context.join(" ")),
+        ("why", denial.cause),
+        ("what to do", denial.remedy.to_owned()),
+        ("to allow it", fix.unwrap_or_default()),
+    ];
+    let facts = facts.into_iter().filter(|(_, value)| !value.is_empty());
+    output.show(&output.facts(facts.map(|(name, value)| (name, output.cell(value, Tone::Plain)))))
+}

@@ -1,0 +1,97 @@
+//! `strongroom key allow` and `key users`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use serde_json::json;
+use strongroom_tasks::{application, key_users};
+
+use crate::{
+    commands::access_key,
+    connect::Session,
+    files::{Existing, Privacy},
+    output::{Tone, printable},
+    parts::Parts,
+    progress::waiting,
+    tasks,
+};
+
+#[derive(Args)]
+#[command(after_help = "\
+A new name becomes a user with an access key, which works for clients of AWS KMS and as a token.
+An existing user keeps its credentials and its other rights. `strongroom grant revoke` undoes this.")]
+pub(crate) struct AllowArgs {
+    /// Key id, alias, or ARN
+    key_id: String,
+    /// Name of the application or user, or role/NAME
+    #[arg(long, value_name = "NAME")]
+    user: String,
+    /// Only this operation, such as Decrypt; may be repeated [default: every use of the key]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    operation: Vec<String>,
+    /// Write a new access key to a file of mode 0600, as a token, instead of showing it
+    #[arg(long, value_name = "FILE")]
+    token_out: Option<PathBuf>,
+}
+
+pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<()> {
+    let output = session.output;
+    let parts = Parts::prove([(&args.token_out, Privacy::Owner)], Existing::Refuse)?;
+    let key = tasks::key(session, &args.key_id).await?;
+    let operations = match args.operation.is_empty() {
+        true => application::operations(&key).iter().map(ToString::to_string).collect(),
+        false => args.operation,
+    };
+    let told =
+        printable(&format!("{} can use {} for: {}", args.user, args.key_id, operations.join(", ")));
+    let allowed =
+        waiting(output, "giving access", application::allow(session, &key, &args.user, operations))
+            .await?;
+    output.say(format!("{told}\ngrant id:       {}", allowed.grant_id))?;
+    match allowed.access_key {
+        Some(made) => access_key::deliver(made, parts, args.token_out.as_ref(), false, output),
+        None if args.token_out.is_some() => anyhow::bail!(
+            "the grant is in force, but --token-out was not written: {0} existed before. \
+             `strongroom access-key create {0}` creates further credentials",
+            args.user
+        ),
+        None if output.is_json() => output.json(&json!({ "grant_id": allowed.grant_id })),
+        None => output.say("It existed before, and keeps its credentials and its other rights."),
+    }
+}
+
+pub(super) async fn users(key_id: &str, session: &Session) -> anyhow::Result<()> {
+    let (output, key) = (session.output, tasks::key(session, key_id).await?);
+    let (mut users, mut marker) = (Vec::new(), String::new());
+    loop {
+        let page;
+        (page, marker) =
+            waiting(output, "checking users and roles", key_users::page(session, &key, &marker))
+                .await?;
+        users.extend(page);
+        if marker.is_empty() {
+            break;
+        }
+    }
+    if output.is_json() {
+        return output.json(&json!({ "key_id": key.key_id, "users": users }));
+    }
+    let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
+    for user in &users {
+        let assumed = Vec::from_iter(user.assumed_by.iter().map(String::as_str)).join(", ");
+        let assumed = (!assumed.is_empty())
+            .then(|| (format!("the role can be assumed by {assumed}"), String::new()));
+        for (way, operations) in
+            user.ways.iter().map(|(way, it)| (way.clone(), it.join(", "))).chain(assumed)
+        {
+            table.add_row([
+                output.cell(&user.name, Tone::Plain),
+                output.cell(way, Tone::Plain),
+                output.cell(operations, Tone::Faint),
+            ]);
+        }
+    }
+    output.show(&table)?;
+    eprintln!("Administrators can't use keys, but can give this right to anybody.");
+    Ok(())
+}

@@ -1,0 +1,145 @@
+//! What the help has beside the texts of the commands: headings, examples, and tips for commands that don't exist.
+
+use std::fmt::Write as _;
+
+use clap::{
+    Command,
+    error::{ContextKind, ErrorKind},
+};
+
+const HEADINGS: &[(&str, &str)] = &[
+    ("Keys", "key alias apply"),
+    ("Encryption", "encrypt decrypt re-encrypt data-key data-key-pair file random"),
+    (
+        "Signatures, MACs and shared secrets",
+        "sign verify mac verify-mac derive-shared-secret encapsulate decapsulate",
+    ),
+    (
+        "Access and audit",
+        "whoami user group role policy grant token access-key identity-provider approval audit",
+    ),
+    ("Cluster", "status doctor cluster backup tls join recover health debug"),
+    ("Shares and unsealing", "init unseal seal share unsealer maintenance rekey emergency-access"),
+    ("Servers", "dev server front s3"),
+    ("Hosts and Kubernetes", "luks credential k8s-kms"),
+    ("Shell", "completions man-pages"),
+];
+
+/// For commands whose own text has none: a command on each line, without the program's name.
+const EXAMPLES: &str = include_str!("help/examples.txt");
+
+/// Puts the commands under headings, and gives each an example.
+pub(crate) fn add(root: Command) -> Command {
+    let (heading, name) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
+    for (title, names) in HEADINGS {
+        let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
+        for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
+            let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+            let _ = writeln!(
+                template,
+                "  {name}{:20}{name:#}  {}",
+                command.get_name(),
+                wrapped(&about)
+            );
+        }
+    }
+    let _ = write!(template, "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");
+    root.help_template(template).mut_subcommands(|command| with_examples(command, ""))
+}
+
+fn wrapped(about: &str) -> String {
+    const WIDTH: usize = 75;
+    match about.get(..=WIDTH).and_then(|line| line.rfind(' ')) {
+        Some(end) => format!("{}\n{:24}{}", &about[..end], "", wrapped(&about[end + 1..])),
+        None => about.to_owned(),
+    }
+}
+
+fn with_examples(command: Command, above: &str) -> Command {
+    let path = format!("{above}{} ", command.get_name());
+    let is_own = |line: &&str| {
+        let rest = format!("{line} ").strip_prefix(&path).map(str::to_owned);
+        rest.is_some_and(|rest| {
+            command.find_subcommand(rest.split(' ').next().unwrap_or_default()).is_none()
+        })
+    };
+    let own: Vec<_> = EXAMPLES.lines().filter(is_own).collect();
+    let title = if own.len() == 1 { "Example:" } else { "Examples:" };
+    let before = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+    let command = match own.as_slice() {
+        [] => command,
+        own => command
+            .after_help(format!("{before}{title}\n  strongroom {}", own.join("\n  strongroom "))),
+    };
+    command.mut_subcommands(|below| with_examples(below, &path))
+}
+
+/// What somebody probably wants who typed a command that does not exist.
+pub(crate) fn meant(error: &clap::Error) -> Option<&'static str> {
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let usage =
+        Some(text(ContextKind::Usage)).filter(|_| error.kind() == ErrorKind::InvalidSubcommand)?;
+    let above = usage.split(' ').skip_while(|word| !word.contains("strongroom")).nth(1)?;
+    Some(match (above, text(ContextKind::InvalidSubcommand).as_str()) {
+        ("key", "delete" | "destroy" | "remove" | "rm") => {
+            "a key is deleted after a waiting period: `strongroom key schedule-deletion KEY`. \
+             `strongroom key disable KEY` stops its use, and can be undone"
+        }
+        ("key", "find" | "search" | "ls") => "`strongroom key list WORD` finds keys",
+        ("token", "delete" | "remove") => "`strongroom token revoke ID`",
+        ("access-key", "revoke") => {
+            "`strongroom access-key deactivate ID`, or `strongroom access-key delete ID`"
+        }
+        ("audit", "export" | "search") => "`strongroom audit list --csv`",
+        ("user" | "role" | "group", "describe" | "get") => "the command is called `show`",
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::args;
+
+    #[test]
+    fn every_command_stands_under_one_heading() {
+        let mut listed: Vec<_> =
+            HEADINGS.iter().flat_map(|(_, names)| names.split(' ')).chain(["help"]).collect();
+        let root = args::command();
+        let mut all: Vec<_> =
+            root.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
+        listed.sort_unstable();
+        all.sort_unstable();
+        assert_eq!(listed, all);
+    }
+
+    fn without_example(path: &str, command: &Command) -> Vec<String> {
+        let below =
+            command.get_subcommands().filter(|it| !it.is_hide_set() && it.get_name() != "help");
+        let below = below.flat_map(|it| without_example(&format!("{path} {}", it.get_name()), it));
+        let text = command.get_after_long_help().or(command.get_after_help());
+        let lacks = !command.has_subcommands()
+            && !text.is_some_and(|text| text.to_string().contains("Example"));
+        below.chain(lacks.then(|| path.to_owned())).collect()
+    }
+
+    #[test]
+    fn every_command_has_an_example() {
+        assert_eq!(without_example("", &args::command()), [""; 0]);
+        let mut root = args::command();
+        let wrong = EXAMPLES.lines().filter_map(|line| {
+            let words = ["strongroom"].into_iter().chain(line.split(' '));
+            root.try_get_matches_from_mut(words).err().map(|error| format!("{line}: {error}"))
+        });
+        assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
+    fn who_wants_to_delete_a_key_learns_how() {
+        let error = args::command()
+            .try_get_matches_from(["strongroom", "key", "delete", "orders"])
+            .unwrap_err();
+        assert!(meant(&error).unwrap().contains("schedule-deletion"));
+    }
+}

@@ -1,0 +1,103 @@
+//! Giving one application one key.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use http::Uri;
+use strongroom_tasks::{
+    application,
+    names::{self, Aliases},
+};
+use strongroom_wire::v1::{DescribeKeyRequest, KeyMetadata};
+
+use crate::{
+    form::Form,
+    pages::{Choice, Frame, html, secret},
+    problem::{Answer, Problem},
+    visitor::{Posted, Visitor},
+};
+
+#[derive(Template)]
+#[template(path = "allow.html")]
+struct Page<'a> {
+    frame: Frame,
+    form: &'a Form,
+    /// Alias and id; empty until the key is known.
+    label: String,
+    operations: Vec<Choice>,
+    problem: String,
+}
+
+async fn key(visitor: &Visitor, form: &Form) -> Result<KeyMetadata, Problem> {
+    let request = DescribeKeyRequest { key_id: names::key(form.trimmed("key")) };
+    Ok(visitor.api.ask(request).await?.key_metadata.unwrap_or_default())
+}
+
+/// Those that the form names; all if it has offered no choice.
+fn chosen(form: &Form, key: &KeyMetadata) -> Vec<String> {
+    match form.has("operation") || form.has("offered") {
+        true => form.all("operation").map(str::to_owned).collect(),
+        false => application::operations(key).iter().map(ToString::to_string).collect(),
+    }
+}
+
+async fn show(visitor: &Visitor, form: &Form, problem: String) -> Answer {
+    let mut page = Page {
+        frame: Frame::of(visitor),
+        form,
+        label: String::new(),
+        operations: Vec::new(),
+        problem,
+    };
+    if form.has("key")
+        && let Ok(key) = key(visitor, form).await
+    {
+        let chosen = chosen(form, &key);
+        let choice = |name: &&str| Choice {
+            value: (*name).to_owned(),
+            label: (*name).to_owned(),
+            is_chosen: chosen.iter().any(|it| it == name),
+        };
+        page.operations = application::operations(&key).iter().map(choice).collect();
+        page.label =
+            Aliases::of(&visitor.api, [key.key_id.clone()].into()).await.label(&key.key_id);
+    }
+    Ok(html(&page)?)
+}
+
+/// The form, filled in as far as the link says.
+pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
+    show(&visitor, &Form::parse(uri.query().unwrap_or_default().as_bytes()), String::new()).await
+}
+
+/// Gives the right, and shows the credentials of a new application.
+pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
+    if let Some(page) = visitor.ask_again(&form) {
+        return page;
+    }
+    let name = form.trimmed("user");
+    let done = async {
+        let key = key(&visitor, &form).await?;
+        Ok::<_, Problem>((
+            application::allow(&visitor.api, &key, name, chosen(&form, &key)).await?,
+            key,
+        ))
+    };
+    let (allowed, key) = match done.await {
+        Ok(done) => done,
+        Err(problem) => return show(&visitor, &form, problem.shown()?).await,
+    };
+    let back = format!("/console/keys/{}?tab=grants", key.key_id);
+    if let Some(made) = allowed.access_key {
+        visitor.tell(format!("{name} can use the key, with these credentials."));
+        return secret::access_key(
+            &visitor,
+            made,
+            key.arn.split(':').nth(3).unwrap_or_default(),
+            &back,
+        );
+    }
+    visitor.tell(format!(
+        "{name} has the grant. It existed before, and keeps its credentials and its other rights."
+    ));
+    Ok(Redirect::to(&back).into_response())
+}

@@ -1,0 +1,209 @@
+//! The filters of the audit log.
+
+use http::Uri;
+use jiff::{civil::DateTime, tz::TimeZone};
+use strongroom_operations::Operation;
+use strongroom_wire::v1::EventFilter;
+
+use crate::{form::Form, pages::Choice, problem::Problem, text};
+
+/// What the list shows, as its URL says.
+#[derive(Clone)]
+pub(super) struct Query {
+    pub(super) key: String,
+    pub(super) principal: String,
+    pub(super) operation: String,
+    pub(super) outcome: String,
+    pub(super) kind: String,
+    pub(super) request: String,
+    when: String,
+    pub(super) since: String,
+    pub(super) until: String,
+    pub(super) page: String,
+    pub(super) charts: bool,
+}
+
+impl Query {
+    pub(super) fn read(uri: &Uri) -> Self {
+        let form = Form::parse(uri.query().unwrap_or_default().as_bytes());
+        let text = |name: &str| form.trimmed(name).to_owned();
+        Self {
+            key: text("key"),
+            principal: text("principal"),
+            operation: text("operation"),
+            outcome: text("outcome"),
+            kind: text("kind"),
+            request: text("request"),
+            when: text("when"),
+            since: text("since"),
+            until: text("until"),
+            page: text("page"),
+            charts: form.has("charts"),
+        }
+    }
+
+    pub(super) fn filter(&self) -> Result<EventFilter, Problem> {
+        let (from_ms, to_ms) = self.times(text::now_ms())?;
+        Ok(EventFilter {
+            key_id: strongroom_tasks::names::key(&self.key),
+            principal: self.principal.clone(),
+            operations: self
+                .operation
+                .split(',')
+                .filter(|it| !it.is_empty())
+                .map(str::to_owned)
+                .collect(),
+            outcome: self.outcome.clone(),
+            kind: self.kind.clone(),
+            request_id: self.request.clone(),
+            from_ms,
+            to_ms,
+            ..EventFilter::default()
+        })
+    }
+
+    /// The beginning and the end; 0: none. Each of period, `since` and `until` narrows them.
+    fn times(&self, now: u64) -> Result<(u64, u64), Problem> {
+        const HOUR: u64 = 3_600_000;
+        let (midnight, ago) = (now - now % (24 * HOUR), |hours: u64| {
+            (now - now % 60_000).saturating_sub(hours * HOUR)
+        });
+        let (from, to) = match self.when.as_str() {
+            "" => (0, 0),
+            "hour" => (ago(1), 0),
+            "today" => (midnight, 0),
+            "yesterday" => (midnight.saturating_sub(24 * HOUR), midnight),
+            "week" => (ago(7 * 24), 0),
+            "month" => (ago(30 * 24), 0),
+            _ => return Err(Problem::refused("There is no such period.")),
+        };
+        let time = |text: &str| match text {
+            "" => Ok(0),
+            text => (text.parse::<DateTime>().ok())
+                .and_then(|time| {
+                    u64::try_from(TimeZone::UTC.to_timestamp(time).ok()?.as_millisecond()).ok()
+                })
+                .ok_or_else(|| Problem::refused("Write a time like 2026-11-23 18:00.")),
+        };
+        let (from, to) = (
+            from.max(time(&self.since)?),
+            [to, time(&self.until)?].into_iter().filter(|it| *it > 0).min(),
+        );
+        match to {
+            Some(to) if to <= from => Err(Problem::refused("The period ends before it begins.")),
+            to => Ok((from, to.unwrap_or(0))),
+        }
+    }
+
+    /// Whether new events can match.
+    pub(super) fn is_open(&self) -> bool {
+        self.page.is_empty() && self.until.is_empty() && self.when != "yesterday"
+    }
+
+    pub(super) fn periods(&self) -> Vec<Choice> {
+        let periods = [
+            ("", "Any time"),
+            ("hour", "Last hour"),
+            ("today", "Today"),
+            ("yesterday", "Yesterday"),
+            ("week", "Last 7 days"),
+            ("month", "Last 30 days"),
+        ];
+        Choice::of(periods, &self.when)
+    }
+
+    /// The same with the beginning of a period that moves: the token of a page holds for one filter only.
+    pub(super) fn pinned(&self, from_ms: u64) -> Self {
+        match self.when.as_str() {
+            "hour" | "week" | "month" => Self {
+                when: String::new(),
+                since: text::time(from_ms).replace(' ', "T"),
+                ..self.clone()
+            },
+            _ => self.clone(),
+        }
+    }
+
+    /// The same events, from a page on.
+    pub(super) fn link(&self, page: &str) -> String {
+        self.link_with("page", page)
+    }
+
+    /// The same events with another value of a field, from the first page on.
+    pub(super) fn link_with(&self, field: &str, value: &str) -> String {
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        for (name, present) in [
+            ("key", &*self.key),
+            ("principal", &self.principal),
+            ("operation", &self.operation),
+            ("outcome", &self.outcome),
+            ("kind", &self.kind),
+            ("request", &self.request),
+            ("when", &self.when),
+            ("since", &self.since),
+            ("until", &self.until),
+            ("page", ""),
+        ] {
+            let value = if name == field { value } else { present };
+            if !value.is_empty() {
+                query.append_pair(name, value);
+            }
+        }
+        format!("?{}", query.finish())
+    }
+
+    pub(super) fn operations(&self) -> Vec<Choice> {
+        let mut names: Vec<_> = Operation::ALL.iter().map(|operation| operation.name()).collect();
+        names.sort_unstable();
+        let names = names.into_iter().map(|name| (name, name));
+        Choice::of(
+            [("", "Any operation"), ("Decrypt,DecryptBatch,ReEncrypt", "Any decryption")]
+                .into_iter()
+                .chain(names),
+            &self.operation,
+        )
+    }
+
+    pub(super) fn kinds(&self) -> Vec<Choice> {
+        let kinds = [
+            ("", "Any kind"),
+            ("use", "Key operations"),
+            ("denial", "Denials"),
+            ("administration", "Administration"),
+            ("ceremony", "Ceremony"),
+        ];
+        Choice::of(kinds, &self.kind)
+    }
+
+    pub(super) fn outcomes(&self) -> Vec<Choice> {
+        let outcomes = [("", "Any outcome"), ("success", "Success"), ("refused", "Refused")];
+        Choice::of(outcomes, &self.outcome)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_next_page_has_the_same_filter() {
+        let uri: Uri = "/console/audit?key=a%20b&kind=use&page=x".parse().unwrap();
+        let query = Query::read(&uri);
+        assert_eq!(query.filter().unwrap().key_id, "alias/a b");
+        assert_eq!(query.link("y"), "?key=a+b&kind=use&page=y");
+        assert_eq!(query.link_with("principal", "ann"), "?key=a+b&principal=ann&kind=use");
+    }
+
+    #[test]
+    fn yesterday_is_a_whole_day_in_utc_and_other_times_narrow_it() {
+        let times = |query: &str| {
+            Query::read(&format!("/?{query}").parse().unwrap()).times(1_766_300_000_000).ok()
+        };
+        assert_eq!(times("when=yesterday"), Some((1_766_188_800_000, 1_766_275_200_000)));
+        assert_eq!(
+            times("when=yesterday&since=2025-12-20T01:00"),
+            Some((1_766_192_400_000, 1_766_275_200_000))
+        );
+        assert_eq!((times("since=soon"), times("when=today&until=2025-12-20")), (None, None));
+    }
+}

@@ -1,0 +1,115 @@
+//! Identity-based policies: the list and the editor.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use http::Uri;
+use strongroom_wire::v1::*;
+
+use crate::{
+    form::Form,
+    pages::{Frame, access::ROWS, html, key::pretty, trial::Trial},
+    problem::{Answer, Problem},
+    text,
+    visitor::{Posted, Visitor},
+};
+
+/// A policy to begin with.
+const NEW_POLICY: &str = r#"{
+  "Version": "2012-10-17",
+  "Statement": [
+    {
+      "Effect": "Allow",
+      "Action": ["kms:Decrypt", "kms:DescribeKey", "kms:GenerateDataKey"],
+      "Resource": "*"
+    }
+  ]
+}"#;
+
+#[derive(Template)]
+#[template(path = "policies.html")]
+struct Policies {
+    frame: Frame,
+    policies: Vec<Policy>,
+}
+
+/// The policies of the cluster.
+pub(crate) async fn list(visitor: Visitor) -> Answer {
+    let request = ListPoliciesRequest { limit: ROWS, ..Default::default() };
+    let policies = visitor.api.ask(request).await?.policies;
+    Ok(html(&Policies { frame: Frame::of(&visitor), policies })?)
+}
+
+#[derive(Template)]
+#[template(path = "policy.html")]
+struct PolicyPage {
+    frame: Frame,
+    name: String,
+    document: String,
+    is_new: bool,
+    trial: Trial,
+}
+
+impl PolicyPage {
+    /// Whether the cluster itself has this policy.
+    fn is_fixed(&self) -> bool {
+        self.name.starts_with("strongroom/")
+    }
+}
+
+/// The editor.
+pub(crate) async fn edit(visitor: Visitor, uri: Uri) -> Answer {
+    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let name = query.text("name").to_owned();
+    let document = match name.as_str() {
+        "" => NEW_POLICY.to_owned(),
+        _ => {
+            let request = GetPolicyRequest { policy_name: name.clone() };
+            pretty(&visitor.api.ask(request).await?.policy.unwrap_or_default().document)
+        }
+    };
+    let (frame, is_new) = (Frame::of(&visitor), name.is_empty());
+    Ok(html(&PolicyPage { frame, name, document, is_new, trial: Trial::default() })?)
+}
+
+/// Checks, saves or deletes a policy.
+pub(crate) async fn save(Posted { visitor, form }: Posted) -> Answer {
+    let (name, document) = (form.trimmed("name").to_owned(), form.text("document").to_owned());
+    let (api, action, is_new) = (&visitor.api, form.text("action"), form.has("new"));
+    let mut trial = Trial::of(strongroom_policy::Kind::Managed, &document, &form);
+    if action == "check" {
+        let request = SimulatePrincipalPolicyRequest {
+            principal: form.trimmed("user").to_owned(),
+            key_id: form.trimmed("key").to_owned(),
+            draft_policy: document.clone(),
+            draft_policy_name: if is_new { String::new() } else { name.clone() },
+            ..<_>::default()
+        };
+        trial.simulate(api, request).await;
+    } else if action == "delete" || trial.is_passed() {
+        if let Some(page) = visitor.ask_again(&form) {
+            return page;
+        }
+        let policy_name = name.clone();
+        let done = if action == "delete" {
+            api.ask(DeletePolicyRequest { policy_name })
+                .await
+                .map(|_| "The policy is deleted.".to_owned())
+        } else if is_new && api.ask(GetPolicyRequest { policy_name: name.clone() }).await.is_ok() {
+            // Saving would replace it, with the rights of all who have it.
+            Err(tonic::Status::already_exists(format!(
+                "There is a policy {name} already. Choose another name."
+            )))
+        } else {
+            let done = api.ask(PutPolicyRequest { policy_name, document: document.clone() }).await;
+            done.map(|it| format!("The policy {name} is in force. {}", it.advice.join(" ")))
+        };
+        match done {
+            Ok(text) => {
+                visitor.tell(text);
+                return Ok(Redirect::to("/console/access/policies").into_response());
+            }
+            Err(status) => trial.problem = Problem::from(status).shown()?,
+        }
+    }
+    Ok(html(&PolicyPage { frame: Frame::of(&visitor), name, document, is_new, trial })?)
+}

@@ -1,0 +1,67 @@
+//! What is wrong when the cluster does not respond. It needs no sign-in, which would need a quorum, and shows only what
+//! the ceremony shows, too.
+
+use std::time::Duration;
+
+use askama::Template;
+use axum::{
+    extract::State,
+    response::{IntoResponse as _, Redirect, Response},
+};
+use http::request::Parts;
+use strongroom_wire::v1::{NodeState, NodeStatusRequest, NodeStatusResponse};
+use tonic::{Code, Status};
+
+use crate::{
+    app::{App, SiteNode},
+    pages::html,
+    problem::Answer,
+    text,
+};
+
+/// A healthy cluster responds within this time, also during an election.
+const PATIENCE: Duration = Duration::from_secs(4);
+
+#[derive(Template)]
+#[template(path = "trouble.html")]
+struct Page {
+    nodes: Vec<SiteNode>,
+    status: NodeStatusResponse,
+}
+
+impl Page {
+    fn count(&self, state: NodeState) -> usize {
+        self.nodes.iter().filter(|node| node.state == state).count()
+    }
+
+    fn silent(&self) -> usize {
+        self.count(NodeState::Unspecified)
+    }
+
+    fn has_majority(&self) -> bool {
+        self.silent() * 2 < self.nodes.len()
+    }
+}
+
+/// The result of a call; `None` if the cluster is unavailable.
+pub(crate) async fn unless_down<T>(
+    call: impl Future<Output = Result<T, Status>>,
+) -> Option<Result<T, Status>> {
+    let is_down =
+        |status: &Status| matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded);
+    tokio::time::timeout(PATIENCE, call)
+        .await
+        .ok()
+        .filter(|result| !result.as_ref().is_err_and(is_down))
+}
+
+/// Leads to the page.
+pub(crate) fn redirect() -> Response {
+    Redirect::to("/console/trouble").into_response()
+}
+
+/// The page.
+pub(crate) async fn page(State(app): State<App>, parts: Parts) -> Answer {
+    let status = app.api(&parts).ask(NodeStatusRequest {}).await?;
+    Ok(html(&Page { nodes: app.nodes(), status })?)
+}

@@ -1,0 +1,170 @@
+//! A user: its rights and its credentials.
+
+use askama::Template;
+use axum::{
+    extract::Path,
+    response::{IntoResponse as _, Redirect},
+};
+use http::Uri;
+use strongroom_tasks::credentials::{self, Session};
+use strongroom_wire::v1::*;
+
+use crate::{
+    form::Form,
+    pages::{
+        Frame,
+        access::{ROWS, policies_without},
+        html,
+        key::encoded,
+        secret,
+        trial::Trial,
+    },
+    problem::{Answer, Problem},
+    text,
+    visitor::{Posted, Visitor},
+};
+
+#[derive(Template)]
+#[template(path = "user.html")]
+struct Page {
+    frame: Frame,
+    user: User,
+    access_keys: Vec<AccessKeyMetadata>,
+    tokens: Vec<TokenMetadata>,
+    sessions: Vec<Session>,
+    policies: Vec<String>,
+    groups: Vec<String>,
+    trial: Trial,
+}
+
+/// The page.
+pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> Answer {
+    let (api, frame) = (&visitor.api, Frame::of(&visitor));
+    let mut trial =
+        Trial { form: Form::parse(uri.query().unwrap_or_default().as_bytes()), ..Trial::default() };
+    if trial.form.has("simulate") {
+        let (principal, key_id) = (id.clone(), trial.form.trimmed("simulate").to_owned());
+        trial
+            .simulate(api, SimulatePrincipalPolicyRequest { principal, key_id, ..<_>::default() })
+            .await;
+    }
+    let user = api.ask(GetUserRequest { principal: id.clone() }).await?.user.unwrap_or_default();
+    let groups = api.ask(ListGroupsRequest { limit: ROWS, ..Default::default() }).await;
+    let groups = groups.map(|answer| answer.groups).unwrap_or_default().into_iter();
+    let groups = groups
+        .map(|group| group.group_name)
+        .filter(|name| !user.group_names.contains(name))
+        .collect();
+    let policies = policies_without(api, &user.policy_names).await;
+    let (access_keys, tokens, sessions) = <_>::default();
+    let mut page = Page { frame, user, access_keys, tokens, sessions, policies, groups, trial };
+    if page.frame.may("ListAccessKeys") {
+        page.access_keys = api.ask(ListAccessKeysRequest { principal: id }).await?.access_keys;
+    }
+    if page.frame.may("ListTokens") {
+        page.tokens = credentials::tokens(api, &page.user).await?;
+    }
+    if page.frame.may("ListEvents") {
+        page.sessions =
+            credentials::sessions(api, &page.user, text::now_ms()).await.unwrap_or_default();
+    }
+    Ok(html(&page)?)
+}
+
+/// Changes a user.
+pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted) -> Answer {
+    let takes_away = ["detach-policy", "leave-group", "deactivate", "revoke-token", "revoke-all"];
+    if !takes_away.contains(&form.text("action"))
+        && let Some(page) = visitor.ask_again(&form)
+    {
+        return page;
+    }
+    let (api, principal) = (&visitor.api, id.clone());
+    let text = |name: &str| form.text(name).to_owned();
+    let back = format!("/console/access/users/{}", encoded(&id));
+    match form.text("action") {
+        "create-token" | "revoke-token" | "revoke-all" => {
+            return tokens(&visitor, &id, &form, &back).await;
+        }
+        "attach-policy" => {
+            let holder = Some(attach_policy_request::Holder::Principal(principal));
+            let request = AttachPolicyRequest { policy_name: text("policy"), holder };
+            visitor.report(api.ask(request).await, "The user has the policy.");
+        }
+        "detach-policy" => {
+            let holder = Some(detach_policy_request::Holder::Principal(principal));
+            let request = DetachPolicyRequest { policy_name: text("policy"), holder };
+            visitor.report(api.ask(request).await, "The user no longer has the policy.");
+        }
+        "join-group" => {
+            let request = AddUserToGroupRequest { group_name: text("group"), principal };
+            visitor.report(api.ask(request).await, "The user is in the group.");
+        }
+        "leave-group" => {
+            let request = RemoveUserFromGroupRequest { group_name: text("group"), principal };
+            visitor.report(api.ask(request).await, "The user is no longer in the group.");
+        }
+        "create-access-key" => {
+            let made = api.ask(CreateAccessKeyRequest { principal }).await;
+            if let Some(key) = visitor.report(made, "The access key is created.") {
+                return secret::access_key(&visitor, key, "", &back);
+            }
+        }
+        "activate" | "deactivate" => {
+            let active = form.text("action") == "activate";
+            let request = UpdateAccessKeyRequest { access_key_id: text("access_key_id"), active };
+            let text = if active {
+                "The access key is active."
+            } else {
+                "The access key is inactive: from now on, no call with it succeeds."
+            };
+            visitor.report(api.ask(request).await, text);
+        }
+        "delete-access-key" => {
+            let request = DeleteAccessKeyRequest { access_key_id: text("access_key_id") };
+            visitor.report(api.ask(request).await, "The access key is deleted.");
+        }
+        "delete" => {
+            let done = api.ask(DeleteUserRequest { principal }).await;
+            if visitor.report(done, "The user is deleted.").is_some() {
+                return Ok(Redirect::to("/console/access").into_response());
+            }
+        }
+        _ => return Err(Problem::refused("The form has an unknown action.")),
+    }
+    Ok(Redirect::to(&back).into_response())
+}
+
+/// Creates or revokes tokens.
+async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> Answer {
+    let api = &visitor.api;
+    let user = api.ask(GetUserRequest { principal: id.to_owned() }).await?.user.unwrap_or_default();
+    match (form.text("action"), form.number("days").filter(|days| *days > 0)) {
+        ("revoke-token", _) => {
+            let target =
+                Some(revoke_token_request::Target::TokenId(form.text("token_id").to_owned()));
+            visitor.report(
+                api.ask(RevokeTokenRequest { target }).await,
+                "The token is revoked on every node.",
+            );
+        }
+        ("revoke-all", _) => {
+            let text = "The tokens are revoked, and the access keys are inactive. Sessions end on the page of their role.";
+            visitor.report(credentials::revoke_all(api, &user).await, text);
+        }
+        (_, None) => visitor.warn("Enter for how many days the token is valid."),
+        (_, Some(days)) => {
+            let role = form.trimmed("role").parse().unwrap_or_default();
+            let (principal_name, ttl_seconds) = (user.principal_name, u64::from(days) * 86_400);
+            let made = credentials::create_token(
+                api,
+                CreateTokenRequest { principal_name, role, ttl_seconds },
+            )
+            .await;
+            if let Some(made) = visitor.report(made, "The token is created.") {
+                return secret::token(visitor, made, back);
+            }
+        }
+    }
+    Ok(Redirect::to(back).into_response())
+}

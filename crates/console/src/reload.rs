@@ -1,0 +1,79 @@
+//! Makes Reload and Back harmless: a page that a form leads to is never the response to the form itself.
+//!
+//! The node keeps the page, and redirects to it. Its session can get it again; a page with a secret is shown once.
+//! Afterwards the same address shows the ordinary page.
+
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    middleware::Next,
+    response::{Html, IntoResponse as _, Response},
+};
+use http::{HeaderValue, Method, StatusCode, header};
+
+use crate::{app::App, form::Form, visitor::session_id};
+
+/// Largest page that is kept: a form that comes back with every character escaped.
+const PAGE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// Marks a response that has a secret.
+#[derive(Clone, Copy)]
+struct ShownOnce;
+
+/// For a page with a secret.
+pub(crate) fn once(mut page: Response) -> Response {
+    page.extensions_mut().insert(ShownOnce);
+    page
+}
+
+/// The layer around all pages.
+pub(crate) async fn redirect(State(app): State<App>, request: Request, next: Next) -> Response {
+    let session =
+        session_id(&app, request.headers()).and_then(|id| app.sessions().find(&id, false));
+    let uri = request.uri().clone();
+    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    if request.method() != Method::POST {
+        let id = query.text("result");
+        let kept = session
+            .and_then(|session| session.pages.get(id))
+            .or_else(|| app.secret_pages().take(id));
+        return match kept {
+            Some(page) => Html(page).into_response(),
+            None => next.run(request).await,
+        };
+    }
+    let response = next.run(request).await;
+    let is_page = response
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let is_secret = response.extensions().get::<ShownOnce>().is_some();
+    // These forms need no session, do nothing twice, and can lead to shares.
+    let is_ceremony =
+        ["/console/rekey", "/console/share", "/console/sign-in"].contains(&uri.path());
+    let shelf = match session {
+        _ if !is_page || is_ceremony || response.status() != StatusCode::OK => return response,
+        _ if is_secret => app.secret_pages().clone(),
+        Some(session) => session.pages.clone(),
+        None => return response,
+    };
+    let (mut parts, body) = response.into_parts();
+    let Ok(page) = axum::body::to_bytes(body, PAGE_BYTES_MAX).await else {
+        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
+    };
+    let id = shelf.put(page.into());
+    let mut location = form_urlencoded::Serializer::new(String::new());
+    let location =
+        location.extend_pairs(query.pairs_without(&["result"])).append_pair("result", &id).finish();
+    if is_secret {
+        shelf.wipe_later(id);
+    }
+    parts.status = StatusCode::SEE_OTHER;
+    parts.headers.remove(header::CONTENT_TYPE);
+    parts.headers.remove(header::CONTENT_LENGTH);
+    parts.headers.extend(
+        HeaderValue::try_from(format!("{}?{location}", uri.path()))
+            .map(|it| (header::LOCATION, it)),
+    );
+    Response::from_parts(parts, Body::empty())
+}

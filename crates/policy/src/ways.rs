@@ -1,0 +1,182 @@
+//! Everything that lets a caller do an action, for people who ask who has access.
+//!
+//! A decision is about one request. Here the values that a caller can choose or wait for are left open: its encryption
+//! context, its address, the time. A condition on them counts as met in an `Allow`, and as not met in a `Deny`. So a
+//! way is never missed because of such a condition, but conditions that contradict each other are not noticed.
+//!
+//! Nothing is allowed by this module.
+
+use std::{collections::BTreeSet, fmt};
+
+use crate::{
+    actions::ActionSet,
+    condition::{Condition, Scope},
+    decide::{Policies, Request, Source, decide},
+    document::{Document, Effect, Statement},
+    explain::Place,
+    glob::Steps,
+    keys::Key,
+    principal::{Caller, Named},
+};
+
+/// A statement or grant that allows an action, at least to some requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Way {
+    source: String,
+    /// The condition keys on which that depends.
+    conditions: BTreeSet<String>,
+}
+
+impl fmt::Display for Way {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let keys: Vec<_> = self.conditions.iter().map(String::as_str).collect();
+        match keys.as_slice() {
+            [] => f.write_str(&self.source),
+            keys => write!(f, "{}, depending on {}", self.source, keys.join(" and ")),
+        }
+    }
+}
+
+/// Every way by which the caller may do the action on the resource.
+#[must_use]
+pub fn ways(request: &Request<'_>, policies: &Policies<'_>) -> Vec<Way> {
+    let has_boundary = policies.boundary.is_some();
+    let found = |sources: &[Source<'_>]| -> Vec<Opened> {
+        sources.iter().map(|source| Opened::new(source, request, has_boundary)).collect()
+    };
+    let (identity, boundary) = (found(policies.identity), found(policies.boundary.as_slice()));
+    let (session, resource) = (found(policies.session), found(policies.resource.as_slice()));
+    let (own, limit, of_session) = (sources(&identity), sources(&boundary), sources(&session));
+    let base = Policies {
+        identity: &own,
+        boundary: limit.first().copied(),
+        session: &of_session,
+        ..Policies::default()
+    };
+    // Whether the request is allowed if only these statements of the resource's policy allow something.
+    let allows = |kept: &dyn Fn(&Applying) -> bool, grants| {
+        let document = resource.first().map(|it| it.with_only(kept));
+        let resource = document.as_ref().map(|document| Source { name: "", document });
+        decide(request, &Policies { resource, grants, ..base }).is_allowed()
+    };
+    let all = identity.iter().chain(&boundary).chain(&session).chain(&resource);
+    let denials = all.flat_map(|it| &it.applying).filter(|it| it.effect == Effect::Deny);
+    let limits = denials.chain(allowing(&boundary)).chain(allowing(&session));
+    let limits: Vec<_> = limits.flat_map(|it| &it.open).collect();
+    let way = |source: String, own: Vec<&String>| Way {
+        source,
+        conditions: own.into_iter().chain(limits.iter().copied()).cloned().collect(),
+    };
+
+    let mut ways = Vec::new();
+    let delegates = |it: &Applying| it.named == Named::Account;
+    if allows(&delegates, &[]) {
+        let delegating = allowing(&resource).filter(|it| delegates(it)).flat_map(|it| &it.open);
+        let delegating: Vec<_> = delegating.collect();
+        for it in allowing(&identity) {
+            ways.push(way(it.place.clone(), it.open.iter().chain(delegating.clone()).collect()));
+        }
+    }
+    for named in allowing(&resource).filter(|it| !delegates(it)) {
+        if allows(&|it| it.index == named.index, &[]) {
+            ways.push(way(named.place.clone(), named.open.iter().collect()));
+        }
+    }
+    let context = "the encryption context".to_owned();
+    let grants: Vec<_> = policies.grants.iter().map(|grant| grant.unconstrained()).collect();
+    let alone: Vec<_> = grants.iter().map(|grant| [grant]).collect();
+    for (grant, alone) in policies.grants.iter().zip(&alone) {
+        if allows(&|_| false, alone) {
+            let open = (*grant != alone[0]).then_some(&context);
+            ways.push(way(format!("grant {}", grant.id()), open.into_iter().collect()));
+        }
+    }
+    ways
+}
+
+fn sources(opened: &[Opened]) -> Vec<Source<'_>> {
+    opened.iter().map(|it| Source { name: "", document: &it.document }).collect()
+}
+
+fn allowing(opened: &[Opened]) -> impl Iterator<Item = &Applying> {
+    opened.iter().flat_map(|it| &it.applying).filter(|it| it.effect == Effect::Allow)
+}
+
+/// The statements of a document that apply if their open conditions go the caller's way.
+struct Opened {
+    document: Document,
+    applying: Vec<Applying>,
+}
+
+struct Applying {
+    index: usize,
+    place: String,
+    effect: Effect,
+    named: Named,
+    open: Vec<String>,
+}
+
+impl Opened {
+    fn new(source: &Source<'_>, request: &Request<'_>, has_boundary: bool) -> Self {
+        let (mut document, mut applying) = (source.document.clone(), Vec::new());
+        let scope = Scope { values: request.values, steps: Steps::default() };
+        for (index, statement) in document.statements.iter_mut().enumerate() {
+            let conditions = std::mem::take(&mut statement.conditions).into_iter();
+            let (open, fixed): (Vec<_>, Vec<_>) =
+                conditions.partition(|condition| is_open(condition.key, request.caller));
+            statement.conditions = fixed.into();
+            let applies = statement.applies(request.action, request.resource, &scope);
+            if let Some(named) = statement.names(request.caller, has_boundary).filter(|_| applies) {
+                let place = Place { document: source.name, index, sid: statement.sid.as_deref() };
+                let (place, effect) = (place.to_string(), statement.effect);
+                let open = open.iter().map(Condition::key_text).collect();
+                applying.push(Applying { index, place, effect, named, open });
+            }
+            if statement.effect == Effect::Deny && !open.is_empty() {
+                void(statement);
+            }
+        }
+        Self { document, applying }
+    }
+
+    fn with_only(&self, kept: &dyn Fn(&Applying) -> bool) -> Document {
+        let mut document = self.document.clone();
+        for other in self.applying.iter().filter(|it| it.effect == Effect::Allow && !kept(it)) {
+            void(&mut document.statements[other.index]);
+        }
+        document
+    }
+}
+
+fn void(statement: &mut Statement) {
+    statement.actions = ActionSet::default();
+}
+
+/// Whether the value can differ between requests of one caller for one resource.
+fn is_open(key: Key, caller: Caller<'_>) -> bool {
+    match key {
+        Key::FederatedProvider | Key::PrincipalTag | Key::SourceIdentity | Key::UserId => {
+            matches!(caller, Caller::RoleSession { .. })
+        }
+        Key::CallerAccount
+        | Key::CustomerMasterKeySpec
+        | Key::CustomerMasterKeyUsage
+        | Key::KeyOrigin
+        | Key::KeySpec
+        | Key::KeyUsage
+        | Key::MultiRegion
+        | Key::MultiRegionKeyType
+        | Key::PrincipalAccount
+        | Key::PrincipalArn
+        | Key::PrincipalIsAwsService
+        | Key::PrincipalType
+        | Key::RequestedRegion
+        | Key::ResourceAccount
+        | Key::ResourceAliases
+        | Key::ResourceTag
+        | Key::SecureTransport
+        | Key::Unknown
+        | Key::Username => false,
+        key => !key.is_only_in_aws(),
+    }
+}

@@ -1,0 +1,106 @@
+//! Giving one application one key.
+//!
+//! The right is a grant: it holds whatever policy the key has, shows on the key, and ends with one revocation.
+
+use crate::{Calls, names::find_principal, v1::*};
+
+/// What can be done with a key, by the names in grants.
+#[must_use]
+pub fn operations(key: &KeyMetadata) -> &'static [&'static str] {
+    match key.key_usage() {
+        KeyUsage::SignVerify => &["Sign", "Verify", "GetPublicKey", "DescribeKey"],
+        KeyUsage::GenerateVerifyMac => &["GenerateMac", "VerifyMac", "DescribeKey"],
+        KeyUsage::KeyAgreement => &["DeriveSharedSecret", "GetPublicKey", "DescribeKey"],
+        KeyUsage::EncapsulateDecapsulate => {
+            &["Encapsulate", "Decapsulate", "GetPublicKey", "DescribeKey"]
+        }
+        _ if key.key_spec() == KeySpec::SymmetricDefault => &[
+            "Encrypt",
+            "Decrypt",
+            "GenerateDataKey",
+            "GenerateDataKeyWithoutPlaintext",
+            "GenerateDataKeyPair",
+            "GenerateDataKeyPairWithoutPlaintext",
+            "ReEncryptFrom",
+            "ReEncryptTo",
+            "DescribeKey",
+        ],
+        _ => &["Encrypt", "Decrypt", "ReEncryptFrom", "ReEncryptTo", "GetPublicKey", "DescribeKey"],
+    }
+}
+
+/// The encryption contexts for which a grant holds, in words.
+#[must_use]
+pub fn constraint(grant: &GrantListEntry) -> String {
+    let all = grant.constraints.clone().unwrap_or_default();
+    let (how, pairs) = match all.encryption_context_equals.is_empty() {
+        true => ("at least", all.encryption_context_subset),
+        false => ("exactly", all.encryption_context_equals),
+    };
+    let pairs: Vec<_> = pairs.iter().map(|(key, value)| format!("{key}={value}")).collect();
+    if pairs.is_empty() { "any".to_owned() } else { format!("{how} {}", pairs.join(", ")) }
+}
+
+/// What [`allow`] has done.
+pub struct Allowed {
+    /// The grant.
+    pub grant_id: String,
+    /// Only for a user that had neither rights nor credentials.
+    pub access_key: Option<CreateAccessKeyResponse>,
+}
+
+/// Lets a user or role do these operations with the key. A new name becomes a user with an access key. After a failure
+/// or an approval, the same call goes on where it stopped.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn allow<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    name: &str,
+    operations: Vec<String>,
+) -> Result<Allowed, C::Error> {
+    // A mistake must not leave a user behind.
+    let known = self::operations(key);
+    if operations.is_empty() || operations.iter().any(|it| !known.contains(&it.as_str())) {
+        return Err(C::refusal(format!("choose operations of this key: {}", known.join(", "))));
+    }
+    if key.key_manager == "AWS" {
+        return Err(C::refusal(
+            "this key is managed by a service, and can't be given to others".to_owned(),
+        ));
+    }
+    let mut user = find_principal(calls, name).await?;
+    if user.is_none() && !name.starts_with("role/") {
+        calls
+            .create_user(CreateUserRequest { principal_name: name.to_owned(), ..<_>::default() })
+            .await?;
+        user = find_principal(calls, name).await?;
+    }
+    let user = user.ok_or_else(|| C::refusal(format!("there is no {name}")))?;
+    let grant = CreateGrantRequest {
+        key_id: key.key_id.clone(),
+        grantee_principal: user.arn.clone(),
+        operations,
+        name: "application".to_owned(),
+        ..<_>::default()
+    };
+    let grant_id = calls.create_grant(grant).await?.grant_id;
+    let principal = user.principal_id;
+    let is_bare = !user.arn.contains(":role/")
+        && !user.certificate_login
+        && user.roles.is_empty()
+        && user.policy_names.is_empty()
+        && user.group_names.is_empty()
+        && calls
+            .list_access_keys(ListAccessKeysRequest { principal: principal.clone() })
+            .await?
+            .access_keys
+            .is_empty();
+    let access_key = match is_bare {
+        true => Some(calls.create_access_key(CreateAccessKeyRequest { principal }).await?),
+        false => None,
+    };
+    Ok(Allowed { grant_id, access_key })
+}

@@ -1,0 +1,170 @@
+//! Changes that wait for a second person: what they do, in words.
+
+mod complete;
+
+use serde_json::Value;
+use similar::TextDiff;
+
+pub use self::complete::{Completed, can_be_completed, complete};
+use crate::{Calls, found, names, v1::*};
+
+/// What each operation does. A name in braces is a part of the change.
+const TITLES: &[(&str, &str)] = &[
+    ("AddMember", "Add the node {node}"),
+    ("AddUserToGroup", "Add {principal} to the group {group}"),
+    ("AttachPolicy", "Give the policy {policy} to {principal}{group}"),
+    ("AttachRole", "Let {user} have tokens with the role {role}"),
+    ("CreateAccessKey", "Create an access key for {user}"),
+    ("CreateAlias", "Give the alias {alias} to the key {key}"),
+    ("CreateGrant", "Let {grantee} use the key {key}"),
+    ("CreateRole", "Create the role {role}"),
+    ("CreateToken", "Create a token with the role {role} for {user}"),
+    ("DeleteAlias", "Delete the alias {alias}"),
+    ("DeleteImportedKeyMaterial", "Delete the imported material of the key {key}"),
+    ("DeletePolicy", "Delete the policy {policy}"),
+    ("DeleteRole", "Delete {principal}"),
+    ("DeleteUser", "Delete the user {principal}"),
+    ("DetachPolicy", "Take the policy {policy} from {principal}{group}"),
+    ("DisableKeyRotation", "Stop rotating the key {key}"),
+    ("EnableKey", "Enable the key {key}"),
+    ("EnableKeyRotation", "Rotate the key {key} later"),
+    ("PutKeyPolicy", "Change the policy of the key {key}"),
+    ("PutPolicy", "Set the policy {policy}"),
+    ("RemoveMember", "Remove the node {node}"),
+    ("RemoveUserFromGroup", "Remove {principal} from the group {group}"),
+    ("ScheduleKeyDeletion", "Delete the key {key} after {waiting_period_in_days} days"),
+    ("SetApprovalRule", "Change the second-person rule"),
+    ("SetCertificateLogin", "Let {user} sign in with a certificate"),
+    ("TagResource", "Change the tags of the key {key} to these"),
+    ("UntagResource", "Leave the key {key} only these tags"),
+    ("UpdateAccessKey", "Activate the access key {access_key_id}"),
+    ("UpdateAlias", "Move the alias {alias} to the key {key}"),
+    ("UpdateRole", "Change the role {role}"),
+];
+
+/// A change, as the second person reads it.
+pub struct Described {
+    /// What it does.
+    pub title: String,
+    /// Each part but a document, with its name.
+    pub parts: Vec<(String, String)>,
+    /// The whole document. A line begins with `+` if it is new, with `-` if it goes, otherwise with a space.
+    pub diff: Vec<String>,
+}
+
+fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
+    change.parts.iter().find(|part| part.name == name).map_or("", |part| &part.value)
+}
+
+/// Has aliases and the present document only as far as the person may read them.
+pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described {
+    let operation = change.operation.as_str();
+    let document = match operation {
+        "PutPolicy" => "document",
+        "PutKeyPolicy" => "policy",
+        _ => "trust_policy",
+    };
+    let id = |arn: &str| arn.rsplit_once(":key/").map(|(_, id)| id.to_owned());
+    let ids = ["key", "old_key"].into_iter().filter_map(|name| id(part(change, name))).collect();
+    let aliases = names::Aliases::of(calls, ids).await;
+    let mut parts = Vec::new();
+    for ChangePart { name, value } in change.parts.iter().filter(|part| part.name != document) {
+        let value = match name.as_str() {
+            "key" | "old_key" => id(value).map_or_else(|| value.clone(), |id| aliases.label(&id)),
+            "principal" | "grantee" | "retiring_principal" => names::principal(value),
+            "ttl_seconds" if value == "0" => "never expires".to_owned(),
+            _ => value.clone(),
+        };
+        parts.push((name.clone(), value));
+    }
+    let title = title(operation, &parts);
+    for (name, _) in parts.iter_mut().filter(|(name, _)| !name.starts_with("tag ")) {
+        *name = name.replace("ttl", "lifetime in").replace('_', " ");
+    }
+    let (present, wanted) = (present(calls, change).await, part(change, document));
+    let diff = match (present, operation) {
+        (Ok(Some(given)), "AttachPolicy" | "DetachPolicy" | "SetPermissionsBoundary") => {
+            diff(&given, &given)
+        }
+        (Ok(present), _) => diff(&present.unwrap_or_default(), wanted),
+        (Err(_), _) => {
+            parts.push((
+                "present document".to_owned(),
+                "can't be read, so nothing is compared".to_owned(),
+            ));
+            diff(wanted, wanted)
+        }
+    };
+    Described { title, parts, diff }
+}
+
+fn title(operation: &str, parts: &[(String, String)]) -> String {
+    let Some((_, form)) = TITLES.iter().find(|(name, _)| *name == operation) else {
+        let word = |(at, c): (usize, char)| match at > 0 && c.is_uppercase() {
+            true => format!(" {}", c.to_ascii_lowercase()),
+            false => c.to_string(),
+        };
+        return operation.char_indices().map(word).collect();
+    };
+    let value =
+        |name: &str| parts.iter().find(|(own, _)| own == name).map_or("", |(_, value)| value);
+    let pieces = form.split(['{', '}']).enumerate();
+    pieces.map(|(at, piece)| if at % 2 == 0 { piece } else { value(piece) }).collect()
+}
+
+/// The document that the change replaces, gives or takes away.
+async fn present<C: Calls>(calls: &C, change: &PendingChange) -> Result<Option<String>, C::Error> {
+    let text = |name| part(change, name).to_owned();
+    Ok(match change.operation.as_str() {
+        "PutPolicy"
+        | "DeletePolicy"
+        | "AttachPolicy"
+        | "DetachPolicy"
+        | "SetPermissionsBoundary" => {
+            let policy = calls.get_policy(GetPolicyRequest { policy_name: text("policy") }).await;
+            found::<C, _>(policy)?.and_then(|it| Some(it.policy?.document))
+        }
+        "PutKeyPolicy" => {
+            Some(calls.get_key_policy(GetKeyPolicyRequest { key_id: text("key") }).await?.policy)
+        }
+        "UpdateRole" => calls
+            .get_role(GetRoleRequest { role: text("role") })
+            .await?
+            .role
+            .map(|it| it.trust_policy),
+        _ => None,
+    })
+}
+
+/// Compares two documents in one layout.
+#[must_use]
+pub fn diff(present: &str, wanted: &str) -> Vec<String> {
+    let layout = |text: &str| match serde_json::from_str::<Value>(text) {
+        Ok(value) => format!("{value:#}\n"),
+        Err(_) => text.to_owned(),
+    };
+    let (present, wanted) = (layout(present), layout(wanted));
+    let diff = TextDiff::from_lines(&present, &wanted);
+    diff.iter_all_changes().map(|it| format!("{}{}", it.tag(), it.value().trim_end())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_title_has_the_values_as_text() {
+        let parts =
+            [("policy", "{group}"), ("group", "clerks")].map(|(a, b)| (a.to_owned(), b.to_owned()));
+        assert_eq!(title("AttachPolicy", &parts), "Give the policy {group} to clerks");
+        assert_eq!(title("SetAuditArchive", &[]), "Set audit archive");
+    }
+
+    #[test]
+    fn only_what_differs_is_marked_whatever_the_layout() {
+        assert_eq!(
+            diff(r#"{"a":1,"b":2}"#, "{ \"a\": 1,\r\n\"b\": 3 }"),
+            [" {", "   \"a\": 1,", "-  \"b\": 2", "+  \"b\": 3", " }"]
+        );
+    }
+}

@@ -1,0 +1,389 @@
+//! Sends the call of an approved change again, from the parts that the cluster has kept.
+//!
+//! An approval holds only for a call with the same parts. So a mistake here can't do what nobody has approved: the call
+//! would wait as a new change.
+
+use std::{collections::BTreeMap, str::FromStr};
+
+use super::part;
+use crate::{Calls, names, v1::*};
+
+/// The operations whose parts say everything.
+const KNOWN: &str = "AddUserToGroup AttachPolicy AttachRole CreateAccessKey CreateAlias CreateGrant CreateRole \
+    CreateToken DeleteAlias DeleteAuditFeed DeleteImportedKeyMaterial DeletePolicy DeleteRole DeleteUser \
+    DetachPolicy DisableKeyRotation EnableKey EnableKeyRotation ForgetRegion PutIdentityProvider \
+    PutKeyPolicy PutPolicy RemoveBackupSchedule RemoveMember RemoveUserFromGroup ScheduleKeyDeletion \
+    SetApprovalRule SetAuditRetention SetBackupSchedule SetCertificateLogin SetPermissionsBoundary \
+    SetStrictPermissions TagResource TagUser UntagResource UntagUser UpdateAccessKey UpdateAlias \
+    UpdatePrimaryRegion UpdateRole";
+
+/// What a change has made.
+pub enum Completed {
+    /// Nothing to show.
+    Done,
+    /// A token.
+    Token(CreateTokenResponse),
+    /// An access key.
+    AccessKey(CreateAccessKeyResponse),
+}
+
+/// False if the call has more than the cluster keeps, such as a secret or key material.
+#[must_use]
+pub fn can_be_completed(change: &PendingChange) -> bool {
+    // `a=b=c` can be two different pairs.
+    let is_unclear =
+        |it: &ChangePart| it.name.starts_with("context_") && it.value.matches('=').count() > 1;
+    KNOWN.split(' ').any(|name| name == change.operation)
+        && !change.parts.iter().any(|it| it.name == "secret_access_key" || is_unclear(it))
+}
+
+/// Makes the change. `caller` is the ARN of who calls.
+///
+/// # Errors
+///
+/// Those of the call; a refusal if the change is not the caller's, not approved, or not [`can_be_completed`].
+pub async fn complete<C: Calls>(
+    calls: &C,
+    change: &PendingChange,
+    caller: &str,
+) -> Result<Completed, C::Error> {
+    let refused = |message: &str| Err(C::refusal(message.to_owned()));
+    if change.requested_by != caller {
+        return refused(&format!(
+            "only {} can complete this change",
+            names::principal(&change.requested_by)
+        ));
+    } else if change.approved_by.is_empty() {
+        return refused("nobody has approved this change yet");
+    } else if !can_be_completed(change) {
+        return refused(
+            "the cluster does not keep all of this change: send the same command or form again",
+        );
+    }
+    let parts = Parts(change);
+    match change.operation.as_str() {
+        "CreateToken" => {
+            let (role, ttl_seconds) = (parts.role(), parts.number("ttl_seconds"));
+            let request =
+                CreateTokenRequest { principal_name: parts.text("user"), role, ttl_seconds };
+            return calls.create_token(request).await.map(Completed::Token);
+        }
+        "CreateAccessKey" => {
+            let request = CreateAccessKeyRequest { principal: parts.text("user") };
+            return calls.create_access_key(request).await.map(Completed::AccessKey);
+        }
+        _ if !part(change, "key").is_empty() => of_key(calls, parts).await?,
+        _ => of_access(calls, parts).await?,
+    }
+    Ok(Completed::Done)
+}
+
+#[derive(Clone, Copy)]
+struct Parts<'a>(&'a PendingChange);
+
+impl Parts<'_> {
+    fn text(self, name: &str) -> String {
+        part(self.0, name).to_owned()
+    }
+
+    /// 0 for `none` and `all`.
+    fn number<T: FromStr + Default>(self, name: &str) -> T {
+        part(self.0, name).parse().unwrap_or_default()
+    }
+
+    fn is(self, name: &str) -> bool {
+        part(self.0, name) == "true"
+    }
+
+    fn list(self, name: &str) -> Vec<String> {
+        part(self.0, name).split(", ").map(str::to_owned).collect()
+    }
+
+    fn pairs(self, name: &str) -> BTreeMap<String, String> {
+        let pairs = self
+            .0
+            .parts
+            .iter()
+            .filter(|it| it.name == name)
+            .filter_map(|it| it.value.split_once('='));
+        pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    }
+
+    fn role(self) -> i32 {
+        Role::from_str_name(&format!("ROLE_{}", self.text("role").to_uppercase()))
+            .unwrap_or_default()
+            .into()
+    }
+
+    /// All tags after the change.
+    fn tags(self) -> Vec<Tag> {
+        let tag = |it: &ChangePart| {
+            Some(Tag {
+                tag_key: it.name.strip_prefix("tag ")?.to_owned(),
+                tag_value: it.value.clone(),
+            })
+        };
+        self.0.parts.iter().filter_map(tag).collect()
+    }
+
+    /// The keys of those among the present tags that go.
+    fn removed(self, present: Vec<Tag>) -> Vec<String> {
+        let kept = self.tags();
+        present
+            .into_iter()
+            .map(|it| it.tag_key)
+            .filter(|key| kept.iter().all(|it| it.tag_key != *key))
+            .collect()
+    }
+}
+
+async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+    let (text, key_id) = (|name| parts.text(name), parts.text("key"));
+    match parts.0.operation.as_str() {
+        "CreateAlias" => {
+            let request = CreateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
+            calls.create_alias(request).await?;
+        }
+        "UpdateAlias" => {
+            let request = UpdateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
+            calls.update_alias(request).await?;
+        }
+        "DeleteAlias" => {
+            _ = calls.delete_alias(DeleteAliasRequest { alias_name: text("alias") }).await?
+        }
+        "DeleteImportedKeyMaterial" => {
+            _ = calls
+                .delete_imported_key_material(DeleteImportedKeyMaterialRequest {
+                    key_id,
+                    key_material_id: text("material"),
+                })
+                .await?
+        }
+        "DisableKeyRotation" => {
+            _ = calls.disable_key_rotation(DisableKeyRotationRequest { key_id }).await?
+        }
+        "EnableKey" => _ = calls.enable_key(EnableKeyRequest { key_id }).await?,
+        "EnableKeyRotation" => {
+            let request = EnableKeyRotationRequest {
+                key_id,
+                rotation_period_in_days: parts.number("rotation_period_in_days"),
+            };
+            calls.enable_key_rotation(request).await?;
+        }
+        "ForgetRegion" => {
+            _ = calls.forget_region(ForgetRegionRequest { key_id, region: text("region") }).await?
+        }
+        "UpdatePrimaryRegion" => {
+            _ = calls
+                .update_primary_region(UpdatePrimaryRegionRequest {
+                    key_id,
+                    primary_region: text("region"),
+                })
+                .await?
+        }
+        "PutKeyPolicy" => {
+            let request = PutKeyPolicyRequest {
+                key_id,
+                policy: text("policy"),
+                bypass_policy_lockout_safety_check: parts.is("bypass_policy_lockout_safety_check"),
+            };
+            calls.put_key_policy(request).await?;
+        }
+        "ScheduleKeyDeletion" => {
+            let request = ScheduleKeyDeletionRequest {
+                key_id,
+                pending_window_in_days: parts.number("waiting_period_in_days"),
+            };
+            calls.schedule_key_deletion(request).await?;
+        }
+        "TagResource" => {
+            _ = calls.tag_resource(TagResourceRequest { key_id, tags: parts.tags() }).await?
+        }
+        "UntagResource" => {
+            let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
+            let tag_keys = parts.removed(calls.list_resource_tags(request).await?.tags);
+            calls.untag_resource(UntagResourceRequest { key_id, tag_keys }).await?;
+        }
+        "CreateGrant" => {
+            let constraints = GrantConstraints {
+                encryption_context_equals: parts.pairs("context_equals"),
+                encryption_context_subset: parts.pairs("context_subset"),
+            };
+            let request = CreateGrantRequest {
+                key_id,
+                grantee_principal: text("grantee"),
+                retiring_principal: text("retiring_principal"),
+                operations: parts.list("operations"),
+                constraints: Some(constraints),
+                name: text("name"),
+                dry_run: false,
+            };
+            calls.create_grant(request).await?;
+        }
+        _ => return of_access(calls, parts).await,
+    }
+    Ok(())
+}
+
+async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+    let text = |name| parts.text(name);
+    let (principal, policy_name) = (text("principal"), text("policy"));
+    match parts.0.operation.as_str() {
+        "AddUserToGroup" => {
+            _ = calls
+                .add_user_to_group(AddUserToGroupRequest { group_name: text("group"), principal })
+                .await?
+        }
+        "RemoveUserFromGroup" => {
+            _ = calls
+                .remove_user_from_group(RemoveUserFromGroupRequest {
+                    group_name: text("group"),
+                    principal,
+                })
+                .await?
+        }
+        "AttachRole" => {
+            _ = calls
+                .attach_role(AttachRoleRequest { principal: text("user"), role: parts.role() })
+                .await?
+        }
+        "DeletePolicy" => _ = calls.delete_policy(DeletePolicyRequest { policy_name }).await?,
+        "DeleteRole" => _ = calls.delete_role(DeleteRoleRequest { role: principal }).await?,
+        "DeleteUser" => _ = calls.delete_user(DeleteUserRequest { principal }).await?,
+        "PutPolicy" => {
+            _ = calls
+                .put_policy(PutPolicyRequest { policy_name, document: text("document") })
+                .await?
+        }
+        "SetCertificateLogin" => {
+            _ = calls
+                .set_certificate_login(SetCertificateLoginRequest {
+                    principal: text("user"),
+                    allowed: true,
+                })
+                .await?
+        }
+        "TagUser" => _ = calls.tag_user(TagUserRequest { principal, tags: parts.tags() }).await?,
+        "UpdateAccessKey" => {
+            let request =
+                UpdateAccessKeyRequest { access_key_id: text("access_key_id"), active: true };
+            calls.update_access_key(request).await?;
+        }
+        "AttachPolicy" => {
+            use attach_policy_request::Holder::{GroupName, Principal};
+            let holder =
+                if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
+            calls.attach_policy(AttachPolicyRequest { policy_name, holder: Some(holder) }).await?;
+        }
+        "DetachPolicy" => {
+            use detach_policy_request::Holder::{GroupName, Principal};
+            let holder =
+                if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
+            calls.detach_policy(DetachPolicyRequest { policy_name, holder: Some(holder) }).await?;
+        }
+        "SetPermissionsBoundary" => {
+            let policy_name = if text("effect") == "given" { policy_name } else { String::new() };
+            calls
+                .set_permissions_boundary(SetPermissionsBoundaryRequest { principal, policy_name })
+                .await?;
+        }
+        "UntagUser" => {
+            let present = names::find_principal(calls, &names::principal(&principal)).await?;
+            let tag_keys = parts.removed(present.unwrap_or_default().tags);
+            calls.untag_user(UntagUserRequest { principal, tag_keys }).await?;
+        }
+        "CreateRole" => {
+            let whole = format!("/{}", text("role").trim_start_matches('/'));
+            let (path, name) = whole.rsplit_once('/').unwrap_or_default();
+            let request = CreateRoleRequest {
+                role_name: name.to_owned(),
+                trust_policy: text("trust_policy"),
+                max_session_seconds: parts.number("max_session_seconds"),
+                description: text("description"),
+                path: format!("{path}/"),
+            };
+            calls.create_role(request).await?;
+        }
+        "UpdateRole" => {
+            let request = UpdateRoleRequest {
+                role: text("role"),
+                trust_policy: Some(text("trust_policy")),
+                max_session_seconds: Some(parts.number("max_session_seconds")),
+                description: Some(text("description")),
+            };
+            calls.update_role(request).await?;
+        }
+        _ => return of_cluster(calls, parts).await,
+    }
+    Ok(())
+}
+
+async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+    let text = |name| parts.text(name);
+    match parts.0.operation.as_str() {
+        "DeleteAuditFeed" => {
+            _ = calls.delete_audit_feed(DeleteAuditFeedRequest { name: text("name") }).await?
+        }
+        "RemoveBackupSchedule" => {
+            _ = calls.remove_backup_schedule(RemoveBackupScheduleRequest {}).await?
+        }
+        "RemoveMember" => {
+            let request = RemoveMemberRequest {
+                node_id: parts.number("node"),
+                accept_loss_of_quorum: parts.is("accept_loss_of_quorum"),
+            };
+            calls.remove_member(request).await?;
+        }
+        "SetApprovalRule" => {
+            let request = SetApprovalRuleRequest {
+                required: parts.is("required"),
+                valid_hours: parts.number("valid_hours"),
+            };
+            calls.set_approval_rule(request).await?;
+        }
+        "SetStrictPermissions" => {
+            _ = calls
+                .set_strict_permissions(SetStrictPermissionsRequest {
+                    enabled: parts.is("enabled"),
+                })
+                .await?
+        }
+        "PutIdentityProvider" => {
+            let (url, audiences) = (text("url"), parts.list("audiences"));
+            let provider = IdentityProvider {
+                url,
+                audiences,
+                keys: text("keys"),
+                ca: text("ca"),
+                created_ms: 0,
+            };
+            calls
+                .put_identity_provider(PutIdentityProviderRequest { provider: Some(provider) })
+                .await?;
+        }
+        "SetAuditRetention" => {
+            let retention = AuditRetention {
+                max_age_seconds: parts.number("max_age_seconds"),
+                max_bytes: parts.number("max_bytes"),
+                discard_unarchived: parts.is("discard_unarchived"),
+            };
+            calls
+                .set_audit_retention(SetAuditRetentionRequest { retention: Some(retention) })
+                .await?;
+        }
+        "SetBackupSchedule" => {
+            let back_up_now = parts.is("back_up_now");
+            let (every_hours, keep) = (parts.number("every_hours"), parts.number("keep"));
+            let schedule = BackupSchedule {
+                every_hours,
+                keep,
+                destination: text("destination"),
+                object_store: None,
+            };
+            let schedule = (!back_up_now).then_some(schedule);
+            calls.set_backup_schedule(SetBackupScheduleRequest { schedule, back_up_now }).await?;
+        }
+        other => return Err(C::refusal(format!("this program can't complete {other}"))),
+    }
+    Ok(())
+}

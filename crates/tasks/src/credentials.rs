@@ -1,0 +1,132 @@
+//! Everything with which one user or role can call, and revoking it.
+
+use crate::{Calls, v1::*};
+
+/// The longest session of a role.
+const SESSION_MS: u64 = 12 * 3_600_000;
+/// Pages of the audit log that are searched for sessions.
+const PAGES_MAX: usize = 5;
+/// Sessions that are returned.
+const SESSIONS_MAX: usize = 50;
+
+/// The tokens of a user, the newest first.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn tokens<C: Calls>(calls: &C, user: &User) -> Result<Vec<TokenMetadata>, C::Error> {
+    let (mut tokens, mut marker) = (Vec::new(), String::new());
+    loop {
+        let page = calls.list_tokens(ListTokensRequest { limit: 1000, marker }).await?;
+        tokens.extend(page.tokens.into_iter().filter(|it| it.principal_id == user.principal_id));
+        marker = page.next_marker;
+        if marker.is_empty() {
+            tokens.sort_by_key(|it| std::cmp::Reverse(it.created_ms));
+            return Ok(tokens);
+        }
+    }
+}
+
+/// Creates a token. The user gets the role `policy` if it lacks it: that role has no rights of its own.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn create_token<C: Calls>(
+    calls: &C,
+    request: CreateTokenRequest,
+) -> Result<CreateTokenResponse, C::Error> {
+    match calls.create_token(request.clone()).await {
+        Err(error)
+            if C::reason(&error) == "ROLE_NOT_ATTACHED" && request.role() == Role::Policy => {}
+        response => return response,
+    }
+    calls
+        .attach_role(AttachRoleRequest {
+            principal: request.principal_name.clone(),
+            role: request.role,
+        })
+        .await?;
+    calls.create_token(request).await
+}
+
+/// A session of a role. No node stores sessions, so the audit log is all that knows them.
+pub struct Session {
+    /// Id of its role.
+    pub role_id: String,
+    /// Its name.
+    pub name: String,
+    /// The event with which it began.
+    pub event: Event,
+}
+
+/// The latest sessions of a role, or that a user began, within the last 12 hours. They may have ended since.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn sessions<C: Calls>(
+    calls: &C,
+    of: &User,
+    now_ms: u64,
+) -> Result<Vec<Session>, C::Error> {
+    let is_role = of.arn.contains(":role/");
+    let filter = EventFilter {
+        principal: if is_role { String::new() } else { of.principal_id.clone() },
+        operations: vec!["AssumeRole".to_owned(), "AssumeRoleWithWebIdentity".to_owned()],
+        outcome: "success".to_owned(),
+        from_ms: now_ms.saturating_sub(SESSION_MS),
+        without_archive: true,
+        ..<_>::default()
+    };
+    let (mut sessions, mut page_token) = (Vec::new(), String::new());
+    for _ in 0..PAGES_MAX {
+        let request = ListEventsRequest {
+            filter: Some(filter.clone()),
+            limit: 200,
+            page_token,
+            ascending: false,
+        };
+        let page = calls.list_events(request).await?;
+        for event in page.events {
+            let role_id = event.detail.get("principal").cloned().unwrap_or_default();
+            if !is_role || role_id == of.principal_id {
+                let name = event.parameters.get("session_name").cloned().unwrap_or_default();
+                sessions.push(Session { role_id, name, event });
+            }
+        }
+        page_token = page.next_page_token;
+        if page_token.is_empty() || sessions.len() >= SESSIONS_MAX {
+            break;
+        }
+    }
+    sessions.truncate(SESSIONS_MAX);
+    Ok(sessions)
+}
+
+/// Revokes the tokens of a user, deactivates its access keys and turns off its login by certificate. Returns how many
+/// of these there were.
+///
+/// # Errors
+///
+/// The first refusal, after everything else was tried.
+pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Error> {
+    let principal = user.principal_id.clone();
+    let keys =
+        calls.list_access_keys(ListAccessKeysRequest { principal: principal.clone() }).await?;
+    let mut done = Vec::new();
+    for key in keys.access_keys.into_iter().filter(|it| it.active) {
+        let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
+        done.push(calls.update_access_key(request).await.map(drop));
+    }
+    if user.certificate_login {
+        let request = SetCertificateLoginRequest { principal, allowed: false };
+        done.push(calls.set_certificate_login(request).await.map(drop));
+    }
+    let tokens = tokens(calls, user).await?;
+    for token in tokens.into_iter().filter(|it| it.valid) {
+        let target = Some(revoke_token_request::Target::TokenId(token.token_id));
+        done.push(calls.revoke_token(RevokeTokenRequest { target }).await.map(drop));
+    }
+    done.into_iter().try_fold(0, |count, done| done.map(|()| count + 1))
+}

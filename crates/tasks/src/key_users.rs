@@ -1,0 +1,176 @@
+//! Everybody who can use a key, and by which ways.
+//!
+//! The cluster simulates each user and role with the code that decides about their calls.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::{Calls, application, found, names, v1::*};
+
+/// Users or roles of one page.
+const PAGE: u32 = 500;
+/// Begins the marker of a page of roles.
+const ROLES: &str = "roles:";
+
+/// Somebody who can use the key.
+#[derive(Serialize)]
+pub struct KeyUser {
+    /// Name of a user, `role/` and that of a role, or the name of a session or service.
+    pub name: String,
+    /// Empty for a session or service.
+    pub principal_id: String,
+    /// Each way, with the operations that it allows.
+    pub ways: BTreeMap<String, Vec<String>>,
+    /// For a role: whom its trust policy lets assume it.
+    pub assumed_by: BTreeSet<String>,
+}
+
+/// Those among one page of users and one of roles, and the marker of the next page, which is empty after the last.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn page<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<(Vec<KeyUser>, String), C::Error> {
+    let (mut all, mut marker) = (Vec::new(), marker.to_owned());
+    if !marker.starts_with(ROLES) {
+        let page =
+            calls.list_users(ListUsersRequest { limit: PAGE, marker, ..<_>::default() }).await?;
+        all.extend(page.users.into_iter().map(|user| (user, BTreeSet::new())));
+        marker = if page.next_marker.is_empty() { ROLES.to_owned() } else { page.next_marker };
+    }
+    if let Some(roles) = marker.strip_prefix(ROLES).map(str::to_owned) {
+        let page = calls.list_roles(ListRolesRequest { limit: PAGE, marker: roles }).await?;
+        all.extend(
+            page.roles
+                .into_iter()
+                .filter_map(|it| Some((it.principal?, allowed_by(&it.trust_policy)))),
+        );
+        marker = if page.next_marker.is_empty() {
+            page.next_marker
+        } else {
+            format!("{ROLES}{}", page.next_marker)
+        };
+    }
+    let mut users = Vec::new();
+    for some in all.chunks(names::TOGETHER) {
+        let mut asked = Vec::new();
+        for (user, assumed_by) in some {
+            asked.push(simulate(calls, key, user, assumed_by));
+        }
+        for user in join_all(asked).await {
+            users.extend(user?);
+        }
+    }
+    if marker.is_empty() {
+        users.extend(others(calls, key).await?);
+    }
+    users.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok((users, marker))
+}
+
+/// Reading the description or the public key is no use of a key.
+fn is_use(operation: &str) -> bool {
+    !["DescribeKey", "GetPublicKey", "RetireGrant"].contains(&operation)
+}
+
+async fn simulate<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    user: &User,
+    assumed_by: &BTreeSet<String>,
+) -> Result<Option<KeyUser>, C::Error> {
+    let uses = application::operations(key).iter().filter(|it| is_use(it));
+    let request = SimulatePrincipalPolicyRequest {
+        principal: user.principal_id.clone(),
+        actions: uses.map(|name| format!("kms:{name}")).collect(),
+        key_id: key.key_id.clone(),
+        ..<_>::default()
+    };
+    let Some(response) = found::<C, _>(calls.simulate_principal_policy(request).await)? else {
+        return Ok(None);
+    };
+    if !response.has_ways {
+        return Err(C::refusal(
+            "a node is older than version 0.9.0: upgrade the cluster".to_owned(),
+        ));
+    }
+    let mut ways = BTreeMap::<String, Vec<String>>::new();
+    for decision in response.decisions {
+        for way in BTreeSet::from_iter(decision.ways) {
+            ways.entry(way).or_default().push(decision.action.replacen("kms:", "", 1));
+        }
+    }
+    let (name, principal_id) = (names::principal(&user.arn), user.principal_id.clone());
+    Ok((!ways.is_empty()).then(|| KeyUser {
+        name,
+        principal_id,
+        ways,
+        assumed_by: assumed_by.clone(),
+    }))
+}
+
+/// Single sessions and services, which the key's policy or grants name. They can't be simulated.
+async fn others<C: Calls>(calls: &C, key: &KeyMetadata) -> Result<Vec<KeyUser>, C::Error> {
+    let mut named = BTreeMap::<String, BTreeMap<String, Vec<String>>>::new();
+    let policy =
+        calls.get_key_policy(GetKeyPolicyRequest { key_id: key.key_id.clone() }).await?.policy;
+    for session in allowed_by(&policy).into_iter().filter(|it| it.starts_with("assumed-role/")) {
+        named.entry(session).or_default().insert("the key policy".to_owned(), Vec::new());
+    }
+    let mut marker = String::new();
+    loop {
+        let request = ListGrantsRequest { key_id: key.key_id.clone(), marker, ..<_>::default() };
+        let page = calls.list_grants(request).await?;
+        for mut grant in
+            page.grants.into_iter().filter(|it| !it.grantee_principal.contains(":iam::"))
+        {
+            grant.operations.retain(|it| is_use(it));
+            if !grant.operations.is_empty() {
+                let ways = named.entry(names::principal(&grant.grantee_principal)).or_default();
+                ways.insert(format!("grant {}", grant.grant_id), grant.operations);
+            }
+        }
+        marker = page.next_marker;
+        if marker.is_empty() {
+            break;
+        }
+    }
+    let user = |(name, ways)| KeyUser {
+        name,
+        principal_id: String::new(),
+        ways,
+        assumed_by: BTreeSet::new(),
+    };
+    Ok(named.into_iter().map(user).collect())
+}
+
+/// The principals that the `Allow` statements of a document name.
+fn allowed_by(document: &str) -> BTreeSet<String> {
+    fn each(value: &Value) -> Vec<&Value> {
+        match value {
+            Value::Array(all) => all.iter().collect(),
+            one => vec![one],
+        }
+    }
+    let document: Value = serde_json::from_str(document).unwrap_or_default();
+    let allowing = each(&document["Statement"]).into_iter().filter(|it| it["Effect"] == "Allow");
+    let named = allowing.flat_map(|statement| match &statement["Principal"] {
+        Value::Object(kinds) => kinds.values().flat_map(each).collect(),
+        everybody => vec![everybody],
+    });
+    let name = |value: &Value| match value.as_str().unwrap_or("*") {
+        "*" => "everybody".to_owned(),
+        it if it.ends_with(":root") || it.bytes().all(|c| c.is_ascii_digit()) => {
+            "users whose policies allow it".to_owned()
+        }
+        it => names::principal(it),
+    };
+    named.map(name).collect()
+}

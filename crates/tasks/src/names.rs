@@ -1,0 +1,139 @@
+//! Keys and principals by the names that people use.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::future::join_all;
+use strongroom_base::KeyId;
+
+use crate::{Calls, found, v1::*};
+
+/// Calls that a task has in progress at a time.
+pub(crate) const TOGETHER: usize = 16;
+
+/// `orders` and `alias/orders` are the same alias.
+#[must_use]
+pub fn alias(text: &str) -> String {
+    let is_name = !text.is_empty() && !text.starts_with("alias/") && !text.contains(':');
+    if is_name { format!("alias/{text}") } else { text.to_owned() }
+}
+
+/// A key as calls take it: what is no id or ARN is an alias.
+#[must_use]
+pub fn key(text: &str) -> String {
+    if text.parse::<KeyId>().is_ok() { text.to_owned() } else { alias(text) }
+}
+
+/// Whether this is an alias, or the ARN of one.
+#[must_use]
+pub fn is_alias(key: &str) -> bool {
+    key.starts_with("alias/") || key.contains(":alias/")
+}
+
+/// The id of the key that has this alias already. `None` also if the person may not look.
+///
+/// # Errors
+///
+/// A refusal if no key can get it.
+pub async fn owner<C: Calls>(calls: &C, alias: &str) -> Result<Option<String>, C::Error> {
+    let is_reserved = alias.starts_with("alias/aws/") || alias.starts_with("alias/strongroom/");
+    match calls.describe_key(DescribeKeyRequest { key_id: alias.to_owned() }).await {
+        _ if is_reserved => {
+            Err(C::refusal(format!("{alias} is reserved for the keys of services")))
+        }
+        Err(error) if C::reason(&error) == "INVALID_ARGUMENT" => {
+            Err(C::refusal("an alias has at most 250 letters, digits, /, _ and -".to_owned()))
+        }
+        found => Ok(found.ok().and_then(|it| Some(it.key_metadata?.key_id))),
+    }
+}
+
+/// `ann` or `role/night-shift`, as commands take it, from an ARN.
+#[must_use]
+pub fn principal(arn: &str) -> String {
+    let resource = arn.splitn(6, ':').nth(5).unwrap_or(arn);
+    match (resource.split_once('/'), resource.rsplit_once('/')) {
+        (Some(("user", _)), Some((_, name))) => name.to_owned(),
+        (Some(("role", _)), Some((_, name))) => format!("role/{name}"),
+        (Some(("assumed-role", _)), _) => resource.to_owned(),
+        _ => arn.to_owned(),
+    }
+}
+
+/// The user or role with this name or id.
+///
+/// # Errors
+///
+/// Those of the calls.
+pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<User>, C::Error> {
+    if !name.starts_with("role/") {
+        let user =
+            found::<C, _>(calls.get_user(GetUserRequest { principal: name.to_owned() }).await)?;
+        // Ids of users and roles have the same form.
+        if user.is_some() || name.parse::<KeyId>().is_err() {
+            return Ok(user.and_then(|it| it.user));
+        }
+    }
+    let role = found::<C, _>(calls.get_role(GetRoleRequest { role: name.to_owned() }).await)?;
+    Ok(role.and_then(|it| it.role?.principal))
+}
+
+/// The first alias of each of some keys, without `alias/`.
+#[derive(Default)]
+pub struct Aliases(BTreeMap<String, String>);
+
+impl Aliases {
+    /// A key has none here if the person may not list aliases.
+    pub async fn of<C: Calls>(calls: &C, mut ids: BTreeSet<String>) -> Self {
+        ids.remove("");
+        let (ids, mut names) = (Vec::from_iter(ids), BTreeMap::new());
+        for ids in ids.chunks(TOGETHER) {
+            let mut asked = Vec::new();
+            for id in ids {
+                asked.push(
+                    calls.list_aliases(ListAliasesRequest { key_id: id.clone(), ..<_>::default() }),
+                );
+            }
+            for (id, response) in ids.iter().zip(join_all(asked).await) {
+                match response {
+                    Ok(it) => {
+                        let first = it.aliases.into_iter().map(|it| it.alias_name).min();
+                        names.extend(first.map(|it| (id.clone(), it.replacen("alias/", "", 1))));
+                    }
+                    // Each further denial would be an audit event.
+                    Err(error) if C::reason(&error) == "ACCESS_DENIED" => return Self(names),
+                    Err(_) => {}
+                }
+            }
+        }
+        Self(names)
+    }
+
+    /// Empty if the key has none.
+    #[must_use]
+    pub fn alias(&self, id: &str) -> &str {
+        self.0.get(id).map_or("", String::as_str)
+    }
+
+    /// `orders (1234abcd-…)`, or the id alone.
+    #[must_use]
+    pub fn label(&self, id: &str) -> String {
+        self.0.get(id).map_or_else(|| id.to_owned(), |alias| format!("{alias} ({id})"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_no_id_or_arn_is_an_alias() {
+        let id = "1234abcd-12ab-44cd-96ef-1234567890ab";
+        for same in ["", id, "alias/a", &format!("arn:aws:kms:local:111122223333:key/{id}")] {
+            assert_eq!(key(same), same);
+        }
+        assert_eq!(key("shop/orders"), "alias/shop/orders");
+        assert_eq!(principal("arn:aws:iam::111122223333:role/team/night"), "role/night");
+        assert_eq!(principal("arn:aws:iam::111122223333:user/ann"), "ann");
+        assert_eq!(principal("s3.amazonaws.com"), "s3.amazonaws.com");
+    }
+}
