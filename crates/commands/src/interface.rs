@@ -50,7 +50,8 @@ fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
 }
 
 fn walk(path: &str, command: &Command, items: &mut Vec<Item>) {
-    items.push(Item::new(path));
+    let aliases = command.get_all_aliases();
+    items.push(aliases.fold(Item::new(path), |item, alias| item.with(alias)));
     let root = !path.contains(' ');
     // Every command has these; they are recorded once, where they are defined.
     let general = |argument: &&Arg| {

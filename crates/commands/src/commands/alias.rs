@@ -26,21 +26,21 @@ pub(crate) enum AliasCommand {
 Example:
   strongroom alias create alias/shop/orders 8a3f5c1e-2b7d-4e6f-9a0b-1c2d3e4f5a6b")]
     Create {
-        /// alias/ and a name of letters, digits, / _ and -
+        /// A name of letters, digits, / _ and -, with or without alias/
         alias_name: String,
         /// Key id, alias, or ARN
         key_id: String,
     },
     /// Point an alias to another key; afterwards no use of the alias reaches the old key
     Update {
-        /// The alias, with alias/
+        /// The alias, with or without alias/
         alias_name: String,
         /// Key id, alias, or ARN of a key of the same type and usage
         key_id: String,
     },
     /// Delete an alias, but not its key
     Delete {
-        /// The alias, with alias/
+        /// The alias, with or without alias/
         alias_name: String,
     },
     /// List aliases

@@ -22,7 +22,7 @@ use serde::Serialize;
 use strongroom_tasks::{
     csv,
     denials::{self, Denial},
-    names::Aliases,
+    names::{self, Aliases},
 };
 use strongroom_wire::v1::{
     Event, EventFilter, GetEventProofRequest, ListEventsRequest, ListEventsResponse,
@@ -59,7 +59,19 @@ pub(crate) struct Row {
 }
 
 impl Row {
-    pub(crate) async fn all(api: &Api, events: Vec<Event>) -> Vec<Self> {
+    pub(crate) async fn all(api: &Api, mut events: Vec<Event>) -> Vec<Self> {
+        let mut named = HashMap::new();
+        for id in events.iter_mut().filter_map(|event| event.detail.get_mut("principal")) {
+            if !named.contains_key(id) {
+                // Somebody who may not look sees ids, and is denied once.
+                let Ok(found) = names::find_principal(api, id).await else { break };
+                named.insert(
+                    id.clone(),
+                    found.map_or_else(|| id.clone(), |it| names::principal(&it.arn)),
+                );
+            }
+            *id = named[id].clone();
+        }
         let aliases =
             Aliases::of(api, events.iter().map(|event| event.key_id.clone()).collect()).await;
         events
@@ -93,11 +105,19 @@ impl Row {
     }
 
     /// Facts, names and encryption context.
-    pub(crate) fn details(&self) -> String {
-        let facts = self.facts().into_iter().map(|(name, value)| format!("{name}: {value}"));
+    pub(crate) fn details(&self) -> Vec<String> {
+        // The page of the event has the whole id.
+        let short = |value: String| match value.get(..9).and_then(|it| it.strip_suffix('-')) {
+            Some(first) if !names::is_alias(&names::key(&value)) && value.len() == 36 => {
+                format!("{first}…")
+            }
+            _ => value,
+        };
+        let facts =
+            self.facts().into_iter().map(|(name, value)| format!("{name}: {}", short(value)));
         let context =
             self.event.encryption_context.iter().map(|(name, value)| format!("{name}={value}"));
-        facts.chain(context).collect::<Vec<_>>().join(", ")
+        facts.chain(context).collect()
     }
 }
 

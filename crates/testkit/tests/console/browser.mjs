@@ -56,7 +56,8 @@ const seen = new Set();
 
 // Has axe look at the page. The rules are those of WCAG 2.2, level AA, and good practice.
 export const check = async (page) => {
-  const parts = await page.locator("h1, h2, h3, [role=alert], [role=status]:not([hidden])").allTextContents();
+  const parts = await page.locator("h1, h2, h3, [role=alert], [role=status]:not([hidden], .good)").allTextContents();
+  parts.push(await page.locator("[role=status].good").count() ? "done" : "");
   const shown = parts.join("\n").replace(/[0-9a-f-]{8,}|\d+/g, "");
   if (seen.has(shown)) return;
   seen.add(shown);
@@ -76,7 +77,6 @@ export const check = async (page) => {
   const width = await page.evaluate(() => document.documentElement.scrollWidth);
   if (width > 375) problems.push(`${page.url()}: ${width} pixels wide on a phone`);
   await page.setViewportSize(size);
-  if (process.env.CONSOLE_ALL_PAGES) await page.screenshot({ path: `${process.env.CONSOLE_ALL_PAGES}/${seen.size}.png`, fullPage: true });
 };
 
 // Opens a path of a node's console.

@@ -51,7 +51,11 @@ async fn keys_are_found_and_managed_by_their_names() {
 
     shell.says("key create --alias bills", 1, "no key was created");
     shell.says("key create --alias a*b", 1, "--alias");
-    assert_eq!(json(&shell, "key list")["keys"].as_array().unwrap().len(), 4);
+    assert_eq!(
+        json(&shell, "key list")["keys"].as_array().unwrap().len(),
+        5,
+        "with that of the test kit"
+    );
     let again = || create_key(&shell, "--alias once --client-token t");
     assert_eq!(again(), again());
     for line in [
@@ -206,7 +210,7 @@ async fn everybody_who_can_use_a_key_is_listed_with_each_way_and_nobody_else() {
     };
     assert_eq!(
         users(),
-        "granted 1, member 1, named 1, network 1, old 1, plain 2, role/night 1, tenant 1"
+        "application 1, granted 1, member 1, named 1, network 1, old 1, plain 2, role/night 1, tenant 1"
     );
     shell.says("key users orders", 0, &format!("depending on {tenant}"));
     shell.says("key users orders", 0, "can be assumed by nobody");

@@ -48,6 +48,7 @@ pub(crate) const ALL: &[LongTest] = &[
             "command_line::tour::the_commands",
             "command_line::a_development_server",
             "imports::every_kind",
+            "tasks::an_approved_change",
         ],
         needs: &[],
     },

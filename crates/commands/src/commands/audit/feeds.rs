@@ -138,7 +138,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     for AuditFeed { name, destination, format, waiting, lost, problem, rests, .. } in feeds {
         let state = match (rests, problem.is_empty()) {
             (true, _) => {
-                output.cell("rests since the restore: create it again with --replace", Tone::Bad)
+                output.cell("paused since the restore: create it again with --replace", Tone::Bad)
             }
             (false, false) => output.cell(format!("fails: {problem}"), Tone::Bad),
             (false, true) => output.cell("active", Tone::Plain),

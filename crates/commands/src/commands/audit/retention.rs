@@ -144,7 +144,7 @@ pub(super) async fn archive(
 }
 
 async fn show(session: &Session) -> anyhow::Result<()> {
-    const RESTS: &str = "rests since the restore: set it again";
+    const RESTS: &str = "paused since the restore: set it again";
     let asked = session.client.get_audit_settings(GetAuditSettingsRequest {});
     let (output, shown) =
         (session.output, waiting(session.output, "asking for the settings", asked).await?);

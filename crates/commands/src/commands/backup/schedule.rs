@@ -109,7 +109,7 @@ pub(super) async fn run(
                 node.remove_backup_schedule(RemoveBackupScheduleRequest {}).await
             });
             waiting(output, "removing the schedule", removed).await?;
-            output.say("The cluster creates no more backups by itself.")
+            output.say("The cluster creates no more backups automatically.")
         }
     }
 }
