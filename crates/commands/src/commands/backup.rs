@@ -25,7 +25,7 @@ pub(crate) enum BackupCommand {
     List(list::ListArgs),
     /// Form a new cluster of empty nodes from a backup
     Restore(restore::RestoreArgs),
-    /// Have the cluster create backups by itself
+    /// Have the cluster create backups automatically
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
 }

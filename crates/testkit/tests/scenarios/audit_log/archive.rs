@@ -195,9 +195,9 @@ async fn a_restored_cluster_reads_the_old_log_and_writes_its_own_only_when_it_is
     site.says(
         "retention set --max-size 1MiB --if-archive-fails discard",
         0,
-        "rests since the restore",
+        "paused since the restore",
     );
-    site.says("feed list", 0, "rests since the restore");
+    site.says("feed list", 0, "paused since the restore");
     assert_eq!(files_under(site.place.path()).unwrap(), files);
 
     site.says(&format!("{trail} --replace"), 0, "");
