@@ -299,7 +299,8 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
              ARN), or use --bypass-lockout-check"
         }
         "APPROVAL_REQUIRED" => {
-            "after somebody else has run `strongroom approval approve {change}`, repeat your command"
+            "after somebody else has run `strongroom approval approve {change}`, repeat your command or run \
+             `strongroom approval complete {change}`"
         }
         "INVITATION_INVALID" => {
             "an administrator creates another one with `strongroom cluster add ID --invitation FILE`"
@@ -325,7 +326,8 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
                  expired"
             }
             Code::PermissionDenied => {
-                "`strongroom whoami` shows the role of your token; an administrator sees the cause with \
+                "`strongroom whoami` shows the role of your token, and --profile or --token-file chooses another. \
+                 An administrator sees the cause with \
                  `strongroom audit explain {request}`"
             }
             _ => return None,

@@ -165,7 +165,9 @@ impl Settings {
             (Some(cert), Some(key)) => Some((cert, key)),
             (None, None) => None,
             (Some(_), None) => bail!("a certificate needs its private key: give --key too"),
-            (None, Some(_)) => bail!("a private key needs its certificate: give --cert too"),
+            (None, Some(_)) => bail!(
+                "--key is the private key of a certificate, and needs --cert; a key of the cluster is --key-id"
+            ),
         };
         Ok(Self {
             addresses,

@@ -76,8 +76,8 @@ impl Session {
     fn new(credential: SecretText, who: WhoAmIResponse, now: Instant) -> Self {
         Self {
             credential: Arc::new(credential),
+            csrf: format!("{}.{}", random_text(), BASE64URL_NOPAD.encode(&hashed(&who.arn))),
             who,
-            csrf: random_text(),
             is_federated: false,
             pages: Shelf::new(PAGES_BYTES_MAX, LENGTH_MAX),
             began: now,

@@ -134,7 +134,8 @@ impl FromRequestParts<App> for Visitor {
             return Err(Redirect::to(&format!("{SIGN_IN}?next={next}")).into_response());
         };
         let api = app.api(parts).with(Arc::clone(&session.credential));
-        let denied = if is_visit { api.denied(OFFERED, "").await } else { Vec::new() };
+        let shows_offers = is_visit || parts.uri.path() == "/console/";
+        let denied = if shows_offers { api.denied(OFFERED, "").await } else { Vec::new() };
         Ok(Self {
             api,
             session,

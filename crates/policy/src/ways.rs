@@ -6,17 +6,22 @@
 //!
 //! Nothing is allowed by this module.
 
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use crate::{
     actions::ActionSet,
-    condition::{Condition, Scope},
+    condition::{Condition, Expected, Scope},
     decide::{Policies, Request, Source, decide},
     document::{Document, Effect, Statement},
     explain::Place,
     glob::Steps,
+    grant::Grant,
     keys::Key,
     principal::{Caller, Named},
+    text::Text,
 };
 
 /// A statement or grant that allows an action, at least to some requests.
@@ -53,9 +58,9 @@ pub fn ways(request: &Request<'_>, policies: &Policies<'_>) -> Vec<Way> {
         session: &of_session,
         ..Policies::default()
     };
-    // Whether the request is allowed if only these statements of the resource's policy allow something.
-    let allows = |kept: &dyn Fn(&Applying) -> bool, grants| {
-        let document = resource.first().map(|it| it.with_only(kept));
+    // The resource's policy, in which only these statements allow something.
+    let only = |kept: &dyn Fn(&Applying) -> bool| resource.first().map(|it| it.with_only(kept));
+    let allows = |document: &Option<Document>, grants: &[&Grant]| {
         let resource = document.as_ref().map(|document| Source { name: "", document });
         decide(request, &Policies { resource, grants, ..base }).is_allowed()
     };
@@ -70,23 +75,27 @@ pub fn ways(request: &Request<'_>, policies: &Policies<'_>) -> Vec<Way> {
 
     let mut ways = Vec::new();
     let delegates = |it: &Applying| it.named == Named::Account;
-    if allows(&delegates, &[]) {
+    if allows(&only(&delegates), &[]) {
         let delegating = allowing(&resource).filter(|it| delegates(it)).flat_map(|it| &it.open);
         let delegating: Vec<_> = delegating.collect();
         for it in allowing(&identity) {
             ways.push(way(it.place.clone(), it.open.iter().chain(delegating.clone()).collect()));
         }
     }
+    // Statements that apply differ only in how they name the caller.
+    let mut decided = BTreeMap::new();
     for named in allowing(&resource).filter(|it| !delegates(it)) {
-        if allows(&|it| it.index == named.index, &[]) {
+        let alone = || allows(&only(&|it| it.index == named.index), &[]);
+        if *decided.entry(named.named).or_insert_with(alone) {
             ways.push(way(named.place.clone(), named.open.iter().collect()));
         }
     }
     let context = "the encryption context".to_owned();
     let grants: Vec<_> = policies.grants.iter().map(|grant| grant.unconstrained()).collect();
     let alone: Vec<_> = grants.iter().map(|grant| [grant]).collect();
+    let denying = only(&|_| false);
     for (grant, alone) in policies.grants.iter().zip(&alone) {
-        if allows(&|_| false, alone) {
+        if allows(&denying, alone) {
             let open = (*grant != alone[0]).then_some(&context);
             ways.push(way(format!("grant {}", grant.id()), open.into_iter().collect()));
         }
@@ -123,14 +132,23 @@ impl Opened {
         for (index, statement) in document.statements.iter_mut().enumerate() {
             let conditions = std::mem::take(&mut statement.conditions).into_iter();
             let (open, fixed): (Vec<_>, Vec<_>) =
-                conditions.partition(|condition| is_open(condition.key, request.caller));
+                conditions.partition(|condition| varies(condition, request.caller));
             statement.conditions = fixed.into();
+            let mut open: Vec<_> = open.iter().map(Condition::key_text).collect();
+            // With another value of a variable, it could go the caller's way.
+            if statement.covers(request.resource, &scope) == (statement.effect == Effect::Deny) {
+                let texts = statement.resources.iter().flat_map(|it| &it.list);
+                let variables: Vec<_> = open_variables(texts, request.caller).collect();
+                if !variables.is_empty() {
+                    statement.resources = None;
+                    open.extend(variables);
+                }
+            }
             let applies = statement.applies(request.action, request.resource, &scope);
             if let Some(named) = statement.names(request.caller, has_boundary).filter(|_| applies) {
                 let place = Place { document: source.name, index, sid: statement.sid.as_deref() };
                 let (place, effect) = (place.to_string(), statement.effect);
-                let open = open.iter().map(Condition::key_text).collect();
-                applying.push(Applying { index, place, effect, named, open });
+                applying.push(Applying { index, place, effect, named, open: open.clone() });
             }
             if statement.effect == Effect::Deny && !open.is_empty() {
                 void(statement);
@@ -150,6 +168,22 @@ impl Opened {
 
 fn void(statement: &mut Statement) {
     statement.actions = ActionSet::default();
+}
+
+fn varies(condition: &Condition, caller: Caller<'_>) -> bool {
+    let texts = match &condition.expected {
+        Expected::Text(_, texts) | Expected::Arn(texts) => &**texts,
+        _ => &[],
+    };
+    is_open(condition.key, caller) || open_variables(texts.iter(), caller).next().is_some()
+}
+
+fn open_variables<'a>(
+    texts: impl Iterator<Item = &'a Text>,
+    caller: Caller<'_>,
+) -> impl Iterator<Item = String> {
+    let open = texts.flat_map(Text::variables).filter(move |(key, _)| is_open(*key, caller));
+    open.map(|(key, name)| format!("{}{name}", key.text()))
 }
 
 /// Whether the value can differ between requests of one caller for one resource.

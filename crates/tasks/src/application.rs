@@ -45,12 +45,12 @@ pub fn constraint(grant: &GrantListEntry) -> String {
 pub struct Allowed {
     /// The grant.
     pub grant_id: String,
-    /// Only for a user that had neither rights nor credentials.
+    /// Only for a new user.
     pub access_key: Option<CreateAccessKeyResponse>,
 }
 
-/// Lets a user or role do these operations with the key. A new name becomes a user with an access key. After a failure
-/// or an approval, the same call goes on where it stopped.
+/// Lets a user or role do these operations with the key. A new name becomes a user with an access key. An existing user
+/// gets no credentials: they would carry all its other rights.
 ///
 /// # Errors
 ///
@@ -59,20 +59,25 @@ pub async fn allow<C: Calls>(
     calls: &C,
     key: &KeyMetadata,
     name: &str,
-    operations: Vec<String>,
+    operations: &[String],
 ) -> Result<Allowed, C::Error> {
     // A mistake must not leave a user behind.
     let known = self::operations(key);
-    if operations.is_empty() || operations.iter().any(|it| !known.contains(&it.as_str())) {
+    let spelt = |given: &String| {
+        known.iter().find(|it| it.eq_ignore_ascii_case(given)).map(ToString::to_string)
+    };
+    let operations = operations.iter().map(spelt).collect::<Option<Vec<_>>>();
+    let Some(operations) = operations.filter(|it| !it.is_empty()) else {
         return Err(C::refusal(format!("choose operations of this key: {}", known.join(", "))));
-    }
+    };
     if key.key_manager == "AWS" {
         return Err(C::refusal(
             "this key is managed by a service, and can't be given to others".to_owned(),
         ));
     }
     let mut user = find_principal(calls, name).await?;
-    if user.is_none() && !name.starts_with("role/") {
+    let is_new = user.is_none() && !name.starts_with("role/");
+    if is_new {
         calls
             .create_user(CreateUserRequest { principal_name: name.to_owned(), ..<_>::default() })
             .await?;
@@ -86,21 +91,11 @@ pub async fn allow<C: Calls>(
         name: "application".to_owned(),
         ..<_>::default()
     };
-    let grant_id = calls.create_grant(grant).await?.grant_id;
-    let principal = user.principal_id;
-    let is_bare = !user.arn.contains(":role/")
-        && !user.certificate_login
-        && user.roles.is_empty()
-        && user.policy_names.is_empty()
-        && user.group_names.is_empty()
-        && calls
-            .list_access_keys(ListAccessKeysRequest { principal: principal.clone() })
-            .await?
-            .access_keys
-            .is_empty();
-    let access_key = match is_bare {
-        true => Some(calls.create_access_key(CreateAccessKeyRequest { principal }).await?),
-        false => None,
-    };
-    Ok(Allowed { grant_id, access_key })
+    let granted = calls.create_grant(grant).await;
+    // The second person sees both changes at once.
+    let goes_on = granted.as_ref().err().is_none_or(|it| C::reason(it) == "APPROVAL_REQUIRED");
+    let request = CreateAccessKeyRequest { principal: user.principal_id };
+    let access_key =
+        if is_new && goes_on { Some(calls.create_access_key(request).await) } else { None };
+    Ok(Allowed { grant_id: granted?.grant_id, access_key: access_key.transpose()? })
 }

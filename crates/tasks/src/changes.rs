@@ -33,7 +33,6 @@ const TITLES: &[(&str, &str)] = &[
     ("RemoveMember", "Remove the node {node}"),
     ("RemoveUserFromGroup", "Remove {principal} from the group {group}"),
     ("ScheduleKeyDeletion", "Delete the key {key} after {waiting_period_in_days} days"),
-    ("SetApprovalRule", "Change the second-person rule"),
     ("SetCertificateLogin", "Let {user} sign in with a certificate"),
     ("TagResource", "Change the tags of the key {key} to these"),
     ("UntagResource", "Leave the key {key} only these tags"),
@@ -77,7 +76,11 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described 
         };
         parts.push((name.clone(), value));
     }
-    let title = title(operation, &parts);
+    let title = match (operation, part(change, "required")) {
+        ("SetApprovalRule", "true") => "Require a second person for changes".to_owned(),
+        ("SetApprovalRule", _) => "Stop requiring a second person for changes".to_owned(),
+        _ => title(operation, &parts),
+    };
     for (name, _) in parts.iter_mut().filter(|(name, _)| !name.starts_with("tag ")) {
         *name = name.replace("ttl", "lifetime in").replace('_', " ");
     }

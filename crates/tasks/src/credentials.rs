@@ -114,19 +114,20 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Er
     let principal = user.principal_id.clone();
     let keys =
         calls.list_access_keys(ListAccessKeysRequest { principal: principal.clone() }).await?;
+    // People who revoke their own credentials lose the right to go on. So everything is listed first.
+    let tokens = tokens(calls, user).await?;
     let mut done = Vec::new();
-    for key in keys.access_keys.into_iter().filter(|it| it.active) {
-        let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
-        done.push(calls.update_access_key(request).await.map(drop));
-    }
     if user.certificate_login {
         let request = SetCertificateLoginRequest { principal, allowed: false };
         done.push(calls.set_certificate_login(request).await.map(drop));
     }
-    let tokens = tokens(calls, user).await?;
     for token in tokens.into_iter().filter(|it| it.valid) {
         let target = Some(revoke_token_request::Target::TokenId(token.token_id));
         done.push(calls.revoke_token(RevokeTokenRequest { target }).await.map(drop));
+    }
+    for key in keys.access_keys.into_iter().filter(|it| it.active) {
+        let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
+        done.push(calls.update_access_key(request).await.map(drop));
     }
     done.into_iter().try_fold(0, |count, done| done.map(|()| count + 1))
 }

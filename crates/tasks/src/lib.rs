@@ -29,7 +29,6 @@ macro_rules! with_calls {
                 create_user(CreateUserRequest) -> CreateUserResponse;
                 delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
                 delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
-                delete_imported_key_material(DeleteImportedKeyMaterialRequest) -> DeleteImportedKeyMaterialResponse;
                 delete_policy(DeletePolicyRequest) -> DeletePolicyResponse;
                 delete_role(DeleteRoleRequest) -> DeleteRoleResponse;
                 delete_user(DeleteUserRequest) -> DeleteUserResponse;

@@ -77,6 +77,21 @@ pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<Us
     Ok(role.and_then(|it| it.role?.principal))
 }
 
+/// For a search that has found no event: a warning if its key or user does not exist now.
+pub async fn misspelt<C: Calls>(calls: &C, filter: &EventFilter) -> Option<String> {
+    let (key_id, user) = (filter.key_id.clone(), &filter.principal);
+    if !key_id.is_empty()
+        && matches!(
+            found::<C, _>(calls.describe_key(DescribeKeyRequest { key_id }).await),
+            Ok(None)
+        )
+    {
+        return Some(format!("there is no key {}", filter.key_id));
+    }
+    let is_unknown = !user.is_empty() && matches!(find_principal(calls, user).await, Ok(None));
+    is_unknown.then(|| format!("there is no user or role {user}"))
+}
+
 /// The first alias of each of some keys, without `alias/`.
 #[derive(Default)]
 pub struct Aliases(BTreeMap<String, String>);

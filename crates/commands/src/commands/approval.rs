@@ -1,5 +1,7 @@
 //! `strongroom approval`.
 
+use std::path::PathBuf;
+
 use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum, builder::RangedU64ValueParser};
 use serde::Serialize;
@@ -38,6 +40,9 @@ Then the other person runs `strongroom approval complete`, or repeats the refuse
     Complete {
         /// Id of the change
         id: String,
+        /// Write a new token or access key to a file of mode 0600, instead of showing it
+        #[arg(long, value_name = "FILE")]
+        token_out: Option<PathBuf>,
     },
     /// Reject a change, or withdraw an approval that was not used yet
     Reject {
@@ -126,8 +131,8 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
                 "{id} is approved: the person who asked for it can now run `strongroom approval complete {id}`"
             )
         }
-        ApprovalCommand::Complete { id } => {
-            complete(&session, &id).await?;
+        ApprovalCommand::Complete { id, token_out } => {
+            complete(&session, &id, token_out).await?;
             return Ok(DONE);
         }
         ApprovalCommand::Reject { id } => {
@@ -149,11 +154,17 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
     Ok(DONE)
 }
 
-async fn complete(session: &Session, id: &str) -> anyhow::Result<()> {
+async fn complete(session: &Session, id: &str, token_out: Option<PathBuf>) -> anyhow::Result<()> {
     let Session { client, output, .. } = session;
     let waiting = client.list_pending_changes(ListPendingChangesRequest {}).await?.changes;
     let change = waiting.iter().find(|it| it.change_id.eq_ignore_ascii_case(id));
     let change = change.context("no such change waits: see `strongroom approval list`")?;
+    anyhow::ensure!(
+        token_out.is_none()
+            || ["CreateToken", "CreateAccessKey"].contains(&change.operation.as_str()),
+        "this change creates no credentials: leave out --token-out"
+    );
+    let parts = Parts::prove([(&token_out, Privacy::Owner)], Existing::Refuse)?;
     let (title, caller) = (
         changes::describe(session, change).await.title,
         client.who_am_i(<_>::default()).await?.arn,
@@ -161,12 +172,10 @@ async fn complete(session: &Session, id: &str) -> anyhow::Result<()> {
     match changes::complete(session, change, &caller).await? {
         Completed::Done => finished(*output, printable(&format!("done: {title}"))),
         Completed::Token(made) => {
-            let metadata = made.metadata.unwrap_or_default();
-            super::token::show_created(*output, Some(&made.token.into()), None, &metadata)
+            super::token::deliver(made, parts, token_out.as_ref(), *output).map(drop)
         }
         Completed::AccessKey(made) => {
-            let parts = Parts::prove([(&None, Privacy::Owner)], Existing::Refuse)?;
-            super::access_key::deliver(made, parts, None, false, *output)
+            super::access_key::deliver(made, parts, token_out.as_ref(), false, *output)
         }
     }
 }

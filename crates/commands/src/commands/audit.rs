@@ -17,7 +17,7 @@ use strongroom_client::{
     proto::{Event, EventFilter, ListEventsRequest},
 };
 use strongroom_feed::Json;
-use strongroom_tasks::csv;
+use strongroom_tasks::{csv, names};
 
 pub(crate) use self::proofs::verify;
 use crate::{
@@ -264,6 +264,12 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         if page_token.is_empty() || events.len() >= wanted {
             break;
         }
+    }
+    if events.is_empty()
+        && !output.is_json()
+        && let Some(warning) = names::misspelt(session, &filter).await
+    {
+        eprintln!("warning: {}", printable(&warning));
     }
     if output.is_json() {
         let events = events.iter().map(Into::into).collect();

@@ -269,7 +269,8 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
             })?;
         }
         let entry = AliasListEntry { alias_name, target_key_id: id.clone(), ..<_>::default() };
-        names.aliases = Names::of(client, id).await.map_or_else(|_| vec![entry], |it| it.aliases);
+        let listed = Names::of(client, id).await.ok().map(|it| it.aliases);
+        names.aliases = listed.filter(|it| !it.is_empty()).unwrap_or_else(|| vec![entry]);
     }
     show(*output, &key, &names)
 }
@@ -325,6 +326,17 @@ fn described(output: Output, key_id: &str) -> anyhow::Result<()> {
     output.say(format!("{key_id} has the new description"))
 }
 
+/// An application can often describe its key, and nothing else.
+fn unless_denied<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
+    match result {
+        Err(error) if error.reason() == "ACCESS_DENIED" => {
+            eprintln!("note: aliases or tags are left out, because you may not list them");
+            Ok(T::default())
+        }
+        result => result,
+    }
+}
+
 /// The names that people use for a key.
 struct Names {
     aliases: Vec<AliasListEntry>,
@@ -336,8 +348,8 @@ impl Names {
         // All aliases of one key fit on one page.
         let limit = limits::ALIASES_PAGE_MAX as u32;
         let request = ListAliasesRequest { key_id: key_id.to_owned(), limit, ..Default::default() };
-        let aliases = client.list_aliases(request).await?.aliases;
-        Ok(Self { aliases, tags: tag::tags_of(client, key_id).await? })
+        let aliases = unless_denied(client.list_aliases(request).await)?.aliases;
+        Ok(Self { aliases, tags: unless_denied(tag::tags_of(client, key_id).await)? })
     }
 
     /// One line for each name; the first of a kind has the title.

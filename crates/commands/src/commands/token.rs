@@ -121,21 +121,32 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
     };
     let call = strongroom_tasks::credentials::create_token(session, request);
     let answer = waiting(output, "creating a token", call).await?;
-    let token = Zeroizing::new(answer.token);
-    let metadata = answer.metadata.context("the server sent no metadata of the token")?;
+    let is_new = answer.principal_created;
+    let metadata = deliver(answer, parts, args.token_out.as_ref(), output)?;
+    if is_new {
+        note_new_user(session, &metadata).await;
+    }
+    Ok(())
+}
+
+/// Writes a new token to its file, or shows it.
+pub(super) fn deliver(
+    made: strongroom_client::proto::CreateTokenResponse,
+    parts: Parts<1>,
+    file: Option<&PathBuf>,
+    output: Output,
+) -> anyhow::Result<TokenMetadata> {
+    let token = Zeroizing::new(made.token);
+    let metadata = made.metadata.context("the server sent no metadata of the token")?;
     let line = Zeroizing::new(format!("{}\n", *token));
     parts
         .deliver([line.as_bytes()], output, "token", |[shown]| {
-            let token_file = args.token_out.as_ref().filter(|_| !shown);
-            show_created(output, shown.then_some(&token), token_file, &metadata)
+            show_created(output, shown.then_some(&token), file.filter(|_| !shown), &metadata)
         })
         .with_context(|| {
             format!("the token was created; if you did not get it, revoke {}", metadata.token_id)
         })?;
-    if answer.principal_created {
-        note_new_user(session, &metadata).await;
-    }
-    Ok(())
+    Ok(metadata)
 }
 
 /// A typing error in the name must not go unnoticed.
@@ -196,7 +207,7 @@ async fn renew(args: &RenewArgs, session: &Session) -> anyhow::Result<()> {
 }
 
 /// Shows a new token, or the file that has it.
-pub(super) fn show_created(
+fn show_created(
     output: Output,
     token: Option<&Zeroizing<String>>,
     token_file: Option<&PathBuf>,

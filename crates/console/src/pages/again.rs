@@ -9,6 +9,7 @@ use crate::{
     form::Form,
     pages::{Frame, html, sign_in::next_page},
     problem::Answer,
+    reload,
     visitor::{Visitor, cookie, cookie_name},
 };
 
@@ -33,6 +34,7 @@ struct Page<'a> {
 pub(crate) fn page(visitor: &Visitor, form: &Form, is_wrong: bool) -> Answer {
     let (frame, fields) = (Frame::of(visitor), form.pairs_without(&["credential", "csrf"]));
     let page = html(&Page { frame, path: &visitor.path, fields, is_wrong, is_resumed: false })?;
+    let page = if form.text("secret_access_key").is_empty() { page } else { reload::once(page) };
     // The way to the identity provider and back loses the fields of the page.
     Ok(if visitor.session.is_federated {
         keep(&visitor.app, &visitor.path, form, page)
@@ -46,6 +48,7 @@ pub(crate) fn keep(app: &App, path: &str, form: &Form, response: impl IntoRespon
     let mut kept = form_urlencoded::Serializer::new(String::new());
     let kept = kept
         .append_pair("resume", path)
+        .append_pair("sender", sender(form.text("csrf")))
         .extend_pairs(form.without_secrets().pairs_without(&[]))
         .finish();
     let id = app.waiting_forms().put(kept.into_bytes());
@@ -63,6 +66,16 @@ pub(crate) async fn resume(visitor: Visitor, headers: HeaderMap) -> Answer {
         return Ok(Redirect::to("/console/").into_response());
     };
     let form = Form::parse(&kept);
-    let (path, fields) = (next_page(form.text("resume")), form.pairs_without(&["resume"]));
+    // Somebody else may have signed in at the same browser.
+    if form.text("sender") != sender(&visitor.session.csrf) {
+        return Ok(Redirect::to("/console/").into_response());
+    }
+    let (path, fields) =
+        (next_page(form.text("resume")), form.pairs_without(&["resume", "sender"]));
     Ok(html(&Page { frame: Frame::of(&visitor), path, fields, is_wrong: false, is_resumed: true })?)
+}
+
+/// The part of a form's token that is the same in all sessions of a person.
+fn sender(csrf: &str) -> &str {
+    csrf.split_once('.').map_or("", |(_, sender)| sender)
 }

@@ -219,6 +219,11 @@ impl Page {
             if self.query.charts { COUNTED } else { EVENTS },
         )
         .await?;
+        if found.events.is_empty()
+            && let Some(warning) = names::misspelt(api, &filter).await
+        {
+            self.problem = format!("Check the spelling: {warning}.");
+        }
         if found.lacks_events {
             "Some events of this time were pruned, and are in no archive."
                 .clone_into(&mut self.problem);

@@ -113,6 +113,15 @@ pub(crate) async fn to_console() -> Response {
     Redirect::to("/console/").into_response()
 }
 
+/// The page reloads itself, and each denial would be an audit event.
+async fn if_allowed<T, E>(
+    visitor: &Visitor,
+    operation: &'static str,
+    call: impl Future<Output = Result<T, E>>,
+) -> Option<T> {
+    if visitor.denied.contains(&operation) { None } else { call.await.ok() }
+}
+
 /// The page.
 pub(crate) async fn page(visitor: Visitor) -> Answer {
     let api = &visitor.api;
@@ -126,14 +135,13 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
         }
         overview => overview?,
     };
-    // Not everyone may see these.
     let (members, backups, pending, unentered) = tokio::join!(
-        api.ask(ListMembersRequest {}),
-        api.ask(GetBackupScheduleRequest::default()),
-        api.ask(ListPendingChangesRequest {}),
+        if_allowed(&visitor, "ListMembers", api.ask(ListMembersRequest {})),
+        if_allowed(&visitor, "GetBackupSchedule", api.ask(GetBackupScheduleRequest::default())),
+        if_allowed(&visitor, "ListPendingChanges", api.ask(ListPendingChangesRequest {})),
         unentered_shares(&visitor, overview.cluster_time_ms),
     );
-    let (members, backups) = (members.unwrap_or_default().members, backups.ok());
+    let members = members.unwrap_or_default().members;
     let changes = pending.unwrap_or_default().changes;
     let pending = changes.iter().filter(|it| it.approved_by.is_empty()).count();
     let aliases =

@@ -87,7 +87,7 @@ pub(crate) fn permit(
     if let Err(refusal) = require_role(caller, ask.operation) {
         return Ok(Err(refusal));
     }
-    if role_decides(caller, ask.operation, target) {
+    if role_decides(caller, ask.operation, target, &reading.drafts) {
         return Ok(Ok(()));
     }
     // Versions before 0.9.0 answered it without a look at policies.
@@ -116,7 +116,7 @@ pub(crate) fn require_no_denial(
     ask: Ask<'_>,
     target: Target<'_>,
 ) -> Result<Result<(), Refusal>, ReadError> {
-    if role_decides(caller, ask.operation, target) {
+    if role_decides(caller, ask.operation, target, &reading.drafts) {
         return Ok(Ok(()));
     }
     Ok(judge(reading, caller, ask, target, Need::NoDenial)?.map(drop))
@@ -179,8 +179,14 @@ pub(crate) fn permit_call(
 
 /// Whether no policy has a part in the decision: usually there is none. Policies never limit what the
 /// role administrator does to the cluster and to access, so that no policy can lock administrators out.
-fn role_decides(caller: &Authenticated, operation: Operation, target: Target<'_>) -> bool {
+fn role_decides(
+    caller: &Authenticated,
+    operation: Operation,
+    target: Target<'_>,
+    drafts: &Drafts,
+) -> bool {
     let has_policies = !caller.attachments.rules.is_empty()
+        || !drafts.is_empty()
         || matches!(target, Target::Key(key) if key.has_policy);
     match caller.role {
         Role::Policy => operation == Operation::WhoAmI,
@@ -215,7 +221,7 @@ pub(crate) fn permitted_key(
         Err(refusal) => refusal,
     };
     let target = Target::Missing(reference);
-    if role_decides(caller, ask.operation, target) {
+    if role_decides(caller, ask.operation, target, &reading.drafts) {
         return Ok(Err(missing));
     }
     let allowed = permit(reading, caller, ask, target)?;
@@ -307,7 +313,7 @@ pub(crate) fn view<R>(
     look: impl FnOnce() -> Viewed<R>,
 ) -> Viewed<R> {
     let allowed = match require_role(caller, operation) {
-        Ok(()) if role_decides(caller, operation, Target::Account) => Ok(()),
+        Ok(()) if role_decides(caller, operation, Target::Account, &Drafts::default()) => Ok(()),
         Ok(()) => permit_call(&mut Reading::by(basis, caller), caller, operation)?,
         Err(refusal) => Err(refusal),
     };

@@ -188,7 +188,7 @@ async fn prepare(
 /// A token that may both manage and use keys, which no fixed role does.
 async fn console_token(home: &Home, address: &str) -> anyhow::Result<Zeroizing<String>> {
     use strongroom_client::proto::{
-        AttachPolicyRequest, PutPolicyRequest, attach_policy_request::Holder,
+        AttachPolicyRequest, PutPolicyRequest, RenewTokenRequest, attach_policy_request::Holder,
     };
     const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "*", "Resource": "*"}}"#;
     let (file, name) = (home.folder().join("console-token.txt"), || "console".to_owned());
@@ -203,10 +203,14 @@ async fn console_token(home: &Home, address: &str) -> anyhow::Result<Zeroizing<S
             role: Role::Policy.into(),
             ttl_seconds: 0,
         };
-        let token = Zeroizing::new(client.create_token(request).await?.token);
+        let given = Token::new(&Zeroizing::new(client.create_token(request).await?.token))?;
         let holder = Some(Holder::Principal(name()));
         client.attach_policy(AttachPolicyRequest { policy_name: name(), holder }).await?;
-        keep(&file, &token)?;
+        // A token that another user has created can't approve changes.
+        let token = Token::generate();
+        let request = RenewTokenRequest { new_token: token.expose().to_owned() };
+        home.client(address, Some(given))?.renew_token(request).await?;
+        keep(&file, token.expose())?;
     }
     Ok(Zeroizing::new(files::read_secret_text(&file)?.trim().to_owned()))
 }

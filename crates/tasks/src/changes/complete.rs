@@ -10,7 +10,7 @@ use crate::{Calls, names, v1::*};
 
 /// The operations whose parts say everything.
 const KNOWN: &str = "AddUserToGroup AttachPolicy AttachRole CreateAccessKey CreateAlias CreateGrant CreateRole \
-    CreateToken DeleteAlias DeleteAuditFeed DeleteImportedKeyMaterial DeletePolicy DeleteRole DeleteUser \
+    CreateToken DeleteAlias DeleteAuditFeed DeletePolicy DeleteRole DeleteUser \
     DetachPolicy DisableKeyRotation EnableKey EnableKeyRotation ForgetRegion PutIdentityProvider \
     PutKeyPolicy PutPolicy RemoveBackupSchedule RemoveMember RemoveUserFromGroup ScheduleKeyDeletion \
     SetApprovalRule SetAuditRetention SetBackupSchedule SetCertificateLogin SetPermissionsBoundary \
@@ -150,14 +150,6 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
         }
         "DeleteAlias" => {
             _ = calls.delete_alias(DeleteAliasRequest { alias_name: text("alias") }).await?
-        }
-        "DeleteImportedKeyMaterial" => {
-            _ = calls
-                .delete_imported_key_material(DeleteImportedKeyMaterialRequest {
-                    key_id,
-                    key_material_id: text("material"),
-                })
-                .await?
         }
         "DisableKeyRotation" => {
             _ = calls.disable_key_rotation(DisableKeyRotationRequest { key_id }).await?

@@ -212,7 +212,7 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await sees(page, "There are no events.");
   await page.getByLabel("When").selectOption("Last hour");
   await click(page, "Search");
-  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name: "Download CSV" }).click()]);
+  const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("button", { name: "Download CSV" }).click()]);
   const lines = readFileSync(await download.path(), "utf8").trim().split("\r\n").slice(1);
   assert(lines.length === 2 && lines.every((line) => line.includes('"checkout"') && line.includes(orders)), lines.join());
 

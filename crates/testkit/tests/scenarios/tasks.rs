@@ -114,6 +114,7 @@ async fn an_application_gets_one_key_and_a_denial_is_explained_and_fixed() {
     shell.says("--token-file shop encrypt --key-id orders --in text --out blob", 0, "");
     shell.says("--token-file shop encrypt --key-id bills --in text", 1, "ACCESS_DENIED");
     shell.says("--token-file shop key list", 1, "ACCESS_DENIED");
+    shell.says("audit list --user shopp", 0, "there is no user or role shopp");
 
     let denied = shell.says("--token-file shop decrypt --in blob", 1, "ACCESS_DENIED");
     let command = |text: &str, begins: &str| {
@@ -172,6 +173,13 @@ async fn everybody_who_can_use_a_key_is_listed_with_each_way_and_nobody_else() {
                 statement("Deny", json!({ "NotIpAddress": { "aws:SourceIp": "10.0.0.0/8" } }))
             ]),
         ),
+        (
+            "variable",
+            statement(
+                "Allow",
+                json!({ "StringEquals": { team: "${kms:EncryptionContext:team}" } }),
+            ),
+        ),
         ("other-team", statement("Allow", json!({ "StringEquals": { team: "bank" } }))),
         ("denied", json!([plain, statement("Deny", json!({ "StringEquals": { team: "shop" } }))])),
     ] {
@@ -210,7 +218,7 @@ async fn everybody_who_can_use_a_key_is_listed_with_each_way_and_nobody_else() {
     };
     assert_eq!(
         users(),
-        "application 1, granted 1, member 1, named 1, network 1, old 1, plain 2, role/night 1, tenant 1"
+        "application 1, granted 1, member 1, named 1, network 1, old 1, plain 2, role/night 1, tenant 1, variable 1"
     );
     shell.says("key users orders", 0, &format!("depending on {tenant}"));
     shell.says("key users orders", 0, "can be assumed by nobody");
@@ -228,6 +236,7 @@ async fn everybody_who_can_use_a_key_is_listed_with_each_way_and_nobody_else() {
             && !allowed("member kms:Decrypt --draft tenant --draft-name plain")
     );
     assert!(!allowed("member kms:Decrypt --draft-key-policy closed"));
+    assert!(allowed("old kms:Decrypt") && !allowed("old kms:Decrypt --draft denied"));
     shell.says("key policy put orders closed", 0, "");
     assert_eq!(users(), "granted 1, named 1, plain 1");
     cluster.finish().await.unwrap();

@@ -1,6 +1,5 @@
 //! `strongroom audit explain`.
 
-use anyhow::Context as _;
 use serde_json::json;
 use strongroom_client::proto::{EventFilter, ListEventsRequest};
 use strongroom_tasks::{denials, names::Aliases};
@@ -14,7 +13,14 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let output = session.output;
     let (request_id, principal) = (request_id.unwrap_or_default(), user.unwrap_or_default());
-    let filter = EventFilter { kind: "denial".to_owned(), request_id, principal, ..<_>::default() };
+    let kind = if request_id.is_empty() { "denial" } else { "" }.to_owned();
+    let filter = EventFilter {
+        kind,
+        outcome: "refused".to_owned(),
+        request_id,
+        principal,
+        ..<_>::default()
+    };
     let mut page_token = String::new();
     let event = loop {
         let request = ListEventsRequest {
@@ -32,12 +38,14 @@ pub(super) async fn run(
         page_token = page.next_page_token;
         anyhow::ensure!(
             !page_token.is_empty(),
-            "the audit log has no such denial. Requests with invalid credentials are not recorded; for other \
-             refusals see `strongroom audit list --outcome refused`"
+            "the audit log has no such refusal. Requests with invalid credentials are not recorded"
         );
     };
-    let denial =
-        denials::explain(session, &event).await.context("the event of this denial has no cause")?;
+    let denial = denials::explain(session, &event).await.unwrap_or_else(|| denials::Denial {
+        cause: event.reason.clone(),
+        remedy: "No policy denied it. docs/errors.md explains this reason.",
+        grant: None,
+    });
     let fix = denial.grant.map(|(name, operations)| {
         format!(
             "strongroom key allow {} --user {name} --operation {}",

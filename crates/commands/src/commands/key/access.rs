@@ -9,7 +9,7 @@ use strongroom_tasks::{application, key_users};
 use crate::{
     commands::access_key,
     connect::Session,
-    files::{Existing, Privacy},
+    files::Privacy,
     output::{Tone, printable},
     parts::Parts,
     progress::waiting,
@@ -32,11 +32,14 @@ pub(crate) struct AllowArgs {
     /// Write a new access key to a file of mode 0600, as a token, instead of showing it
     #[arg(long, value_name = "FILE")]
     token_out: Option<PathBuf>,
+    /// Replace that file if it exists
+    #[arg(long, requires = "token_out")]
+    force: bool,
 }
 
 pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<()> {
     let output = session.output;
-    let parts = Parts::prove([(&args.token_out, Privacy::Owner)], Existing::Refuse)?;
+    let parts = Parts::prove([(&args.token_out, Privacy::Owner)], args.force.into())?;
     let key = tasks::key(session, &args.key_id).await?;
     let operations = match args.operation.is_empty() {
         true => application::operations(&key).iter().map(ToString::to_string).collect(),
@@ -44,9 +47,12 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
     };
     let told =
         printable(&format!("{} can use {} for: {}", args.user, args.key_id, operations.join(", ")));
-    let allowed =
-        waiting(output, "giving access", application::allow(session, &key, &args.user, operations))
-            .await?;
+    let allowed = waiting(
+        output,
+        "giving access",
+        application::allow(session, &key, &args.user, &operations),
+    )
+    .await?;
     output.say(format!("{told}\ngrant id:       {}", allowed.grant_id))?;
     match allowed.access_key {
         Some(made) => access_key::deliver(made, parts, args.token_out.as_ref(), false, output),

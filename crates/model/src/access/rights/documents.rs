@@ -87,6 +87,12 @@ pub(crate) struct Drafts {
     pub(crate) key: Option<Arc<Document>>,
 }
 
+impl Drafts {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.identity.is_none() && self.key.is_none()
+    }
+}
+
 /// A policy that every cluster has, with its name in this crate.
 struct Managed {
     name: String,
