@@ -56,6 +56,7 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.RetireGrantRequest",
     "strongroom.v1.SetCertificateAuthorityRequest",
     "strongroom.v1.SignRequest",
+    "strongroom.v1.SignSshMessageRequest",
     "strongroom.v1.SimulatePrincipalPolicyRequest",
     "strongroom.v1.SubmitEmergencyShareRequest",
     "strongroom.v1.SubmitHandoverShareRequest",

@@ -27,6 +27,9 @@
 //! | `import-material` | `:key`, `:material` (a name of its own), `:ends` where it does | |
 //! | `delete-material` | `:key` | |
 //! | `create-token`, `revoke-token` | `:credential`, in the value | |
+//! | `register-object` | | `:blob`: the id of a KMIP object; `:digest` of its bytes |
+//! | `fetch-object` | `:key`, `:blob`: both its id | `:digest` |
+//! | `enable-object`, `disable-object` | `:key` | |
 //! | `prepare-rights` | | |
 //! | `give-right`, `take-right` | `:credential`, in the value: the right of its user to use keys | |
 //! | `list-keys` | | `:keys`: ids |

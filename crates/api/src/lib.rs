@@ -10,3 +10,5 @@ pub mod layers;
 pub mod leader_share;
 pub mod routes;
 mod services;
+
+pub use services::{KmipCall, perform_kmip};

@@ -15,8 +15,9 @@ use strongroom_wire::{
     v1::{
         access_server::AccessServer, audit_server::AuditServer, backup_server::BackupServer,
         certificates_server::CertificatesServer, cluster_server::ClusterServer,
-        crypto_server::CryptoServer, keys_server::KeysServer, objects_server::ObjectsServer,
-        policies_server::PoliciesServer, seal_server::SealServer,
+        crypto_server::CryptoServer, keys_server::KeysServer, kmip_server::KmipServer,
+        objects_server::ObjectsServer, policies_server::PoliciesServer, seal_server::SealServer,
+        ssh_server::SshServer,
     },
 };
 use tonic::{body::Body, service::Routes};
@@ -25,7 +26,7 @@ use tower::Service;
 
 use crate::services::{
     AccessService, AuditService, BackupService, CertificatesService, ClusterService, CryptoService,
-    KeysService, ObjectsService, PoliciesService, SealService,
+    KeysService, KmipService, ObjectsService, PoliciesService, SealService, SshService,
 };
 
 /// Beginning of the path of each use of a key.
@@ -94,6 +95,12 @@ impl PublicRoutes {
             .add_service(
                 AuditServer::new(AuditService::new(Arc::clone(core)))
                     .max_decoding_message_size(small),
+            )
+            .add_service(
+                KmipServer::new(KmipService(Arc::clone(core))).max_decoding_message_size(small),
+            )
+            .add_service(
+                SshServer::new(SshService(Arc::clone(core))).max_decoding_message_size(small),
             )
             .prepare();
         Self { uses, others }

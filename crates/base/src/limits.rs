@@ -350,6 +350,15 @@ pub const DENIAL_PRINCIPALS_MAX: usize = 16_384;
 /// MB in total. If there are more, each search reads the remaining ones again, and there are no
 /// counts.
 pub const KEYS_INDEXED_MAX: usize = 2_000_000;
+/// What an SSH agent has signed. A login has two certificates at most.
+pub const SSH_MESSAGE_BYTES_MAX: usize = 32 * 1024;
+/// Lifetime of a certificate of SSH. Nothing can revoke it but a list on each server.
+pub const SSH_CERTIFICATE_SECONDS_MAX: u32 = 366 * 86_400;
+/// Objects of one KMIP client. A search without a name reads them all.
+pub const KMIP_OBJECTS_MAX: u32 = 50_000;
+/// Connections of the KMIP listener. Each holds one request and one response.
+pub const KMIP_CONNECTIONS_MAX: usize = 512;
+
 /// Decrypted rows in a node's cache, if each has up to [`ROW_CACHE_UNIT_BYTES`]; a larger one (a
 /// key pair, a long description) takes several places.
 pub const ROW_CACHE_ROWS_MAX: usize = 65_536;

@@ -24,23 +24,25 @@ use crate::{
         ListAccessKeysRequest, ListAccessKeysResponse, ListGrantsRequest, ListGrantsResponse,
         ListGroupsRequest, ListGroupsResponse, ListIdentityProvidersRequest,
         ListIdentityProvidersResponse, ListKeyPoliciesRequest, ListKeyPoliciesResponse,
-        ListPendingChangesRequest, ListPendingChangesResponse, ListPoliciesRequest,
-        ListPoliciesResponse, ListRetirableGrantsRequest, ListRetirableGrantsResponse,
-        ListRolesRequest, ListRolesResponse, ListUsersRequest, ListUsersResponse,
-        PutIdentityProviderRequest, PutIdentityProviderResponse, PutKeyPolicyRequest,
-        PutKeyPolicyResponse, PutPolicyRequest, PutPolicyResponse, RejectChangeRequest,
-        RejectChangeResponse, RemoveUserFromGroupRequest, RemoveUserFromGroupResponse,
-        RenewTokenRequest, RenewTokenResponse, ReplicateKeyRequest, ReplicateKeyResponse,
-        RetireGrantRequest, RetireGrantResponse, RevokeGrantRequest, RevokeGrantResponse,
-        RevokeSessionsRequest, RevokeSessionsResponse, SetApprovalRuleRequest,
+        ListKmipObjectsRequest, ListKmipObjectsResponse, ListPendingChangesRequest,
+        ListPendingChangesResponse, ListPoliciesRequest, ListPoliciesResponse,
+        ListRetirableGrantsRequest, ListRetirableGrantsResponse, ListRolesRequest,
+        ListRolesResponse, ListUsersRequest, ListUsersResponse, PutIdentityProviderRequest,
+        PutIdentityProviderResponse, PutKeyPolicyRequest, PutKeyPolicyResponse, PutPolicyRequest,
+        PutPolicyResponse, RejectChangeRequest, RejectChangeResponse, RemoveUserFromGroupRequest,
+        RemoveUserFromGroupResponse, RenewTokenRequest, RenewTokenResponse, ReplicateKeyRequest,
+        ReplicateKeyResponse, RetireGrantRequest, RetireGrantResponse, RevokeGrantRequest,
+        RevokeGrantResponse, RevokeSessionsRequest, RevokeSessionsResponse, SetApprovalRuleRequest,
         SetApprovalRuleResponse, SetCertificateLoginRequest, SetCertificateLoginResponse,
         SetPermissionsBoundaryRequest, SetPermissionsBoundaryResponse, SetStrictPermissionsRequest,
-        SetStrictPermissionsResponse, SimulatePrincipalPolicyRequest,
+        SetStrictPermissionsResponse, SignSshCertificateRequest, SignSshCertificateResponse,
+        SignSshMessageRequest, SignSshMessageResponse, SimulatePrincipalPolicyRequest,
         SimulatePrincipalPolicyResponse, TagUserRequest, TagUserResponse, UntagUserRequest,
         UntagUserResponse, UpdateAccessKeyRequest, UpdateAccessKeyResponse,
-        UpdatePrimaryRegionRequest, UpdatePrimaryRegionResponse, UpdateRoleRequest,
-        UpdateRoleResponse, access_client::AccessClient, keys_client::KeysClient,
-        objects_client::ObjectsClient, policies_client::PoliciesClient,
+        UpdateKmipObjectRequest, UpdateKmipObjectResponse, UpdatePrimaryRegionRequest,
+        UpdatePrimaryRegionResponse, UpdateRoleRequest, UpdateRoleResponse,
+        access_client::AccessClient, keys_client::KeysClient, kmip_client::KmipClient,
+        objects_client::ObjectsClient, policies_client::PoliciesClient, ssh_client::SshClient,
     },
     repeats::Call,
 };
@@ -48,6 +50,15 @@ use crate::{
 calls! {
     /// For S3 gateways: decides about a signed request, and gets its data keys.
     ObjectsClient.access_object(AccessObjectRequest) -> AccessObjectResponse;
+
+    /// For SSH agents: signs a login.
+    SshClient.sign_ssh_message(SignSshMessageRequest) -> SignSshMessageResponse;
+    /// Issues a certificate of SSH.
+    SshClient.sign_ssh_certificate(SignSshCertificateRequest) -> SignSshCertificateResponse;
+    /// Lists the objects of KMIP clients, a page at a time.
+    KmipClient.list_kmip_objects(ListKmipObjectsRequest) -> ListKmipObjectsResponse;
+    /// Disables or enables such an object, or schedules or cancels its deletion.
+    KmipClient.update_kmip_object(UpdateKmipObjectRequest) -> UpdateKmipObjectResponse;
 
     /// Returns the policy of a key.
     KeysClient.get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;

@@ -152,6 +152,14 @@ pub(crate) enum Command {
     /// Let the cluster decrypt the credentials of systemd services when they start
     #[command(subcommand)]
     Credential(commands::credential::CredentialCommand),
+    /// Show the public key of a key for SSH, and issue certificates for users and hosts
+    #[command(subcommand)]
+    Ssh(commands::ssh::SshCommand),
+    /// Run an SSH agent whose keys stay in the cluster
+    SshAgent(commands::ssh::agent::AgentArgs),
+    /// Create KMIP clients, such as databases and storage systems, and manage their objects
+    #[command(subcommand)]
+    Kmip(commands::kmip::KmipCommand),
     /// Run the KMS plugin with which Kubernetes encrypts its Secrets
     K8sKms(commands::k8s_kms::K8sKmsArgs),
     /// Do a step of the Helm chart; its jobs run this

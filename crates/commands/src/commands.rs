@@ -29,6 +29,7 @@ pub(crate) mod invitation;
 pub(crate) mod join;
 pub(crate) mod k8s_kms;
 pub(crate) mod key;
+pub(crate) mod kmip;
 pub(crate) mod luks;
 pub(crate) mod members;
 pub(crate) mod policy;
@@ -39,6 +40,7 @@ pub mod s3;
 pub mod server;
 pub(crate) mod share;
 pub(crate) mod sign;
+pub(crate) mod ssh;
 pub(crate) mod status;
 pub(crate) mod tls;
 pub(crate) mod token;
@@ -140,6 +142,15 @@ pub(crate) fn run(
         }
         Command::K8sKms(args) => {
             with_session(global, environment, |session| k8s_kms::run(args, session))
+        }
+        Command::Ssh(command) => {
+            with_session(global, environment, |session| ssh::run(command, session))
+        }
+        Command::SshAgent(args) => {
+            with_session(global, environment, |session| ssh::agent::run(args, session))
+        }
+        Command::Kmip(command) => {
+            with_session(global, environment, |session| kmip::run(command, session))
         }
         Command::Chart(args) => without_session(chart::run(args, environment, local())),
         Command::Key(command) => {

@@ -21,7 +21,7 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Cluster", "status doctor cluster backup tls join recover health debug"),
     ("Shares and unsealing", "init unseal seal share unsealer maintenance rekey emergency-access"),
     ("Servers", "dev server front s3"),
-    ("Hosts and Kubernetes", "luks credential k8s-kms"),
+    ("Hosts, databases and Kubernetes", "ssh ssh-agent kmip luks credential k8s-kms"),
     ("Shell", "completions man-pages"),
 ];
 

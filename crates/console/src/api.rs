@@ -151,10 +151,15 @@ use certificates_client::CertificatesClient;
 use cluster_client::ClusterClient;
 use crypto_client::CryptoClient;
 use keys_client::KeysClient;
+use kmip_client::KmipClient;
 use policies_client::PoliciesClient;
 use seal_client::SealClient;
 
 calls! {
+    KmipClient {
+        list_kmip_objects(ListKmipObjectsRequest) -> ListKmipObjectsResponse;
+        update_kmip_object(UpdateKmipObjectRequest) -> UpdateKmipObjectResponse;
+    }
     SealClient {
         init(InitRequest) -> InitResponse;
         submit_share(SubmitShareRequest) -> SubmitShareResponse;

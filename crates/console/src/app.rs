@@ -207,8 +207,8 @@ impl App {
 fn router(app: App) -> Router {
     use pages::{
         access, again, allow, approvals, audit, ceremony, cluster, create_key, deletion, emergency,
-        groups, import, key, keys, overview, policies, provider, rekey, roles, sign_in, trouble,
-        user,
+        groups, import, key, keys, kmip, overview, policies, provider, rekey, roles, sign_in,
+        trouble, user,
     };
     Router::new()
         .route("/", get(overview::to_console))
@@ -235,6 +235,7 @@ fn router(app: App) -> Router {
         )
         .route("/console/keys", get(keys::page))
         .route("/console/keys/new", get(create_key::page).post(create_key::step))
+        .route("/console/keys/kmip", get(kmip::page).post(kmip::act))
         .route("/console/keys/services", get(keys::services).post(keys::create_service_key))
         .route("/console/keys/{id}", get(key::page).post(key::act))
         .route("/console/keys/{id}/delete", get(deletion::page).post(deletion::schedule))

@@ -14,6 +14,7 @@ pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod key;
 pub(crate) mod keys;
+pub(crate) mod kmip;
 pub(crate) mod overview;
 pub(crate) mod policies;
 pub(crate) mod provider;
@@ -61,6 +62,7 @@ pub(crate) const OFFERED: &[&str] = &[
     "ListAuditFeeds",
     "ListEpochs",
     "ListEvents",
+    "ListKmipObjects",
     "ListMembers",
     "ListPendingChanges",
     "ListTokens",
@@ -78,6 +80,7 @@ pub(crate) const OFFERED: &[&str] = &[
     "SimulatePrincipalPolicy",
     "TransferLeader",
     "UpdateAccessKey",
+    "UpdateKmipObject",
     "UpdateRole",
 ];
 

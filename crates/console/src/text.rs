@@ -154,6 +154,7 @@ pub(crate) fn key_usage(usage: i32) -> &'static str {
         Ok(KeyUsage::GenerateVerifyMac) => "Generate and verify MACs",
         Ok(KeyUsage::KeyAgreement) => "Key agreement",
         Ok(KeyUsage::EncapsulateDecapsulate) => "Encapsulate and decapsulate",
+        Ok(KeyUsage::SignSshCertificates) => "Sign SSH certificates",
         _ => "Unknown",
     }
 }

@@ -36,6 +36,7 @@
 //! | `0x94` | root key for other members | `handover` |
 //! | `0xa1` | wrapping key for an import, plaintext of its row | crate `model`, `rows/import` |
 //! | `0xb1` | import token | crate `model`, `import/token` |
+//! | `0xc1` | bytes of a KMIP object, plaintext of their row | crate `model`, `rows/kmip` |
 //!
 //! The low half is the version. Integers are big endian. Labels of derivations
 //! are in [`labels`].
@@ -58,6 +59,7 @@ mod index;
 mod kbkdf;
 mod keyring_record;
 mod keys;
+pub mod kmip;
 pub mod labels;
 mod marker;
 mod material;

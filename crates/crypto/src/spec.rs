@@ -59,6 +59,8 @@ named! {
         KeyAgreement = 4, "KEY_AGREEMENT";
         /// Secrets encapsulated for the owner of the key.
         EncapsulateDecapsulate = 5, "ENCAPSULATE_DECAPSULATE";
+        /// Certificates of SSH, and nothing else. AWS KMS has no such usage.
+        SignSshCertificates = 6, "SIGN_SSH_CERTIFICATES";
     }
 }
 

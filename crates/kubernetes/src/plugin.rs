@@ -181,7 +181,11 @@ impl KeyManagementService for Plugin {
 }
 
 /// A socket that only this user and root can ever connect to.
-async fn listen(socket: &Path) -> anyhow::Result<UnixListener> {
+///
+/// # Errors
+///
+/// If something else has the path, or it can't be created.
+pub async fn listen(socket: &Path) -> anyhow::Result<UnixListener> {
     if let Ok(present) = socket.symlink_metadata() {
         ensure!(present.file_type().is_socket(), "it exists, and is no socket");
         ensure!(UnixStream::connect(socket).await.is_err(), "another process listens on it");

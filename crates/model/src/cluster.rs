@@ -124,7 +124,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 12;
+    pub const VERSION_KNOWN: u32 = 13;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -153,6 +153,8 @@ impl Cluster {
     pub const VERSION_WITH_RETENTION: u32 = 12;
     /// Version from which on the cluster knows holders, unsealers and maintenance windows (ADR 0059).
     pub const VERSION_WITH_CUSTODY: u32 = 12;
+    /// Version from which on there are objects of KMIP, and signatures and certificates of SSH (ADRs 0062 and 0063).
+    pub const VERSION_WITH_KMIP_AND_SSH: u32 = 13;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

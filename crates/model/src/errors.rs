@@ -201,6 +201,12 @@ pub enum Refusal {
         "the principal has policies, groups, a permissions boundary or access keys: remove them first"
     )]
     PrincipalInUse,
+    /// Nobody else could ever reach these objects.
+    #[error("the user has KMIP objects: schedule their deletion, and wait for it")]
+    PrincipalHasObjects,
+    /// An operation on a KMIP object fails.
+    #[error(transparent)]
+    Kmip(#[from] strongroom_kmip::Failure),
     /// No such access key.
     #[error("the access key does not exist")]
     AccessKeyNotFound,
@@ -562,7 +568,8 @@ impl Refusal {
             Self::IdempotencyMismatch => Reason::IdempotencyMismatch,
             Self::PrincipalNotFound => Reason::PrincipalNotFound,
             Self::PrincipalExists | Self::PrincipalDeleted => Reason::PrincipalExists,
-            Self::PrincipalInUse => Reason::PrincipalInUse,
+            Self::PrincipalInUse | Self::PrincipalHasObjects => Reason::PrincipalInUse,
+            Self::Kmip(failure) => of_kmip(failure.cause).0,
             Self::AccessKeyNotFound => Reason::AccessKeyNotFound,
             Self::IdentityProviderNotFound => Reason::IdentityProviderNotFound,
             Self::ApprovalRequired { .. } => Reason::ApprovalRequired,
@@ -611,6 +618,7 @@ impl Refusal {
             | Self::IncorrectKeyMaterial
             | Self::InvalidMac => Class::InvalidArgument,
             Self::Unauthenticated => Class::Unauthenticated,
+            Self::Kmip(failure) => of_kmip(failure.cause).1,
             Self::AccessDenied { .. } | Self::NotAuthorised { .. } | Self::InvitationInvalid => {
                 Class::PermissionDenied
             }
@@ -659,6 +667,7 @@ impl Refusal {
             | Self::PolicyInUse { .. }
             | Self::GroupInUse
             | Self::PrincipalInUse
+            | Self::PrincipalHasObjects
             | Self::ApprovalRequired { .. }
             | Self::OwnChange
             | Self::SharedCredentials
@@ -704,12 +713,28 @@ impl Refusal {
                 vec![("key_id", key.to_string()), ("key_usage", usage.name().to_owned())]
             }
             Self::RoleNotAttached { role } => vec![("role", role.name().to_owned())],
+            Self::Kmip(failure) => vec![("kmip_reason", failure.cause.reason().to_string())],
             Self::ApprovalRequired { change } => vec![("change_id", change.to_string())],
             Self::EpochInUse { epoch } | Self::EpochNotFound { epoch } => {
                 vec![("epoch", epoch.to_string())]
             }
             _ => Vec::new(),
         }
+    }
+}
+
+/// A KMIP object fails for the reasons for which a key would.
+const fn of_kmip(cause: strongroom_kmip::Cause) -> (Reason, Class) {
+    use strongroom_kmip::Cause;
+    match cause {
+        Cause::NotFound => (Reason::KeyNotFound, Class::NotFound),
+        Cause::NameTaken => (Reason::AliasExists, Class::AlreadyExists),
+        Cause::Ciphertext => (Reason::InvalidCiphertext, Class::InvalidArgument),
+        Cause::Usage => (Reason::InvalidKeyUsage, Class::FailedPrecondition),
+        Cause::State => (Reason::KeyStateInvalid, Class::FailedPrecondition),
+        Cause::Disabled => (Reason::KeyDisabled, Class::FailedPrecondition),
+        Cause::Limit => (Reason::LimitExceeded, Class::FailedPrecondition),
+        _ => (Reason::InvalidArgument, Class::InvalidArgument),
     }
 }
 

@@ -15,6 +15,7 @@ mod errors;
 mod events;
 mod fresh;
 mod keys;
+pub mod kmip;
 mod rows;
 mod transaction;
 
@@ -131,6 +132,9 @@ pub use keys::search::{KeyFilter, KeyListing, KeySummary, find_key};
 pub use keys::services::{ServiceName, service_key};
 pub use keys::states::{StateRule, state_after, state_rules};
 pub use keys::tags::{TagKeys, Tags, list_resource_tags, tag_resource, untag_resource};
+pub use keys::usage::ssh::{
+    SshCertificate, SshCertificateRequest, SshMessage, sign_ssh_certificate, sign_ssh_message,
+};
 pub use keys::usage::{
     Batch, DataKeyPair, DataKeyPairRequest, DataKeys, DataKeysRequest, DecapsulateRequest,
     DecryptBatchRequest, DecryptRequest, Decrypted, EncapsulateRequest, Encapsulated,

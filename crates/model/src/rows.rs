@@ -13,6 +13,7 @@ mod grants;
 mod identities;
 mod import;
 mod key;
+mod kmip;
 mod multi_region;
 mod names;
 mod policies;
@@ -35,6 +36,7 @@ pub use grants::{Grant, Grantee, KeyGrants};
 pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, OpenImport};
 pub use key::{ClientToken, Deletion, Key, KeyManager, KeyState, Origin, Rotation};
+pub use kmip::{KmipCount, KmipName, KmipObject, KmipSecret};
 pub(crate) use multi_region::{MultiRegion, OtherRegion};
 pub(crate) use names::stored_tags;
 pub use names::{Alias, KeyAliases, KeyTags};
@@ -128,6 +130,14 @@ pub enum TypedRow {
     AuditSettings(AuditSettings),
     /// Of [`RowTable::AuditFeeds`]: has a secret.
     AuditFeed(AuditFeed),
+    /// Of [`RowTable::KmipObjects`].
+    KmipObject(KmipObject),
+    /// Of [`RowTable::KmipSecrets`]: secret.
+    KmipSecret(KmipSecret),
+    /// Of [`RowTable::KmipNames`].
+    KmipName(KmipName),
+    /// Of [`RowTable::KmipCounts`].
+    KmipCount(KmipCount),
 }
 
 /// A type that is the row of one table.
@@ -211,6 +221,10 @@ rows! {
     StrictPermissions => StrictPermissions of StrictPermissions,
     AuditSettings => AuditSettings of AuditSettings,
     AuditFeed => AuditFeed of AuditFeeds,
+    KmipObject => KmipObject of KmipObjects,
+    KmipSecret => KmipSecret of KmipSecrets,
+    KmipName => KmipName of KmipNames,
+    KmipCount => KmipCount of KmipCounts,
 }
 
 impl TypedRow {
@@ -266,6 +280,10 @@ impl TypedRow {
             RowTable::PendingChange => Self::PendingChange(PendingChange::decode(plaintext)?),
             RowTable::AccessKeyUses => Self::AccessKeyUse(AccessKeyUse::decode(plaintext)?),
             RowTable::AuditFeeds => Self::AuditFeed(AuditFeed::decode(plaintext)?),
+            RowTable::KmipObjects => Self::KmipObject(KmipObject::decode(plaintext)?),
+            RowTable::KmipSecrets => Self::KmipSecret(KmipSecret::decode(plaintext)?),
+            RowTable::KmipNames => Self::KmipName(KmipName::decode(plaintext)?),
+            RowTable::KmipCounts => Self::KmipCount(KmipCount::decode(plaintext)?),
             RowTable::AuditSettings => Self::AuditSettings(AuditSettings::decode(plaintext)?),
             RowTable::StrictPermissions => {
                 Self::StrictPermissions(StrictPermissions::decode(plaintext)?)
@@ -298,6 +316,10 @@ impl TypedRow {
             Self::BackupSchedule(row) => row.encode(),
             Self::AuditSettings(row) => row.encode(),
             Self::AuditFeed(row) => row.encode(),
+            Self::KmipObject(row) => SecretBytes::take_from(row.encode()),
+            Self::KmipSecret(row) => row.encode(),
+            Self::KmipName(row) => SecretBytes::take_from(row.encode()),
+            Self::KmipCount(row) => SecretBytes::take_from(row.encode()),
             Self::BackupRuns(row) => SecretBytes::take_from(row.encode()),
             Self::CertificateAuthority(row) => row.encode(),
             Self::Invitation(row) => SecretBytes::take_from(row.encode()),

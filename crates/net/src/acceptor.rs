@@ -14,7 +14,7 @@ use strongroom_base::limits::{
     CLIENT_CONNECTIONS_MAX, HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX, MEMBERS_MAX,
     SILENT_CONNECTIONS_MAX,
 };
-use strongroom_identity::{PeerIdentity, Role};
+use strongroom_identity::PeerIdentity;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -326,9 +326,7 @@ pub(crate) async fn shake_hands(
         Some(certificate) => {
             let identity = PeerIdentity::from_certificate(certificate)?;
             let (_, not_after) = validity(certificate)?;
-            if let Role::Operator(name) = &identity.role {
-                open.saw_operator(name, not_after);
-            }
+            open.saw(&identity.role, not_after);
             (Some(Arc::new(identity)), Some(not_after), credentials.trust().child_token())
         }
         None => (None, None, CancellationToken::new()),

@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use strongroom_base::{UnixMillis, limits::OPERATORS_SEEN_MAX};
+use strongroom_identity::Role;
 
 /// Counters of one listener, shared with the code that exports them.
 #[derive(Debug, Default)]
@@ -21,6 +22,7 @@ pub struct AcceptorStats {
     pub(crate) accept_failed: AtomicU64,
     open: AtomicU64,
     operators: Mutex<BTreeMap<String, UnixMillis>>,
+    clients: Mutex<BTreeMap<String, UnixMillis>>,
 }
 
 /// [`AcceptorStats`] at one moment. All except `open` only grow.
@@ -61,6 +63,12 @@ impl AcceptorStats {
         std::mem::take(&mut self.operators.lock())
     }
 
+    /// The same for the certificates of applications.
+    #[must_use]
+    pub fn take_clients(&self) -> BTreeMap<String, UnixMillis> {
+        std::mem::take(&mut self.clients.lock())
+    }
+
     pub(crate) fn add(counter: &AtomicU64) {
         counter.fetch_add(1, Relaxed);
     }
@@ -81,11 +89,15 @@ impl OpenGuard {
             .map(|_| Self(Arc::clone(stats)))
     }
 
-    /// Notes that this connection is an operator's.
-    pub(crate) fn saw_operator(&self, name: &str, expires: UnixMillis) {
-        let mut operators = self.0.operators.lock();
-        if operators.len() < OPERATORS_SEEN_MAX {
-            let known = operators.entry(name.to_owned()).or_default();
+    /// Notes whose certificate this connection has.
+    pub(crate) fn saw(&self, role: &Role, expires: UnixMillis) {
+        let (mut seen, name) = match role {
+            Role::Operator(name) => (self.0.operators.lock(), name),
+            Role::Client(name) => (self.0.clients.lock(), name),
+            Role::Node(_) | Role::Front(_) => return,
+        };
+        if seen.len() < OPERATORS_SEEN_MAX {
+            let known = seen.entry(name.clone()).or_default();
             *known = expires.max(*known);
         }
     }

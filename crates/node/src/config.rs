@@ -179,6 +179,15 @@ pub struct ListenConfig {
     /// HTTP: metrics, health, status.
     #[serde(deserialize_with = "listen_address")]
     pub monitor: SocketAddr,
+    /// KMIP; off if it is not set.
+    #[serde(default, deserialize_with = "optional_address")]
+    pub kmip: Option<SocketAddr>,
+}
+
+fn optional_address<'de, D: serde::Deserializer<'de>>(
+    text: D,
+) -> Result<Option<SocketAddr>, D::Error> {
+    listen_address(text).map(Some)
 }
 
 /// Timing of Raft, as multiples of the append latency (Raft paper, section 5.6).

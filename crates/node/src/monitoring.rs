@@ -26,13 +26,15 @@ pub struct MonitoringParts {
     pub warnings: Warnings,
     /// Connections of the client listener.
     pub client_stats: Arc<AcceptorStats>,
+    /// Connections of the KMIP listener.
+    pub kmip_stats: Arc<AcceptorStats>,
     /// Returns all metrics, with those of the listeners.
     pub metrics_text: OnceLock<Box<dyn Fn() -> Option<String> + Send + Sync>>,
 }
 
 impl MonitoringParts {
     pub(crate) fn new(metrics: Arc<Metrics>) -> Self {
-        let (samples, warnings, client_stats) = Default::default();
-        Self { metrics, samples, warnings, client_stats, metrics_text: OnceLock::new() }
+        let (samples, warnings, client_stats, kmip_stats) = Default::default();
+        Self { metrics, samples, warnings, client_stats, kmip_stats, metrics_text: OnceLock::new() }
     }
 }

@@ -224,6 +224,38 @@ operations! {
     /// Decides about a request to an S3 gateway.
     // Only a policy makes a caller a gateway.
     AccessObject = 96: Use, roles(NO_ROLE), any_node("Objects/AccessObject", Uses);
+    /// Signs for an SSH agent: a login, or a file.
+    SignSshMessage = 97: Use, roles(USER), any_node("Ssh/SignSshMessage", Uses);
+    /// Issues a certificate of SSH.
+    // This and the operations of KMIP clients need a policy that names them.
+    SignSshCertificate = 98: Use, roles(NO_ROLE), any_node("Ssh/SignSshCertificate", Uses);
+
+    /// A KMIP client has a key created.
+    KmipCreate = 100: Administration, roles(NO_ROLE), NO_CALL;
+    /// It stores a key or Secret Data.
+    KmipRegister = 101: Administration, roles(NO_ROLE), NO_CALL;
+    /// It searches its objects.
+    KmipLocate = 102: Administration, roles(NO_ROLE), NO_CALL;
+    /// It gets the bytes of an object.
+    KmipGet = 103: Use, roles(NO_ROLE), NO_CALL;
+    /// It reads attributes, or their names.
+    KmipGetAttributes = 104: Administration, roles(NO_ROLE), NO_CALL;
+    /// It adds, modifies or deletes an attribute.
+    KmipSetAttribute = 105: Administration, roles(NO_ROLE), NO_CALL;
+    /// It activates an object.
+    KmipActivate = 106: Administration, roles(NO_ROLE), NO_CALL;
+    /// It revokes an object.
+    KmipRevoke = 107: Administration, roles(NO_ROLE), NO_CALL;
+    /// It schedules the deletion of an object.
+    KmipDestroy = 108: Administration, second_person(NO_ROLE), NO_CALL;
+    /// It has data encrypted.
+    KmipEncrypt = 109: Use, roles(NO_ROLE), NO_CALL;
+    /// It has data decrypted.
+    KmipDecrypt = 110: Use, roles(NO_ROLE), NO_CALL;
+    /// Lists the objects of KMIP clients.
+    ListKmipObjects = 112: Administration, roles(READERS), any_node("Kmip/ListKmipObjects", Reads);
+    /// Disables or enables such an object, or schedules or cancels its deletion.
+    UpdateKmipObject = 113: Administration, second_person(ADMINISTRATOR), any_node("Kmip/UpdateKmipObject", Changes);
 
     /// Lists audit events.
     ListEvents = 128: Administration, roles(READERS), any_node("Audit/ListEvents", Reads);
@@ -473,6 +505,12 @@ impl Operation {
     #[must_use]
     pub const fn number(self) -> u16 {
         self as u16
+    }
+
+    /// Whether a KMIP client asks for it.
+    #[must_use]
+    pub const fn is_of_kmip(self) -> bool {
+        Self::KmipCreate.number() <= self.number() && self.number() <= Self::KmipDecrypt.number()
     }
 
     /// Its name, as events and filters show it.

@@ -3,7 +3,7 @@
 //! Actions of `kms`, `s3` and `sts` have the names, access levels and condition keys of AWS's Service
 //! Authorization Reference. It does not have `kms:Encapsulate` and `kms:Decapsulate`: their rows
 //! follow from the parameters of the operations. Actions of `strongroom` are for what AWS KMS does
-//! not have.
+//! not have, and those of `ssh` and `kmip` for these protocols.
 
 mod operations;
 mod set;
@@ -122,7 +122,8 @@ impl Action {
     #[must_use]
     pub fn can_have(self, key: Key) -> bool {
         let is_anonymous = self == Self::AssumeRoleWithWebIdentity;
-        let is_of_user = matches!(self, Self::GetSessionToken | Self::RenewToken);
+        let is_of_user = matches!(self, Self::GetSessionToken | Self::RenewToken)
+            || self.name().starts_with("kmip:");
         match key {
             _ if key.is_only_in_aws() || !self.takes(key) => false,
             // The S3 gateway is the only service, and the only one that passes on headers.
@@ -141,6 +142,13 @@ impl Action {
             | Key::Username => !is_anonymous,
             _ => true,
         }
+    }
+
+    /// Whether only an `Allow` that names its service allows it: `*` and `NotAction` don't. So no document that is
+    /// older than the action has it.
+    #[must_use]
+    pub fn must_be_named(self) -> bool {
+        self as usize >= Self::SignSshCertificate as usize
     }
 
     /// Whether every caller may do it, whatever policies say, as in AWS.
@@ -173,6 +181,11 @@ impl fmt::Display for Action {
 }
 
 impl ActionSet {
+    /// The same without those that [must be named](Action::must_be_named).
+    pub(crate) fn unless_named(self) -> Self {
+        self.iter().filter(|action| !action.must_be_named()).collect()
+    }
+
     /// The actions that a pattern of a document names, such as `kms:Describe*`. ASCII case does not
     /// matter.
     #[must_use]

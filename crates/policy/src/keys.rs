@@ -171,6 +171,11 @@ condition_keys! {
     S3Prefix = "s3:prefix": Text;
     S3SignatureVersion = "s3:signatureversion": Text;
 
+    SshCertificateType = "ssh:CertificateType": Text;
+    SshExtensions = "ssh:Extensions": Text (several);
+    SshLifetimeSeconds = "ssh:LifetimeSeconds": Number;
+    SshPrincipal = "ssh:Principal": Text;
+
     RoleResourceTag = "iam:ResourceTag/": Text;
     AwsServiceName = "sts:AWSServiceName": Text;
     DurationSeconds = "sts:DurationSeconds": Number;
@@ -186,7 +191,7 @@ condition_keys! {
 }
 
 /// What the names of our own keys begin with. Any other beginning is the name of an issuer.
-const SERVICES: [&str; 6] = ["aws", "iam", "kms", "s3", "strongroom", "sts"];
+const SERVICES: [&str; 8] = ["aws", "iam", "kmip", "kms", "s3", "ssh", "strongroom", "sts"];
 
 impl Key {
     /// The key with this name in a document, and the part of the name that the document chose.

@@ -60,7 +60,7 @@ fn of_actions(statement: &Statement) -> impl Iterator<Item = Concern> {
     let concern = |pattern: &str| {
         let action = pattern.to_owned();
         let service = pattern.split_once(':').map_or("", |(service, _)| service);
-        let known = ["kms", "s3", "sts", "strongroom"];
+        let known = ["kmip", "kms", "s3", "ssh", "sts", "strongroom"];
         if known.iter().any(|known| known.eq_ignore_ascii_case(service)) {
             let names = Action::ALL.iter().map(|action| action.name());
             Concern::NoSuchAction { nearest: nearest(&action, names), action }
@@ -130,7 +130,7 @@ fn allows_all(statement: &Statement) -> bool {
     let resources = statement.resources.as_ref();
     statement.effect == Effect::Allow
         && statement.conditions.is_empty()
-        && statement.actions == ActionSet::all()
+        && statement.actions.unless_named() == ActionSet::all().unless_named()
         && resources.is_none_or(|it| !it.except && it.list.iter().any(Text::is_any))
 }
 

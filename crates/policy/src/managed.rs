@@ -31,6 +31,7 @@ managed! {
     "Auditor", "auditor", "Reads the audit log, keys, policies and the state of the cluster.";
     "Operator", "operator", "Runs the cluster: members, backups, epochs and sealing. No keys.";
     "ObjectGateway", "object-gateway", "Runs an S3 gateway. It gets data keys only for signed requests.";
+    "KmipClient", "kmip-client", "Creates, fetches, uses and destroys its own KMIP objects.";
     "AdministratorRole", "administrator-role", "The rights of a token with the role administrator.";
     "UserRole", "user-role", "The rights of a token with the role user.";
     "AuditorRole", "auditor-role", "The rights of a token with the role auditor.";

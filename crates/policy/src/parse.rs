@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    actions::ActionSet,
+    actions::{Action, ActionSet},
     condition::Condition,
     document::{Document, Effect, Kind, Selection, Statement},
     error::{ParseError, Problem, nearest},
@@ -132,9 +132,7 @@ fn statement(kind: Kind, json: &Json, variables: bool) -> Result<Statement, Pars
 
     let patterns = select(object, "Action", "NotAction", |json| strings(json, action))?;
     let patterns = patterns.ok_or_else(|| missing("Action"))?;
-    let named = patterns.list.iter().map(|pattern| ActionSet::matching(pattern));
-    let named = named.fold(ActionSet::default(), ActionSet::or);
-    let actions = if patterns.except { named.complement() } else { named };
+    let actions = actions(&patterns, effect, who.as_ref().filter(|_| kind == Kind::Key));
 
     let resource = |text: &str| resource(text, variables);
     let resources = select(object, "Resource", "NotResource", |json| strings(json, resource))?;
@@ -149,6 +147,38 @@ fn statement(kind: Kind, json: &Json, variables: bool) -> Result<Statement, Pars
     let conditions = object.get("Condition").map(|json| conditions(json, variables)).transpose();
     let conditions = conditions.map_err(|error| error.within("Condition"))?.unwrap_or_default();
     Ok(Statement { sid, effect, who, actions, patterns, resources, conditions: conditions.into() })
+}
+
+/// The actions of a statement. `of_key` has its principals, if it is in a key policy.
+fn actions(
+    patterns: &Selection<Box<str>>,
+    effect: Effect,
+    of_key: Option<&Selection<Principal>>,
+) -> ActionSet {
+    let is_limited = |pattern: &str| {
+        effect == Effect::Allow
+            && !patterns.except
+            && pattern.split(':').next().is_some_and(|it| it.contains(['*', '?']))
+    };
+    let named = patterns.list.iter().map(|pattern| match ActionSet::matching(pattern) {
+        all if is_limited(pattern) => all.unless_named(),
+        all => all,
+    });
+    let mut actions = match named.fold(ActionSet::default(), ActionSet::or) {
+        named if !patterns.except => named,
+        named if effect == Effect::Allow => named.complement().unless_named(),
+        named => named.complement(),
+    };
+    // A key policy that denies all of `kms:*`, or leaves it to the account's policies, means every use of the key.
+    let delegates =
+        |who: &Selection<Principal>| who.list.iter().all(|it| matches!(it, Principal::Account(_)));
+    if of_key.is_some_and(|who| effect == Effect::Deny || delegates(who))
+        && !patterns.except
+        && actions.or(ActionSet::matching("kms:*")) == actions
+    {
+        actions.insert(Action::SignSshCertificate);
+    }
+    actions
 }
 
 /// Which of two elements a statement has.

@@ -1,4 +1,4 @@
-//! Adapters for callers that don't speak gRPC: clients of AWS, and browsers.
+//! Adapters for callers that don't speak gRPC: clients of AWS and of KMIP, and browsers.
 //!
 //! An adapter has no business logic. It turns a request into calls of the services in `api`.
 
@@ -6,3 +6,4 @@
 
 pub mod aws;
 pub mod console;
+pub mod kmip;

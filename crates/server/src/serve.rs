@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use futures::StreamExt as _;
 use serde::Serialize;
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
@@ -55,6 +56,9 @@ pub(crate) struct Endpoints {
     pub(crate) peer: SocketAddr,
     /// HTTP.
     pub(crate) monitor: SocketAddr,
+    /// KMIP, if it is on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) kmip: Option<SocketAddr>,
     /// The process.
     pub(crate) pid: u32,
 }
@@ -78,6 +82,7 @@ pub(super) struct Listeners {
     client: TcpListener,
     peer: TcpListener,
     monitor: TcpListener,
+    kmip: Option<TcpListener>,
 }
 
 /// Binds all listeners.
@@ -89,6 +94,10 @@ pub(super) async fn bind(config: &Config) -> anyhow::Result<Listeners> {
         client: bind("client", config.listen.client).await?,
         peer: bind("peer", config.listen.peer).await?,
         monitor: bind("monitor", config.listen.monitor).await?,
+        kmip: match config.listen.kmip {
+            Some(address) => Some(bind("kmip", address).await?),
+            None => None,
+        },
     })
 }
 
@@ -98,6 +107,7 @@ impl Listeners {
             client: self.client.local_addr()?,
             peer: self.peer.local_addr()?,
             monitor: self.monitor.local_addr()?,
+            kmip: self.kmip.as_ref().map(TcpListener::local_addr).transpose()?,
             pid: std::process::id(),
         })
     }
@@ -123,6 +133,10 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     let serving = connections::accept(client, service, node.tasks.clone(), until.clone());
     node.watch_part("the client listener", until, serving);
 
+    if let Some(tcp) = listeners.kmip {
+        node.watch_part("the KMIP listener", node.serving.clone(), kmip(Arc::clone(node), tcp));
+    }
+
     let until = node.peers_serving.clone();
     let ended = until.clone().cancelled_owned();
     let peer = node.core.cluster.raft.without_links(peer);
@@ -134,6 +148,22 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     let server = axum::serve(listeners.monitor, monitor::router(Arc::clone(node)));
     let serving = server.with_graceful_shutdown(ended).into_future();
     node.watch_part("the monitor listener", until, serving);
+}
+
+/// Accepts KMIP clients until the node drains. A request in progress is still answered.
+async fn kmip(node: Arc<Running>, tcp: TcpListener) -> std::io::Result<()> {
+    let limits = AcceptorLimits {
+        connections_max: limits::KMIP_CONNECTIONS_MAX,
+        ..AcceptorLimits::of(Listener::Client)
+    };
+    let (certificates, stats) =
+        (Arc::clone(&node.core.cluster.certificates), Arc::clone(&node.core.monitoring.kmip_stats));
+    let mut incoming = Incoming::new(tcp, Listener::Client, certificates, limits, stats);
+    while let Some(Some(stream)) = node.serving.run_until_cancelled(incoming.next()).await {
+        let (core, end) = (Arc::clone(&node.core), node.serving.clone().cancelled_owned());
+        node.tasks.spawn(strongroom_protocols::kmip::serve(core, node.calls.clone(), stream?, end));
+    }
+    Ok(())
 }
 
 /// The public services, with health and reflection.

@@ -4,11 +4,12 @@
 
 use crate::{Calls, names::find_principal, v1::*};
 
-/// What can be done with a key, by the names in grants.
+/// What can be done with a key, by the names in grants. No grant can have one with a colon.
 #[must_use]
 pub fn operations(key: &KeyMetadata) -> &'static [&'static str] {
     match key.key_usage() {
         KeyUsage::SignVerify => &["Sign", "Verify", "GetPublicKey", "DescribeKey"],
+        KeyUsage::SignSshCertificates => &["ssh:SignCertificate"],
         KeyUsage::GenerateVerifyMac => &["GenerateMac", "VerifyMac", "DescribeKey"],
         KeyUsage::KeyAgreement => &["DeriveSharedSecret", "GetPublicKey", "DescribeKey"],
         KeyUsage::EncapsulateDecapsulate => {
@@ -61,6 +62,9 @@ pub async fn allow<C: Calls>(
     name: &str,
     operations: &[String],
 ) -> Result<Allowed, C::Error> {
+    if key.key_usage() == KeyUsage::SignSshCertificates {
+        return Err(C::refusal("only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md".to_owned()));
+    }
     // A mistake must not leave a user behind.
     let known = self::operations(key);
     let spelt = |given: &String| {

@@ -28,6 +28,7 @@ const TITLES: &[(&str, &str)] = &[
     ("DisableKeyRotation", "Stop rotating the key {key}"),
     ("EnableKey", "Enable the key {key}"),
     ("EnableKeyRotation", "Rotate the key {key} later"),
+    ("KmipDestroy", "Delete the KMIP object {object} of {user} after 30 days"),
     ("PutKeyPolicy", "Change the policy of the key {key}"),
     ("PutPolicy", "Set the policy {policy}"),
     ("RemoveMember", "Remove the node {node}"),
@@ -38,6 +39,7 @@ const TITLES: &[(&str, &str)] = &[
     ("UntagResource", "Leave the key {key} only these tags"),
     ("UpdateAccessKey", "Activate the access key {access_key_id}"),
     ("UpdateAlias", "Move the alias {alias} to the key {key}"),
+    ("UpdateKmipObject", "{change}: the KMIP object {object} of {user}"),
     ("UpdateRole", "Change the role {role}"),
 ];
 

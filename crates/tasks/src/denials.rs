@@ -38,6 +38,8 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
         "Begin a session whose policy allows the action."
     } else if first.contains("trust policy") {
         "Name the caller in the trust policy of the role."
+    } else if event.operation.starts_with("Kmip") || event.operation == "SignSshCertificate" {
+        "Attach a policy that names the action or its service, such as kmip:* or ssh:*. The action * does not allow it."
     } else if operations.is_empty() || event.key_id.is_empty() {
         "Attach a policy that allows the action. If the key has its own policy, that must allow it, too."
     } else {

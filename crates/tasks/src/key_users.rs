@@ -89,7 +89,9 @@ async fn simulate<C: Calls>(
     let uses = application::operations(key).iter().filter(|it| is_use(it));
     let request = SimulatePrincipalPolicyRequest {
         principal: user.principal_id.clone(),
-        actions: uses.map(|name| format!("kms:{name}")).collect(),
+        actions: uses
+            .map(|name| if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") })
+            .collect(),
         key_id: key.key_id.clone(),
         ..<_>::default()
     };

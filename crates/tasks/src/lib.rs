@@ -8,6 +8,7 @@ pub mod credentials;
 pub mod csv;
 pub mod denials;
 pub mod key_users;
+pub mod kmip;
 pub mod names;
 
 pub use strongroom_wire::v1;
@@ -69,6 +70,7 @@ macro_rules! with_calls {
                 untag_user(UntagUserRequest) -> UntagUserResponse;
                 update_access_key(UpdateAccessKeyRequest) -> UpdateAccessKeyResponse;
                 update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
+                update_kmip_object(UpdateKmipObjectRequest) -> UpdateKmipObjectResponse;
                 update_primary_region(UpdatePrimaryRegionRequest) -> UpdatePrimaryRegionResponse;
                 update_role(UpdateRoleRequest) -> UpdateRoleResponse;
             }

@@ -58,6 +58,7 @@ pub struct Cluster {
     namespaces: Option<Namespaces>,
     /// Addresses for callers that stay the same.
     fixed: BTreeMap<u64, SocketAddr>,
+    kmip: BTreeMap<u64, SocketAddr>,
     /// Number of members.
     size: AtomicU64,
     shares: (u32, u32),
@@ -100,6 +101,16 @@ impl Cluster {
     #[must_use]
     pub fn fixed_addresses(&self) -> Vec<SocketAddr> {
         self.fixed.values().copied().collect()
+    }
+
+    /// Where a node listens for KMIP.
+    ///
+    /// # Panics
+    ///
+    /// Without [`Builder::kmip`].
+    #[must_use]
+    pub fn kmip_address(&self, node: u64) -> SocketAddr {
+        self.kmip[&node]
     }
 
     /// The nodes whose process runs.

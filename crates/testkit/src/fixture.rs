@@ -18,6 +18,7 @@
 mod archive;
 mod call;
 mod import;
+pub mod kmip_and_ssh;
 pub mod objects;
 mod reader;
 mod shell;

@@ -8,6 +8,7 @@
 //! | [`Namespaces`] | a separate address for each member, and links that a firewall breaks |
 //! | [`Caller`] | calls one node as an application, administrator or operator would |
 //! | [`AwsClient`] | does the same by the protocol of AWS KMS, and of S3 |
+//! | [`kmip`] | does the same by KMIP |
 //! | [`Gateway`] | an S3 gateway of a cluster |
 //! | [`load`] | many concurrent callers, and the result of each call |
 //! | [`fixture`] | stored data of a release, which later programs must open |
@@ -41,6 +42,7 @@ pub mod fixture;
 mod front;
 mod gateway;
 pub mod hostile;
+pub mod kmip;
 pub mod load;
 mod monitor;
 mod namespaces;

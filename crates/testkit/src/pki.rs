@@ -67,6 +67,19 @@ impl Pki {
         Ok(self.ca.issue_front(&self.folder, &name, &here(), valid)?)
     }
 
+    /// Issues the certificate of a client with this name, if it has none yet.
+    ///
+    /// # Errors
+    ///
+    /// When a file can't be written.
+    pub fn issue_client(&self, name: &str) -> anyhow::Result<IssuedFiles> {
+        let files = IssuedFiles::named(&self.folder, &format!("client-{name}"));
+        if files.cert.exists() {
+            return Ok(files);
+        }
+        Ok(self.ca.issue_client(&self.folder, name, days(Validity::LEAF_DAYS))?)
+    }
+
     /// The cluster in every certificate.
     #[must_use]
     pub fn cluster(&self) -> ClusterId {

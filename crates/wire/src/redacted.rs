@@ -67,6 +67,7 @@ redacted!(
     RetireGrantRequest,
     SetCertificateAuthorityRequest,
     SignRequest,
+    SignSshMessageRequest,
     SimulatePrincipalPolicyRequest,
     SubmitEmergencyShareRequest,
     SubmitHandoverShareRequest,

@@ -16,10 +16,17 @@ type Programs = &'static [(&'static str, &'static str)];
 
 const ALWAYS: Programs = &[("python3", "python3"), ("nft", "nftables")];
 const DOCKER: Programs = &[("dockerd", "docker.io")];
+const SYSTEMD: Programs = &[("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")];
+const CEPH: Programs = &[
+    ("ceph-mon", "ceph-mon"),
+    ("ceph-osd", "ceph-osd"),
+    ("radosgw", "radosgw"),
+    ("haproxy", "haproxy"),
+];
 
 /// Each is a program in `crates/testkit/tests/deploy`.
-const TESTS: [(&str, Programs, &[Tool]); 6] = [
-    ("machines", &[("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")], &[]),
+const TESTS: [(&str, Programs, &[Tool]); 9] = [
+    ("machines", SYSTEMD, &[]),
     ("image", DOCKER, &[]),
     ("compose", DOCKER, &[tools::COMPOSE]),
     (
@@ -29,6 +36,9 @@ const TESTS: [(&str, Programs, &[Tool]); 6] = [
     ),
     ("k8s-kms", &[], &[tools::KUBERNETES]),
     ("monitoring", &[("faketime", "faketime"), ("strace", "strace")], &[]),
+    ("services", SYSTEMD, &[]),
+    ("kmip-clients", CEPH, &[]),
+    ("archives", &[("rclone", "rclone")], &[]),
 ];
 
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {

@@ -47,10 +47,12 @@ impl Envelope {
         let mut violations = Vec::new();
         for operation in history.operations() {
             let makes = MAKES.contains(&operation.f());
-            if !makes && operation.f() != "decrypt" {
+            let opens = ["decrypt", "fetch-object"].contains(&operation.f());
+            // KMIP objects are not swept.
+            if !makes && !opens && operation.f() != "register-object" {
                 continue;
             }
-            if operation.is_fail() && !makes {
+            if operation.is_fail() && opens {
                 let reason = operation.error().unwrap_or_default();
                 if LOSSES.contains(&reason) {
                     let blob = kms::text(&operation, "blob")?;

@@ -22,9 +22,11 @@ const USED: &str = "a use invoked after an acknowledged revocation never succeed
 const REFUSED: &str = "a use invoked after an acknowledged enabling is never refused as disabled";
 
 /// Name of a change, of whom or what it is about, and whether it allows uses.
-const CHANGES: [(&str, &str, &str, bool); 5] = [
+const CHANGES: [(&str, &str, &str, bool); 7] = [
     ("enable-key", "key", "key", true),
     ("disable-key", "key", "key", false),
+    ("enable-object", "key", "key", true),
+    ("disable-object", "key", "key", false),
     ("revoke-token", "token", "credential", false),
     ("give-right", "right", "credential", true),
     ("take-right", "right", "credential", false),
@@ -68,7 +70,7 @@ fn judge(history: &History) -> Result<Verdict, Malformed> {
                 let list = if allows { &mut subject.on } else { &mut subject.off };
                 list.push(operation);
             }
-        } else if USES.contains(&f) {
+        } else if USES.contains(&f) || f == "fetch-object" {
             let key = subjects.entry(("key", kms::text(&operation, "key")?)).or_default();
             match operation.error() {
                 _ if operation.is_ok() => key.used.push(operation),

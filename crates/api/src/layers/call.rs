@@ -18,7 +18,7 @@ use strongroom_edge::metadata;
 use strongroom_net::{ConnectInfo, Role, hold_headers, read_rest};
 use strongroom_node::{
     commit::{
-        caller::{CallInfo, Deadline},
+        caller::{CallInfo, Caller, Deadline},
         callers::{Callers, CredentialTag, Share, TooMuch},
         errors,
     },
@@ -100,6 +100,47 @@ impl CallLayer {
         let on_its_way = self.bounds.on_its_way(connection.as_ref());
         let body = AnswerBody::new(body, self.bounds.answer_bytes(), on_its_way).await.ok()?;
         Some(Response::from_parts(parts, Body::new(body)))
+    }
+
+    /// Does an operation of a protocol that is not HTTP, within the same limits and metrics as a call. Its adapter
+    /// limits the bytes.
+    ///
+    /// # Errors
+    ///
+    /// The refusal, or the error of `work`.
+    pub async fn run<T, F: Future<Output = Result<T, tonic::Status>>>(
+        &self,
+        operation: &'static str,
+        (connection, id): (&ConnectInfo, Option<RequestId>),
+        work: impl FnOnce(Caller) -> F,
+    ) -> Result<T, tonic::Status> {
+        let (start, metrics) = (Instant::now(), Arc::clone(&self.metrics));
+        let mut ending =
+            Ending { metrics, operation, start, code: tonic::Code::Cancelled, span: None };
+        let done = async {
+            let request = Request::post(format!("/kmip/{operation}"))
+                .extension(connection.clone())
+                .body(Body::empty());
+            let mut request = request.map_err(|error| errors::internal(&error))?;
+            let admitted = self.admit(&request, start)?;
+            let (times, request_id) =
+                (deadline_of(request.headers(), start), id.unwrap_or(admitted.request_id));
+            let (deadline, credentials) = (Deadline(times.answer), admitted.credentials);
+            request.extensions_mut().insert(CallInfo {
+                request_id,
+                deadline,
+                credentials,
+                is_use: false,
+            });
+            let caller = Caller::of(&tonic::Request::from_http(request))?;
+            self.lifecycle.wait_for_scrub(times.answer).await;
+            tokio::time::timeout_at(times.end.into(), work(caller))
+                .await
+                .map_err(|_| errors::deadline_exceeded())?
+        };
+        let done = done.await;
+        ending.code = done.as_ref().map_or_else(tonic::Status::code, |_| tonic::Code::Ok);
+        done
     }
 
     /// Accepts a call.

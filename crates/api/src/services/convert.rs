@@ -91,6 +91,7 @@ impl Algorithms {
                 Algorithm::Mac(algorithm) => (&mut all.mac, algorithm.number()),
                 Algorithm::KeyAgreement(algorithm) => (&mut all.key_agreement, algorithm.number()),
                 Algorithm::Encapsulation(algorithm) => (&mut all.encapsulation, algorithm.number()),
+                Algorithm::SshCertificate => continue,
             };
             list.push(value(number));
         }

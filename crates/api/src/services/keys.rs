@@ -75,6 +75,9 @@ impl Keys for KeysService {
         if request.multi_region {
             versions::require_multi_region(&self.core.replica)?;
         }
+        if request.key_usage == i32::from(v1::KeyUsage::SignSshCertificates) {
+            versions::require_kmip_and_ssh(&self.core.replica)?;
+        }
         let asked = match policy {
             Some(policy) => asked.with_policy(policy),
             None => asked,

@@ -111,6 +111,7 @@ fn deletions(
                     key_id: scheduled.key.to_string(),
                     due_ms: due.0,
                     material_only: scheduled.task == model::Task::DeleteExpired,
+                    is_kmip_object: scheduled.kmip_owner.is_some(),
                 });
             }
             after = Some(id);

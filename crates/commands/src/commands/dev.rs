@@ -43,6 +43,9 @@ pub struct DevArgs {
     /// Address of the S3 gateway; port 0 picks a free port
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480", requires = "s3")]
     pub s3_listen: SocketAddr,
+    /// Also listen for KMIP clients at this address, such as 127.0.0.1:5696
+    #[arg(long, value_name = "IP:PORT")]
+    pub kmip: Option<SocketAddr>,
     /// Log filter of the node
     #[arg(long, value_name = "FILTER", default_value = "warn")]
     pub log_level: String,

@@ -269,7 +269,15 @@ fn needs(
         let text = format!("Nobody has ever entered these shares: {}.", names.join(", "));
         need(false, "/console/ceremony", text);
     }
-    for deletion in &overview.deletions {
+    for deletion in overview.deletions.iter().filter(|it| it.is_kmip_object) {
+        let text = format!(
+            "KMIP object {} will be deleted on {}.",
+            deletion.key_id,
+            text::time(deletion.due_ms)
+        );
+        need(false, "/console/keys/kmip", text);
+    }
+    for deletion in overview.deletions.iter().filter(|it| !it.is_kmip_object) {
         let what = if deletion.material_only { "Imported material of key" } else { "Key" };
         let id = aliases.label(&deletion.key_id);
         let text = format!("{what} {id} will be deleted on {}.", text::time(deletion.due_ms));

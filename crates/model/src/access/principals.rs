@@ -321,6 +321,11 @@ pub(crate) fn delete_principal(
     if !attachments.rules.is_empty() || !principal.access_keys.is_empty() {
         return Ok(reading.refuse(event, Refusal::PrincipalInUse));
     }
+    if reading.basis.cluster.version >= crate::Cluster::VERSION_WITH_KMIP_AND_SSH
+        && reading.find::<crate::rows::KmipCount>(row)?.is_some()
+    {
+        return Ok(reading.refuse(event, Refusal::PrincipalHasObjects));
+    }
     let trusted = principal.kind == PrincipalKind::Role;
     if trusted {
         reading.must_find::<RoleTrust>(row)?;

@@ -71,7 +71,9 @@ pub(crate) enum Target<'a> {
 pub(crate) fn require_role(caller: &Authenticated, operation: Operation) -> Result<(), Refusal> {
     let roles = operation.allowed_roles();
     match caller.ceiling() {
-        None if !roles.is_empty() => Ok(()),
+        None if !roles.is_empty() || actions_of(operation).iter().any(|it| it.must_be_named()) => {
+            Ok(())
+        }
         Some(role) if roles.contains(&role) => Ok(()),
         role => Err(Refusal::AccessDenied { role: role.unwrap_or(caller.role), operation }),
     }

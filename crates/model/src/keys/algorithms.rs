@@ -23,6 +23,8 @@ pub enum Algorithm {
     KeyAgreement(KeyAgreementAlgorithm),
     /// Encapsulates a secret.
     Encapsulation(EncapsulationAlgorithm),
+    /// Signs certificates of SSH, as the key's spec says.
+    SshCertificate,
 }
 
 impl Algorithm {
@@ -35,6 +37,7 @@ impl Algorithm {
             Self::Mac(_) => KeyUsage::GenerateVerifyMac,
             Self::KeyAgreement(_) => KeyUsage::KeyAgreement,
             Self::Encapsulation(_) => KeyUsage::EncapsulateDecapsulate,
+            Self::SshCertificate => KeyUsage::SignSshCertificates,
         }
     }
 
@@ -47,6 +50,7 @@ impl Algorithm {
             Self::Mac(algorithm) => algorithm.name(),
             Self::KeyAgreement(algorithm) => algorithm.name(),
             Self::Encapsulation(algorithm) => algorithm.name(),
+            Self::SshCertificate => "SSH_CERTIFICATE",
         }
     }
 }
@@ -93,6 +97,16 @@ pub const fn algorithms(spec: KeySpec, usage: KeyUsage) -> &'static [Algorithm] 
         (Spec::MlKem512 | Spec::MlKem768 | Spec::MlKem1024, Usage::EncapsulateDecapsulate) => {
             ML_KEM
         }
+        (
+            Spec::EccNistEdwards25519
+            | Spec::EccNistP256
+            | Spec::EccNistP384
+            | Spec::EccNistP521
+            | Spec::Rsa2048
+            | Spec::Rsa3072
+            | Spec::Rsa4096,
+            Usage::SignSshCertificates,
+        ) => &[Algorithm::SshCertificate],
         (Spec::Hmac224, Usage::GenerateVerifyMac) => &[Algorithm::Mac(MacAlgorithm::HmacSha224)],
         (Spec::Hmac256, Usage::GenerateVerifyMac) => &[Algorithm::Mac(MacAlgorithm::HmacSha256)],
         (Spec::Hmac384, Usage::GenerateVerifyMac) => &[Algorithm::Mac(MacAlgorithm::HmacSha384)],
@@ -120,6 +134,7 @@ pub fn is_done_with(operation: Operation, algorithm: Algorithm) -> bool {
         Op::GenerateMac | Op::GenerateMacBatch | Op::VerifyMac => {
             matches!(algorithm, Algorithm::Mac(_))
         }
+        Op::SignSshCertificate => algorithm == Algorithm::SshCertificate,
         Op::DeriveSharedSecret => matches!(algorithm, Algorithm::KeyAgreement(_)),
         Op::Encapsulate | Op::Decapsulate => matches!(algorithm, Algorithm::Encapsulation(_)),
         _ => false,

@@ -69,11 +69,19 @@ pub(crate) fn announce(
     key: &Key,
     due: UnixMillis,
 ) -> Result<(KeyChange, EventDraft), ReadError> {
+    let (deletion, event) = announced(reading.basis, key.deletion, due);
+    Ok((KeyChange::prepare(reading, key, Key { deletion, ..Key::clone(key) })?, event))
+}
+
+/// The deletion as it is announced now, and the event.
+pub(crate) fn announced(
+    basis: &Basis<'_>,
+    planned: Option<Deletion>,
+    due: UnixMillis,
+) -> (Option<Deletion>, EventDraft) {
     // The day is complete even for an operator who learns of it at the last moment.
-    let whole_day = latest(reading.basis, due).plus_ms(limits::DELETION_NOTICE_MS);
-    let date = key.deletion.map_or(whole_day, |planned| planned.date.max(whole_day));
-    let deletion = Some(Deletion { date, announced: true });
-    let change = KeyChange::prepare(reading, key, Key { deletion, ..Key::clone(key) })?;
+    let whole_day = latest(basis, due).plus_ms(limits::DELETION_NOTICE_MS);
+    let date = planned.map_or(whole_day, |planned| planned.date.max(whole_day));
     let event = EventDraft::by_itself(Operation::AnnounceKeyDeletion).fact(facts::due(date));
-    Ok((change, event))
+    (Some(Deletion { date, announced: true }), event)
 }

@@ -23,6 +23,7 @@ use crate::{
         import::{Expired, delete_expired},
         rotation::NextVersion,
     },
+    kmip,
     rows::{
         Deletion, Key, KeyState, KeyVersionOrigin, MultiRegion, Rotation, RotationType, Scheduled,
         Task,
@@ -57,7 +58,7 @@ impl Key {
         let behind = regions.and_then(|regions| regions.behind_since);
         let behind = behind.map(|since| (Task::TellRegions, since));
         let first = by_state.into_iter().chain(end).chain(behind).min_by_key(|(_, due)| *due);
-        first.map(|(task, due)| Scheduled { task, key: self.id, due })
+        first.map(|(task, due)| Scheduled { task, key: self.id, due, kmip_owner: None })
     }
 }
 
@@ -115,6 +116,8 @@ enum Work {
     Expire(Box<Expired>),
     /// A change of the key's row alone.
     Change(Box<KeyChange>),
+    /// A KMIP object is deleted, or that is announced.
+    Kmip(kmip::Change),
 }
 
 /// Carries out due tasks, either all or none, with a record for each key. Each one comes with the
@@ -134,31 +137,32 @@ pub fn carry_out(
     let mut reading = Reading::by_itself(basis);
     let (mut works, mut events) = (Vec::new(), Vec::new());
     let (mut not_before, mut not_after) = (UnixMillis(0), None::<UnixMillis>);
-    let (mut keys, mut versions) = (BTreeSet::new(), 0);
+    let (mut keys, mut owners, mut versions) = (BTreeSet::new(), BTreeSet::new(), 0);
     for (task, scheduled) in due {
-        let Some(key) = due_key(&mut reading, scheduled)? else { continue };
-        // A transaction may change a row only once, and must not have too many rows: the remaining
-        // tasks follow later.
-        versions += key.current_version.0;
-        if !keys.insert(key.id) || (!works.is_empty() && versions > VERSIONS_TOGETHER) {
+        if reading.find::<Scheduled>(scheduled.row_id(basis.index))?.is_none() {
             continue;
         }
-        let (work, event) = match task {
-            Task::DeleteKey => delete(&mut reading, &key, scheduled)?,
-            Task::RotateKey => rotate(&mut reading, &key, scheduled.due, entropy)?,
-            Task::DeleteExpired => {
-                let (expired, event) = delete_expired(&mut reading, &key, scheduled)?;
-                (Work::Expire(Box::new(expired)), event)
+        // A transaction may change a row only once, and must not have too many rows: the remaining
+        // tasks follow later.
+        let (work, event) = if let Some(owner) = scheduled.kmip_owner {
+            if *task == Task::DeleteKey && !owners.insert(owner) {
+                continue;
             }
-            // Needs the other regions, which a decision can't ask.
-            Task::TellRegions => continue,
-            Task::AnnounceKeyDeletion => {
-                let (change, event) = announce(&mut reading, &key, scheduled.due)?;
-                (Work::Change(Box::new(change)), event)
+            let (change, event) = kmip::carry_out(&mut reading, *task, scheduled, owner)?;
+            (Work::Kmip(change), event)
+        } else {
+            let key = due_key(&mut reading, scheduled)?;
+            versions += key.current_version.0;
+            if !keys.insert(key.id) || (!works.is_empty() && versions > VERSIONS_TOGETHER) {
+                continue;
             }
+            let Some(done) = of_key(&mut reading, (*task, scheduled), &key, entropy)? else {
+                continue;
+            };
+            done
         };
         works.push(work);
-        events.push(event.key(Some(key.id)));
+        events.push(event.key(Some(scheduled.key)));
         not_before = not_before.max(scheduled.due);
         if task.destroys() {
             let latest = latest(basis, scheduled.due);
@@ -175,19 +179,35 @@ pub fn carry_out(
     Ok(Some(decision))
 }
 
-/// The key that a scheduled task is about; `None` if the task was done or cancelled.
-fn due_key(
+fn of_key(
     reading: &mut Reading<'_>,
-    scheduled: &Scheduled,
-) -> Result<Option<Found<Key>>, ReadError> {
-    if reading.find::<Scheduled>(scheduled.row_id(reading.basis.index))?.is_none() {
-        return Ok(None);
-    }
+    (task, scheduled): (Task, &Scheduled),
+    key: &Found<Key>,
+    entropy: &mut dyn Entropy,
+) -> Result<Option<(Work, EventDraft)>, ReadError> {
+    Ok(Some(match task {
+        Task::DeleteKey => delete(reading, key, scheduled)?,
+        Task::RotateKey => rotate(reading, key, scheduled.due, entropy)?,
+        Task::DeleteExpired => {
+            let (expired, event) = delete_expired(reading, key, scheduled)?;
+            (Work::Expire(Box::new(expired)), event)
+        }
+        // Needs the other regions, which a decision can't ask.
+        Task::TellRegions => return Ok(None),
+        Task::AnnounceKeyDeletion => {
+            let (change, event) = announce(reading, key, scheduled.due)?;
+            (Work::Change(Box::new(change)), event)
+        }
+    }))
+}
+
+/// The key that a scheduled task is about.
+fn due_key(reading: &mut Reading<'_>, scheduled: &Scheduled) -> Result<Found<Key>, ReadError> {
     let key = reading.must_find::<Key>(RowId::key(scheduled.key))?;
     if key.scheduled() != Some(*scheduled) {
         return Err(ReadError::dangling(RowTable::Schedule));
     }
-    Ok(Some(key))
+    Ok(key)
 }
 
 impl Work {
@@ -200,6 +220,7 @@ impl Work {
             Self::Rotate(next) => next.write(writing),
             Self::Expire(expired) => expired.write(writing),
             Self::Change(change) => change.write(writing),
+            Self::Kmip(change) => change.write(writing),
         }
     }
 }

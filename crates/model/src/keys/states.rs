@@ -29,6 +29,7 @@ pub fn state_rules(operation: Operation) -> Option<[StateRule; KeyState::ALL.len
     use StateRule::{Allowed as A, Disabled as D, Invalid as I};
     Some(match operation {
         Op::GenerateRandom => return None,
+        operation if operation.is_of_kmip() => return None,
         Op::DescribeKey
         | Op::GetKeyLastUsage
         | Op::GetKeyRotationStatus

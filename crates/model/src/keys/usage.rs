@@ -18,6 +18,7 @@ mod mac;
 mod random;
 mod re_encrypt;
 mod sign;
+pub(crate) mod ssh;
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Rows of the schedule: the tasks that the cluster does by itself, and when.
 
 use strongroom_audit::Operation;
-use strongroom_base::{KeyId, UnixMillis};
+use strongroom_base::{KeyId, PrincipalId, UnixMillis};
 use strongroom_format::{self as format, store};
 
 use super::field;
@@ -94,6 +94,8 @@ pub struct Scheduled {
     pub key: KeyId,
     /// From when on, by cluster time.
     pub due: UnixMillis,
+    /// If `key` is a KMIP object: its owner.
+    pub kmip_owner: Option<PrincipalId>,
 }
 
 impl Scheduled {
@@ -109,6 +111,7 @@ impl Scheduled {
             task: self.task.number(),
             key_id: self.key.as_bytes().to_vec(),
             due_ms: self.due.0,
+            kmip_owner: self.kmip_owner.map(|owner| owner.as_bytes().to_vec()).unwrap_or_default(),
         })
     }
 
@@ -119,6 +122,9 @@ impl Scheduled {
             task: Task::from_number(row.task).ok_or(field(ROW, "task"))?,
             key: format::key_id("key_id", &row.key_id)?,
             due: UnixMillis(row.due_ms),
+            kmip_owner: (!row.kmip_owner.is_empty())
+                .then(|| format::principal_id("kmip_owner", &row.kmip_owner))
+                .transpose()?,
         })
     }
 }
@@ -133,6 +139,7 @@ mod tests {
             task: Task::RotateKey,
             key: KeyId::from_bytes([1; 16]),
             due: UnixMillis(7),
+            kmip_owner: None,
         };
         assert_eq!(Scheduled::decode(&scheduled.encode()), Ok(scheduled));
         let mut row: store::ScheduleRow =

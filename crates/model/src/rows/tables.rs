@@ -90,11 +90,19 @@ pub enum RowTable {
     AuditSettings = 46,
     /// Feeds of audit events; row id: one byte.
     AuditFeeds = 47,
+    /// Objects of KMIP clients; row id: [`RowId::kmip`].
+    KmipObjects = 48,
+    /// Their bytes: secret; the same row id.
+    KmipSecrets = 49,
+    /// Their names; row id: HMAC of owner and name.
+    KmipNames = 50,
+    /// Their number; row id: the owner's UUID.
+    KmipCounts = 51,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 42] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -133,10 +141,14 @@ impl RowTable {
         Self::StrictPermissions,
         Self::AuditSettings,
         Self::AuditFeeds,
+        Self::KmipObjects,
+        Self::KmipSecrets,
+        Self::KmipNames,
+        Self::KmipCounts,
     ];
 
     /// Tables whose rows are key material: deleted rows are also erased from the files.
-    pub const SECRET: [Self; 2] = [Self::KeyMaterials, Self::ImportParameters];
+    pub const SECRET: [Self; 3] = [Self::KeyMaterials, Self::ImportParameters, Self::KmipSecrets];
 
     /// The number by which guards, writes and seals name it.
     #[must_use]
@@ -192,6 +204,10 @@ impl RowTable {
             Self::StrictPermissions => "strict permissions",
             Self::AuditSettings => "settings of the audit log",
             Self::AuditFeeds => "feeds of the audit log",
+            Self::KmipObjects => "KMIP objects",
+            Self::KmipSecrets => "bytes of KMIP objects",
+            Self::KmipNames => "names of KMIP objects",
+            Self::KmipCounts => "numbers of KMIP objects",
         }
     }
 }
@@ -261,6 +277,12 @@ impl RowId {
     #[must_use]
     pub fn principal(principal: PrincipalId) -> Self {
         Self::padded(principal.as_bytes())
+    }
+
+    /// Row of a KMIP object. It begins with the owner, so that nobody else can name it.
+    #[must_use]
+    pub fn kmip(owner: PrincipalId, object: KeyId) -> Self {
+        Self::padded([*owner.as_bytes(), *object.as_bytes()].as_flattened())
     }
 
     /// Row of a change that waits for a second person.

@@ -30,7 +30,7 @@ fn announced(world: &mut World, root: &TokenSecret, key: KeyId) -> u64 {
     assert_eq!(world.newest_event().operation, Operation::AnnounceKeyDeletion);
     assert_eq!(
         world.schedule()[0],
-        Scheduled { task: Task::DeleteKey, key, due: UnixMillis(date) }
+        Scheduled { task: Task::DeleteKey, key, due: UnixMillis(date), kmip_owner: None }
     );
     date
 }

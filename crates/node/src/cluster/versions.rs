@@ -121,6 +121,15 @@ pub fn require_retention(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_RETENTION, "retention of the audit log")
 }
 
+/// Whether there can be objects of KMIP, and signatures and certificates of SSH.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_kmip_and_ssh(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_KMIP_AND_SSH, "KMIP and SSH")
+}
+
 /// Whether the cluster can know holders, unsealers and maintenance windows.
 pub(crate) fn require_custody(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_CUSTODY, "holders, unsealers and maintenance windows")
@@ -134,6 +143,7 @@ pub(crate) fn require_custody(replica: &ReplicaParts) -> Result<(), Status> {
 pub fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
     match name.as_str() {
         "strongroom/ObjectGateway" => require_objects(&core.replica),
+        "strongroom/KmipClient" => require_kmip_and_ssh(&core.replica),
         _ => Ok(()),
     }
 }

@@ -304,7 +304,8 @@ mod tests {
         assert!(failed(Settled::NotProposed).concerns_all());
         assert!(failed(Settled::Unknown).concerns_all());
         let key = strongroom_base::KeyId::from_bytes([7; 16]);
-        let scheduled = Scheduled { task: Task::RotateKey, key, due: UnixMillis(1) };
+        let scheduled =
+            Scheduled { task: Task::RotateKey, key, due: UnixMillis(1), kmip_owner: None };
         assert!(!ScheduleError::Malformed(scheduled).concerns_all());
     }
 }

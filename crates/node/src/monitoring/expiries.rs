@@ -1,4 +1,4 @@
-//! Finds what expires although nothing uses it at present: the certificates of operators, and imported key
+//! Finds what expires although nothing uses it at present: the certificates of operators and of KMIP clients, and imported key
 //! material. Runs with the samples, on a thread that may wait for the disk.
 
 use std::{collections::BTreeMap, path::Path};
@@ -15,6 +15,8 @@ use crate::{cluster::clock, core::Core, monitoring::warnings::Kind, replica::row
 /// In the data directory: when the certificate of each operator who connected to this node expires, as a JSON
 /// object of Unix milliseconds. It can be deleted while the node is stopped.
 const OPERATORS: &str = "operators.json";
+/// The same for KMIP clients.
+const KMIP_CLIENTS: &str = "kmip-clients.json";
 const OPERATORS_BYTES_MAX: usize = 128 * OPERATORS_SEEN_MAX;
 /// Scheduled tasks that are read with one sample.
 const TASKS: usize = 1000;
@@ -22,39 +24,57 @@ const TASKS: usize = 1000;
 /// How far the search has come.
 #[derive(Default)]
 pub(super) struct Expiries {
-    /// `None` until the file was read.
-    operators: Option<BTreeMap<String, u64>>,
+    /// By the name of their file, once that was read.
+    certificates: BTreeMap<&'static str, BTreeMap<String, u64>>,
     /// The last scheduled task that was read.
     after: Option<Vec<u8>>,
 }
 
 impl Expiries {
     pub(super) fn sample(&mut self, core: &Core) {
-        self.operators(core);
+        let monitoring = &core.monitoring;
+        self.certificates(
+            core,
+            (OPERATORS, Kind::OperatorCertificateExpiry),
+            monitoring.client_stats.take_operators(),
+        );
+        self.certificates(
+            core,
+            (KMIP_CLIENTS, Kind::KmipCertificateExpiry),
+            monitoring.kmip_stats.take_clients(),
+        );
         self.material(core);
     }
 
-    /// An operator's certificate is needed only in emergencies, so nobody would notice its end.
-    fn operators(&mut self, core: &Core) {
-        let path = core.replica.data.path().join(OPERATORS);
-        let known = self.operators.get_or_insert_with(|| saved(&path).unwrap_or_default());
+    /// An operator needs a certificate only in emergencies, and a database only when it starts. Nobody would notice
+    /// that it expires.
+    fn certificates(
+        &mut self,
+        core: &Core,
+        (file, kind): (&'static str, Kind),
+        seen: BTreeMap<String, UnixMillis>,
+    ) {
+        let path = core.replica.data.path().join(file);
+        let known =
+            self.certificates.entry(file).or_insert_with(|| saved(&path).unwrap_or_default());
         let before = known.clone();
-        for (name, expires) in core.monitoring.client_stats.take_operators() {
+        for (name, expires) in seen {
             if known.len() < OPERATORS_SEEN_MAX || known.contains_key(&name) {
                 let latest = known.entry(name).or_default();
                 *latest = expires.0.max(*latest);
             }
         }
-        // An operator who has left is forgotten. The last one is not: then nobody can seal without a token.
-        let (now, last) = (clock::wall_now(), known.values().max().copied());
+        // Whoever has left is forgotten. The last operator is not: then nobody can seal without a token.
+        let (now, last) =
+            (clock::wall_now(), known.values().max().copied().filter(|_| file == OPERATORS));
         known.retain(|_, at| Some(*at) == last || UnixMillis(*at).plus_ms(EXPIRY_NOTICE_MS) > now);
         let first = known.values().min().copied().map(UnixMillis);
-        core.monitoring.warnings.expires(Kind::OperatorCertificateExpiry, first);
+        core.monitoring.warnings.expires(kind, first);
         if *known != before {
             let text = serde_json::to_vec(known).expect("names and numbers are JSON");
             let target = Target::open(&path, Privacy::Owner, Existing::Replace);
             if let Err(error) = target.and_then(|target| target.write(&text)) {
-                tracing::warn!(%error, "can't save when the certificates of operators expire");
+                tracing::warn!(%error, file, "can't save when certificates expire");
             }
         }
     }

@@ -71,6 +71,8 @@ kinds! {
     ExpiredTokens = "expired_tokens",
     /// Too few holders have proved lately to have their shares.
     Holders = "holders",
+    /// The certificate of a KMIP client expires.
+    KmipCertificateExpiry = "kmip_certificate_expiry",
     /// Imported key material expires.
     MaterialExpiry = "material_expiry",
     /// A change of the members does not go on.
@@ -184,7 +186,12 @@ impl Warnings {
 }
 
 /// What the jobs report as about to expire, and what to do about it.
-const EXPIRIES: [(Kind, &str, &str); 3] = [
+const EXPIRIES: [(Kind, &str, &str); 4] = [
+    (
+        Kind::KmipCertificateExpiry,
+        "the certificate of a KMIP client",
+        "kmip-clients.json in the data directory says which; renew it with `strongroom kmip create-client --renew`",
+    ),
     (
         Kind::MaterialExpiry,
         "imported key material",

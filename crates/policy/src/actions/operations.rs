@@ -35,6 +35,8 @@ pub fn needs(operation: &str) -> Option<Needs> {
         "SignBatch" => &[Action::Sign],
         "VerifyBatch" => &[Action::Verify],
         "GenerateMacBatch" => &[Action::GenerateMac],
+        "SignSshMessage" => &[Action::Sign],
+        "SignSshCertificate" => &[Action::SignSshCertificate],
         // Both decide which region has the primary key.
         "ForgetRegion" => &[Action::UpdatePrimaryRegion],
         // What the gateway needs. The signer needs an action of S3.
@@ -47,8 +49,12 @@ pub fn needs(operation: &str) -> Option<Needs> {
         // These are permissions without an operation of their own.
         "ReEncryptFrom" | "ReEncryptTo" => return None,
         _ => {
-            let own = |action: &Action| action.name().split_once(':').map(|(_, name)| name);
-            let at = Action::ALL.iter().position(|action| own(action) == Some(operation))?;
+            let is_own = |action: &Action| match action.name().split_once(':') {
+                Some(("kmip", name)) => operation.strip_prefix("Kmip") == Some(name),
+                Some((service, name)) => service != "ssh" && name == operation,
+                None => false,
+            };
+            let at = Action::ALL.iter().position(is_own)?;
             &Action::ALL[at..=at]
         }
     };

@@ -82,6 +82,8 @@ const ROTATION: &[Key] = &[Key::RotationPeriodInDays];
 const SAME_KEY: &[Key] = &[Key::ReEncryptOnSameKey];
 const SESSION: &[Key] = &[Key::RoleSessionName, Key::StsSourceIdentity, Key::TransitiveTagKeys];
 const SIGNATURE: &[Key] = &[Key::MessageType, Key::SigningAlgorithm];
+const SSH: &[Key] =
+    &[Key::SshCertificateType, Key::SshExtensions, Key::SshLifetimeSeconds, Key::SshPrincipal];
 const TAG_KEYS: &[Key] = &[Key::TagKeys];
 const TAGS: &[Key] = &[Key::RequestTag, Key::TagKeys];
 const TASK: &[Key] = &[Key::TaskPolicyArn];
@@ -239,6 +241,7 @@ actions! {
     ListEvents = "strongroom:ListEvents": List, Any [];
     ListGroups = "strongroom:ListGroups": List, Any [];
     ListIdentityProviders = "strongroom:ListIdentityProviders": List, Any [];
+    ListKmipObjects = "strongroom:ListKmipObjects": List, Any [];
     ListMembers = "strongroom:ListMembers": List, Any [];
     ListPendingChanges = "strongroom:ListPendingChanges": List, Any [];
     ListPolicies = "strongroom:ListPolicies": List, Any [];
@@ -275,6 +278,21 @@ actions! {
     TransferLeader = "strongroom:TransferLeader": Write, Any [];
     UntagUser = "strongroom:UntagUser": Tagging, Any [];
     UpdateAccessKey = "strongroom:UpdateAccessKey": PermissionsManagement, Any [];
+    UpdateKmipObject = "strongroom:UpdateKmipObject": Write, Any [];
     UpdateRole = "strongroom:UpdateRole": PermissionsManagement, Any [];
     WhoAmI = "strongroom:WhoAmI": Read, Any [];
+
+    SignSshCertificate = "ssh:SignCertificate": Write, KmsKey [USE, SSH];
+
+    KmipActivate = "kmip:Activate": Write, Any [];
+    KmipCreate = "kmip:Create": Write, Any [];
+    KmipDecrypt = "kmip:Decrypt": Write, Any [];
+    KmipDestroy = "kmip:Destroy": Write, Any [];
+    KmipEncrypt = "kmip:Encrypt": Write, Any [];
+    KmipGet = "kmip:Get": Write, Any [];
+    KmipGetAttributes = "kmip:GetAttributes": Read, Any [];
+    KmipLocate = "kmip:Locate": List, Any [];
+    KmipRegister = "kmip:Register": Write, Any [];
+    KmipRevoke = "kmip:Revoke": Write, Any [];
+    KmipSetAttribute = "kmip:SetAttribute": Write, Any [];
 }

@@ -43,7 +43,7 @@ fn allows(managed: &Managed, action: Action) -> bool {
 fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
     let table = include_str!("../../testdata/roles.txt");
     let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(" | ")).skip(1).collect();
-    assert_eq!(rows.len(), 139);
+    assert_eq!(rows.len(), 142);
     for (role, name) in
         [("administrator", "AdministratorRole"), ("user", "UserRole"), ("auditor", "AuditorRole")]
     {
@@ -153,4 +153,43 @@ fn a_key_policy_that_locks_out_its_author_is_found() {
     let policy = policy("user/alice", "kms:*", network);
     assert_eq!(keeps(&administrator, &policy, "aws:SourceIp=192.0.2.7"), None);
     assert!(keeps(&administrator, &policy, "aws:SourceIp=198.51.100.1").is_some());
+}
+
+#[test]
+fn only_a_statement_that_names_ssh_or_kmip_allows_them() {
+    let allowed = |identity: &str, key: &Document, action| {
+        let identity =
+            Document::parse(Kind::Managed, format!(r#"{{"Statement": [{identity}]}}"#).as_bytes())
+                .unwrap();
+        let policies = Policies {
+            identity: &[Source { name: "own", document: &identity }],
+            resource: Some(Source { name: "key", document: key }),
+            ..Policies::default()
+        };
+        let resource = if action == Action::KmipGet { "*" } else { KEY };
+        decide(&Request { caller: CALLER, action, resource, values: &Facts::default() }, &policies)
+            .is_allowed()
+    };
+    let statement =
+        |effect, actions| format!(r#"{{"Effect": "{effect}", {actions}, "Resource": "*"}}"#);
+    let named = statement("Allow", r#""Action": ["SSH:*", "kmip:G*"]"#);
+    for action in [Action::KmipGet, Action::SignSshCertificate] {
+        assert!(allowed(&named, &default_policy(), action));
+        for wide in
+            [r#""Action": "*""#, r#""Action": ["kms:*", "strongroom:*"]"#, r#""NotAction": "s3:*""#]
+        {
+            assert!(!allowed(&statement("Allow", wide), &default_policy(), action), "{wide}");
+        }
+        assert!(!allowed(
+            &format!("{named}, {}", statement("Deny", r#""Action": "*""#)),
+            &default_policy(),
+            action
+        ));
+    }
+    let to_her = default_key_policy("aws", "000000000000").replace(":root", ":user/alice");
+    let to_her = Document::parse(Kind::Key, to_her.as_bytes()).unwrap();
+    assert!(
+        allowed(&named, &to_her, Action::Sign)
+            && !allowed(&named, &to_her, Action::SignSshCertificate)
+    );
 }

@@ -71,7 +71,7 @@ pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> 
     let home = Home::prepare(folder, args.listen, args.monitor, &args.log_level)?;
     home.name_hosts(&args.host)?;
     PREPARING.store(true, Ordering::Relaxed);
-    let server = Server::start(home.node_config(), fixed_keys)?;
+    let server = Server::start(home.node_config(), fixed_keys, args.kmip)?;
     // The gateway runs on it until the node has ended.
     let runtime = tokio::runtime::Runtime::new().context("can't start the runtime")?;
     let prepared = runtime.block_on(waiting(
@@ -96,12 +96,17 @@ pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> 
 struct Server(mpsc::Receiver<i32>);
 
 impl Server {
-    fn start(config: PathBuf, fixed_keys: FixedKeys) -> anyhow::Result<Self> {
+    fn start(
+        config: PathBuf,
+        fixed_keys: FixedKeys,
+        kmip: Option<SocketAddr>,
+    ) -> anyhow::Result<Self> {
         let sources = Sources { file: Some(config), overrides: Vec::new() };
-        let config = strongroom_node::config::Config {
+        let mut config = strongroom_node::config::Config {
             fixed_keys,
             ..strongroom_node::config::Config::load(&sources)?
         };
+        config.listen.kmip = kmip;
         let (sender, receiver) = mpsc::channel();
         thread::Builder::new()
             .name("node".to_owned())

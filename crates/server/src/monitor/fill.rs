@@ -62,6 +62,7 @@ fn fill_calls(node: &Running, metrics: &Metrics, gauges: &Gauges) {
     }
     let listeners = [
         ("client", Bound::ClientConnections, &node.client_stats),
+        ("kmip", Bound::KmipConnections, &node.core.monitoring.kmip_stats),
         ("peer", Bound::PeerConnections, &node.peer_stats),
     ];
     for (listener, bound, stats) in listeners {

@@ -15,7 +15,7 @@ const KNOWN: &str = "AddUserToGroup AttachPolicy AttachRole CreateAccessKey Crea
     PutKeyPolicy PutPolicy RemoveBackupSchedule RemoveMember RemoveUserFromGroup ScheduleKeyDeletion \
     SetApprovalRule SetAuditRetention SetBackupSchedule SetCertificateLogin SetPermissionsBoundary \
     SetStrictPermissions TagResource TagUser UntagResource UntagUser UpdateAccessKey UpdateAlias \
-    UpdatePrimaryRegion UpdateRole";
+    UpdateKmipObject UpdatePrimaryRegion UpdateRole";
 
 /// What a change has made.
 pub enum Completed {
@@ -315,6 +315,20 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
     match parts.0.operation.as_str() {
         "DeleteAuditFeed" => {
             _ = calls.delete_audit_feed(DeleteAuditFeedRequest { name: text("name") }).await?
+        }
+        "UpdateKmipObject" => {
+            let change = if text("change") == "Enable" {
+                KmipChange::Enable
+            } else {
+                KmipChange::ScheduleDeletion
+            };
+            calls
+                .update_kmip_object(UpdateKmipObjectRequest {
+                    user: text("user"),
+                    object_id: text("object"),
+                    change: change.into(),
+                })
+                .await?;
         }
         "RemoveBackupSchedule" => {
             _ = calls.remove_backup_schedule(RemoveBackupScheduleRequest {}).await?

@@ -33,6 +33,7 @@ use super::Cluster;
 /// Ports of members that have their own address.
 const PEER_PORT: u16 = 7421;
 const CLIENT_PORT: u16 = 7420;
+const KMIP_PORT: u16 = 5696;
 
 /// One cluster at a time.
 static TURN: LazyLock<Arc<Semaphore>> = LazyLock::new(|| Arc::new(Semaphore::new(1)));
@@ -59,6 +60,7 @@ struct Setting {
 
 /// The settings of a cluster.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Builder {
     name: String,
     nodes: u64,
@@ -71,6 +73,7 @@ pub struct Builder {
     proxied: bool,
     namespaces: bool,
     fixed_ports: bool,
+    kmip: bool,
     settings: Vec<Setting>,
     regions: Vec<Table>,
     unsealers: Vec<(u64, Table)>,
@@ -92,6 +95,7 @@ impl Builder {
             proxied: true,
             namespaces: false,
             fixed_ports: false,
+            kmip: false,
             settings: Vec::new(),
             regions: Vec::new(),
             unsealers: Vec::new(),
@@ -192,6 +196,13 @@ impl Builder {
     #[must_use]
     pub fn fixed_ports(mut self) -> Self {
         self.fixed_ports = true;
+        self
+    }
+
+    /// Nodes listen for KMIP, at addresses that stay the same.
+    #[must_use]
+    pub fn kmip(mut self) -> Self {
+        self.kmip = true;
         self
     }
 
@@ -300,8 +311,11 @@ impl Builder {
         };
         let direct = if self.proxied { BTreeMap::new() } else { reserve(PEER_PORT)? };
         let fixed = if self.fixed_ports { reserve(CLIENT_PORT)? } else { BTreeMap::new() };
-        for (node, address) in &fixed {
-            self = self.set_on(*node, "listen", "client", address.to_string());
+        let kmip = if self.kmip { reserve(KMIP_PORT)? } else { BTreeMap::new() };
+        for (key, addresses) in [("client", &fixed), ("kmip", &kmip)] {
+            for (node, address) in addresses {
+                self = self.set_on(*node, "listen", key, address.to_string());
+            }
         }
         let addresses = Addresses { mesh: &mesh, direct: &direct };
         let hosts = members.iter().map(|id| (*id, addresses.anywhere(*id).ip()));
@@ -326,6 +340,7 @@ impl Builder {
             mesh,
             namespaces,
             fixed,
+            kmip,
             size: AtomicU64::new(self.nodes),
             shares: self.shares,
             ceremony: Mutex::default(),

@@ -9,6 +9,7 @@ import io
 import json
 import os
 import re
+import shlex
 import shutil
 import socket
 import ssl
@@ -45,6 +46,16 @@ def start(name, command):
     """Starts a server, with NAME.log. It ends with the namespace."""
     log = open(f"{name}.log", "a")
     return subprocess.Popen(["bash", "-c", f"exec {command}"], stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+
+
+def fails(words, run, *arguments):
+    """Requires that a script fails, and says these words."""
+    try:
+        said = run(*arguments)
+    except AssertionError as error:
+        assert words in str(error).replace(arguments[0], ""), error
+    else:
+        raise AssertionError(f"{arguments} did not fail: {said}")
 
 
 def until(what, look, seconds=120):
@@ -89,6 +100,28 @@ def isolate(prepare=lambda: None):
     sh("ip link set lo up; hostname test; for it in /run /var/log /var/lib; do mount -t tmpfs -o mode=755 none $it; done")
     Path("hosts").write_text("127.0.0.1 localhost test\n")
     sh("mount --bind hosts /etc/hosts")
+
+
+def debian(name, packages):
+    """The directory of a system with systemd and these packages."""
+    folder = TOOLS / f"debian-with-{name}"
+    if not folder.exists():
+        sh(f"rm -rf {folder}.part; mmdebstrap --variant=apt --include=systemd-sysv,dbus,adduser,libstdc++6,{packages} bookworm {folder}.part; mv {folder}.part {folder}")
+    return folder
+
+
+class Machine:
+    """Boots the system in the directory NAME."""
+
+    def __init__(self, name, flags):
+        # Each systemd needs a control group of its own.
+        join = f"for it in /sys/fs/cgroup/{{,systemd/,unified/}}; do [ -f $it/cgroup.procs ] || continue; mkdir -p $it/{CGROUP}-{name}; echo $$ >$it/{CGROUP}-{name}/cgroup.procs; done"
+        nspawn = f"systemd-nspawn --quiet --boot --register=no --keep-unit --resolv-conf=off --console=pipe --capability=CAP_IPC_LOCK --directory {name} {flags}"
+        self.process = start(name, f"bash -c '{join}; exec {nspawn}'")
+
+    def run(self, script, user="root", check=True):
+        pid = sh(f"pgrep --parent {self.process.pid}").split()[0]
+        return sh(f"nsenter --all --target {pid} runuser --login {user} --command {shlex.quote('set -eo pipefail; ' + script)}", check)
 
 
 def prometheus_programs():
@@ -221,9 +254,9 @@ class Load:
 class Cluster:
     """Nodes as processes, in the directory NAME, with one share."""
 
-    def __init__(self, name, port, nodes=3, before="", days=397):
+    def __init__(self, name, port, nodes=3, before="", days=397, flags=""):
         self.name, self.port, self.before, self.processes, self.nodes = name, port, before, {}, range(1, nodes + 1)
-        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --days {days} --write-config")
+        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --days {days} --write-config {flags}")
         self.variables = f"STRONGROOM_CLIENT_CONFIG={name}/client.toml"
 
     def configure(self, text):
@@ -257,6 +290,18 @@ class Cluster:
         self.variables += f" STRONGROOM_TOKEN_FILE={self.name}/administrator-token.txt"
         self.unseal()
         return self
+
+    def restart(self):
+        for node in self.nodes:
+            self.kill(node)
+        for node in self.nodes:
+            self.start(node)
+        self.unseal()
+
+    def export(self):
+        """Later commands are the administrator's."""
+        for name, path in (it.split("=") for it in self.variables.split()):
+            os.environ[name] = os.path.abspath(path)
 
     def leader(self):
         return until("a leader", lambda: get(f"http://{self.address(1, 2)}/status")["raft"]["leader_id"])

@@ -1,21 +1,13 @@
 """docs/install.md as printed, on a workstation and three hosts with systemd and SSH."""
 
-import shlex
 from pathlib import Path
 
-from common import CGROUP, DIST, TOOLS, blocks, commands, isolate, on_failure, say, sh, start, until
+from common import DIST, Machine, blocks, commands, debian, isolate, on_failure, say, sh, until
 
-SYSTEM = TOOLS / "debian-with-systemd"
 HOSTS = ["workstation", "kms-1", "kms-2", "kms-3"]
 
-
-def install_system():
-    if not SYSTEM.exists():
-        packages = "systemd-sysv,dbus,openssh-server,sudo,adduser,libstdc++6"
-        sh(f"rm -rf {SYSTEM}.part; mmdebstrap --variant=apt --include={packages} bookworm {SYSTEM}.part; mv {SYSTEM}.part {SYSTEM}")
-
-
-isolate(install_system)
+isolate(lambda: debian("systemd", "openssh-server,sudo"))
+SYSTEM = debian("systemd", "openssh-server,sudo")
 sh("ip link add bridge type bridge; ip link set bridge up")
 sh(f"cp -a {SYSTEM} system; chroot system sh -c \"useradd --create-home --shell /bin/bash --password '*' ann; su ann -c 'ssh-keygen -q -t ed25519 -N \\\"\\\" -f ~/.ssh/id_ed25519; cp ~/.ssh/id_ed25519.pub ~/.ssh/authorized_keys'\"")
 Path("system/home/ann/.ssh/config").write_text("StrictHostKeyChecking accept-new\n")
@@ -24,24 +16,16 @@ Path("system/etc/hosts").write_text("127.0.0.1 localhost\n" + "".join(f"10.77.0.
 machines = {}
 
 
-def boot(host):
-    # Each systemd needs a control group of its own.
-    join = f"for it in /sys/fs/cgroup/{{,systemd/,unified/}}; do [ -f $it/cgroup.procs ] || continue; mkdir -p $it/{CGROUP}-{host}; echo $$ >$it/{CGROUP}-{host}/cgroup.procs; done"
-    nspawn = f"systemd-nspawn --quiet --boot --register=no --keep-unit --resolv-conf=off --console=pipe --capability=CAP_IPC_LOCK --directory {host} --network-namespace-path /run/netns/{host}"
-    machines[host] = start(host, f"bash -c '{join}; exec {nspawn}'")
-
-
 def inside(host, script):
     """Runs a script on a host."""
-    pid = sh(f"pgrep --parent {machines[host].pid}").split()[0]
-    return sh(f"nsenter --all --target {pid} runuser --login ann --command {shlex.quote('set -e; ' + script)}")
+    return machines[host].run(script, "ann")
 
 
 for at, host in enumerate(HOSTS, 1):
     sh(f"""cp -a system {host}; echo {host} >{host}/etc/hostname; ip netns add {host}
         ip link add {host} type veth peer name eth0 netns {host}; ip link set {host} master bridge up
         ip -n {host} address add 10.77.0.{at}/24 dev eth0; ip -n {host} link set eth0 up; ip -n {host} link set lo up""")
-    boot(host)
+    machines[host] = Machine(host, f"--network-namespace-path /run/netns/{host}")
 on_failure("for it in kms-?; do journalctl --directory $it/var/log/journal --lines 60; done")
 sh(f"cp {DIST}/strongroom_*.deb workstation/home/ann/")
 for host in HOSTS[1:]:

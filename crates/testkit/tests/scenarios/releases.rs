@@ -74,6 +74,15 @@ async fn the_unsealer_of_every_release_unseals() {
     assert!(opened);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_kmip_objects_and_the_ssh_ca_of_every_release_are_whole() {
+    let mut opened = false;
+    for folder in Fixture::folders().unwrap() {
+        opened |= strongroom_testkit::fixture::kmip_and_ssh::open(&folder).await.unwrap();
+    }
+    assert!(opened);
+}
+
 #[test]
 fn the_audit_archive_of_every_release_verifies() {
     let archives = Fixture::folders().unwrap().into_iter().map(|it| Fixture::audit_archive(&it));

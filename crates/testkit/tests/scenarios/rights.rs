@@ -148,7 +148,7 @@ struct Site {
 
 impl Site {
     async fn new(name: &str) -> Self {
-        Self::on(Cluster::builder(name).nodes(1).fixed_ports().serving().await.unwrap())
+        Self::on(Cluster::builder(name).nodes(1).fixed_ports().kmip().serving().await.unwrap())
     }
 
     fn on(cluster: Cluster) -> Self {

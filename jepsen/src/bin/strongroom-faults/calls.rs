@@ -5,6 +5,7 @@
 mod aws;
 mod backup;
 mod import;
+mod kmip;
 mod life;
 mod members;
 mod rights;

@@ -17,7 +17,7 @@ use rand::RngExt as _;
 use strongroom_base::Plant;
 use strongroom_testkit::{
     AwsClient, Builder, Caller, Ceremony, Cluster, Explain as _, Front, FrontOptions, Node,
-    create_access_key, fixture::Shell,
+    create_access_key, fixture::Shell, kmip,
 };
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ use crate::{
     prove,
     roster::Roster,
     scribe::{Book, Failed, Scribe},
-    workloads::{deletion::Doomed, import::Imported, retention, unsealer},
+    workloads::{self, deletion::Doomed, import::Imported, retention, unsealer},
 };
 
 /// What users of AWS's protocol may do.
@@ -47,6 +47,8 @@ pub(crate) struct Place {
     pub(crate) auditor: Caller,
     /// A user by the protocol of AWS KMS.
     pub(crate) aws: AwsClient,
+    /// A KMIP client. Fronts have none.
+    pub(crate) kmip: Option<kmip::Client>,
 }
 
 /// The cluster of a run, and everything that the run shares.
@@ -121,6 +123,7 @@ impl Shape {
         let builder = Cluster::builder("jepsen")
             .nodes(self.nodes)
             .fixed_ports()
+            .kmip()
             .snapshot_every(self.snapshot_every, self.snapshot_every / 3);
         let all = self.nodes + self.spares;
         let (machines, mut builder) = Machines::prepare(all, self.failing, builder)?;
@@ -175,11 +178,13 @@ impl Stand {
         let access_key =
             create_access_key(&cluster.administrator(cluster.node(1)), "aws", POLICY).await?;
         let aws = AwsClient::new(&fs::read(cluster.pki().ca_path())?, front.address(), access_key)?;
+        let kmip = kmip::Client::create(&cluster, workloads::kmip::USER).await?;
         let addresses = cluster.fixed_addresses().into_iter().chain([front.address()]);
         let callers = cluster.nodes().iter().map(|node| node.caller()).chain([front.caller()?]);
         let place = |(caller, address): (Caller, SocketAddr)| {
             let caller = caller.with_deadline(DEADLINE);
             Place {
+                kmip: (caller.node != 0).then(|| kmip.at(cluster.kmip_address(caller.node))),
                 user: caller.clone().with_token(&tenant.user),
                 administrator: caller.clone().with_token(&tenant.administrator),
                 auditor: caller.with_token(&tenant.auditor),

@@ -8,6 +8,7 @@ pub(crate) mod import;
 mod key_rotation;
 mod key_set;
 mod key_state;
+pub(crate) mod kmip;
 pub(crate) mod members;
 pub(crate) mod retention;
 mod revoke;
@@ -45,10 +46,11 @@ pub(crate) enum Workload {
     Backup,
     Retention,
     Unsealer,
+    Kmip,
 }
 
 impl Workload {
-    pub(crate) const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::KeyState,
         Self::Revoke,
         Self::Rights,
@@ -65,6 +67,7 @@ impl Workload {
         Self::Backup,
         Self::Retention,
         Self::Unsealer,
+        Self::Kmip,
     ];
 
     /// Name in arguments and reports.
@@ -86,6 +89,7 @@ impl Workload {
             Self::Backup => "backup",
             Self::Retention => "retention",
             Self::Unsealer => "unsealer",
+            Self::Kmip => "kmip",
         }
     }
 
@@ -115,6 +119,7 @@ impl Workload {
             Self::Members => "members are replaced by new nodes, or one is added and one removed",
             Self::Backup => "backups are created and verified, and one is restored at the end",
             Self::Retention => "audit events are archived, pruned and delivered to a feed",
+            Self::Kmip => "KMIP clients store objects and fetch them, while these are disabled",
             Self::Unsealer => {
                 "most nodes unseal themselves; at the end, the cluster is sealed on purpose"
             }
@@ -142,6 +147,7 @@ impl Workload {
             Self::Backup => &[("create-backup", 2), ("verify-backup", 2), ("restore-backup", 1)],
             Self::Retention => &[("verify-archive", 1), ("read-feed", 1)],
             Self::Unsealer => &[("unseal-itself", 1), ("mark-cluster", 1)],
+            Self::Kmip => &[("register-object", 3), ("fetch-object", 20), ("disable-object", 2)],
         }
     }
 
@@ -162,6 +168,7 @@ impl Workload {
             Self::Import => import::start(stand, callers),
             Self::Members => members::start(stand, callers),
             Self::Backup => backup::start(stand, callers),
+            Self::Kmip => kmip::start(stand, callers),
             Self::Retention | Self::Unsealer => {}
         }
     }

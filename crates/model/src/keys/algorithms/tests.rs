@@ -28,6 +28,7 @@ fn all() -> Vec<Algorithm> {
     all.extend(MacAlgorithm::ALL.iter().copied().map(Algorithm::Mac));
     all.extend(KeyAgreementAlgorithm::ALL.iter().copied().map(Algorithm::KeyAgreement));
     all.extend(EncapsulationAlgorithm::ALL.iter().copied().map(Algorithm::Encapsulation));
+    all.push(Algorithm::SshCertificate);
     all
 }
 

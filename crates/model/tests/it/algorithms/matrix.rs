@@ -47,6 +47,7 @@ impl Cell<'_> {
             (_, Algorithm::Signing(algorithm)) => self.signatures(algorithm),
             (_, Algorithm::Mac(algorithm)) => self.macs(algorithm.number()),
             (_, Algorithm::KeyAgreement(_) | Algorithm::Encapsulation(_)) => self.secrets(),
+            (_, Algorithm::SshCertificate) => unreachable!("no role allows it"),
         }
     }
 
@@ -190,6 +191,7 @@ fn made(scene: &mut Scene, key: KeyId, algorithm: Algorithm) -> Vec<u8> {
             let made = scene.use_key(|basis, by, _| generate_mac(basis, by, &asked));
             made.map(|made| made.mac.expose().to_vec()).unwrap()
         }
+        Algorithm::SshCertificate => Vec::new(),
         Algorithm::KeyAgreement(_) => public_key(scene, key).unwrap(),
         Algorithm::Encapsulation(algorithm) => {
             let asked = EncapsulateRequest::new(name, algorithm.number()).unwrap();
@@ -258,7 +260,10 @@ fn each_cell_has_its_answer_and_its_record() {
             scene.put_into(key, state);
             for operation in operations() {
                 for (algorithm, made) in all.iter().zip(&made) {
-                    if !is_done_with(operation, *algorithm) {
+                    // No role allows certificates of SSH.
+                    if !is_done_with(operation, *algorithm)
+                        || *algorithm == Algorithm::SshCertificate
+                    {
                         continue;
                     }
                     let cell = format!("{spec:?} {usage:?} {state:?} {operation} {algorithm:?}");

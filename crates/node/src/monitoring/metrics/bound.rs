@@ -5,6 +5,8 @@
 pub enum Bound {
     /// Connections of the client listener.
     ClientConnections,
+    /// Connections of the KMIP listener.
+    KmipConnections,
     /// Connections of the peer listener.
     PeerConnections,
     /// Calls in progress.
@@ -49,8 +51,9 @@ pub enum Bound {
 
 impl Bound {
     /// Every bound.
-    pub(crate) const ALL: [Self; 21] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::ClientConnections,
+        Self::KmipConnections,
         Self::PeerConnections,
         Self::Calls,
         Self::CallerShare,
@@ -78,6 +81,7 @@ impl Bound {
     pub const fn name(self) -> &'static str {
         match self {
             Self::ClientConnections => "client_connections",
+            Self::KmipConnections => "kmip_connections",
             Self::PeerConnections => "peer_connections",
             Self::Calls => "calls",
             Self::CallerShare => "caller_share",

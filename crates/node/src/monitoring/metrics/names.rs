@@ -24,9 +24,10 @@ const OF_GRPC: [&str; 3] = ["Check", "ServerReflectionInfo", "Watch"];
 /// Any operation that does not exist.
 const OTHER: &str = "other";
 
-/// The methods of the client listener's services. Any other name that a caller sends is `OTHER`.
+/// The methods of the client listener's services, and the operations of KMIP. Any other name that a caller sends is `OTHER`.
 pub fn operations() -> impl Iterator<Item = &'static str> {
-    calls().map(Call::method).chain(OF_GRPC)
+    let of_kmip = Operation::ALL.iter().filter(|it| it.is_of_kmip()).map(|it| it.name());
+    calls().map(Call::method).chain(of_kmip).chain(OF_GRPC)
 }
 
 /// The operation of a path `/package.Service/Operation`.

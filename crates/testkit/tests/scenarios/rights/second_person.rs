@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_testkit::wait;
+use strongroom_testkit::{kmip, wait};
 
 use super::*;
 
@@ -103,5 +103,43 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
     site.administer("Policies/SetStrictPermissions", json!({ "enabled": true })).await;
     site.administer("Keys/DisableKey", key.clone()).await;
     site.administer("Seal/SealNode", json!({})).await;
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn destroying_or_enabling_a_kmip_object_waits() {
+    let site = Site::new("second-person-kmip").await;
+    let client = kmip::Client::create(&site.cluster, "db").await.unwrap();
+    let (id, ann) = (
+        client.register("a", &[1; 32]).await.unwrap(),
+        site.token("ann", "ROLE_ADMINISTRATOR").await,
+    );
+    let new_token = strongroom_client::Token::generate().expose().to_owned();
+    ann.call("Access/RenewToken", json!({ "new_token": new_token })).await.unwrap();
+    let ann = ann.with_token(&new_token);
+    let approve = async || {
+        let waiting = site.administer("Policies/ListPendingChanges", json!({})).await;
+        let change_id = &waiting["changes"][0]["change_id"];
+        ann.call("Policies/ApproveChange", json!({ "change_id": change_id })).await.unwrap();
+    };
+    let update = |change| json!({ "user": "db", "object_id": id, "change": format!("KMIP_CHANGE_{change}") });
+    let rule = ("Policies/SetApprovalRule", json!({ "required": true, "valid_hours": 1 }));
+    site.administer("Kmip/UpdateKmipObject", update("DISABLE")).await;
+    for (method, request) in [rule, ("Kmip/UpdateKmipObject", update("ENABLE"))] {
+        refused(site.root.call(method, request.clone()).await, "APPROVAL_REQUIRED", "");
+        approve().await;
+        site.administer(method, request).await;
+    }
+    let waits = client.on(kmip::code::DESTROY, &id).await.err().unwrap();
+    assert_eq!(waits.reason(), "APPROVAL_REQUIRED");
+    client.fetch(&id).await.unwrap();
+    approve().await;
+    client.on(kmip::code::DESTROY, &id).await.unwrap();
+    site.administer("Kmip/UpdateKmipObject", update("CANCEL_DELETION")).await;
+    refused(
+        site.root.call("Kmip/UpdateKmipObject", update("SCHEDULE_DELETION")).await,
+        "APPROVAL_REQUIRED",
+        "",
+    );
     site.finish().await;
 }

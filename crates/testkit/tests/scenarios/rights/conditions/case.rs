@@ -9,7 +9,7 @@ pub(super) struct Case {
     /// Its line.
     pub(super) number: usize,
     pub(super) action: Action,
-    /// `KMS`, `STS`, `S3`, `gRPC` or `gateway`.
+    /// `KMS`, `STS`, `S3`, `KMIP`, `gRPC` or `gateway`.
     pub(super) kind: String,
     /// The operation, the method, or the method and path of HTTP.
     pub(super) call: String,

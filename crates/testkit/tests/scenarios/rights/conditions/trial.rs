@@ -4,7 +4,7 @@ use aws_lc_rs::hmac;
 use data_encoding::BASE64;
 use strongroom_aws::StsRequest;
 use strongroom_policy::{Action, Key as ConditionKey, Resource, Type};
-use strongroom_testkit::Gateway;
+use strongroom_testkit::{Gateway, kmip};
 
 use super::case::{Case, pairs};
 use crate::rights::*;
@@ -116,7 +116,7 @@ impl<'a> Trial<'a> {
             let is_new = |value: &&(String, String)| at == 0 || !senders[0].values.contains(value);
             for value @ (key, _) in sender.values.iter().filter(is_new) {
                 let denial = with(deny(action.name()), "Condition", condition([value]));
-                self.set(sender, vec![allow("*"), denial]).await;
+                self.set(sender, vec![allow("*"), allow(action.name()), denial]).await;
                 self.expect(sender, false, &format!("with a Deny on {key}"), &mut findings).await;
                 findings.shown.push((action, ConditionKey::parse(key).0));
             }
@@ -147,6 +147,13 @@ impl<'a> Trial<'a> {
         tag(name.clone()).await;
         if case.action == Action::RenewToken {
             user.grpc = site.token(name, "ROLE_POLICY").await;
+        }
+        if case.kind == "KMIP" {
+            site.administer(
+                "Policies/SetCertificateLogin",
+                json!({ "principal": name, "allowed": true }),
+            )
+            .await;
         }
         let role = site
             .role(name, &json!([trust("Federated", PROVIDER), trust("AWS", ACCOUNT)]), &allow("*"))
@@ -284,6 +291,13 @@ impl<'a> Trial<'a> {
                 .call(&format!("Access/{call}"), message_of_form(call, request))
                 .await?),
             "S3" => self.send_to_gateway(person).await,
+            "KMIP" => {
+                let client = kmip::Client::named(&self.site.cluster, &self.name).unwrap();
+                let answer = client.on(call.parse().unwrap(), &uuid::Uuid::max().to_string()).await;
+                answer
+                    .map(|_| Value::Null)
+                    .map_err(|it| Refused { reason: it.reason().to_owned(), message: it.message })
+            }
             "gateway" => Ok(person
                 .grpc
                 .call(call, with(json(), "signature", signature(&self.owner.aws)))

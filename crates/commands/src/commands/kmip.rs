@@ -1,0 +1,135 @@
+//! `strongroom kmip`.
+
+mod client;
+
+use anyhow::bail;
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_client::proto::{
+    KmipChange, KmipObject, ListKmipObjectsRequest, UpdateKmipObjectRequest,
+};
+use strongroom_tasks::kmip::state;
+
+use crate::{
+    commands::DONE,
+    connect::Session,
+    output::{Output, Tone},
+    progress::waiting,
+    times::time_text,
+};
+
+#[derive(Subcommand)]
+pub(crate) enum KmipCommand {
+    /// Create a user for a KMIP client, with its certificate, and print the settings for its product
+    CreateClient(client::ClientArgs),
+    /// List the objects of all clients
+    List {
+        /// Only those of this client
+        #[arg(long, value_name = "NAME", default_value = "")]
+        user: String,
+    },
+    /// Stop a client from fetching, using or changing an object
+    Disable(ObjectArgs),
+    /// Let a client use a disabled object again
+    Enable(ObjectArgs),
+    /// Hide an object from its client, and delete it after 30 days
+    ScheduleDeletion(ObjectArgs),
+    /// Undo that, or the client's Destroy; the object is then disabled
+    CancelDeletion(ObjectArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct ObjectArgs {
+    /// Id or name of the object
+    object: String,
+    /// Its client [default: whichever has such an object]
+    #[arg(long, value_name = "NAME", default_value = "")]
+    user: String,
+}
+
+pub(crate) async fn run(command: KmipCommand, session: Session) -> anyhow::Result<u8> {
+    let (args, change) = match command {
+        KmipCommand::CreateClient(args) => {
+            return client::create(&args, &session).await.map(|()| DONE);
+        }
+        KmipCommand::List { user } => {
+            return show(session.output, &all(&session, &user).await?).map(|()| DONE);
+        }
+        KmipCommand::Disable(args) => (args, KmipChange::Disable),
+        KmipCommand::Enable(args) => (args, KmipChange::Enable),
+        KmipCommand::ScheduleDeletion(args) => (args, KmipChange::ScheduleDeletion),
+        KmipCommand::CancelDeletion(args) => (args, KmipChange::CancelDeletion),
+    };
+    // A destroyed object can have the name of another one.
+    let is_meant = |it: &KmipObject| {
+        it.object_id.eq_ignore_ascii_case(&args.object)
+            || (it.names.contains(&args.object)
+                && (it.deletion_ms != 0) == (change == KmipChange::CancelDeletion))
+    };
+    let found: Vec<_> = all(&session, &args.user).await?.into_iter().filter(is_meant).collect();
+    let request = match found.as_slice() {
+        [one] => UpdateKmipObjectRequest {
+            user: one.user.clone(),
+            object_id: one.object_id.clone(),
+            change: change.into(),
+        },
+        [] => bail!(
+            "no object for which this is possible has that id or name: see `strongroom kmip list`"
+        ),
+        several => bail!(
+            "{} objects have that name: give the id, from `strongroom kmip list`",
+            several.len()
+        ),
+    };
+    let changed =
+        waiting(session.output, "changing the object", session.client.update_kmip_object(request))
+            .await?;
+    show(session.output, changed.object.as_slice())?;
+    if change == KmipChange::CancelDeletion && !session.output.is_json() {
+        eprintln!("Its client can use it after `strongroom kmip enable {}`.", found[0].object_id);
+    }
+    Ok(DONE)
+}
+
+async fn all(session: &Session, user: &str) -> anyhow::Result<Vec<KmipObject>> {
+    let (mut objects, mut marker) = (Vec::new(), String::new());
+    loop {
+        let request = ListKmipObjectsRequest { user: user.to_owned(), limit: 400, marker };
+        let page =
+            waiting(session.output, "listing objects", session.client.list_kmip_objects(request))
+                .await?;
+        objects.extend(page.objects);
+        marker = page.next_marker;
+        if marker.is_empty() {
+            objects.sort_by(|one, other| {
+                (&one.user, one.created_ms).cmp(&(&other.user, other.created_ms))
+            });
+            return Ok(objects);
+        }
+    }
+}
+
+fn show(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {
+    if output.is_json() {
+        let view = |it: &KmipObject| {
+            json!({
+                "object_id": it.object_id, "user": it.user, "names": it.names, "kind": it.kind, "state": it.state,
+                "disabled": it.disabled, "created_ms": it.created_ms, "deletion_ms": it.deletion_ms,
+            })
+        };
+        return output.json(&json!({ "objects": Vec::from_iter(objects.iter().map(view)) }));
+    }
+    let mut table = output.table(["ID", "USER", "NAMES", "KIND", "STATE", "CREATED"]);
+    for it in objects {
+        let cells = [
+            it.object_id.clone(),
+            it.user.clone(),
+            it.names.join(", "),
+            it.kind.clone(),
+            state(it, time_text),
+            time_text(it.created_ms),
+        ];
+        table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
+    }
+    output.show(&table)
+}

@@ -1,0 +1,190 @@
+//! `strongroom kmip create-client`.
+
+use std::{fs, path::PathBuf, time::SystemTime};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, ValueEnum};
+use serde_json::json;
+use strongroom_client::proto::{
+    AttachPolicyRequest, CreateUserRequest, SetCertificateLoginRequest,
+    attach_policy_request::Holder,
+};
+use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
+use strongroom_tasks::names::find_principal;
+use zeroize::Zeroizing;
+
+use crate::{
+    connect::{Session, read_pem},
+    files::{self, Existing, Privacy},
+};
+
+const POLICY: &str = "strongroom/KmipClient";
+/// For each product, a line `=== NAME` and its settings.
+const SETTINGS: &str = include_str!("settings.txt");
+
+#[derive(Args)]
+#[command(after_help = "\
+Clients that share keys, such as the members of a replica set, use the same name. The nodes need
+listen.kmip in their configuration (docs/kmip.md).
+
+Example:
+  strongroom kmip create-client orders-db --product pg-tde --dir pki --out orders-db")]
+pub(crate) struct ClientArgs {
+    /// Name of its user
+    name: String,
+    /// The product whose settings are printed
+    #[arg(long, value_enum, default_value = "other")]
+    product: Product,
+    /// Directory of the CA that `tls init` created
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Directory for its certificate, its key and the CA's certificate [default: NAME]
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
+    /// HOST:PORT at which the client reaches KMIP [default: the first host of --address, port 5696]
+    #[arg(long, value_name = "HOST:PORT")]
+    endpoint: Option<strongroom_client::Address>,
+    /// Days that the certificate is valid
+    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    days: u32,
+    /// Only give an existing client a new certificate, and replace the files
+    #[arg(long)]
+    renew: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Product {
+    Ceph,
+    Mongodb,
+    MongodbDriver,
+    Openbao,
+    PerconaMysql,
+    PgTde,
+    Pykmip,
+    Other,
+}
+
+pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Result<()> {
+    let ca = DevelopmentCa::load(&args.dir)?;
+    let identity = PeerIdentity { cluster: ca.cluster(), role: Role::Client(args.name.clone()) };
+    ensure!(
+        identity.to_string().parse::<PeerIdentity>().is_ok(),
+        "a name has 1 to 64 letters, digits and + = , . @ _ -"
+    );
+    let cluster =
+        crate::connect::on_one(&session.client, |node| async move { node.seal_status().await })
+            .await;
+    // A front does not say.
+    ensure!(
+        cluster.map_or(true, |it| it.cluster_id == ca.cluster().to_string()),
+        "--dir has the CA of another cluster"
+    );
+    let out = std::path::absolute(args.out.clone().unwrap_or_else(|| PathBuf::from(&args.name)))?;
+    let (issued, both, trusted) =
+        (IssuedFiles::named(&out, "client"), out.join("client-and-key.pem"), out.join("ca.pem"));
+    ensure!(
+        args.renew || !(issued.key.exists() || issued.cert.exists()),
+        "{} has a certificate already: use --renew, or another --out",
+        out.display()
+    );
+    files::private_directory(&out)?;
+    prepare_user(args, session).await?;
+
+    let validity = Validity::days(SystemTime::now(), args.days);
+    if issued.cert.exists() {
+        let present = strongroom_files::pem::certificates(&read_pem(&issued.cert)?)?;
+        ensure!(
+            PeerIdentity::from_certificate(&present[0].as_slice().into())
+                .is_ok_and(|it| it == identity),
+            "{} is the certificate of somebody else",
+            issued.cert.display()
+        );
+        ca.renew(&issued, None, validity)?;
+    } else {
+        ca.issue_to(&issued, &identity, &Names::default(), validity)?;
+    }
+    let key = Zeroizing::new(fs::read(&issued.key)?);
+    files::write(
+        &both,
+        &Zeroizing::new([&fs::read(&issued.cert)?[..], &key].concat()),
+        Privacy::Owner,
+        Existing::Replace,
+    )?;
+    // What the nodes' certificates are checked with: during a change of the CA there are two.
+    let roots = read_pem(session.settings.ca.as_deref().unwrap_or(ca.cert_path()))?;
+    files::write(&trusted, &roots, Privacy::Usual, Existing::Replace)?;
+
+    let settings = settings(args, session, &out.display().to_string())?;
+    if session.output.is_json() {
+        return session.output.json(&json!({ "user": args.name, "certificate": issued.cert, "key": issued.key, "ca": trusted, "settings": settings }));
+    }
+    eprintln!(
+        "Copy {} to the client's machine, for its account only. Its settings:\n",
+        out.display()
+    );
+    session.output.say(settings)
+}
+
+/// Can be repeated after a failure or an approval.
+async fn prepare_user(args: &ClientArgs, session: &Session) -> anyhow::Result<()> {
+    let (client, name) = (&session.client, &args.name);
+    let user = match find_principal(session, name).await? {
+        None if args.renew => bail!("there is no user {name}: see `strongroom user list`"),
+        None => {
+            client
+                .create_user(CreateUserRequest { principal_name: name.clone(), ..<_>::default() })
+                .await?;
+            <_>::default()
+        }
+        Some(user) => user,
+    };
+    // Somebody may have taken its rights away on purpose.
+    if args.renew {
+        return Ok(());
+    }
+    // The certificate would have all rights of the user, also by gRPC.
+    let is_bare = user.roles.is_empty()
+        && user.group_names.is_empty()
+        && user.policy_names.iter().all(|it| it == POLICY);
+    ensure!(
+        is_bare,
+        "the user {name} exists, and has other rights: choose another name, or use --renew"
+    );
+    let mut results = Vec::new();
+    if user.policy_names.is_empty() {
+        let request = AttachPolicyRequest {
+            policy_name: POLICY.to_owned(),
+            holder: Some(Holder::Principal(name.clone())),
+        };
+        results.push(client.attach_policy(request).await.map(drop));
+    }
+    if !user.certificate_login {
+        results.push(
+            client
+                .set_certificate_login(SetCertificateLoginRequest {
+                    principal: name.clone(),
+                    allowed: true,
+                })
+                .await
+                .map(drop),
+        );
+    }
+    Ok(results.into_iter().collect::<Result<(), _>>()?)
+}
+
+fn settings(args: &ClientArgs, session: &Session, dir: &str) -> anyhow::Result<String> {
+    let address = args
+        .endpoint
+        .as_ref()
+        .or(session.client.nodes().first().map(strongroom_client::Node::address))
+        .context("no node is configured")?
+        .to_string();
+    let (host, port) = address.rsplit_once(':').context("an address has a port")?;
+    let product = args.product.to_possible_value().context("every product has a name")?;
+    let own = SETTINGS
+        .split("=== ")
+        .find_map(|it| it.strip_prefix(product.get_name())?.strip_prefix('\n'))
+        .context("every product has settings")?;
+    let port = if args.endpoint.is_some() { port } else { "5696" };
+    Ok(own.trim_end().replace("{host}", host).replace("{port}", port).replace("{dir}", dir))
+}

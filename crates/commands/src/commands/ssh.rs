@@ -1,0 +1,168 @@
+//! `strongroom ssh`.
+
+pub(crate) mod agent;
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_client::proto::{
+    GetPublicKeyRequest, GetPublicKeyResponse, SignSshCertificateRequest,
+};
+use strongroom_ssh::{Key, USUAL_EXTENSIONS};
+
+use crate::{
+    commands::DONE,
+    connect::Session,
+    files::{self, Existing, Privacy},
+    output::printable,
+    progress::waiting,
+    times::{span_seconds, time_text},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum SshCommand {
+    /// Print the public key, as a line for authorized_keys or TrustedUserCAKeys
+    PublicKey {
+        /// Key id, alias, or ARN
+        key_id: String,
+    },
+    /// Issue a certificate for the public key of a user or host
+    Sign(SignArgs),
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The key must have the usage SIGN_SSH_CERTIFICATES, and a policy must allow you ssh:SignCertificate
+for each principal (docs/ssh.md).
+
+Examples:
+  strongroom ssh sign --key-id ssh-ca --principal deploy --in id_ed25519.pub
+  strongroom ssh sign --key-id host-ca --host --principal db-1 --ttl 30d --in ssh_host_ed25519_key.pub")]
+pub(crate) struct SignArgs {
+    /// The CA: key id, alias, or ARN
+    #[arg(long, value_name = "KEY")]
+    key_id: String,
+    /// The public key, as OpenSSH writes it
+    #[arg(long = "in", value_name = "FILE")]
+    public_key: PathBuf,
+    /// An account, or with --host a host name. May be repeated
+    #[arg(long = "principal", value_name = "NAME", required = true, value_delimiter = ',')]
+    principals: Vec<String>,
+    /// Issue the certificate of a host
+    #[arg(long)]
+    host: bool,
+    /// How long it is valid, such as 10m or 30d
+    #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
+    ttl: u64,
+    /// What the user may do, such as permit-pty; `none` for nothing. May be repeated [default: as ssh-keygen]
+    #[arg(long = "extension", value_name = "NAME", value_delimiter = ',', conflicts_with = "host")]
+    extensions: Vec<String>,
+    /// The only command that the user can run
+    #[arg(long, value_name = "COMMAND", conflicts_with = "host")]
+    force_command: Option<String>,
+    /// The only address or network that the user can come from. May be repeated
+    #[arg(
+        long = "source-address",
+        value_name = "CIDR",
+        value_delimiter = ',',
+        conflicts_with = "host"
+    )]
+    source_addresses: Vec<String>,
+    /// Where to write it; - is standard output [default: NAME-cert.pub beside NAME.pub, which is replaced]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Replace the file of --out if it exists
+    #[arg(long, requires = "out")]
+    force: bool,
+}
+
+pub(crate) async fn run(command: SshCommand, session: Session) -> anyhow::Result<u8> {
+    let output = session.output;
+    match command {
+        SshCommand::Sign(args) => sign(args, &session).await?,
+        SshCommand::PublicKey { key_id } => {
+            let (key, found) =
+                waiting(output, "asking for the key", public_key(&session.client, &key_id)).await?;
+            match output.is_json() {
+                true => {
+                    output.json(&json!({ "key_id": found.key_id, "public_key": key.line() }))?
+                }
+                false => output.say(format!("{} {}", key.line(), printable(&key_id)))?,
+            }
+        }
+    }
+    Ok(DONE)
+}
+
+async fn public_key(
+    client: &strongroom_client::Client,
+    key_id: &str,
+) -> anyhow::Result<(Key, GetPublicKeyResponse)> {
+    let found = client.get_public_key(GetPublicKeyRequest { key_id: key_id.to_owned() }).await?;
+    let key = Key::from_der(&found.public_key).context(
+        "SSH has no such keys: use ECC_NIST_EDWARDS25519, ECC_NIST_P256, P384 or P521, or RSA",
+    )?;
+    Ok((key, found))
+}
+
+async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
+    let (output, path) = (session.output, &args.public_key);
+    let bytes = files::read_bounded(files::open(path)?, 32 * 1024);
+    let text = bytes
+        .and_then(|bytes| files::secret_text(&bytes))
+        .with_context(|| format!("can't read {}", path.display()))?;
+    // It must not be sent.
+    ensure!(
+        !text.contains("PRIVATE KEY") && !text.starts_with("PuTTY"),
+        "{} is a private key: give the file that ends with .pub",
+        path.display()
+    );
+    ensure!(args.ttl > 0, "--ttl must be at least a second");
+    let (out, existing) = match args.out {
+        Some(out) => (out, args.force.into()),
+        None => {
+            let name = path
+                .to_str()
+                .and_then(|it| it.strip_suffix(".pub"))
+                .context("--in does not end with .pub: give --out")?;
+            (PathBuf::from(format!("{name}-cert.pub")), Existing::Replace)
+        }
+    };
+    let target = (!strongroom_files::is_standard_output(&out))
+        .then(|| files::target(&out, Privacy::Usual, existing))
+        .transpose()?;
+    let extensions = match args.extensions.as_slice() {
+        [] if !args.host => USUAL_EXTENSIONS.map(str::to_owned).into(),
+        [only] if only == "none" => Vec::new(),
+        _ => args.extensions,
+    };
+    let request = SignSshCertificateRequest {
+        key_id: args.key_id,
+        public_key: text.to_string(),
+        host: args.host,
+        principals: args.principals,
+        ttl_seconds: u32::try_from(args.ttl).unwrap_or(u32::MAX),
+        extensions,
+        force_command: args.force_command.unwrap_or_default(),
+        source_addresses: args.source_addresses,
+    };
+    let signed = waiting(output, "signing", session.client.sign_ssh_certificate(request)).await?;
+    let has_file = target.is_some();
+    if let Some(target) = target {
+        target.write(format!("{}\n", signed.certificate).as_bytes()).map_err(files::told)?;
+    }
+    if output.is_json() {
+        output.json(&json!({ "certificate": signed.certificate, "serial": signed.serial, "expires_ms": signed.expires_ms }))
+    } else if has_file {
+        output.say(format!(
+            "{}: serial {}, valid until {}",
+            out.display(),
+            signed.serial,
+            time_text(signed.expires_ms)
+        ))
+    } else {
+        output.say(signed.certificate)
+    }
+}

@@ -1,0 +1,197 @@
+//! `strongroom ssh-agent`. It holds no key and remembers no decision: the cluster is asked for each signature.
+
+use std::{
+    ffi::OsString, os::unix::process::ExitStatusExt as _, path::PathBuf, sync::Arc, time::Duration,
+};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use strongroom_client::{
+    Client,
+    proto::{KeyUsage, SignSshMessageRequest, SigningAlgorithm},
+};
+use strongroom_ssh::{
+    Key,
+    agent::{self, Connection, Request, Sign},
+};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::{UnixListener, UnixStream},
+    signal::unix::{SignalKind, signal},
+    sync::{Mutex, Semaphore},
+};
+
+use crate::{
+    commands::DONE,
+    connect::Session,
+    output::{printable, shell_word},
+};
+
+/// Connections at a time. Further ones wait.
+const CONNECTIONS_MAX: usize = 256;
+
+#[derive(Args)]
+#[command(after_help = "\
+It needs kms:GetPublicKey and kms:Sign for its keys. Each login is an audit event.
+
+Examples:
+  strongroom ssh-agent --key-id ann-ssh -- ssh db-1
+  strongroom ssh-agent --key-id ann-ssh --socket ~/.ssh/strongroom.sock")]
+pub(crate) struct AgentArgs {
+    /// A key for SIGN_VERIFY: key id, alias, or ARN. May be repeated
+    #[arg(long, value_name = "KEY", required = true)]
+    key_id: Vec<String>,
+    /// The socket, for SSH_AUTH_SOCK or IdentityAgent [default: a temporary one]
+    #[arg(long, value_name = "FILE")]
+    socket: Option<PathBuf>,
+    /// Run this command with the agent, and exit with it
+    #[arg(last = true, value_name = "COMMAND")]
+    command: Vec<OsString>,
+}
+
+pub(crate) async fn run(args: AgentArgs, session: Session) -> anyhow::Result<u8> {
+    let agent =
+        Arc::new(Agent { client: session.client, names: args.key_id, keys: Mutex::default() });
+    // An agent that starts with a desktop must outlast a cluster that does not respond. A mistake ends it.
+    for name in &agent.names {
+        if let Err(error) = agent.key(name).await {
+            let passes = |it: &strongroom_client::Error| {
+                ["KEY_DISABLED", "SEALED"].contains(&it.reason())
+                    || it.code() == strongroom_client::Code::Unavailable
+            };
+            if !error.downcast_ref().is_some_and(passes) {
+                return Err(error);
+            }
+        }
+    }
+    let temporary = tempfile::tempdir().context("can't make a temporary directory")?;
+    let socket =
+        std::path::absolute(args.socket.unwrap_or_else(|| temporary.path().join("agent.sock")))?;
+    let (mut term, mut interrupt) =
+        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let listener = strongroom_kubernetes::plugin::listen(&socket).await;
+    tokio::spawn(accept(
+        agent,
+        listener.with_context(|| format!("can't listen on {}", socket.display()))?,
+    ));
+    let ended = async {
+        let Some((program, arguments)) = args.command.split_first() else {
+            session.output.say(format!("export SSH_AUTH_SOCK={}", shell_word(&socket)))?;
+            interrupt.recv().await;
+            return Ok(DONE);
+        };
+        // Ctrl-C is for the command.
+        let status = tokio::process::Command::new(program)
+            .args(arguments)
+            .env("SSH_AUTH_SOCK", &socket)
+            .kill_on_drop(true)
+            .status()
+            .await;
+        let status = status.with_context(|| format!("can't run {}", program.display()))?;
+        Ok(status
+            .code()
+            .or(status.signal().map(|it| 128 + it))
+            .and_then(|it| u8::try_from(it).ok())
+            .unwrap_or(1))
+    };
+    let ended = tokio::select! {
+        ended = ended => ended,
+        _ = term.recv() => Ok(if args.command.is_empty() { DONE } else { 143 }),
+    };
+    let _ = std::fs::remove_file(&socket);
+    ended
+}
+
+async fn accept(agent: Arc<Agent>, listener: UnixListener) {
+    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    while let Ok(place) = Arc::clone(&places).acquire_owned().await {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                let agent = Arc::clone(&agent);
+                tokio::spawn(async move { (agent.serve(stream).await, drop(place)) });
+            }
+            Err(error) => {
+                report(&error.into());
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+    }
+}
+
+/// The protocol has no place for a reason.
+fn report(error: &anyhow::Error) {
+    eprintln!("strongroom ssh-agent: {}", printable(&format!("{error:#}")));
+}
+
+struct Agent {
+    client: Client,
+    names: Vec<String>,
+    /// For each name, the key that it meant last, with its ARN.
+    keys: Mutex<std::collections::BTreeMap<String, (Key, String)>>,
+}
+
+impl Agent {
+    async fn key(&self, name: &str) -> anyhow::Result<Key> {
+        let (key, found) =
+            super::public_key(&self.client, name).await.with_context(|| name.to_owned())?;
+        ensure!(
+            found.key_usage() == KeyUsage::SignVerify,
+            "{name} must have the usage SIGN_VERIFY"
+        );
+        self.keys.lock().await.insert(name.to_owned(), (key.clone(), found.key_id));
+        Ok(key)
+    }
+
+    async fn serve(&self, mut stream: UnixStream) -> anyhow::Result<()> {
+        let mut connection = Connection::default();
+        loop {
+            let len = stream.read_u32().await? as usize;
+            ensure!(len <= agent::MESSAGE_BYTES_MAX);
+            let mut message = zeroize::Zeroizing::new(vec![0; len]);
+            stream.read_exact(&mut message).await?;
+            let response = match connection.read(&message) {
+                Request::Done(response) => response.to_vec(),
+                Request::List => self.list().await,
+                Request::Sign(request) => self
+                    .sign(request)
+                    .await
+                    .inspect_err(report)
+                    .unwrap_or_else(|_| agent::FAILURE.to_vec()),
+            };
+            stream.write_all(&agent::framed(&response)).await?;
+        }
+    }
+
+    /// Without the keys that can't be used now, so that the client tries its others.
+    async fn list(&self) -> Vec<u8> {
+        let found = futures::future::join_all(self.names.iter().map(|name| self.key(name))).await;
+        let listed = found
+            .into_iter()
+            .zip(&self.names)
+            .filter_map(|(key, name)| Some((key.inspect_err(report).ok()?.blob(), name.clone())));
+        agent::identities(&Vec::from_iter(listed))
+    }
+
+    async fn sign(&self, request: Sign<'_>) -> anyhow::Result<Vec<u8>> {
+        let known =
+            self.keys.lock().await.values().find(|(key, _)| key.blob() == request.key).cloned();
+        let (key, key_id) = known.context("a client wants a signature of another key")?;
+        let scheme = key
+            .scheme(request.flags)
+            .context("the server wants RSA with SHA-1: use a key of another kind")?;
+        let algorithm =
+            SigningAlgorithm::from_str_name(&format!("SIGNING_ALGORITHM_{}", scheme.kms))
+                .unwrap_or_default();
+        let request = SignSshMessageRequest {
+            key_id,
+            message: request.message.to_vec(),
+            signing_algorithm: algorithm.into(),
+            host_key: request.host_key,
+            forwarded: request.is_forwarded,
+        };
+        let signed = self.client.sign_ssh_message(request).await?;
+        Ok(agent::signed(
+            &scheme.signature(&signed.signature).context("the server sent no signature")?,
+        ))
+    }
+}

@@ -1,0 +1,75 @@
+//! The objects of KMIP clients.
+
+use askama::Template;
+use axum::response::{IntoResponse as _, Redirect};
+use http::Uri;
+use strongroom_wire::v1::{
+    KmipChange, KmipObject, ListKmipObjectsRequest, UpdateKmipObjectRequest,
+};
+
+use crate::{
+    form::Form,
+    pages::{Frame, html},
+    problem::{Answer, Problem},
+    text,
+    visitor::{Posted, Visitor},
+};
+
+#[derive(Template)]
+#[template(path = "kmip.html")]
+struct Page<'a> {
+    frame: Frame,
+    user: &'a str,
+    /// Each with its state in words.
+    objects: Vec<(String, KmipObject)>,
+    next: String,
+    problem: String,
+}
+
+/// The list.
+pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
+    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let user = query.trimmed("user");
+    let request = ListKmipObjectsRequest {
+        user: user.to_owned(),
+        limit: 0,
+        marker: query.text("page").to_owned(),
+    };
+    let (found, problem) = match visitor.api.ask(request).await {
+        Ok(found) => (found, String::new()),
+        Err(status) => (<_>::default(), Problem::from(status).shown()?),
+    };
+    let objects = found
+        .objects
+        .into_iter()
+        .map(|it| (strongroom_tasks::kmip::state(&it, text::time), it))
+        .collect();
+    Ok(html(&Page { frame: Frame::of(&visitor), user, objects, next: found.next_marker, problem })?)
+}
+
+/// Disables or enables an object, or cancels its deletion.
+pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
+    let (change, done) = match form.text("action") {
+        "disable" => (KmipChange::Disable, "The object is disabled."),
+        "enable" => (KmipChange::Enable, "The object is enabled."),
+        "cancel-deletion" => (
+            KmipChange::CancelDeletion,
+            "The object will not be deleted. It is disabled until you enable it.",
+        ),
+        _ => return Err(Problem::refused("There is no such action.")),
+    };
+    if change == KmipChange::Enable
+        && let Some(page) = visitor.ask_again(&form)
+    {
+        return page;
+    }
+    let user = form.text("user");
+    let request = UpdateKmipObjectRequest {
+        user: user.to_owned(),
+        object_id: form.text("object").to_owned(),
+        change: change.into(),
+    };
+    visitor.report(visitor.api.ask(request).await, done);
+    let user: String = form_urlencoded::byte_serialize(user.as_bytes()).collect();
+    Ok(Redirect::to(&format!("/console/keys/kmip?user={user}")).into_response())
+}

@@ -1,0 +1,242 @@
+//! The encoding of KMIP (1.4, section 9.1).
+//!
+//! | bytes | content |
+//! |---|---|
+//! | 3 | tag |
+//! | 1 | type |
+//! | 4 | length of the value, big endian |
+//! | | the value, padded to a multiple of 8 bytes |
+
+use zeroize::Zeroizing;
+
+use crate::{Cause, Failure, Tag};
+
+/// Bytes before each value.
+pub const HEAD_BYTES: usize = 8;
+/// Largest request: twice the data of one `Encrypt`.
+pub const MESSAGE_BYTES_MAX: usize = 128 * 1024;
+/// Structures inside each other. An attribute in a key block is the tenth.
+const DEPTH_MAX: usize = 12;
+
+/// A tag with its value. No `Debug`: it can hold a key.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Item {
+    /// What it is.
+    pub tag: Tag,
+    /// Its value.
+    pub value: Value,
+}
+
+/// A value of one of the ten types.
+#[derive(Clone, PartialEq, Eq)]
+pub enum Value {
+    /// Further items.
+    Structure(Vec<Item>),
+    /// 32 bits.
+    Integer(i32),
+    /// 64 bits.
+    Long(i64),
+    /// A multiple of 8 bytes.
+    Big(Vec<u8>),
+    /// One of a list.
+    Enumeration(u32),
+    /// True or false.
+    Boolean(bool),
+    /// UTF-8.
+    Text(String),
+    /// Wiped when dropped.
+    Bytes(Zeroizing<Vec<u8>>),
+    /// Unix seconds.
+    Time(i64),
+    /// Seconds.
+    Interval(u32),
+}
+
+impl Tag {
+    /// An item with this tag.
+    #[must_use]
+    pub fn with(self, value: Value) -> Item {
+        Item { tag: self, value }
+    }
+
+    /// A structure with this tag.
+    #[must_use]
+    pub fn holding(self, items: impl IntoIterator<Item = Item>) -> Item {
+        self.with(Value::Structure(items.into_iter().collect()))
+    }
+
+    /// An enumeration with this tag.
+    #[must_use]
+    pub fn choice(self, number: u32) -> Item {
+        self.with(Value::Enumeration(number))
+    }
+
+    /// A text with this tag.
+    #[must_use]
+    pub fn text(self, text: &str) -> Item {
+        self.with(Value::Text(text.to_owned()))
+    }
+
+    /// A byte string with this tag.
+    #[must_use]
+    pub fn bytes(self, bytes: &[u8]) -> Item {
+        self.with(Value::Bytes(bytes.to_vec().into()))
+    }
+
+    /// An integer with this tag; the largest one if it does not fit.
+    #[must_use]
+    pub fn count(self, count: usize) -> Item {
+        self.with(Value::Integer(i32::try_from(count).unwrap_or(i32::MAX)))
+    }
+}
+
+impl Value {
+    /// The number of its type.
+    pub(crate) const fn kind(&self) -> u8 {
+        match self {
+            Self::Structure(_) => 1,
+            Self::Integer(_) => 2,
+            Self::Long(_) => 3,
+            Self::Big(_) => 4,
+            Self::Enumeration(_) => 5,
+            Self::Boolean(_) => 6,
+            Self::Text(_) => 7,
+            Self::Bytes(_) => 8,
+            Self::Time(_) => 9,
+            Self::Interval(_) => 10,
+        }
+    }
+
+    /// The first value with this tag, if this is a structure.
+    #[must_use]
+    pub fn field(&self, tag: Tag) -> Option<&Self> {
+        let Self::Structure(items) = self else { return None };
+        items.iter().find(|item| item.tag == tag).map(|item| &item.value)
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        match self {
+            Self::Structure(items) => items.iter().map(Item::encoded_len).sum(),
+            Self::Integer(_) | Self::Enumeration(_) | Self::Interval(_) => 4,
+            Self::Long(_) | Self::Boolean(_) | Self::Time(_) => 8,
+            Self::Big(bytes) => bytes.len(),
+            Self::Text(text) => text.len(),
+            Self::Bytes(bytes) => bytes.len(),
+        }
+    }
+
+    fn read(kind: u8, mut bytes: &[u8], depth: usize) -> Option<Self> {
+        Some(match kind {
+            1 => {
+                let (mut items, depth) = (Vec::new(), depth.checked_sub(1)?);
+                while !bytes.is_empty() {
+                    items.push(Item::read(&mut bytes, depth)?);
+                }
+                Self::Structure(items)
+            }
+            2 => Self::Integer(i32::from_be_bytes(bytes.try_into().ok()?)),
+            3 => Self::Long(i64::from_be_bytes(bytes.try_into().ok()?)),
+            4 if bytes.len().is_multiple_of(8) => Self::Big(bytes.to_vec()),
+            5 => Self::Enumeration(u32::from_be_bytes(bytes.try_into().ok()?)),
+            6 => match u64::from_be_bytes(bytes.try_into().ok()?) {
+                number @ (0 | 1) => Self::Boolean(number == 1),
+                _ => return None,
+            },
+            7 => Self::Text(str::from_utf8(bytes).ok()?.to_owned()),
+            8 => Self::Bytes(bytes.to_vec().into()),
+            9 => Self::Time(i64::from_be_bytes(bytes.try_into().ok()?)),
+            10 => Self::Interval(u32::from_be_bytes(bytes.try_into().ok()?)),
+            _ => return None,
+        })
+    }
+}
+
+impl Item {
+    /// The size of the structure that begins with these bytes, if it has this tag.
+    #[must_use]
+    pub fn announced_len(head: [u8; HEAD_BYTES], tag: Tag) -> Option<usize> {
+        let (found, kind, len) = read_head(head);
+        (found == tag && kind == 1).then(|| len.saturating_add(HEAD_BYTES))
+    }
+
+    /// Reads exactly one item. Memory grows with the bytes that are there, not with the lengths that they claim.
+    ///
+    /// # Errors
+    ///
+    /// [`Cause::Message`].
+    pub fn decode(mut bytes: &[u8]) -> Result<Self, Failure> {
+        let item = Self::read(&mut bytes, DEPTH_MAX).filter(|_| bytes.is_empty());
+        item.ok_or_else(|| {
+            Cause::Message
+                .because(format!("the message is not TTLV, or has more than {DEPTH_MAX} levels"))
+        })
+    }
+
+    fn read(bytes: &mut &[u8], depth: usize) -> Option<Self> {
+        let (head, rest) = bytes.split_first_chunk()?;
+        let (tag, kind, len) = read_head(*head);
+        let (padded, rest) = rest.split_at_checked(len.checked_next_multiple_of(8)?)?;
+        *bytes = rest;
+        Some(tag.with(Value::read(kind, &padded[..len], depth)?))
+    }
+
+    /// Its size.
+    #[must_use]
+    pub fn encoded_len(&self) -> usize {
+        HEAD_BYTES + self.value.len().next_multiple_of(8)
+    }
+
+    /// Its bytes, in a buffer that never moved.
+    #[must_use]
+    pub fn encode(&self) -> Zeroizing<Vec<u8>> {
+        let mut out = Zeroizing::new(Vec::with_capacity(self.encoded_len()));
+        self.write(&mut out);
+        out
+    }
+
+    fn write(&self, out: &mut Vec<u8>) {
+        out.extend((self.tag.0 << 8 | u32::from(self.value.kind())).to_be_bytes());
+        out.extend(u32::try_from(self.value.len()).expect("messages are limited").to_be_bytes());
+        match &self.value {
+            Value::Structure(items) => items.iter().for_each(|item| item.write(out)),
+            Value::Integer(number) => out.extend(number.to_be_bytes()),
+            Value::Enumeration(number) | Value::Interval(number) => {
+                out.extend(number.to_be_bytes())
+            }
+            Value::Long(number) | Value::Time(number) => out.extend(number.to_be_bytes()),
+            Value::Boolean(is) => out.extend(u64::from(*is).to_be_bytes()),
+            Value::Big(bytes) => out.extend_from_slice(bytes),
+            Value::Text(text) => out.extend_from_slice(text.as_bytes()),
+            Value::Bytes(bytes) => out.extend_from_slice(bytes),
+        }
+        out.resize(out.len().next_multiple_of(8), 0);
+    }
+}
+
+fn read_head([a, b, c, kind, len @ ..]: [u8; HEAD_BYTES]) -> (Tag, u8, usize) {
+    (Tag(u32::from_be_bytes([0, a, b, c])), kind, u32::from_be_bytes(len) as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deep_long_and_unfinished_items_are_refused() {
+        let nested = |depth| {
+            (0..depth).fold(Tag::DATA.text("a"), |item, _| Tag::NAME.holding([item])).encode()
+        };
+        assert!(Item::decode(&nested(DEPTH_MAX)).is_ok());
+        assert!(Item::decode(&nested(DEPTH_MAX + 1)).is_err());
+        let whole = nested(2);
+        assert!((0..whole.len()).all(|len| Item::decode(&whole[..len]).is_err()));
+        assert!(Item::decode(&[&whole[..], &[0; 8]].concat()).is_err());
+        assert!(Item::decode(&[0x42, 0, 0x53, 8, 255, 255, 255, 255]).is_err());
+    }
+
+    #[test]
+    fn a_short_value_is_padded_and_its_length_is_not() {
+        let bytes = [0x42, 0, 0x5c, 5, 0, 0, 0, 4, 0, 0, 0, 10, 0, 0, 0, 0];
+        assert_eq!(*Tag::OPERATION.choice(10).encode(), bytes);
+    }
+}

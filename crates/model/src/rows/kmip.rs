@@ -1,0 +1,97 @@
+//! Rows of the objects of KMIP clients. No row of a key is among them, or refers to them.
+
+use strongroom_base::{KeyId, PrincipalId, UnixMillis};
+use strongroom_crypto::SecretBytes;
+use strongroom_format::{self as format, store};
+use strongroom_kmip::Object;
+
+use super::{Deletion, field};
+use crate::cluster::RecordError;
+
+/// An object without its bytes.
+#[derive(Clone, PartialEq, Eq)]
+pub struct KmipObject {
+    /// UUID.
+    pub id: KeyId,
+    /// The only user that can reach it.
+    pub owner: PrincipalId,
+    /// What KMIP knows of it.
+    pub content: Object,
+    /// Whether an administrator has disabled it.
+    pub disabled: bool,
+    /// Set once it is destroyed.
+    pub deletion: Option<Deletion>,
+}
+
+impl KmipObject {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::KmipObjectRow {
+            object_id: self.id.as_bytes().to_vec(),
+            owner: self.owner.as_bytes().to_vec(),
+            content: self.content.encode(),
+            disabled: self.disabled,
+            deletion_ms: self.deletion.map_or(0, |deletion| deletion.date.0),
+            deletion_announced: self.deletion.is_some_and(|deletion| deletion.announced),
+        })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        const ROW: &str = "KmipObjectRow";
+        let row: store::KmipObjectRow = format::decode(ROW, bytes)?;
+        let deletion =
+            Deletion { date: UnixMillis(row.deletion_ms), announced: row.deletion_announced };
+        Ok(Self {
+            id: format::key_id("object_id", &row.object_id)?,
+            owner: format::principal_id("owner", &row.owner)?,
+            content: Object::decode(&row.content).map_err(|_| field(ROW, "content"))?,
+            disabled: row.disabled,
+            deletion: (row.deletion_ms != 0).then_some(deletion),
+        })
+    }
+}
+
+/// The bytes of an object. Their row has `0xc1` before them.
+pub struct KmipSecret(pub SecretBytes);
+
+impl KmipSecret {
+    const FORMAT: u8 = 0xc1;
+
+    pub(super) fn encode(&self) -> SecretBytes {
+        SecretBytes::init_with(1 + self.0.len(), |row| {
+            row[0] = Self::FORMAT;
+            row[1..].copy_from_slice(self.0.expose());
+        })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let secret = bytes.strip_prefix(&[Self::FORMAT]).ok_or(field("KmipSecret", "layout"))?;
+        Ok(Self(SecretBytes::copy_from(secret)))
+    }
+}
+
+/// The object that has a name.
+pub struct KmipName(pub KeyId);
+
+impl KmipName {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::KmipNameRow { object_id: self.0.as_bytes().to_vec() })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let row: store::KmipNameRow = format::decode("KmipNameRow", bytes)?;
+        Ok(Self(format::key_id("object_id", &row.object_id)?))
+    }
+}
+
+/// How many objects a user has.
+pub struct KmipCount(pub u32);
+
+impl KmipCount {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::KmipCountRow { objects: self.0 })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        Ok(Self(format::decode::<store::KmipCountRow>("KmipCountRow", bytes)?.objects))
+    }
+}

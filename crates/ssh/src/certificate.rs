@@ -1,0 +1,213 @@
+//! Certificates for users and hosts (`PROTOCOL.certkeys` of OpenSSH).
+
+use std::{cell::RefCell, collections::BTreeSet, net::IpAddr, ops::Range};
+
+use ssh_key::{
+    Algorithm, HashAlg, PublicKey, Signature,
+    certificate::{Builder, CertType},
+    public::KeyData,
+};
+
+use crate::{Key, Scheme};
+
+/// The extensions that `ssh-keygen` gives to users.
+pub const USUAL_EXTENSIONS: [&str; 5] = [
+    "permit-X11-forwarding",
+    "permit-agent-forwarding",
+    "permit-port-forwarding",
+    "permit-pty",
+    "permit-user-rc",
+];
+/// Policies are asked about each.
+const PRINCIPALS_MAX: usize = 32;
+
+/// A field of a request, and what it must be.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Invalid(pub &'static str, pub &'static str);
+
+/// A certificate that is not signed yet.
+pub struct Certificate {
+    key: KeyData,
+    is_host: bool,
+    principals: BTreeSet<String>,
+    extensions: BTreeSet<String>,
+    options: Vec<(&'static str, String)>,
+}
+
+impl Certificate {
+    /// Takes a public key as OpenSSH writes it.
+    ///
+    /// # Errors
+    ///
+    /// [`Invalid`].
+    pub fn new(public_key: &str, is_host: bool, principals: Vec<String>) -> Result<Self, Invalid> {
+        let key = PublicKey::from_openssh(public_key.trim()).ok().map(KeyData::from);
+        let is_fit = |key: &KeyData| match key.rsa() {
+            Some(rsa) => (2048..=16384).contains(&rsa.key_size()),
+            None => {
+                !key.is_certificate()
+                    && matches!(
+                        key.algorithm(),
+                        Algorithm::Ed25519
+                            | Algorithm::Ecdsa { .. }
+                            | Algorithm::SkEd25519
+                            | Algorithm::SkEcdsaSha2NistP256
+                    )
+            }
+        };
+        let key = key.filter(is_fit).ok_or(Invalid("public_key", "one public key as in a file .pub of OpenSSH: Ed25519, ECDSA, or RSA with at least 2,048 bits"))?;
+        // To some servers, no principal means everybody, a comma separates several, and * and ? are patterns.
+        let is_name = |name: &String| {
+            (1..=255).contains(&name.len())
+                && !name
+                    .contains(|c: char| c.is_control() || c.is_whitespace() || ",*?!\"".contains(c))
+        };
+        if !(1..=PRINCIPALS_MAX).contains(&principals.len()) || !principals.iter().all(is_name) {
+            return Err(Invalid(
+                "principals",
+                "1 to 32 names of at most 255 bytes, without white space and any of , * ? ! \"",
+            ));
+        }
+        Ok(Self {
+            key,
+            is_host,
+            principals: principals.into_iter().collect(),
+            extensions: BTreeSet::new(),
+            options: Vec::new(),
+        })
+    }
+
+    /// The same with what only a user's certificate can have. Each part can be empty.
+    ///
+    /// # Errors
+    ///
+    /// [`Invalid`].
+    pub fn with(
+        mut self,
+        extensions: Vec<String>,
+        force_command: String,
+        source_addresses: &[String],
+    ) -> Result<Self, Invalid> {
+        if self.is_host
+            && !(extensions.is_empty() && force_command.is_empty() && source_addresses.is_empty())
+        {
+            return Err(Invalid("host", "given without extensions, command and addresses"));
+        }
+        if !extensions
+            .iter()
+            .all(|it| it == "no-touch-required" || USUAL_EXTENSIONS.contains(&it.as_str()))
+        {
+            return Err(Invalid("extensions", "extensions of OpenSSH, such as permit-pty"));
+        }
+        if force_command.len() > 1024 || force_command.contains('\0') {
+            return Err(Invalid("force_command", "a text of at most 1,024 bytes"));
+        }
+        if source_addresses.len() > 32 || !source_addresses.iter().all(|it| is_network(it)) {
+            return Err(Invalid(
+                "source_addresses",
+                "at most 32 addresses or networks, such as 10.0.0.0/8",
+            ));
+        }
+        self.extensions = extensions.into_iter().collect();
+        self.options =
+            vec![("force-command", force_command), ("source-address", source_addresses.join(","))];
+        self.options.retain(|(_, value)| !value.is_empty());
+        Ok(self)
+    }
+
+    /// `user` or `host`.
+    #[must_use]
+    pub const fn kind(&self) -> &'static str {
+        if self.is_host { "host" } else { "user" }
+    }
+
+    /// Accounts or host names; at least one.
+    #[must_use]
+    pub const fn principals(&self) -> &BTreeSet<String> {
+        &self.principals
+    }
+
+    /// What a user may do beside running a command.
+    #[must_use]
+    pub const fn extensions(&self) -> &BTreeSet<String> {
+        &self.extensions
+    }
+
+    /// The parameters of its audit event.
+    #[must_use]
+    pub fn parameters(&self) -> Vec<(&'static str, String)> {
+        let list =
+            |names: &BTreeSet<String>| Vec::from_iter(names.iter().map(String::as_str)).join(",");
+        let mut all = vec![
+            ("ssh_certificate_type", self.kind().to_owned()),
+            ("ssh_extensions", list(&self.extensions)),
+            ("ssh_principals", list(&self.principals)),
+            ("ssh_public_key", self.key.fingerprint(HashAlg::Sha256).to_string()),
+        ];
+        all.extend(self.options.iter().map(|(name, value)| {
+            (
+                if *name == "force-command" { "ssh_force_command" } else { "ssh_source_addresses" },
+                value.clone(),
+            )
+        }));
+        all.retain(|(_, value)| !value.is_empty());
+        all
+    }
+
+    /// Its line for a file `-cert.pub`. `id` is what servers log, `valid` has Unix seconds, and `sign` is the CA.
+    /// `None` if `sign` fails.
+    pub fn sign(
+        &self,
+        (id, serial, nonce): (&str, u64, [u8; 32]),
+        valid: Range<u64>,
+        ca: &Key,
+        sign: impl FnMut(Scheme, &[u8]) -> Option<Vec<u8>>,
+    ) -> Option<String> {
+        let mut builder = Builder::new(nonce, self.key.clone(), valid.start, valid.end).ok()?;
+        let kind = if self.is_host { CertType::Host } else { CertType::User };
+        builder.serial(serial).ok()?.key_id(id).ok()?.cert_type(kind).ok()?;
+        for principal in &self.principals {
+            builder.valid_principal(principal).ok()?;
+        }
+        for extension in &self.extensions {
+            builder.extension(extension, "").ok()?;
+        }
+        for (name, value) in &self.options {
+            builder.critical_option(*name, value).ok()?;
+        }
+        builder.sign(&Authority(ca, RefCell::new(sign))).ok()?.to_openssh().ok()
+    }
+}
+
+/// OpenSSH refuses a network with bits after its prefix.
+fn is_network(text: &str) -> bool {
+    let (address, prefix) =
+        text.split_once('/').map_or((text, None), |(address, prefix)| (address, Some(prefix)));
+    let (bits, zeros) = match address.parse() {
+        Ok(IpAddr::V4(it)) => (32, it.to_bits().trailing_zeros()),
+        Ok(IpAddr::V6(it)) => (128, it.to_bits().trailing_zeros()),
+        Err(_) => return false,
+    };
+    prefix.is_none_or(|it| {
+        !it.starts_with('+') && it.parse().is_ok_and(|it: u32| it <= bits && bits - it <= zeros)
+    })
+}
+
+struct Authority<'a, F>(&'a Key, RefCell<F>);
+
+impl<F> From<&Authority<'_, F>> for KeyData {
+    fn from(authority: &Authority<'_, F>) -> Self {
+        authority.0.0.key_data().clone()
+    }
+}
+
+impl<F: FnMut(Scheme, &[u8]) -> Option<Vec<u8>>> signature::Signer<Signature> for Authority<'_, F> {
+    fn try_sign(&self, message: &[u8]) -> Result<Signature, signature::Error> {
+        let signed = || {
+            let scheme = self.0.scheme(4)?;
+            let encoded = scheme.signature(&self.1.borrow_mut()(scheme, message)?)?;
+            Signature::try_from(encoded.as_slice()).ok()
+        };
+        signed().ok_or_else(signature::Error::new)
+    }
+}

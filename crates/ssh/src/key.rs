@@ -1,0 +1,110 @@
+//! Public keys and signatures, from the forms of AWS KMS to those of SSH (RFCs 5656, 8332 and 8709).
+
+use pkcs8::{
+    SubjectPublicKeyInfoRef,
+    der::{AnyRef, Decode as _, Error, asn1::UintRef},
+};
+use ssh_key::{Algorithm, EcdsaCurve, HashAlg, PublicKey, public::EcdsaPublicKey};
+
+use crate::strings;
+
+/// How a key signs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Scheme {
+    ssh: &'static str,
+    /// The signing algorithm, by its name in AWS KMS.
+    pub kms: &'static str,
+}
+
+/// The public half of a key of the cluster.
+#[derive(Clone)]
+pub struct Key(pub(crate) PublicKey);
+
+impl Key {
+    /// Reads a `SubjectPublicKeyInfo`; `None` if SSH has no such keys.
+    #[must_use]
+    pub fn from_der(der: &[u8]) -> Option<Self> {
+        let info = SubjectPublicKeyInfoRef::from_der(der).ok()?;
+        let (bytes, curve) =
+            (info.subject_public_key.as_bytes()?, info.algorithm.parameters_oid().ok());
+        let blob = match (
+            info.algorithm.oid.to_string().as_str(),
+            curve.map(|it| it.to_string()).as_deref(),
+        ) {
+            ("1.3.101.112", _) => strings(&[b"ssh-ed25519", bytes]),
+            ("1.2.840.113549.1.1.1", _) => {
+                let [modulus, exponent] = integers(bytes)?;
+                strings(&[b"ssh-rsa", &exponent, &modulus])
+            }
+            (_, Some("1.2.840.10045.3.1.7" | "1.3.132.0.34" | "1.3.132.0.35")) => {
+                return Some(Self(EcdsaPublicKey::from_sec1_bytes(bytes).ok()?.into()));
+            }
+            _ => return None,
+        };
+        PublicKey::from_bytes(&blob).ok().map(Self)
+    }
+
+    /// As agents list it.
+    #[must_use]
+    pub fn blob(&self) -> Vec<u8> {
+        self.0.to_bytes().expect("it was read from these bytes")
+    }
+
+    /// A line for `authorized_keys`, without a comment.
+    #[must_use]
+    pub fn line(&self) -> String {
+        self.0.to_openssh().expect("it was read from these bytes")
+    }
+
+    /// How it signs for a request with these flags of the agent's protocol; `None` for RSA with SHA-1.
+    #[must_use]
+    pub fn scheme(&self, flags: u32) -> Option<Scheme> {
+        let (ssh, kms) = match self.0.algorithm() {
+            Algorithm::Ed25519 => ("ssh-ed25519", "ED25519_SHA_512"),
+            Algorithm::Ecdsa { curve: EcdsaCurve::NistP256 } => {
+                ("ecdsa-sha2-nistp256", "ECDSA_SHA_256")
+            }
+            Algorithm::Ecdsa { curve: EcdsaCurve::NistP384 } => {
+                ("ecdsa-sha2-nistp384", "ECDSA_SHA_384")
+            }
+            Algorithm::Ecdsa { curve: EcdsaCurve::NistP521 } => {
+                ("ecdsa-sha2-nistp521", "ECDSA_SHA_512")
+            }
+            _ if flags & 2 != 0 => ("rsa-sha2-256", "RSASSA_PKCS1_V1_5_SHA_256"),
+            _ if flags & 4 != 0 => ("rsa-sha2-512", "RSASSA_PKCS1_V1_5_SHA_512"),
+            _ => return None,
+        };
+        Some(Scheme { ssh, kms })
+    }
+}
+
+impl Scheme {
+    /// A signature of the cluster, as SSH sends it.
+    #[must_use]
+    pub fn signature(self, raw: &[u8]) -> Option<Vec<u8>> {
+        let pair = if self.ssh.starts_with("ecdsa") { Some(integers(raw)?) } else { None };
+        let pair = pair.map(|[r, s]| strings(&[&r, &s]));
+        Some(strings(&[self.ssh.as_bytes(), pair.as_deref().unwrap_or(raw)]))
+    }
+}
+
+/// The two numbers of a DER sequence, as `mpint`.
+fn integers(der: &[u8]) -> Option<[Vec<u8>; 2]> {
+    let mpint = |number: UintRef<'_>| match number.as_bytes() {
+        bytes @ [128..=255, ..] => [&[0], bytes].concat(),
+        bytes => bytes.to_vec(),
+    };
+    let pair = AnyRef::from_der(der)
+        .ok()?
+        .sequence(|reader| Ok::<_, Error>([UintRef::decode(reader)?, UintRef::decode(reader)?]));
+    Some(pair.ok()?.map(mpint))
+}
+
+/// `SHA256:…`, as OpenSSH shows it for a key or certificate.
+pub(crate) fn fingerprint(blob: &[u8]) -> Option<String> {
+    let key = match ssh_key::Certificate::from_bytes(blob) {
+        Ok(certificate) => certificate.public_key().clone(),
+        Err(_) => PublicKey::from_bytes(blob).ok()?.into(),
+    };
+    Some(key.fingerprint(HashAlg::Sha256).to_string())
+}

@@ -1,0 +1,34 @@
+//! Keys, signatures and certificates of SSH, and the protocol of its agent.
+//!
+//! Does no I/O and no cryptography: the cluster signs. `model` builds certificates with it, and `commands` runs the
+//! agent (ADR 0063).
+
+pub mod agent;
+mod certificate;
+#[cfg(test)]
+mod fuzz;
+mod key;
+mod message;
+
+pub use certificate::{Certificate, Invalid, USUAL_EXTENSIONS};
+pub use key::{Key, Scheme};
+pub use message::Purpose;
+
+/// Takes a `uint32` (RFC 4251, section 5).
+fn number(bytes: &mut &[u8]) -> Option<u32> {
+    let (number, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(u32::from_be_bytes(*number))
+}
+
+/// Takes a `string`.
+fn string<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let len = number(bytes)?;
+    bytes.split_off(..len as usize)
+}
+
+/// Each part as a `string`.
+fn strings(parts: &[&[u8]]) -> Vec<u8> {
+    let len = |part: &[u8]| u32::try_from(part.len()).expect("messages are limited").to_be_bytes();
+    parts.iter().flat_map(|part| len(part).into_iter().chain(part.iter().copied())).collect()
+}

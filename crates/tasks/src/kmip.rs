@@ -1,0 +1,12 @@
+//! The objects of KMIP clients, for people.
+
+use crate::v1::KmipObject;
+
+/// Its state in words. `time` writes Unix milliseconds.
+pub fn state(object: &KmipObject, time: fn(u64) -> String) -> String {
+    match object.deletion_ms {
+        0 if object.disabled => "Disabled".to_owned(),
+        0 => object.state.clone(),
+        due => format!("Destroyed; deleted on {}", time(due)),
+    }
+}

@@ -1,0 +1,79 @@
+//! What a CA of SSH refuses. `cargo xtask deploy services` logs in to a real server.
+
+use std::fs;
+
+use serde_json::json;
+use strongroom_testkit::{Cluster, fixture::Shell};
+use strongroom_wire::v1::Role;
+
+/// The first test vector of RFC 8032.
+const PUBLIC_KEY: &str =
+    "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAINdamAGCsQq31Uv+08lkBzoO4XLz2qYjJa8CGmj3B1Ea";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
+    let cluster = Cluster::builder("ssh-ca").nodes(1).serving().await.unwrap();
+    let (tenant, root) = (cluster.tenant().await.unwrap(), cluster.administrator(cluster.node(1)));
+    let administrator = Shell::new(&cluster, &tenant.administrator);
+    administrator.says(
+        "key create --alias ca --spec ECC_NIST_P256 --usage SIGN_SSH_CERTIFICATES",
+        0,
+        "",
+    );
+    administrator.says("key create --alias plain --spec ECC_NIST_P256 --usage SIGN_VERIFY", 0, "");
+    fs::write(cluster.folder().join("id.pub"), format!("\u{feff}{PUBLIC_KEY} ann\r\n")).unwrap();
+    let sign = |more: &str| format!("ssh sign --in id.pub --key-id {more}");
+    for token in [&tenant.administrator, &tenant.user] {
+        Shell::new(&cluster, token).says(&sign("ca --principal deploy"), 1, "ACCESS_DENIED");
+    }
+
+    let condition = json!({
+        "StringEquals": { "ssh:Principal": ["deploy", "${aws:username}"], "ssh:CertificateType": "user" },
+        "NumericLessThanEquals": { "ssh:LifetimeSeconds": 3600 },
+    });
+    let document = json!({ "Version": "2012-10-17", "Statement": [
+        { "Effect": "Allow", "Action": "*", "Resource": "*" },
+        { "Effect": "Allow", "Action": "ssh:SignCertificate", "Resource": "*", "Condition": condition },
+    ] });
+    let token = root.create_token("ann", Role::Policy).await.unwrap().token;
+    root.call(
+        "Policies/PutPolicy",
+        json!({ "policy_name": "ssh", "document": document.to_string() }),
+    )
+    .await
+    .unwrap();
+    root.call("Policies/AttachPolicy", json!({ "policy_name": "ssh", "principal": "ann" }))
+        .await
+        .unwrap();
+    let ann = Shell::new(&cluster, &token);
+    for (more, words) in [
+        ("ca --principal root", "for the principal root"),
+        ("ca --principal deploy --principal root", "for the principal root"),
+        ("ca --principal deploy --ttl 61m", "3660 seconds"),
+        ("ca --principal deploy --host", "ACCESS_DENIED"),
+        ("ca --principal dep*", "principals"),
+        ("ca --principal=", "principals"),
+        ("plain --principal deploy", "INVALID_KEY_USAGE"),
+    ] {
+        ann.says(&sign(more), 1, words);
+    }
+    assert!(!cluster.folder().join("id-cert.pub").exists());
+    ann.says(&sign("ca --principal deploy,ann"), 0, "id-cert.pub");
+
+    let (caller, algorithm) = (root.with_token(&token), "SIGNING_ALGORITHM_ECDSA_SHA_256");
+    let message =
+        json!({ "key_id": "alias/ca", "message": "aGk=", "signing_algorithm": algorithm });
+    for (method, request, words) in [
+        ("Crypto/Sign", message.clone(), "SIGN_SSH_CERTIFICATES"),
+        ("Ssh/SignSshMessage", message, "SIGN_SSH_CERTIFICATES"),
+        (
+            "Ssh/SignSshCertificate",
+            json!({ "key_id": "alias/ca", "public_key": PUBLIC_KEY }),
+            "principals",
+        ),
+    ] {
+        let refusal = caller.call(method, request).await.unwrap_err();
+        assert!(refusal.message().contains(words), "{method}: {refusal:?}");
+    }
+    cluster.finish().await.unwrap();
+}
