@@ -283,7 +283,10 @@ pub fn example(operation: u32, id: &str) -> Vec<Item> {
         code::CREATE => return template(id).into(),
         code::REGISTER => return registration(id, &[7; 32]),
         code::LOCATE => {
-            return vec![attribute(Attribute::new("Unique Identifier", Value::Text(id.to_owned())))];
+            return vec![attribute(Attribute::new(
+                "Unique Identifier",
+                Value::Text(id.to_owned()),
+            ))];
         }
         code::ADD_ATTRIBUTE | code::MODIFY_ATTRIBUTE => {
             vec![attribute(Attribute::new("x-owner", Value::Text(operation.to_string())))]

@@ -99,7 +99,8 @@ fn the_page_says_of_every_change_whether_it_needs_a_second_person() {
     let (waits, never) = (table("| needs a second person |"), table("| never waits |"));
     for operation in Operation::ALL {
         let name = operation.name();
-        let reads = ["Describe", "Get", "List", "Simulate", "Tail", "WhoAmI"];
+        let reads =
+            ["Describe", "Get", "KmipGet", "KmipLocate", "List", "Simulate", "Tail", "WhoAmI"];
         let is_change = operation.kind() != Kind::Use
             && matches!(operation.who(), Who::Roles { .. })
             && !reads.iter().any(|start| name.starts_with(start));

@@ -254,9 +254,9 @@ class Load:
 class Cluster:
     """Nodes as processes, in the directory NAME, with one share."""
 
-    def __init__(self, name, port, nodes=3, before="", days=397, flags=""):
+    def __init__(self, name, port, nodes=3, before="", days=397):
         self.name, self.port, self.before, self.processes, self.nodes = name, port, before, {}, range(1, nodes + 1)
-        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --days {days} --write-config {flags}")
+        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --days {days} --write-config")
         self.variables = f"STRONGROOM_CLIENT_CONFIG={name}/client.toml"
 
     def configure(self, text):

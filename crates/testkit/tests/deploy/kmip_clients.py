@@ -34,9 +34,10 @@ from pymongocrypt.synchronous.explicit_encrypter import ExplicitEncrypter
 from pymongocrypt.synchronous.state_machine import MongoCryptCallback
 
 sh(f"echo 127.0.0.1 {HOST} >>hosts")
-cluster = Cluster("pki", 7400, flags=f"--host {HOST} --host localhost --host 127.0.0.1")
+cluster = Cluster("pki", 7400)
 balancer = blocks("kmip.md", "haproxy")[0]
 for node in cluster.nodes:
+    sh(f"rm pki/node-{node}.pem pki/node-{node}-key.pem; strongroom tls node --dir pki --id {node} --addresses {HOST},localhost,127.0.0.1")
     config, address = Path(f"pki/node-{node}.toml"), cluster.address(node, 6)
     config.write_text(config.read_text().replace("[listen]\n", "[listen]\n" + blocks("kmip.md", "toml")[0].replace("0.0.0.0:5696", address)))
     balancer = balancer.replace(f"10.0.0.{node}:5696", f"{address} port {cluster.address(node, 2).split(':')[1]}")
@@ -205,10 +206,13 @@ def ceph():
     here, fsid = os.getcwd(), uuid.uuid4()
     Path("ceph.conf").write_text(f"""[global]
 fsid = {fsid}
-mon host = v2:127.0.0.1:3300
+mon host = v1:127.0.0.1:6789
 auth cluster required = none
 auth service required = none
 auth client required = none
+# These commands of a starting OSD can overtake its first message from the monitor, and then fail.
+osd class update on start = false
+osd crush update on start = false
 osd objectstore = memstore
 osd pool default size = 1
 osd pool default pg num = 4
@@ -223,12 +227,14 @@ rgw frontends = beast ssl_endpoint=127.0.0.1:7480 ssl_certificate={here}/pki/nod
 {Path("kmip.conf").read_text()}""")
     os.environ.update(CEPH_CONF=f"{here}/ceph.conf", AWS_ENDPOINT_URL="https://localhost:7480", AWS_CA_BUNDLE="pki/ca.pem", AWS_MAX_ATTEMPTS="1")
     os.environ.update(AWS_ACCESS_KEY_ID="test", AWS_SECRET_ACCESS_KEY="test-vector", AWS_EC2_METADATA_DISABLED="true", AWS_REQUEST_CHECKSUM_CALCULATION="when_required")
-    sh(f"mkdir mon osd; monmaptool --create --addv a [v2:127.0.0.1:3300] --fsid {fsid} map; ceph-mon --mkfs --id a --monmap map")
+    sh(f"mkdir mon osd; monmaptool --create --addv a [v1:127.0.0.1:6789] --fsid {fsid} map; ceph-mon --mkfs --id a --monmap map")
     start("mon", "ceph-mon --foreground --id a")
     osd = uuid.uuid4()
-    sh(f"/usr/bin/python3 /usr/bin/ceph osd new {osd}; ceph-osd --id 0 --mkfs --osd-uuid {osd}")
+    for command in f"new {osd}", "crush add osd.0 1 root=default":
+        sh(f"/usr/bin/python3 /usr/bin/ceph osd {command}")
+    sh(f"ceph-osd --id 0 --mkfs --osd-uuid {osd}")
     start("osd", "ceph-osd --foreground --id 0")
-    sh("radosgw-admin user create --uid test --display-name test --access-key test --secret test-vector")
+    sh("timeout 120 radosgw-admin user create --uid test --display-name test --access-key test --secret test-vector")
     gateway = start("rgw", "radosgw --foreground --name client.rgw")
     until("Ceph takes a bucket", lambda: sh("aws s3 mb s3://holiday"))
     Path("photo.jpg").write_bytes(SECRET * 100)

@@ -222,7 +222,14 @@ async fn a_destroyed_object_waits_is_announced_and_can_be_brought_back() {
     shell.says("kmip list", 0, &lost);
     shell.says("kmip cancel-deletion kept", 0, "kmip enable");
     refused(client.fetch(&kept).await, PERMISSION_DENIED, "KEY_DISABLED");
-    clock.set(42 * DAY_SECONDS).unwrap();
+    let date_ms = shell.print(&["kmip", "list"]).unwrap().output["objects"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find_map(|it| it["deletion_ms"].as_i64().filter(|it| *it > 0));
+    let left = date_ms.unwrap() / 1000 - jiff::Timestamp::now().as_second();
+    assert!(left > 41 * DAY_SECONDS - 600, "{left}");
+    clock.set(left + 60).unwrap();
     has_happened("DeleteKey").await;
     assert!(!shell.says("kmip enable kept", 0, &kept).contains(&lost));
     shell.says("kmip cancel-deletion lost", 1, "no object");

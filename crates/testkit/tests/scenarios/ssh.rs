@@ -51,8 +51,8 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
         ("ca --principal deploy --principal root", "for the principal root"),
         ("ca --principal deploy --ttl 61m", "3660 seconds"),
         ("ca --principal deploy --host", "ACCESS_DENIED"),
-        ("ca --principal dep*", "principals"),
-        ("ca --principal=", "principals"),
+        ("ca --principal dep*", "--principal must"),
+        ("ca --principal=", "--principal must"),
         ("plain --principal deploy", "INVALID_KEY_USAGE"),
     ] {
         ann.says(&sign(more), 1, words);

@@ -32,10 +32,18 @@ def scheme(algorithm, message_type):
     return [padding.PKCS1v15(), given]
 
 
+def pre_hash(message_type, message):
+    """What Ed25519ph signs. The library takes a digest only from its own class."""
+    function = SHA512.new(message)
+    if message_type == "PRE_HASH":
+        function.digest = lambda: message
+    return function
+
+
 def sign(private, algorithm, message_type, message):
     if algorithm == "ED25519_PH_SHA_512":
         signer = eddsa.new(ECC.import_key(private), "rfc8032")
-        return signer.sign(SHA512.new(message))
+        return signer.sign(pre_hash(message_type, message))
     key = serialization.load_der_private_key(private, None)
     if algorithm == "ED25519_SHA_512":
         return key.sign(message)
@@ -47,7 +55,7 @@ def sign(private, algorithm, message_type, message):
 def verify(public, algorithm, message_type, message, signature):
     if algorithm == "ED25519_PH_SHA_512":
         verifier = eddsa.new(ECC.import_key(public), "rfc8032")
-        return verifier.verify(SHA512.new(message), signature)
+        return verifier.verify(pre_hash(message_type, message), signature)
     key = serialization.load_der_public_key(public)
     if algorithm == "ED25519_SHA_512":
         return key.verify(signature, message)

@@ -43,7 +43,7 @@ pub fn operation_of(path: &str) -> &'static str {
 pub fn is_use(operation: &str) -> bool {
     static USES: LazyLock<HashSet<&str>> = LazyLock::new(|| {
         let uses = Operation::ALL.iter().filter(|operation| operation.kind() == Kind::Use);
-        uses.filter_map(|operation| operation.call()).map(Call::method).collect()
+        uses.map(|operation| operation.call().map_or(operation.name(), Call::method)).collect()
     });
     USES.contains(operation)
 }
@@ -100,6 +100,8 @@ mod tests {
             methods.extend(services.flat_map(|s| s.method).map(|method| method.name().to_owned()));
         }
         assert!(methods.len() > 30);
+        let of_kmip = Operation::ALL.iter().filter(|it| it.is_of_kmip());
+        methods.extend(of_kmip.map(|it| it.name().to_owned()));
         assert_eq!(methods, operations().map(str::to_owned).collect());
     }
 }
