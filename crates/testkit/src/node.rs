@@ -344,6 +344,15 @@ impl Node {
         Ok(self.endpoints()?.client)
     }
 
+    /// Its address for other members.
+    ///
+    /// # Errors
+    ///
+    /// When it is down.
+    pub fn peer_address(&self) -> anyhow::Result<std::net::SocketAddr> {
+        Ok(self.endpoints()?.peer)
+    }
+
     /// Its address for metrics and states.
     ///
     /// # Errors

@@ -11,6 +11,7 @@
 mod aws;
 mod backing_up;
 mod client_load;
+mod counts;
 mod curve;
 mod files;
 mod filling;
@@ -60,6 +61,8 @@ enum What {
     Keys(Box<keys::KeysAlone>),
     /// Run all benchmarks: also curves, failover, rolling restart and files
     Full(Box<full::Full>),
+    /// Count the messages, syncs, wake-ups, system calls and allocations of one request
+    Counts(counts::Counts),
     /// Compare audited GenerateDataKey with a server that only echoes the same messages
     Uses(uses::Uses),
     /// Compare uses by a policy and by a grant with those by a fixed role, with many policies
@@ -84,6 +87,7 @@ async fn main() -> anyhow::Result<()> {
         What::Quick(quick) => quick.run().await.map(shown)?,
         What::Keys(keys) => keys.run(json).await.map(shown)?,
         What::Full(full) => full.run(json).await.map(shown)?,
+        What::Counts(counts) => counts.run().await.map(listed)?,
         What::Uses(uses) => uses.run().await.map(listed)?,
         What::Rights(rights) => rights.run().await.map(listed)?,
         What::Aws(aws) => aws.run().await.map(listed)?,
