@@ -10,10 +10,11 @@ use clap::Args;
 use strongroom_benches::{
     lanes::Lanes,
     load::{Call, Slice, Target, closed, quantile_ms},
+    rounds::Thrown,
     stats::Sample,
 };
 
-use crate::{openbao::OpenBao, report::Figures, stand};
+use crate::{openbao::OpenBao, ratios::Disturbance, report::Figures, stand};
 
 const NAMES: [&str; 3] = ["OpenBao, at its leader", "OpenBao, at all nodes", "Strongroom"];
 
@@ -22,12 +23,14 @@ pub(crate) struct Peers {
     /// Calls in flight
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 64, 256])]
     in_flight: Vec<usize>,
-    /// Rounds; each measures both clusters, one after the other
+    /// Good rounds; each measures both clusters, one after the other. At most three times as many are tried
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
     /// Length of one measurement, in milliseconds
     #[arg(long, default_value_t = 1500)]
     slice_ms: u64,
+    #[command(flatten)]
+    disturbance: Disturbance,
 }
 
 impl Peers {
@@ -46,9 +49,10 @@ impl Peers {
         let (mut figures, length) = (Figures::default(), Duration::from_millis(self.slice_ms));
         figures.add("version of OpenBao", other.version.as_str(), "");
         for in_flight in self.in_flight.iter().copied() {
-            let mut rounds = Vec::new();
+            let (mut rounds, mut thrown, tolerance) =
+                (Vec::new(), Thrown::default(), self.disturbance.tolerance());
             // The first round opens connections, and does not count.
-            for _ in 0..=self.rounds {
+            for tried in 0..=3 * u32::from(self.rounds) {
                 let at_leader = std::iter::repeat_n(other.leader().await?.clone(), in_flight);
                 let at_all = other.nodes.iter().cycle().take(in_flight).cloned();
                 let round = [
@@ -59,9 +63,18 @@ impl Peers {
                 for (name, slice) in NAMES.iter().zip(&round) {
                     ensure!(slice.refused.is_empty(), "{name}: {:?}", slice.refused);
                 }
-                rounds.push(round);
+                match round.iter().filter_map(|slice| tolerance.spoiler(slice)).max() {
+                    _ if tried == 0 => {}
+                    Some(spoiler) => thrown.count(spoiler),
+                    None => rounds.push(round),
+                }
+                if rounds.len() == usize::from(self.rounds) {
+                    break;
+                }
             }
-            add(&mut figures, in_flight, &rounds[1..]);
+            figures.add(format!("{in_flight} in flight: rounds kept"), rounds.len(), "");
+            figures.add(format!("{in_flight} in flight: rounds discarded"), thrown.all(), "");
+            add(&mut figures, in_flight, &rounds);
         }
         drop(other);
         cluster.finish().await?;
@@ -70,6 +83,9 @@ impl Peers {
 }
 
 fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) {
+    if rounds.is_empty() {
+        return figures.add(format!("{in_flight} in flight"), serde_json::Value::Null, "");
+    }
     for (at, name) in NAMES.iter().enumerate() {
         let name = format!("{in_flight} in flight: {name}");
         let median =

@@ -31,12 +31,8 @@ pub(crate) struct Slices {
     /// Number of good rounds for each figure
     #[arg(long, default_value_t = 100)]
     rounds: usize,
-    /// Share of CPU time that the hypervisor may give to others during a measurement
-    #[arg(long, default_value_t = Tolerance::default().stolen_max)]
-    stolen_max: f64,
-    /// Share of CPU time that other processes may use during a measurement
-    #[arg(long, default_value_t = Tolerance::default().foreign_max)]
-    foreign_max: f64,
+    #[command(flatten)]
+    disturbance: Disturbance,
     /// Connections to each node; the echo gets as many as all nodes together
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) connections: u16,
@@ -52,6 +48,23 @@ impl Slices {
     }
 
     pub(crate) fn tolerance(&self) -> Tolerance {
+        self.disturbance.tolerance()
+    }
+}
+
+/// When a round is discarded.
+#[derive(Args, Clone, Copy)]
+pub(crate) struct Disturbance {
+    /// Share of CPU time that the hypervisor may give to others during a measurement
+    #[arg(long, default_value_t = Tolerance::default().stolen_max)]
+    stolen_max: f64,
+    /// Share of CPU time that other processes may use during a measurement
+    #[arg(long, default_value_t = Tolerance::default().foreign_max)]
+    foreign_max: f64,
+}
+
+impl Disturbance {
+    pub(crate) fn tolerance(self) -> Tolerance {
         Tolerance { stolen_max: self.stolen_max, foreign_max: self.foreign_max }
     }
 }

@@ -69,7 +69,10 @@ fn text(value: &Value) -> String {
 impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (name, value, unit) in &self.0 {
-            writeln!(f, "{name:<76} {:>14} {unit}", text(value))?;
+            match value {
+                Value::Null => writeln!(f, "{name:<76} no valid round")?,
+                _ => writeln!(f, "{name:<76} {:>14} {unit}", text(value))?,
+            }
         }
         Ok(())
     }
