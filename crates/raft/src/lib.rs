@@ -8,6 +8,7 @@
 //! | `state_thread` | the one thread that changes the replicated state |
 //! | `snapshots` | callers that wait for a snapshot of this node's state |
 //! | `network`, `pipeline`, `snapshot_send` | calls to the other members |
+//! | `pacing` | when a follower is told what is committed |
 //! | `service`, `validate`, `snapshot_receive` | calls from them |
 //! | [`Links`] | one connection from a leader to each follower, for entries and batches |
 //! | [`PeerPool`], [`PeerGuard`] | connections to peers, and who may call |
@@ -45,6 +46,7 @@ mod memory;
 mod monitor;
 mod network;
 mod node;
+mod pacing;
 mod peers;
 mod pipeline;
 mod reads;

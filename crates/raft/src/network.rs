@@ -26,6 +26,7 @@ use crate::{
     codec,
     errors::node_id,
     memory::PeerMemory,
+    pacing::Awaited,
     peers::{Lane, PeerChannel, PeerPool},
     pipeline::{self, Destination},
     retention::Transfers,
@@ -45,6 +46,7 @@ pub(crate) struct Network {
     pool: PeerPool,
     memory: Arc<PeerMemory>,
     transfers: Transfers,
+    awaited: Awaited,
     snapshots: Arc<dyn SnapshotProofs>,
     node: u64,
     patience: Duration,
@@ -57,11 +59,12 @@ impl Network {
         pool: PeerPool,
         memory: Arc<PeerMemory>,
         transfers: Transfers,
+        awaited: Awaited,
         snapshots: Arc<dyn SnapshotProofs>,
         node: u64,
         patience: Duration,
     ) -> Self {
-        Self { pool, memory, transfers, snapshots, node, patience }
+        Self { pool, memory, transfers, awaited, snapshots, node, patience }
     }
 
     fn peer(&self, target: u64, node: &PeerNode, lane: Lane) -> Peer {
@@ -69,6 +72,7 @@ impl Network {
             pool: self.pool.clone(),
             memory: Arc::clone(&self.memory),
             transfers: self.transfers.clone(),
+            awaited: self.awaited.clone(),
             snapshots: Arc::clone(&self.snapshots),
             id: node_id(target),
             address: node.address.clone(),
@@ -128,6 +132,7 @@ pub(crate) struct Peer {
     pool: PeerPool,
     memory: Arc<PeerMemory>,
     transfers: Transfers,
+    awaited: Awaited,
     snapshots: Arc<dyn SnapshotProofs>,
     /// `None`: no node has such an id.
     id: Option<NodeId>,
@@ -255,6 +260,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             let Remember { peer, incarnation, .. } = remember;
             let to =
                 Destination { client: self.client()?, pool: self.pool.clone(), peer, incarnation };
+            let input = Box::pin(self.awaited.pace(peer, input));
             pipeline::open(to, input, self.patience, timeout, remember).await
         })
     }

@@ -41,6 +41,7 @@ use crate::{
     memory::{PeerMemory, Position, position},
     monitor::{Bounds, Monitor},
     network::Network,
+    pacing::Awaited,
     peers::PeerPool,
     reads::ReadRounds,
     retention::{Retention, Transfers},
@@ -94,6 +95,7 @@ struct Inner {
     position_at_start: Position,
     heard: Heard,
     applied: watch::Receiver<LogIndex>,
+    awaited: Awaited,
     status: watch::Receiver<RaftStatus>,
     proposals: Proposals,
     reads: Arc<ReadRounds>,
@@ -154,7 +156,7 @@ impl RaftNode {
         let machine = StateMachine::open(state.clone(), gate, authority.proposers, observer)
             .map_err(|error| RaftError::Storage(Box::new(error)))?;
         let (applied, state_thread) = (machine.applied(), machine.thread_end());
-        let snapshots_taken = machine.snapshots();
+        let (snapshots_taken, awaited) = (machine.snapshots(), machine.awaited());
         let patience = Duration::from_millis(config.election_max_ms) * 2;
         let node = config.node.value();
         let memory = Arc::new(PeerMemory::default());
@@ -164,6 +166,7 @@ impl RaftNode {
             pool.clone(),
             Arc::clone(&memory),
             transfers.clone(),
+            awaited.clone(),
             Arc::clone(&snapshots),
             node,
             patience,
@@ -210,6 +213,7 @@ impl RaftNode {
             position_at_start,
             heard,
             applied,
+            awaited,
             status,
             proposals,
             reads: Arc::default(),
@@ -411,6 +415,13 @@ impl RaftNode {
             return Err(ReadError::Stopped);
         }
         self.0.reads.read_index(&self.0.raft).await
+    }
+
+    /// Tells a follower at once when `index` is committed: somebody there may wait for it.
+    pub fn tell_commit(&self, node: NodeId, index: LogIndex) {
+        if node != self.0.config.node {
+            self.0.awaited.at(node, index);
+        }
     }
 
     /// Newest index whose effects can be read here and which was reported to the observer.

@@ -19,6 +19,7 @@ use crate::{
     codec,
     gate::ApplyGate,
     log_store::blocking,
+    pacing::Awaited,
     snapshots::{Snapshots, Taking},
     state_thread::{
         ApplyObserver, Item, StateError, StateThread, ThreadEnd, applied_state, index_of,
@@ -60,6 +61,11 @@ impl StateMachine {
     /// Newest index whose effects are in the state and were reported to the observer.
     pub(crate) fn applied(&self) -> watch::Receiver<LogIndex> {
         self.thread.applied()
+    }
+
+    /// The entries that followers should apply at once.
+    pub(crate) fn awaited(&self) -> Awaited {
+        self.thread.awaited.clone()
     }
 
     /// By which the end of the state thread is awaited.

@@ -26,6 +26,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use crate::{
     codec::{self, DecodeError},
     gate::ApplyGate,
+    pacing::Awaited,
     types::{Entry, LogId, Membership, Outcome, Reply, SnapshotMeta, TypeConfig},
 };
 
@@ -109,6 +110,7 @@ enum Job {
 pub(crate) struct StateThread {
     jobs: mpsc::Sender<Job>,
     applied: watch::Receiver<LogIndex>,
+    pub(crate) awaited: Awaited,
     thread: Arc<Mutex<Option<thread::JoinHandle<()>>>>,
 }
 
@@ -130,13 +132,22 @@ impl StateThread {
         let (last_applied, _) = applied_state(&state.latest())?;
         let (applied, published) = watch::channel(index_of(last_applied));
         let (jobs, queue) = mpsc::channel(JOBS_MAX);
-        let worker = Worker { state, gate, proposers, observer, applied, last_applied };
+        let awaited = Awaited::default();
+        let worker = Worker {
+            state,
+            gate,
+            proposers,
+            observer,
+            applied,
+            awaited: awaited.clone(),
+            last_applied,
+        };
         let thread = thread::Builder::new()
             .name("strongroom-state".to_owned())
             .spawn(move || worker.run(queue))
             .map_err(|error| StateError::Tables(TablesError::database(error)))?;
         let thread = Arc::new(Mutex::new(Some(thread)));
-        Ok(Self { jobs, applied: published, thread })
+        Ok(Self { jobs, applied: published, awaited, thread })
     }
 
     /// Newest index whose effects are in the state and were reported to the observer.
@@ -243,6 +254,7 @@ struct Worker<G> {
     proposers: Proposers,
     observer: Arc<dyn ApplyObserver>,
     applied: watch::Sender<LogIndex>,
+    awaited: Awaited,
     last_applied: Option<LogId>,
 }
 
@@ -284,6 +296,9 @@ impl<G: ApplyGate> Worker<G> {
             }
         }
         self.applied.send_replace(LogIndex(last.index));
+        if !effects.iter().all(|(_, applied, _)| applied.as_ref().is_some_and(changes_only_audit)) {
+            self.awaited.everywhere(LogIndex(last.index));
+        }
         for (_, applied, responder) in effects {
             if let Some(responder) = responder {
                 let outcome = applied.map_or_else(Bytes::new, |a| a.outcome.encode().into());
@@ -317,6 +332,12 @@ impl<G: ApplyGate> Worker<G> {
         self.applied.send_replace(index_of(meta.last_log_id));
         Ok(())
     }
+}
+
+fn changes_only_audit(applied: &Applied) -> bool {
+    matches!(applied.outcome, strongroom_state::Outcome::Batch(_))
+        && applied.rows_changed.is_empty()
+        && applied.plain_changed.is_empty()
 }
 
 /// Applies one entry. Raft's own entries have no effect on the state except for the membership.

@@ -124,6 +124,9 @@ impl Node for PeerService {
             let refused = peer::ReadIndexResponse { leader_id, ..Default::default() };
             return Ok(Response::new(refused));
         };
+        if let Some(origin) = request.extensions().get::<PeerOrigin>() {
+            self.core.cluster.raft.tell_commit(origin.node, index);
+        }
         let point = ReadPoint { index, stamp: self.core.commit.admission.cluster_time() };
         Ok(Response::new(peer::ReadIndexResponse {
             confirmed: true,

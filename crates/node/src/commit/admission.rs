@@ -122,7 +122,11 @@ impl Admission {
         }
         let is_doubtful = !signature.is_empty() && !self.lifecycle.verification().is_complete();
         let batch = store::command::Body::Batch(batch.into());
-        match self.propose(batch, signature.into()).await {
+        let admitted = self.propose(batch, signature.into()).await;
+        if let Admitted::Applied { index, .. } = &admitted {
+            self.raft.tell_commit(from, *index);
+        }
+        match admitted {
             // The future is large, and rarely needed.
             Admitted::Applied { .. } if is_doubtful && !Box::pin(self.is_confirmed()).await => {
                 Admitted::Unknown

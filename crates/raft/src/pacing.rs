@@ -1,0 +1,190 @@
+//! When a follower is told what is committed (ADR 0064).
+//!
+//! The library tells it at once: one more message each way, and an `apply` for each entry. But a use changes nothing that a
+//! decision reads. So a follower learns of uses only now and then, with entries or a heartbeat, unless somebody there waits.
+//! This changes when it applies an entry, and never what is committed.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use futures::{Stream, StreamExt as _, stream};
+use strongroom_base::{LogIndex, NodeId};
+use tokio::sync::watch;
+
+use crate::types::{AppendRequest, LogId};
+
+/// While entries follow each other, they carry the commit index this often.
+const TELL_EVERY: Duration = Duration::from_millis(50);
+
+/// The entries whose commit must be told at once. Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Awaited(watch::Sender<Indexes>);
+
+#[derive(Default)]
+struct Indexes {
+    everywhere: u64,
+    /// Only those that are higher.
+    by_node: BTreeMap<NodeId, u64>,
+}
+
+impl Awaited {
+    /// Every follower needs this entry.
+    pub(crate) fn everywhere(&self, LogIndex(index): LogIndex) {
+        self.0.send_modify(|awaited| {
+            awaited.everywhere = index;
+            awaited.by_node.retain(|_, own| *own > index);
+        });
+    }
+
+    /// Somebody on this follower may wait for this entry.
+    pub(crate) fn at(&self, node: NodeId, LogIndex(index): LogIndex) {
+        self.0.send_modify(|awaited| {
+            let own = awaited.by_node.entry(node).or_default();
+            *own = index.max(*own);
+        });
+    }
+
+    /// The library's requests to a follower, without the news of commits that can wait.
+    pub(crate) fn pace<S>(
+        &self,
+        follower: NodeId,
+        requests: S,
+    ) -> impl Stream<Item = AppendRequest> + Send + use<S>
+    where
+        S: Stream<Item = AppendRequest> + Send + Unpin,
+    {
+        let pacing = Pacing {
+            requests: requests.fuse(),
+            follower,
+            awaited: self.0.subscribe(),
+            told: None,
+            held: None,
+        };
+        stream::unfold(pacing, |mut pacing| async { Some((pacing.next().await?, pacing)) })
+    }
+}
+
+struct Pacing<S> {
+    requests: stream::Fuse<S>,
+    follower: NodeId,
+    awaited: watch::Receiver<Indexes>,
+    /// The commit index that was sent last, and since when.
+    told: Option<(Option<LogId>, Instant)>,
+    /// A request without entries that would tell the rest.
+    held: Option<AppendRequest>,
+}
+
+impl<S: Stream<Item = AppendRequest> + Unpin> Pacing<S> {
+    async fn next(&mut self) -> Option<AppendRequest> {
+        loop {
+            tokio::select! {
+                biased;
+                request = self.requests.next() => match request {
+                    // A probe is one request, which needs its answer.
+                    None => return self.held.take(),
+                    Some(request) if request.entries.is_empty() => self.held = Some(request),
+                    Some(request) => return Some(self.with_entries(request)),
+                },
+                Ok(()) = self.awaited.changed(), if self.held.is_some() => {}
+            }
+            if self.is_awaited()
+                && let Some(request) = self.held.take()
+            {
+                self.told = Some((request.leader_commit, Instant::now()));
+                return Some(request);
+            }
+        }
+    }
+
+    fn with_entries(&mut self, mut request: AppendRequest) -> AppendRequest {
+        let is_awaited = self.is_awaited();
+        self.held = None;
+        match self.told {
+            Some((told, _)) if told == request.leader_commit => {}
+            Some((told, since)) if !is_awaited && since.elapsed() < TELL_EVERY => {
+                self.held = Some(AppendRequest {
+                    vote: request.vote,
+                    prev_log_id: request.entries.last().map(|entry| entry.log_id),
+                    entries: Vec::new(),
+                    leader_commit: std::mem::replace(&mut request.leader_commit, told),
+                });
+            }
+            _ => self.told = Some((request.leader_commit, Instant::now())),
+        }
+        request
+    }
+
+    /// Whether the follower needs more than it was told.
+    fn is_awaited(&mut self) -> bool {
+        let awaited = self.awaited.borrow_and_update();
+        let index = awaited
+            .by_node
+            .get(&self.follower)
+            .map_or(awaited.everywhere, |own| awaited.everywhere.max(*own));
+        self.told.and_then(|(told, _)| told).is_none_or(|told| told.index < index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{FutureExt as _, channel::mpsc};
+    use openraft::{EntryPayload, vote::RaftLeaderId as _};
+
+    use super::*;
+    use crate::types::{Entry, LeaderId, Vote};
+
+    fn request(prev: u64, entries: u64, commit: u64) -> AppendRequest {
+        let log_id = |index| LogId::new(LeaderId::new(1, 1), index);
+        let entry = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
+        AppendRequest {
+            vote: Vote::new_committed(1, 1),
+            prev_log_id: Some(log_id(prev)),
+            entries: (prev + 1..=prev + entries).map(entry).collect(),
+            leader_commit: Some(log_id(commit)),
+        }
+    }
+
+    #[test]
+    fn a_commit_is_told_when_somebody_waits_for_it_or_with_later_entries() {
+        let ([follower, other], awaited) =
+            ([2, 3].map(|id| NodeId::new(id).unwrap()), Awaited::default());
+        let (library, requests) = mpsc::unbounded();
+        let mut paced = Box::pin(awaited.pace(follower, requests));
+        // Index before the entries, their number, and the commit index.
+        let mut sent = || {
+            let it = paced.next().now_or_never()??;
+            Some((it.prev_log_id?.index, it.entries.len(), it.leader_commit?.index))
+        };
+        let ask =
+            |prev, entries, commit| library.unbounded_send(request(prev, entries, commit)).unwrap();
+        ask(5, 1, 5);
+        assert_eq!(sent(), Some((5, 1, 5)));
+        ask(6, 0, 6);
+        awaited.at(other, LogIndex(6));
+        assert_eq!(sent(), None);
+        awaited.at(follower, LogIndex(6));
+        assert_eq!((sent(), sent()), (Some((6, 0, 6)), None));
+
+        // It is awaited before the library tells it.
+        awaited.everywhere(LogIndex(7));
+        ask(6, 1, 6);
+        ask(7, 0, 7);
+        assert_eq!((sent(), sent()), (Some((6, 1, 6)), Some((7, 0, 7))));
+
+        // The entries leave the commit out, unless this machine stalls. Either way it comes when it is awaited.
+        ask(7, 2, 8);
+        let with_entries = sent().unwrap();
+        awaited.everywhere(LogIndex(8));
+        assert!(matches!((with_entries, sent()), ((7, 2, 7), Some((9, 0, 8))) | ((7, 2, 8), None)));
+
+        std::thread::sleep(TELL_EVERY);
+        ask(9, 0, 9);
+        ask(9, 1, 9);
+        ask(10, 0, 10);
+        assert_eq!((sent(), sent()), (Some((9, 1, 9)), None));
+        library.close_channel();
+        assert_eq!(sent(), Some((10, 0, 10)));
+    }
+}
