@@ -84,7 +84,7 @@ pub enum ConfigError {
 }
 
 impl RaftConfig {
-    /// The defaults: failover within about two seconds on disks that sync in
+    /// The defaults: a silent leader is replaced within about two seconds, on disks that sync in
     /// under 75 ms.
     #[must_use]
     pub fn new(cluster: ClusterId, node: NodeId, incarnation: Incarnation) -> Self {

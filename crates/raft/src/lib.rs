@@ -16,6 +16,7 @@
 //! | `memory` | position of each peer, sent to it when it restarts |
 //! | [`Authority`] | decides which batches and snapshots may change the state |
 //! | [`remains`], [`salvage`] | what a stopped node has, when the quorum is lost for ever |
+//! | `failover` | an election at once when the leader has died |
 //! | `monitor`, `watchdog` | detect a growing log and a hung disk |
 //!
 //! Defaults of the library that are corrected here: pre-vote is on and answered by the peer;
@@ -32,6 +33,7 @@ mod authority;
 mod codec;
 mod config;
 mod errors;
+mod failover;
 #[cfg(test)]
 mod fuzz;
 mod gate;

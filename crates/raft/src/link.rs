@@ -22,7 +22,7 @@ use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use strongroom_base::NodeId;
 use strongroom_wire::peer::{ProposeRequest, ProposeResponse};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::{
@@ -51,6 +51,8 @@ struct Inner {
     /// The newest link that each member opened.
     accepted: Mutex<BTreeMap<NodeId, Accepted>>,
     admit: OnceLock<Box<Admit>>,
+    /// The member whose link ended last.
+    ended: watch::Sender<Option<NodeId>>,
 }
 
 struct Accepted {
@@ -78,6 +80,11 @@ impl Links {
     pub fn to(&self, leader: NodeId) -> Option<LeaderLink> {
         let proposals = self.0.accepted.lock().get(&leader)?.proposals.clone();
         (!proposals.is_closed()).then_some(LeaderLink(proposals))
+    }
+
+    /// Changes whenever a member closes its link to this node, or it breaks.
+    pub(crate) fn ended(&self) -> watch::Receiver<Option<NodeId>> {
+        self.0.ended.subscribe()
     }
 
     /// Notes a link of `leader`, and ends its earlier one. Returns the batches to send.

@@ -193,7 +193,7 @@ impl RaftNode {
             members.clone(),
             Arc::clone(&memory),
             Arc::clone(&heard),
-            config.silent,
+            &config,
         );
         let initial = RaftStatus::of(&raft.metrics().borrow_watched(), None);
         let (publish, status) = watch::channel(initial);
@@ -612,19 +612,15 @@ impl Inner {
             exit,
             shutdown: self.cancel.clone(),
         };
+        self.spawn(monitor.run());
+        self.spawn(groups.run(self.raft.clone()));
+        self.spawn(self.service.failover.clone().run(self.raft.clone(), self.pool.clone()));
+        self.spawn(follow(self.raft.clone(), self.pool.clone(), Arc::clone(&self.heard), publish));
+    }
+
+    fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
         let cancel = self.cancel.clone();
-        self.tasks.spawn(async move {
-            cancel.run_until_cancelled(monitor.run()).await;
-        });
-        let (cancel, groups) = (self.cancel.clone(), groups.run(self.raft.clone()));
-        self.tasks.spawn(async move {
-            cancel.run_until_cancelled(groups).await;
-        });
-        let follow = follow(self.raft.clone(), self.pool.clone(), Arc::clone(&self.heard), publish);
-        let cancel = self.cancel.clone();
-        self.tasks.spawn(async move {
-            cancel.run_until_cancelled(follow).await;
-        });
+        self.tasks.spawn(async move { drop(cancel.run_until_cancelled(task).await) });
     }
 }
 

@@ -257,6 +257,14 @@ impl PeerPool {
         Ok(connection.map(|connection| (connection, self.metadata(Some(incarnation)), follower)))
     }
 
+    /// Whether a new connection to a member fails at once. One to a silent machine does not.
+    pub(crate) async fn is_gone(&self, node: NodeId) -> bool {
+        let Some(incarnation) = self.incarnation(node) else { return false };
+        self.connection(node, Lane::Replication, Some(incarnation), None);
+        let dialled = tokio::time::timeout(CONNECT_TIMEOUT / 4, self.dial_link(node, incarnation));
+        matches!(dialled.await, Ok(Err(_)))
+    }
+
     fn metadata(&self, to: Option<Incarnation>) -> PeerMetadata {
         PeerMetadata::new(&self.0.local, to, self.0.members.lists().clone())
     }

@@ -25,7 +25,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     codec,
+    config::RaftConfig,
     errors::node_id,
+    failover::Failover,
     identity::PeerOrigin,
     known_members::KnownMembers,
     log_store::LogStore,
@@ -51,6 +53,7 @@ pub struct RaftService {
     members: KnownMembers,
     memory: Arc<PeerMemory>,
     heard: Heard,
+    pub(crate) failover: Failover,
     /// Whether Raft's calls are answered yet.
     silent: watch::Sender<bool>,
     /// Newest term in which a leader's log contradicted this node's.
@@ -72,15 +75,16 @@ impl RaftService {
         members: KnownMembers,
         memory: Arc<PeerMemory>,
         heard: Heard,
-        silent: bool,
+        config: &RaftConfig,
     ) -> Self {
         let serving = Serving { raft, log, snapshots: Arc::new(snapshots) };
         Self {
             serving: Arc::new(RwLock::new(Some(serving))),
             members,
             memory,
+            failover: Failover::new(config, Arc::clone(&heard)),
             heard,
-            silent: watch::Sender::new(silent),
+            silent: watch::Sender::new(config.silent),
             parted: Arc::default(),
         }
     }
@@ -334,7 +338,8 @@ impl raft_server::Raft for RaftService {
         let origin = request.extensions().get::<PeerOrigin>().copied();
         let vote: VoteRequest<TypeConfig> = decode(request.get_ref())?;
         self.check_vote(origin.as_ref(), &vote.vote)?;
-        let answer = self.serving()?.raft.pre_vote(vote).await.map_err(call_stopped)?;
+        let mut answer = self.serving()?.raft.pre_vote(vote).await.map_err(call_stopped)?;
+        answer.vote_granted &= !self.failover.is_back(&answer.vote);
         Ok(Response::new(codec::response(&answer)))
     }
 

@@ -22,7 +22,7 @@ const SHUTDOWN: Duration = Duration::from_secs(20);
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Outages {
     /// How often the leader is killed
-    #[arg(long, default_value_t = 9)]
+    #[arg(long, default_value_t = 20)]
     kills: u32,
     /// Number of rolling restarts of all nodes
     #[arg(long, default_value_t = 3)]
@@ -71,7 +71,7 @@ impl Outages {
                 "ms",
             )
             .of_runs(silences.len(), silences.estimate())
-            .with_goal(Goal::AtMost(2000.0, 700.0))
+            .with_goal(Goal::AtMost(500.0, 200.0))
             .with_note(PATH),
         );
         let figures = &mut report.figures;

@@ -80,10 +80,14 @@ async fn run(
         });
     let (sink, mut frames) = link.split();
     let send = until_end(stream::select(frames_of(answers), batches)).map(Ok).forward(sink);
+    let broke = |ended| {
+        links.0.ended.send_replace(Some(leader));
+        ended
+    };
     tokio::select! {
         biased;
-        ended = receive(&mut frames, appended, &waiting) => return ended,
-        sent = send => sent?,
+        ended = receive(&mut frames, appended, &waiting) => return broke(ended),
+        sent = send => sent.or_else(|error| broke(Err(error)))?,
         () = replaced.cancelled() => return Ok(()),
     }
     waiting.lock().clear();

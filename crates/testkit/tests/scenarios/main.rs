@@ -30,6 +30,7 @@ mod disk_faults;
 mod disk_reserve;
 mod disk_tampering;
 mod emergency_access;
+mod failover;
 mod growth;
 mod hostile_floods;
 mod hostile_front;

@@ -1,0 +1,86 @@
+//! An election without timeouts, when the leader's process has died (ADR 0065).
+//!
+//! A follower whose link ends dials the leader. If that fails at once, it ends its own lease, and asks for pre-votes. Only
+//! members that have seen the same grant them, so it takes a majority to replace a leader.
+
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use openraft::raft::TransferLeaderRequest;
+use parking_lot::Mutex;
+use strongroom_base::NodeId;
+
+use crate::{
+    config::RaftConfig, node::Library, peers::PeerPool, service::Heard,
+    snapshot_receive::known_here, types::Vote,
+};
+
+/// Before each request for pre-votes. The others may notice later.
+const PAUSES_MS: [u64; 7] = [0, 10, 15, 25, 50, 100, 200];
+
+/// Clones share their state.
+#[derive(Clone)]
+pub(crate) struct Failover {
+    heard: Heard,
+    heartbeat: Duration,
+    lease: Duration,
+    /// The leader whose lease was ended here last, and when.
+    suspected: Arc<Mutex<Option<(Vote, Instant)>>>,
+}
+
+impl Failover {
+    pub(crate) fn new(config: &RaftConfig, heard: Heard) -> Self {
+        let [heartbeat, lease] =
+            [config.heartbeat_ms, config.election_max_ms].map(Duration::from_millis);
+        Self { heard, heartbeat, lease, suspected: Arc::default() }
+    }
+
+    /// Whether this leader was suspected wrongly, and is heard now. The library gives it no new lease in its term, so
+    /// this must refuse pre-votes in its place.
+    pub(crate) fn is_back(&self, leader: &Vote) -> bool {
+        let (Some((suspected, since)), Some(heard)) = (*self.suspected.lock(), *self.heard.lock())
+        else {
+            return false;
+        };
+        // Its last messages can be read after its death.
+        suspected == *leader && heard > since + self.heartbeat && heard.elapsed() < self.lease
+    }
+
+    /// Runs until Raft stops.
+    pub(crate) async fn run(self, raft: Library, pool: PeerPool) {
+        let mut ended = pool.links().ended();
+        while ended.changed().await.is_ok() {
+            let (node, (vote, _)) = (*ended.borrow_and_update(), known_here(&raft));
+            let leads =
+                |node: &NodeId| vote.is_committed() && vote.leader_id.node_id == node.value();
+            if let Some(leader) = node.filter(leads)
+                && pool.is_gone(leader).await
+            {
+                tracing::info!(%leader, "the leader has closed its link and takes no new connection");
+                if self.campaign(&raft, vote).await.is_none() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// `None` if Raft has stopped.
+    async fn campaign(&self, raft: &Library, leader: Vote) -> Option<()> {
+        *self.suspected.lock() = Some((leader, Instant::now()));
+        // A transfer to another node only ends the lease.
+        let end_lease = TransferLeaderRequest::new(leader, leader.leader_id.node_id, None);
+        let _is_never_refused = raft.handle_transfer_leader(end_lease).await.ok()?;
+        for pause in PAUSES_MS {
+            tokio::time::sleep(Duration::from_millis(pause)).await;
+            // The metrics can lag behind an election that has begun.
+            let vote = raft.with_raft_state(|state| *state.vote_ref()).await.ok()?;
+            if vote != leader || self.is_back(&leader) {
+                break;
+            }
+            raft.trigger().elect(true).await.ok()?;
+        }
+        Some(())
+    }
+}
