@@ -23,7 +23,7 @@ use tokio::sync::OnceCell;
 
 use crate::{
     errors,
-    store::{Store, Version},
+    store::{Paths, Store, Version},
 };
 
 pub(crate) const SERVICE_KEY: &str = "alias/strongroom/s3";
@@ -81,13 +81,21 @@ impl Catalog {
         &self,
         prefix: String,
     ) -> impl Stream<Item = S3Result<(String, Option<T>)>> + Send {
+        self.at(self.store.paths(prefix))
+    }
+
+    /// The same for these paths.
+    pub(crate) fn at<'a, T: DeserializeOwned + Send>(
+        &'a self,
+        paths: Paths<'a>,
+    ) -> impl Stream<Item = S3Result<(String, Option<T>)>> + Send {
         let read = move |path: String| async move {
             match self.read::<T>(&path).await {
                 Err(error) if errors::is_damage(&error) => Ok(Some((path, None))),
                 found => Ok(found?.map(|found| (path, Some(found.record)))),
             }
         };
-        let found = self.store.paths(prefix).into_stream().map_ok(read).try_buffered(READS_AT_ONCE);
+        let found = paths.into_stream().map_ok(read).try_buffered(READS_AT_ONCE);
         found.try_filter_map(|found| std::future::ready(Ok(found)))
     }
 

@@ -7,7 +7,8 @@ use strongroom_client::{Client, Token};
 use strongroom_files::read;
 
 use crate::{
-    bucket_keys::BucketKeys, catalog::Catalog, config::Config, objects::Locks, store::Store,
+    bucket_keys::BucketKeys, catalog::Catalog, config::Config, listing::Listed, objects::Locks,
+    store::Store,
 };
 
 /// Largest file with certificates or a token that is read.
@@ -20,6 +21,7 @@ pub(crate) struct Gateway {
     pub(crate) catalog: Catalog,
     pub(crate) bucket_keys: BucketKeys,
     pub(crate) locks: Locks,
+    pub(crate) listed: Listed,
 }
 
 impl Gateway {
@@ -27,8 +29,8 @@ impl Gateway {
     pub(crate) fn new(config: Config, client: Client, store: Store) -> Self {
         let store = Arc::new(store);
         let catalog = Catalog::new(Arc::clone(&store), client.clone());
-        let (bucket_keys, locks) = Default::default();
-        Self { config, client, store, catalog, bucket_keys, locks }
+        let (bucket_keys, locks, listed) = Default::default();
+        Self { config, client, store, catalog, bucket_keys, locks, listed }
     }
 }
 

@@ -1,14 +1,17 @@
 //! A page of the objects in a bucket, in the order of their names.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use quick_cache::sync::Cache;
 use s3s::S3Result;
+use strongroom_base::limits::gateway::LISTED_OBJECTS_MAX;
 
 use crate::{
-    catalog::READS_AT_ONCE,
+    catalog::{Found, READS_AT_ONCE},
     errors,
     gateway::Gateway,
     layout,
-    records::{Object, Time},
+    records::{Id, Object, Time},
     store::Paths,
 };
 
@@ -40,6 +43,23 @@ pub(crate) struct Entry {
     pub(crate) modified: Time,
 }
 
+/// What listings have read from the records of a remote store. Its own listing says whether a record is still the same.
+pub(crate) struct Listed(Cache<Id, (u64, String, Time)>);
+
+impl Default for Listed {
+    fn default() -> Self {
+        Self(Cache::new(LISTED_OBJECTS_MAX))
+    }
+}
+
+impl Listed {
+    /// Names the record at this path with this entity tag. Some stores quote it only in headers.
+    fn id(path: &str, tag: &str) -> Id {
+        let digest = digest(&SHA256, format!("{path} {}", tag.trim_matches('"')).as_bytes());
+        Id(digest.as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Page {
     pub(crate) entries: Vec<Entry>,
@@ -54,7 +74,7 @@ pub(crate) async fn page(gateway: &Gateway, bucket: &str, query: &Query<'_>) -> 
     paths.skip_through(folder.clone() + &layout::stem(query.after).0);
     let mut names = Names { gateway, folder, paths, long: Vec::new() };
     let (mut page, mut objects, mut last) = (Page::default(), Vec::new(), query.after.to_owned());
-    while let Some(name) = names.next().await? {
+    while let Some((name, tag)) = names.next().await? {
         let group = query.group(&name);
         if let Some((stem, true)) = group.map(layout::stem) {
             names.paths.skip_through(format!("{}{stem}{END}", names.folder));
@@ -68,27 +88,45 @@ pub(crate) async fn page(gateway: &Gateway, bucket: &str, query: &Query<'_>) -> 
             break;
         }
         shown.clone_into(&mut last);
-        if group.is_some() { &mut page.prefixes } else { &mut objects }.push(last.clone());
+        match group {
+            Some(_) => page.prefixes.push(last.clone()),
+            None => objects.push((name, tag)),
+        }
     }
-    let entries =
-        stream::iter(objects).map(|name| entry(gateway, bucket, name)).buffered(READS_AT_ONCE);
+    let entries = stream::iter(objects)
+        .map(|(name, tag)| entry(gateway, bucket, name, tag))
+        .buffered(READS_AT_ONCE);
     page.entries = entries.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
     Ok(page)
 }
 
 /// `None` if the object was deleted just now. A damaged one is listed, so that nobody overlooks it.
-async fn entry(gateway: &Gateway, bucket: &str, name: String) -> S3Result<Option<Entry>> {
-    match gateway.catalog.read::<Object>(&layout::object(bucket, &name)).await {
-        Err(error) if errors::is_damage(&error) => {
-            Ok(Some(Entry { name, bytes: 0, etag: "damaged".to_owned(), modified: Time(0) }))
-        }
-        found => Ok(found?.map(|found| found.record).map(|object| Entry {
-            name,
-            bytes: object.bytes(),
-            etag: object.etag,
-            modified: object.modified,
-        })),
-    }
+async fn entry(
+    gateway: &Gateway,
+    bucket: &str,
+    name: String,
+    tag: Option<String>,
+) -> S3Result<Option<Entry>> {
+    let (path, Listed(listed)) = (layout::object(bucket, &name), &gateway.listed);
+    // Only conditional writes show that the store's tags follow the content.
+    let tag = tag.filter(|_| !gateway.store.is_unconditional());
+    let (bytes, etag, modified) =
+        match tag.as_ref().and_then(|tag| listed.get(&Listed::id(&path, tag))) {
+            Some(known) => known,
+            None => match gateway.catalog.read::<Object>(&path).await {
+                Ok(Some(Found { record, version })) => {
+                    let read = (record.bytes(), record.etag, record.modified);
+                    if let Some(tag) = tag.and(version.e_tag()) {
+                        listed.insert(Listed::id(&path, tag), read.clone());
+                    }
+                    read
+                }
+                Ok(None) => return Ok(None),
+                Err(error) if errors::is_damage(&error) => (0, "damaged".to_owned(), Time(0)),
+                Err(error) => return Err(error),
+            },
+        };
+    Ok(Some(Entry { name, bytes, etag, modified }))
 }
 
 /// The names of objects, ascending.
@@ -101,12 +139,13 @@ struct Names<'a> {
 }
 
 impl Names<'_> {
-    async fn next(&mut self) -> S3Result<Option<String>> {
+    /// A name, and the entity tag of its record if the store has told it.
+    async fn next(&mut self) -> S3Result<Option<(String, Option<String>)>> {
         while self.long.is_empty() {
             let Some(path) = self.paths.next().await? else { break };
             let own = &path[self.folder.len()..];
             if let Some(name) = layout::decoded(own) {
-                return Ok(Some(name));
+                return Ok(Some((name, self.paths.take_tag(&path))));
             }
             let Some((stem, _)) = own.split_once('-') else { continue };
             let stem = format!("{}{stem}-", self.folder);
@@ -115,6 +154,6 @@ impl Names<'_> {
             self.long = records.map_ok(|record| record.name).try_collect().await?;
             self.long.sort_unstable_by(|one, other| other.cmp(one));
         }
-        Ok(self.long.pop())
+        Ok(self.long.pop().map(|name| (name, None)))
     }
 }

@@ -45,6 +45,13 @@ pub(crate) struct Version {
     tag: UpdateVersion,
 }
 
+impl Version {
+    /// Its entity tag in the store.
+    pub(crate) fn e_tag(&self) -> Option<&str> {
+        self.tag.e_tag.as_deref()
+    }
+}
+
 impl Store {
     /// Opens the store, and checks that it answers. A directory must exist.
     pub(crate) async fn open(config: &StoreConfig) -> anyhow::Result<Self> {

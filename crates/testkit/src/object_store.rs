@@ -6,6 +6,7 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
     time::Duration,
@@ -163,11 +164,16 @@ struct Asked {
     /// First byte and the one after the last.
     range: Option<(usize, Option<usize>)>,
     conditional: bool,
+    if_match: Option<String>,
     known: bool,
     body: Bytes,
 }
 
 impl Asked {
+    fn may_replace(&self, content: &Content) -> bool {
+        !self.conditional || content.objects.get(&self.name).map(|it| tag(it)) == self.if_match
+    }
+
     fn new(parts: &hyper::http::request::Parts, body: Bytes) -> Self {
         let header = |name| parts.headers.get(name).and_then(|value| value.to_str().ok());
         let pairs = parts.uri.query().unwrap_or_default().split('&').map(|pair| {
@@ -183,6 +189,11 @@ impl Asked {
             range: range.and_then(|(from, to)| {
                 Some((from.parse().ok()?, to.parse::<usize>().ok().map(|last| last + 1)))
             }),
+            if_match: parts
+                .headers
+                .get(IF_MATCH)
+                .and_then(|it| it.to_str().ok())
+                .map(str::to_owned),
             conditional: header(IF_NONE_MATCH).or_else(|| header(IF_MATCH)).is_some(),
             known: header(AUTHORIZATION).is_some_and(|text| text.contains(&credential)),
             body,
@@ -225,14 +236,14 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
             let parts = content.uploads.get_mut(upload).zip(number);
             let (parts, number) = parts.ok_or(NO_SUCH_UPLOAD)?;
             parts.insert(number, asked.body.clone());
-            Ok(tagged())
+            Ok(tagged(&asked.body))
         }
-        (&Method::PUT, None) if asked.conditional && content.objects.contains_key(&asked.name) => {
+        (&Method::PUT, None) if !asked.may_replace(content) => {
             Err((StatusCode::PRECONDITION_FAILED, "PreconditionFailed"))
         }
         (&Method::PUT, None) => {
             content.objects.insert(asked.name.clone(), asked.body.clone());
-            Ok(tagged())
+            Ok(tagged(&asked.body))
         }
         (&Method::POST, Some(upload)) => complete(content, asked, upload),
         (&Method::DELETE, Some(upload)) => {
@@ -251,7 +262,7 @@ fn complete(content: &mut Content, asked: &Asked, upload: &str) -> Result<Answer
     if content.mishap == Some(Mishap::TakesName) {
         content.objects.insert(asked.name.clone(), Bytes::from_static(b"another's"));
     }
-    if asked.conditional && content.objects.contains_key(&asked.name) {
+    if !asked.may_replace(content) {
         return Err((StatusCode::PRECONDITION_FAILED, "PreconditionFailed"));
     }
     let parts = content.uploads.remove(upload).ok_or(NO_SUCH_UPLOAD)?;
@@ -280,7 +291,7 @@ fn read(content: &Content, asked: &Asked) -> Result<Answer, Refusal> {
     }
     let mut answer = Response::new(Full::from(object.slice(from..to)));
     let headers = answer.headers_mut();
-    headers.insert(ETAG, "\"whole\"".parse().expect("constant"));
+    headers.insert(ETAG, tag(object).parse().expect("digits are a header's text"));
     let time = "Sun, 20 Dec 2026 08:00:00 GMT";
     headers.insert(LAST_MODIFIED, time.parse().expect("constant"));
     if asked.range.is_some() {
@@ -300,7 +311,8 @@ fn list(content: &Content, asked: &Asked) -> Answer {
             let key = &name[asked.name.len() + 1..];
             format!(
                 "<Contents><Key>{key}</Key><LastModified>2026-12-20T08:00:00.000Z</LastModified>\
-                 <ETag>\"whole\"</ETag><Size>{}</Size></Contents>",
+                 <ETag>{}</ETag><Size>{}</Size></Contents>",
+                tag(object),
                 object.len()
             )
         })
@@ -310,9 +322,13 @@ fn list(content: &Content, asked: &Asked) -> Answer {
     Response::new(Full::from(xml))
 }
 
-fn tagged() -> Answer {
+fn tag(object: &[u8]) -> String {
+    format!("\"{:x}\"", BuildHasherDefault::<DefaultHasher>::default().hash_one(object))
+}
+
+fn tagged(object: &[u8]) -> Answer {
     let mut answer = Response::new(Full::default());
-    answer.headers_mut().insert(ETAG, "\"whole\"".parse().expect("constant"));
+    answer.headers_mut().insert(ETAG, tag(object).parse().expect("digits are a header's text"));
     answer
 }
 

@@ -29,3 +29,5 @@ pub const RECORD_BYTES_MAX: u64 = 4 << 20;
 pub const RECORD_KEYS_MAX: usize = 4096;
 /// Bucket keys that are held. Beyond it, objects get data keys of their own.
 pub const BUCKET_KEYS_MAX: usize = 4096;
+/// Objects of a remote store that a listing need not read again: about 20 MiB.
+pub const LISTED_OBJECTS_MAX: usize = 100_000;

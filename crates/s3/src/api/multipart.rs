@@ -217,8 +217,10 @@ pub(super) async fn list_parts(
     let named = Named::new(gateway, &input.bucket, &input.key, &input.upload_id)?;
     let (upload, most) = (named.read().await?.record, page_size(input.max_parts)?);
     let after = input.part_number_marker.unwrap_or(0);
-    let all = gateway.catalog.intact::<Part>(layout::parts(named.id)).boxed();
-    let later = all.try_filter(move |part| std::future::ready(part.number > after));
+    let mut paths = gateway.store.paths(layout::parts(named.id));
+    paths.skip_through(layout::part(named.id, after.clamp(0, PARTS_MAX)));
+    let later = gateway.catalog.at::<Part>(paths).boxed();
+    let later = later.try_filter_map(|(_, intact)| std::future::ready(Ok(intact)));
     let mut parts: Vec<Part> = later.take(most + 1).try_collect().await?;
     let is_truncated = Some(parts.len() > most);
     parts.truncate(most);

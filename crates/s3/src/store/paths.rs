@@ -1,5 +1,7 @@
 //! Walks through the paths of our files in ascending order, and can jump ahead without reading what it skips.
 
+use std::collections::HashMap;
+
 use futures::{Stream, stream};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use s3s::S3Result;
@@ -15,6 +17,8 @@ pub(crate) struct Paths<'a> {
     /// Descending. In a directory, folders that were not read yet are among them.
     pending: Vec<String>,
     page: Page,
+    /// The entity tags of the last page of a remote store, by path.
+    tags: HashMap<String, String>,
 }
 
 /// How a remote store is asked for more.
@@ -28,7 +32,19 @@ impl<'a> Paths<'a> {
     pub(super) fn new(store: &'a Store, prefix: String) -> Self {
         let folder = &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)];
         let pending = store.directory().map(|_| folder.to_owned()).into_iter().collect();
-        Self { store, prefix, after: String::new(), pending, page: Page::After }
+        Self {
+            store,
+            prefix,
+            after: String::new(),
+            pending,
+            page: Page::After,
+            tags: HashMap::new(),
+        }
+    }
+
+    /// The entity tag with which a remote store has listed the path that was returned last.
+    pub(crate) fn take_tag(&mut self, path: &str) -> Option<String> {
+        self.tags.remove(path)
     }
 
     /// Leaves out all paths up to this one.
@@ -77,9 +93,12 @@ impl<'a> Paths<'a> {
         }
         let prefix = format!("{root}{}", self.prefix);
         let page = pages.list_paginated(Some(&prefix), options).await.map_err(errors::store)?;
-        let paths = page.result.objects.iter().rev();
-        let paths = paths.filter_map(|meta| meta.location.as_ref().strip_prefix(root));
-        self.pending = paths.map(ToOwned::to_owned).collect();
+        self.tags.clear();
+        for meta in page.result.objects.into_iter().rev() {
+            let Some(path) = meta.location.as_ref().strip_prefix(root) else { continue };
+            self.tags.extend(meta.e_tag.map(|tag| (path.to_owned(), tag)));
+            self.pending.push(path.to_owned());
+        }
         self.page = page.page_token.filter(|it| !it.is_empty()).map_or(Page::End, Page::Token);
         Ok(())
     }

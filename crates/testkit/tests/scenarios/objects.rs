@@ -5,6 +5,7 @@ mod habits;
 mod kills;
 mod outages;
 mod programs;
+mod requests;
 mod rights;
 mod stores;
 
