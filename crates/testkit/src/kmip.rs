@@ -170,18 +170,7 @@ impl Client {
         &self,
         operations: Vec<(u32, Vec<Item>)>,
     ) -> Result<Vec<Result<Value, Refusal>>, Refusal> {
-        let id = self.request_id.map(|id| Tag::CLIENT_CORRELATION_VALUE.text(&id.to_string()));
-        let header = [Version::LATEST.item()]
-            .into_iter()
-            .chain(id)
-            .chain([Tag::BATCH_COUNT.count(operations.len())]);
-        let items = operations.into_iter().map(|(operation, payload)| {
-            Tag::BATCH_ITEM
-                .holding([Tag::OPERATION.choice(operation), Tag::REQUEST_PAYLOAD.holding(payload)])
-        });
-        let message = Tag::REQUEST_MESSAGE
-            .holding([Tag::REQUEST_HEADER.holding(header)].into_iter().chain(items));
-        self.send(&message.encode()).await
+        self.send(&request(self.request_id, operations)).await
     }
 
     /// The payload of the response to one operation.
@@ -232,6 +221,23 @@ impl Client {
     pub async fn fetch(&self, id: &str) -> Result<Vec<u8>, Refusal> {
         Ok(material(&self.on(code::GET, id).await?))
     }
+}
+
+/// The bytes of a request with these operations and their payloads.
+#[must_use]
+pub fn request(request_id: Option<Uuid>, operations: Vec<(u32, Vec<Item>)>) -> Vec<u8> {
+    let id = request_id.map(|id| Tag::CLIENT_CORRELATION_VALUE.text(&id.to_string()));
+    let header = [Version::LATEST.item()]
+        .into_iter()
+        .chain(id)
+        .chain([Tag::BATCH_COUNT.count(operations.len())]);
+    let items = operations.into_iter().map(|(operation, payload)| {
+        Tag::BATCH_ITEM
+            .holding([Tag::OPERATION.choice(operation), Tag::REQUEST_PAYLOAD.holding(payload)])
+    });
+    let message = Tag::REQUEST_MESSAGE
+        .holding([Tag::REQUEST_HEADER.holding(header)].into_iter().chain(items));
+    message.encode().to_vec()
 }
 
 /// A text in a payload; empty if there is none.

@@ -6,13 +6,14 @@ import { createKeys, useKeys, importMaterial, findKeys, deleteKey } from "./keys
 import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange, giveAndRevoke, resumeForm } from "./access.mjs";
 import { changeCluster, loseQuorum } from "./cluster.mjs";
 import { readLog } from "./audit.mjs";
+import { manageObjects } from "./kmip.mjs";
 import { signInWithProvider } from "./provider.mjs";
 import { showTexts, keyboardAlone, withoutScripts } from "./people.mjs";
 
 const cluster = await formAndUnseal();
 for (const part of [
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
-  giveAndRevoke, resumeForm, changeCluster, signInWithProvider, approveChange,
+  giveAndRevoke, resumeForm, manageObjects, changeCluster, signInWithProvider, approveChange,
   readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
 ]) {
   const began = Date.now();

@@ -6,7 +6,7 @@ use std::{
 };
 
 use strongroom_testkit::{
-    Cluster, Who, free_address, node_js, server_binary, skip_if_alone, skip_without,
+    Cluster, Who, free_address, kmip, node_js, server_binary, skip_if_alone, skip_without,
 };
 
 /// Where browsers are on the path, and what they are called there.
@@ -73,7 +73,7 @@ async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
 
     let folder = tempfile::tempdir().unwrap();
     let provider = Provider::prepare(folder.path());
-    let builder = Cluster::builder("console").fixed_ports();
+    let builder = Cluster::builder("console").fixed_ports().kmip();
     let builder = builder.set("console", "identity_provider", provider.settings());
     let builder = builder.set("backup", "directory", folder.path().to_str().unwrap());
     let cluster = builder.start().await.unwrap();
@@ -81,6 +81,10 @@ async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
         cluster.nodes().iter().map(|node| node.client_address().unwrap().to_string()).collect();
     let pids: Vec<_> = cluster.nodes().iter().map(|node| node.pid().unwrap().to_string()).collect();
     let operator = cluster.pki().files(Who::Operator);
+    let create = kmip::request(
+        None,
+        vec![(kmip::code::CREATE, kmip::example(kmip::code::CREATE, "<b>orders</b>"))],
+    );
     let mut command = Command::new("node");
     command.arg("main.mjs").current_dir(scripts).stdin(Stdio::null());
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("STRONGROOM_")) {
@@ -96,6 +100,8 @@ async fn people_form_a_cluster_and_manage_its_keys_in_a_browser() {
         .env("CHROMIUM", browser)
         .env("CONSOLE_NODES", addresses.join(","))
         .env("CONSOLE_PIDS", pids.join(","))
+        .env("KMIP_PORT", cluster.kmip_address(1).port().to_string())
+        .env("KMIP_CREATE", data_encoding::HEXLOWER.encode(&create))
         .env("BACKUPS", folder.path())
         .env("OPERATOR_CERT", operator.cert)
         .env("OPERATOR_KEY", operator.key)
