@@ -155,7 +155,7 @@ export const approveChange = async ({ token }) => {
   // The rule itself needs a second person.
   assert.throws(() => strongroom(token, "approval", "rule", "on"), /APPROVAL_REQUIRED/);
   await follow(other, "Approvals");
-  await click(other, "Approve: Change the second-person rule");
+  await click(other, "Approve: Require a second person for changes");
   await sees(other, "Approved.");
   strongroom(token, "approval", "rule", "on");
   await visit(first, "/console/access/policies/edit?name=shop");

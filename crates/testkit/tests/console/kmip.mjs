@@ -35,5 +35,5 @@ export const manageObjects = async ({ token }) => {
   await click(page, "Enable");
   assert.deepEqual([object().disabled, object().deletion_ms], [false, 0]);
   await follow(page, "Audit events");
-  await sees(page, "KmipCreate");
+  await page.getByRole("table").getByText("KmipCreate").waitFor();
 };
