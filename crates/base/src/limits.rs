@@ -358,6 +358,8 @@ pub const SSH_CERTIFICATE_SECONDS_MAX: u32 = 366 * 86_400;
 pub const KMIP_OBJECTS_MAX: u32 = 50_000;
 /// Connections of the KMIP listener. Each holds one request and one response.
 pub const KMIP_CONNECTIONS_MAX: usize = 512;
+/// The same for one name in a certificate, and for all callers without one. One client must not keep the others from starting.
+pub const KMIP_CLIENT_CONNECTIONS_MAX: usize = 128;
 
 /// Decrypted rows in a node's cache, if each has up to [`ROW_CACHE_UNIT_BYTES`]; a larger one (a
 /// key pair, a long description) takes several places.

@@ -92,6 +92,16 @@ impl Object {
         object
     }
 
+    /// The same, but not Active.
+    #[must_use]
+    pub fn deactivated(&self, now: i64) -> Self {
+        let mut object = self.clone();
+        if self.state(now) == State::Active {
+            object.set(DEACTIVATION, Value::Time(now));
+        }
+        object
+    }
+
     /// Its stored form: a structure with format, type of Secret Data, and attributes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

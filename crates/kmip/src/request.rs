@@ -285,6 +285,10 @@ fn read_block(
         block.required(Tag::KEY_FORMAT_TYPE, Fields::choice)?,
         block.required(Tag::KEY_VALUE, Fields::one)?,
     );
+    // Percona's library says "uncompressed" of every key.
+    if block.choice(Tag::KEY_COMPRESSION_TYPE)?.is_some_and(|it| it != 1) {
+        return Err(Cause::Unsupported.because("KEY_COMPRESSION_TYPE must be uncompressed"));
+    }
     block.finish()?;
     let mut value = Fields::of(Tag::KEY_VALUE, value)?;
     attributes.extend(Attribute::read_all(&mut value)?);
@@ -323,6 +327,10 @@ impl Locate {
         let is_online = masks
             .iter()
             .all(|it| !matches!(it, Value::Integer(mask) if *mask != 0 && mask & 1 == 0));
+        // Percona's library asks for the default members of groups, and expects all. Here every member is one.
+        if fields.choice(Tag::OBJECT_GROUP_MEMBER)?.is_some_and(|it| it != 2) {
+            return Err(Cause::Unsupported.because("OBJECT_GROUP_MEMBER must be Default"));
+        }
         if conditions.len() > CONDITIONS_MAX {
             return Err(
                 Cause::Limit.because(format!("a search can have {CONDITIONS_MAX} attributes"))

@@ -9,7 +9,7 @@ use strongroom_kmip::{
     Cause, Failure, HEAD_BYTES, Item, MESSAGE_BYTES_MAX, Message, Request, Tag, Value, Version,
 };
 use strongroom_net::{ConnectInfo, Role, TlsConn};
-use strongroom_node::{cluster::clock, core::Core};
+use strongroom_node::{cluster::clock, commit::errors, core::Core, seal::lifecycle::Phase};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::timeout,
@@ -102,6 +102,11 @@ struct Batch<'a> {
 
 impl Batch<'_> {
     async fn run(&mut self, request: Request) -> Result<Vec<Item>, Failure> {
+        // A client with several addresses must not take this node for one that works.
+        let phase = self.core.seal.lifecycle.phase();
+        if phase != Phase::Unsealed && matches!(request, Request::Versions(_) | Request::Query(_)) {
+            return Err(self.failure(&errors::sealed(phase.name())));
+        }
         let id = |given: Option<String>| {
             let id = given.or_else(|| self.placeholder.clone());
             id.map(|id| id.parse().ok()).ok_or_else(|| {

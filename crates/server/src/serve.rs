@@ -159,9 +159,19 @@ async fn kmip(node: Arc<Running>, tcp: TcpListener) -> std::io::Result<()> {
     let (certificates, stats) =
         (Arc::clone(&node.core.cluster.certificates), Arc::clone(&node.core.monitoring.kmip_stats));
     let mut incoming = Incoming::new(tcp, Listener::Client, certificates, limits, stats);
+    // Each connection holds a reference to the entry of its caller.
+    let mut callers = std::collections::HashMap::<_, Arc<()>>::new();
     while let Some(Some(stream)) = node.serving.run_until_cancelled(incoming.next()).await {
         let (core, end) = (Arc::clone(&node.core), node.serving.clone().cancelled_owned());
-        node.tasks.spawn(strongroom_protocols::kmip::serve(core, node.calls.clone(), stream?, end));
+        let stream = stream?;
+        callers.retain(|_, open| Arc::strong_count(open) > 1);
+        let open =
+            callers.entry(stream.info().identity.as_ref().map(ToString::to_string)).or_default();
+        if Arc::strong_count(open) <= limits::KMIP_CLIENT_CONNECTIONS_MAX {
+            let served = strongroom_protocols::kmip::serve(core, node.calls.clone(), stream, end);
+            let open = Arc::clone(open);
+            node.tasks.spawn(async move { (served.await, drop(open)) });
+        }
     }
     Ok(())
 }

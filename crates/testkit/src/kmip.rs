@@ -16,7 +16,7 @@ use tokio::{
     net::TcpStream,
     time::timeout,
 };
-use tokio_rustls::TlsConnector;
+use tokio_rustls::{TlsConnector, client::TlsStream};
 use uuid::Uuid;
 
 use crate::{Cluster, Explain as _, Pki};
@@ -124,19 +124,28 @@ impl Client {
         Self { request_id: Some(id), ..self.clone() }
     }
 
-    /// Sends any bytes, and returns the result of each operation in the response.
+    /// A new connection.
     ///
     /// # Errors
     ///
-    /// If there is no response.
-    pub async fn send(&self, bytes: &[u8]) -> Result<Vec<Result<Value, Refusal>>, Refusal> {
+    /// `NOT_SENT`.
+    pub async fn connect(&self) -> Result<TlsStream<TcpStream>, Refusal> {
         let connect = async {
             let tcp = TcpStream::connect(self.address).await.ok()?;
             tcp.set_nodelay(true).ok()?;
             self.tls.connect(ServerName::try_from("localhost").ok()?, tcp).await.ok()
         };
         let stream = timeout(CONNECT, connect).await.ok().flatten();
-        let mut stream = stream.ok_or_else(|| Refusal::without_response("NOT_SENT"))?;
+        stream.ok_or_else(|| Refusal::without_response("NOT_SENT"))
+    }
+
+    /// Sends any bytes, and returns the result of each operation in the response.
+    ///
+    /// # Errors
+    ///
+    /// If there is no response.
+    pub async fn send(&self, bytes: &[u8]) -> Result<Vec<Result<Value, Refusal>>, Refusal> {
+        let mut stream = self.connect().await?;
         let exchange = async {
             stream.write_all(bytes).await.ok()?;
             stream.flush().await.ok()?;

@@ -106,6 +106,8 @@ fn deletions(
             if let Ok(TypedRow::Scheduled(scheduled)) =
                 rows::open(secrets, RowTable::Schedule, &id, &stored).map(|it| it.row)
                 && let Some(due) = scheduled.deletes_at()
+                // A KMIP client must not hide the deletions of keys.
+                && (scheduled.kmip_owner.is_none() || found.len() < DELETIONS_MAX / 2)
             {
                 found.push(v1::ComingDeletion {
                     key_id: scheduled.key.to_string(),

@@ -110,7 +110,9 @@ pub(crate) fn second_person(
         return Ok(Ok(()));
     }
     let mut writes = forget_expired(reading, &mut waiting, id)?;
-    if waiting.0.len() >= limits::PENDING_CHANGES_MAX {
+    // A program must not take the places of administrators.
+    let share = if request.operation.is_of_kmip() { 2 } else { 1 };
+    if waiting.0.len() >= limits::PENDING_CHANGES_MAX / share {
         return Ok(Err(Refusal::LimitExceeded(Limit::PendingChanges)));
     }
     let expires = now.plus_ms(u64::from(rule.valid_hours) * HOUR_MS);

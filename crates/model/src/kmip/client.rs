@@ -142,14 +142,14 @@ pub fn attributes(
 ) -> Viewed<Vec<Item>> {
     view(basis, caller, Operation::KmipGetAttributes, || {
         Ok(own(&mut Reading::by(basis, caller), caller, id)?.map(|object| {
+            // Some clients watch the state, and stop when their key is withdrawn.
+            let withdrawn = object.disabled.then(|| object.content.deactivated(now(basis)));
+            let content = withdrawn.as_ref().unwrap_or(&object.content);
             let shown = match names {
-                Some(names) => object.content.show_attributes(
-                    &object.id.to_string(),
-                    names,
-                    version,
-                    now(basis),
-                ),
-                None => object.content.list_attributes(version),
+                Some(names) => {
+                    content.show_attributes(&object.id.to_string(), names, version, now(basis))
+                }
+                None => content.list_attributes(version),
             };
             [identifier(object.id)].into_iter().chain(shown).collect()
         }))

@@ -153,6 +153,28 @@ async fn only_the_certificate_of_a_user_whose_policy_names_kmip_gets_in() {
     wrapped.push(Tag::KEY_WRAPPING_SPECIFICATION.with(Value::Structure(Vec::new())));
     refused(client.call(code::GET, wrapped).await, 8, "KEY_WRAPPING_SPECIFICATION");
     client.on(code::CREATE, "a").await.unwrap();
+    client.call(code::LOCATE, vec![Tag::OBJECT_GROUP_MEMBER.choice(2)]).await.unwrap();
+
+    let mut idle = Vec::new();
+    for _ in 0..strongroom_base::limits::KMIP_CLIENT_CONNECTIONS_MAX {
+        idle.push(old.connect().await.unwrap());
+    }
+    wait::until("one more is closed", Duration::from_secs(20), || async {
+        anyhow::ensure!(old.call(code::QUERY, Vec::new()).await.is_err());
+        Ok(())
+    })
+    .await
+    .unwrap();
+    client.call(code::QUERY, Vec::new()).await.unwrap();
+    drop(idle);
+
+    let token = cluster.ceremony().administrator_token;
+    let shell = Shell::new(&cluster, &token);
+    root.call("Policies/SetCertificateLogin", json!({ "principal": "tests" })).await.unwrap();
+    shell.says("kmip create-client tests --dir pki", 1, "was locked out");
+    shell.says("kmip create-client old --dir pki", 1, "has other rights");
+    cluster.node(1).seal().await.unwrap();
+    refused(client.call(code::QUERY, Vec::new()).await, 256, "SEALED");
     cluster.finish().await.unwrap();
 }
 
@@ -164,12 +186,19 @@ async fn a_disabled_object_stays_on_every_node_and_none_is_released_without_a_qu
     let (id, shell) =
         (client.register("orders", &[5; 32]).await.unwrap(), Shell::new(&cluster, &token));
     let clients = [1, 2, 3].map(|node| client.at(cluster.kmip_address(node)));
+    client.on(code::ACTIVATE, &id).await.unwrap();
     shell.says("kmip disable orders", 0, "isabled");
+    let state = vec![Tag::UNIQUE_IDENTIFIER.text(&id), Tag::ATTRIBUTE_NAME.text("State")];
+    let state = client.call(code::GET_ATTRIBUTES, state).await.unwrap();
+    assert!(
+        state.field(Tag::ATTRIBUTE).unwrap().field(Tag::ATTRIBUTE_VALUE)
+            == Some(&Value::Enumeration(3))
+    );
     for client in &clients {
         refused(client.fetch(&id).await, PERMISSION_DENIED, "KEY_DISABLED");
         refused(client.on(code::DESTROY, &id).await, PERMISSION_DENIED, "KEY_DISABLED");
     }
-    shell.says(&format!("kmip enable {id} --user db"), 0, "Pre-Active");
+    shell.says(&format!("kmip enable {id} --user db"), 0, " Active");
     for client in &clients {
         assert_eq!(client.fetch(&id).await.unwrap(), [5; 32]);
     }

@@ -6,8 +6,8 @@ use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
 use strongroom_client::proto::{
-    AttachPolicyRequest, CreateUserRequest, SetCertificateLoginRequest,
-    attach_policy_request::Holder,
+    AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
+    SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
 use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
 use strongroom_tasks::names::find_principal;
@@ -128,7 +128,11 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
 /// Can be repeated after a failure or an approval.
 async fn prepare_user(args: &ClientArgs, session: &Session) -> anyhow::Result<()> {
     let (client, name) = (&session.client, &args.name);
-    let user = match find_principal(session, name).await? {
+    let found = find_principal(session, name).await?;
+    if let Some(user) = found.as_ref().filter(|_| !args.renew) {
+        require_unused(user, session).await?;
+    }
+    let user = match found {
         None if args.renew => bail!("there is no user {name}: see `strongroom user list`"),
         None => {
             client
@@ -142,14 +146,6 @@ async fn prepare_user(args: &ClientArgs, session: &Session) -> anyhow::Result<()
     if args.renew {
         return Ok(());
     }
-    // The certificate would have all rights of the user, also by gRPC.
-    let is_bare = user.roles.is_empty()
-        && user.group_names.is_empty()
-        && user.policy_names.iter().all(|it| it == POLICY);
-    ensure!(
-        is_bare,
-        "the user {name} exists, and has other rights: choose another name, or use --renew"
-    );
     let mut results = Vec::new();
     if user.policy_names.is_empty() {
         let request = AttachPolicyRequest {
@@ -170,6 +166,27 @@ async fn prepare_user(args: &ClientArgs, session: &Session) -> anyhow::Result<()
         );
     }
     Ok(results.into_iter().collect::<Result<(), _>>()?)
+}
+
+/// An existing user can become a client only if no certificate gains anything else by that.
+async fn require_unused(user: &User, session: &Session) -> anyhow::Result<()> {
+    let (client, name) = (&session.client, &user.principal_name);
+    let keys = client.list_access_keys(ListAccessKeysRequest { principal: name.clone() }).await?;
+    // The certificate would have all rights of the user, also by gRPC.
+    let is_bare = user.roles.is_empty()
+        && user.group_names.is_empty()
+        && keys.access_keys.is_empty()
+        && user.policy_names.iter().all(|it| it == POLICY);
+    ensure!(
+        is_bare,
+        "the user {name} exists, and has other rights: choose another name, or use --renew"
+    );
+    let request = ListKmipObjectsRequest { user: name.clone(), limit: 1, ..<_>::default() };
+    ensure!(
+        user.certificate_login || client.list_kmip_objects(request).await?.objects.is_empty(),
+        "{name} was locked out, and its old certificates would work again: see Certificates in docs/kmip.md"
+    );
+    Ok(())
 }
 
 fn settings(args: &ClientArgs, session: &Session, dir: &str) -> anyhow::Result<String> {
