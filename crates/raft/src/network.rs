@@ -1,6 +1,10 @@
 //! Raft's calls to the other members.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    future::Future,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::Stream;
 use openraft::{
@@ -29,6 +33,7 @@ use crate::{
     pacing::Awaited,
     peers::{Lane, PeerChannel, PeerPool},
     pipeline::{self, Destination},
+    reads::Answers,
     retention::Transfers,
     snapshot_send,
     snapshots::Held,
@@ -47,6 +52,7 @@ pub(crate) struct Network {
     memory: Arc<PeerMemory>,
     transfers: Transfers,
     awaited: Awaited,
+    answers: Answers,
     snapshots: Arc<dyn SnapshotProofs>,
     node: u64,
     patience: Duration,
@@ -59,12 +65,12 @@ impl Network {
         pool: PeerPool,
         memory: Arc<PeerMemory>,
         transfers: Transfers,
-        awaited: Awaited,
+        (awaited, answers): (Awaited, Answers),
         snapshots: Arc<dyn SnapshotProofs>,
         node: u64,
         patience: Duration,
     ) -> Self {
-        Self { pool, memory, transfers, awaited, snapshots, node, patience }
+        Self { pool, memory, transfers, awaited, answers, snapshots, node, patience }
     }
 
     fn peer(&self, target: u64, node: &PeerNode, lane: Lane) -> Peer {
@@ -73,6 +79,7 @@ impl Network {
             memory: Arc::clone(&self.memory),
             transfers: self.transfers.clone(),
             awaited: self.awaited.clone(),
+            answers: self.answers.clone(),
             snapshots: Arc::clone(&self.snapshots),
             id: node_id(target),
             address: node.address.clone(),
@@ -105,6 +112,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 /// Records what one peer reports about itself.
 #[derive(Clone)]
 pub(crate) struct Remember {
+    answers: Answers,
     memory: Arc<PeerMemory>,
     peer: NodeId,
     incarnation: Incarnation,
@@ -121,6 +129,11 @@ impl Remember {
         }
     }
 
+    /// The peer has answered a request of `term` without a higher vote.
+    pub(crate) fn followed(&self, term: u64, sent: Instant) {
+        self.answers.note(self.peer.value(), term, sent);
+    }
+
     /// See [`PeerMemory::voted`].
     fn voted(&self, vote: &Vote) {
         self.memory.voted(self.peer, self.incarnation, vote.leader_id);
@@ -133,6 +146,7 @@ pub(crate) struct Peer {
     memory: Arc<PeerMemory>,
     transfers: Transfers,
     awaited: Awaited,
+    answers: Answers,
     snapshots: Arc<dyn SnapshotProofs>,
     /// `None`: no node has such an id.
     id: Option<NodeId>,
@@ -156,7 +170,7 @@ impl Peer {
         let incarnation =
             self.incarnation.ok_or_else(|| unreachable("the member was never started"))?;
         let memory = Arc::clone(&self.memory);
-        Ok(Remember { memory, peer, incarnation, leader: self.node })
+        Ok(Remember { answers: self.answers.clone(), memory, peer, incarnation, leader: self.node })
     }
 
     fn client(&mut self) -> Result<Client, CallError> {
@@ -232,12 +246,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         rpc: AppendRequest,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
-        let request = codec::request(&rpc);
+        let (request, sent) = (codec::request(&rpc), Instant::now());
         let send = |mut client: Client| async move { client.append_entries(request).await };
         let answer: AppendEntriesResponse<TypeConfig> =
             self.call(RPCTypes::AppendEntries, &option, send).await?;
-        if let AppendEntriesResponse::HigherVote(vote) = &answer {
-            require_credible(rpc.vote.leader_id.term, vote)?;
+        match &answer {
+            AppendEntriesResponse::HigherVote(vote) => {
+                require_credible(rpc.vote.leader_id.term, vote)?
+            }
+            _ => self.remember()?.followed(rpc.vote.leader_id.term, sent),
         }
         Ok(answer)
     }

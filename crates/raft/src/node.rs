@@ -160,13 +160,13 @@ impl RaftNode {
         let patience = Duration::from_millis(config.election_max_ms) * 2;
         let node = config.node.value();
         let memory = Arc::new(PeerMemory::default());
-        let transfers = Transfers::default();
+        let (transfers, reads) = (Transfers::default(), Arc::<ReadRounds>::default());
         let snapshots = authority.snapshots;
         let network = Network::new(
             pool.clone(),
             Arc::clone(&memory),
             transfers.clone(),
-            awaited.clone(),
+            (awaited.clone(), reads.answers.clone()),
             Arc::clone(&snapshots),
             node,
             patience,
@@ -216,7 +216,7 @@ impl RaftNode {
             awaited,
             status,
             proposals,
-            reads: Arc::default(),
+            reads,
             stopping: AtomicBool::new(false),
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
@@ -409,7 +409,7 @@ impl RaftNode {
     ///
     /// # Errors
     ///
-    /// [`ReadError`]; [`ReadError::NoQuorum`] after `election_max_ms` at most.
+    /// [`ReadError`]; [`ReadError::NoQuorum`] after little more than `election_max_ms`.
     pub async fn read_index(&self) -> Result<LogIndex, ReadError> {
         if self.0.stopping.load(Ordering::Acquire) {
             return Err(ReadError::Stopped);

@@ -65,8 +65,9 @@ impl InFlight {
         self.sent.lock().push_back(Sent { at: Instant::now(), _bytes: permit });
     }
 
-    fn leave(&self) {
-        self.sent.lock().pop_front();
+    /// Returns when the answered request was sent.
+    fn leave(&self) -> Option<Instant> {
+        self.sent.lock().pop_front().map(|sent| sent.at)
     }
 
     fn is_empty(&self) -> bool {
@@ -217,12 +218,17 @@ struct Answers {
 
 impl Answers {
     /// Remembers what an answer says about the peer, unless it can't be true.
-    fn take(&self, answer: AppendResult) -> Result<AppendResult, CallError> {
+    fn take(&self, answer: AppendResult, sent: Option<Instant>) -> Result<AppendResult, CallError> {
         let term = self.in_flight.term.load(Ordering::Relaxed);
         match &answer {
             Ok(last) => self.remember.acknowledged(term, *last),
             Err(StreamAppendError::HigherVote(vote)) => require_credible(term, vote)?,
             Err(StreamAppendError::Conflict(_)) => {}
+        }
+        if let Some(sent) =
+            sent.filter(|_| !matches!(answer, Err(StreamAppendError::HigherVote(_))))
+        {
+            self.remember.followed(term, sent);
         }
         Ok(answer)
     }
@@ -232,8 +238,8 @@ impl Answers {
         loop {
             match tokio::time::timeout(self.patience, self.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
-                    self.in_flight.leave();
-                    return Some(decode(&response).and_then(|answer| self.take(answer)));
+                    let sent = self.in_flight.leave();
+                    return Some(decode(&response).and_then(|answer| self.take(answer, sent)));
                 }
                 Ok(Ok(None)) if self.in_flight.is_empty() => return None,
                 Ok(Ok(None)) => {

@@ -3,23 +3,66 @@
 //! Only one confirmation by a quorum is in progress at a time. Callers that arrive meanwhile wait
 //! for the next one, which begins after all of them have asked, so an index is never older than the
 //! request.
+//!
+//! The library can take a late acknowledgement for that of a newer request that ends at the same entry. A leader that was
+//! replaced meanwhile would then confirm a read. So [`Answers`] must show the quorum, too.
 
-use std::sync::Arc;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Shared},
 };
-use openraft::ReadPolicy;
+use openraft::{ReadPolicy, async_runtime::WatchReceiver as _};
 use parking_lot::Mutex;
 use strongroom_base::LogIndex;
+use tokio::sync::watch;
 
 use crate::{errors::ReadError, node::Library};
 
 type Round = Shared<BoxFuture<'static, Result<LogIndex, ReadError>>>;
 
+/// How long a round waits for answers that the library has counted already. Its heartbeats are under way.
+const ANSWERS_PATIENCE: Duration = Duration::from_millis(500);
+
+/// For each follower, the newest request by which it has accepted this node as leader: its term, and when it was sent.
+/// Clones share them.
+#[derive(Clone, Default)]
+pub(crate) struct Answers(watch::Sender<BTreeMap<u64, (u64, Instant)>>);
+
+impl Answers {
+    pub(crate) fn note(&self, follower: u64, term: u64, sent: Instant) {
+        self.0.send_modify(|all| {
+            let newest = all.entry(follower).or_insert((term, sent));
+            *newest = (term, sent).max(*newest);
+        });
+    }
+
+    /// Waits until a majority of each set of voters has accepted `leader` in `term`, by requests sent since then.
+    async fn of_quorum(
+        &self,
+        voters: &[BTreeSet<u64>],
+        (leader, term): (u64, u64),
+        since: Instant,
+    ) {
+        let has_quorum = |all: &BTreeMap<u64, (u64, Instant)>| {
+            let accepts = |node: &&u64| {
+                **node == leader || all.get(node).is_some_and(|it| it.0 == term && it.1 >= since)
+            };
+            voters.iter().all(|voters| 2 * voters.iter().filter(accepts).count() > voters.len())
+        };
+        // The sender is `self`.
+        let _ = self.0.subscribe().wait_for(has_quorum).await;
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct ReadRounds {
+    pub(crate) answers: Answers,
     /// The round that has not begun, if someone waits for it.
     next: Mutex<Option<Round>>,
     /// Held by the round under way.
@@ -38,7 +81,9 @@ impl ReadRounds {
             let join = || {
                 let rounds = Arc::clone(self);
                 let raft = raft.clone();
-                async move { rounds.round(|| confirm(raft)).await }.boxed().shared()
+                async move { rounds.round(|| confirm(raft, &rounds.answers)).await }
+                    .boxed()
+                    .shared()
             };
             next.get_or_insert_with(join).clone()
         };
@@ -56,9 +101,16 @@ impl ReadRounds {
     }
 }
 
-async fn confirm(raft: Library) -> Result<LogIndex, ReadError> {
+async fn confirm(raft: Library, answers: &Answers) -> Result<LogIndex, ReadError> {
+    let began = Instant::now();
     let linearizer = raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-    Ok(LogIndex(linearizer.read_log_id().index()))
+    let (read, members) =
+        (linearizer.read_log_id(), Arc::clone(&raft.metrics().borrow_watched().membership_config));
+    let leader = read.committed_leader_id();
+    let confirmed =
+        answers.of_quorum(members.get_joint_config(), (leader.node_id, leader.term), began);
+    tokio::time::timeout(ANSWERS_PATIENCE, confirmed).await.map_err(|_| ReadError::NoQuorum)?;
+    Ok(LogIndex(read.index()))
 }
 
 #[cfg(test)]
@@ -68,6 +120,22 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
+
+    #[test]
+    fn only_answers_to_later_requests_of_this_term_confirm_a_read() {
+        let (answers, earlier) = (Answers::default(), Instant::now());
+        let began = earlier + Duration::from_millis(1);
+        let confirms = |voters: &[[u64; 3]]| {
+            let voters = Vec::from_iter(voters.iter().copied().map(BTreeSet::from));
+            answers.of_quorum(&voters, (1, 7), began).now_or_never().is_some()
+        };
+        answers.note(2, 7, earlier);
+        answers.note(3, 6, began);
+        assert!(!confirms(&[[1, 2, 3]]));
+        answers.note(2, 7, began);
+        answers.note(2, 7, earlier);
+        assert!(confirms(&[[1, 2, 3]]) && !confirms(&[[1, 2, 3], [1, 3, 4]]));
+    }
 
     #[tokio::test]
     async fn a_question_asked_during_a_round_waits_for_the_next() {
