@@ -261,8 +261,14 @@ impl PeerPool {
     pub(crate) async fn is_gone(&self, node: NodeId) -> bool {
         let Some(incarnation) = self.incarnation(node) else { return false };
         self.connection(node, Lane::Replication, Some(incarnation), None);
-        let dialled = tokio::time::timeout(CONNECT_TIMEOUT / 4, self.dial_link(node, incarnation));
-        matches!(dialled.await, Ok(Err(_)))
+        let all_fail = async {
+            // Each failure leads to its next address.
+            for _ in 0..route::KEPT {
+                self.dial_link(node, incarnation).await.err()?;
+            }
+            Some(())
+        };
+        tokio::time::timeout(CONNECT_TIMEOUT / 4, all_fail).await == Ok(Some(()))
     }
 
     fn metadata(&self, to: Option<Incarnation>) -> PeerMetadata {

@@ -21,7 +21,7 @@ pub(crate) struct Addresses(Arc<Mutex<Vec<Uri>>>);
 
 /// Addresses that are kept: those of the configuration and of the membership, and the latest that the node
 /// gave for itself.
-const KEPT: usize = 4;
+pub(crate) const KEPT: usize = 4;
 /// Longest address: a host name and a port.
 pub(crate) const BYTES_MAX: usize = 262;
 
