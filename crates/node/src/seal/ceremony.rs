@@ -2,7 +2,7 @@
 //!
 //! A step (a share accepted or refused, a seal) happens on one node, often while no quorum can
 //! record it. The node first writes it to a small durable list, and removes it when its record is
-//! committed. A step is normally recorded once, and at most twice if the process dies in between.
+//! committed. A step is normally recorded once, and again if the node is sealed or dies in between.
 
 use std::{
     collections::BTreeMap,

@@ -69,13 +69,8 @@ async fn enough_shares_make_an_administrator_and_fewer_do_not() {
     let other = Token::generate();
     let id = begin(node, "bob", &other).await.explain("emergency access").unwrap();
     submit(node, ("bob", &id), &shares[0]).await.explain("a share").unwrap();
-    node.seal().await.unwrap();
-    cluster.unseal(node).await.unwrap();
-    let forgotten = submit(node, ("bob", &id), &shares[1]).await.unwrap_err();
-    assert_eq!(forgotten.reason(), "EMERGENCY_ACCESS_NOT_FOUND");
-
     let auditor = cluster.node(1).caller().with_token(&tenant.auditor);
-    // A node records its steps soon after.
+    // A node records its steps soon after. One that is sealed meanwhile may record a step twice.
     wait::until("each step is in the audit log", Duration::from_secs(30), || async {
         let events = evidence::all_events(&auditor).await?;
         let of = |outcome| {
@@ -87,5 +82,9 @@ async fn enough_shares_make_an_administrator_and_fewer_do_not() {
     })
     .await
     .unwrap();
+    node.seal().await.unwrap();
+    cluster.unseal(node).await.unwrap();
+    let forgotten = submit(node, ("bob", &id), &shares[1]).await.unwrap_err();
+    assert_eq!(forgotten.reason(), "EMERGENCY_ACCESS_NOT_FOUND");
     cluster.finish().await.unwrap();
 }
