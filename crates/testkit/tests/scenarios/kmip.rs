@@ -155,8 +155,9 @@ async fn only_the_certificate_of_a_user_whose_policy_names_kmip_gets_in() {
     client.on(code::CREATE, "a").await.unwrap();
     client.call(code::LOCATE, vec![Tag::OBJECT_GROUP_MEMBER.choice(2)]).await.unwrap();
 
+    // Handshakes end in any order, so some more leave no place by chance.
     let mut idle = Vec::new();
-    for _ in 0..strongroom_base::limits::KMIP_CLIENT_CONNECTIONS_MAX {
+    for _ in 0..2 * strongroom_base::limits::KMIP_CLIENT_CONNECTIONS_MAX {
         idle.push(old.connect().await.unwrap());
     }
     wait::until("one more is closed", Duration::from_secs(20), || async {

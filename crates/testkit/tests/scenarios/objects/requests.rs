@@ -56,11 +56,10 @@ async fn a_remote_store_is_asked_only_for_what_can_have_changed() {
 
     assert_eq!(costs(3, "GET", "/data/7").await, "newer");
     costs(5, "PUT", "/data/new").await;
-    let begun = send("POST", "/data/large?uploads", "").await;
-    let upload =
-        format!("/data/large?uploadId={}", &begun.split_once("<UploadId>").unwrap().1[..64]);
-    put_all(60, &|at| format!("{upload}&partNumber={at}")).await;
-    let last = costs(13, "GET", &format!("{upload}&part-number-marker=50")).await;
+    let begun = send("POST", "/data/large?uploads=", "").await;
+    let upload = format!("uploadId={}", &begun.split_once("<UploadId>").unwrap().1[..64]);
+    put_all(60, &|at| format!("/data/large?partNumber={at}&{upload}")).await;
+    let last = costs(13, "GET", &format!("/data/large?part-number-marker=50&{upload}")).await;
     assert!(
         last.matches("<PartNumber>").count() == 10 && last.contains("<PartNumber>51<"),
         "{last}"
