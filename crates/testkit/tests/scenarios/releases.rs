@@ -18,15 +18,31 @@ const DAY_SECONDS: i64 = 86_400;
 /// certificate from today has long expired.
 const LATER_DAYS: u32 = 12 * 365;
 
+/// The quick tests open these, and the newest. Each takes a minute.
+const MAIN: [&str; 2] = ["0.1.0", "0.8.0"];
+
 #[tokio::test(flavor = "multi_thread")]
-async fn what_every_release_stored_opens_whole_and_goes_on() {
-    for folder in Fixture::folders().unwrap() {
+async fn what_the_main_releases_stored_opens_whole_and_goes_on() {
+    open_and_go_on(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_the_other_releases_stored_opens_whole_and_goes_on() {
+    open_and_go_on(false).await;
+}
+
+async fn open_and_go_on(main_ones: bool) {
+    let all = Fixture::folders().unwrap();
+    let is_main = |it: &&std::path::PathBuf| {
+        Some(*it) == all.last() || MAIN.iter().any(|name| it.ends_with(name))
+    };
+    for folder in all.iter().filter(|it| is_main(it) == main_ones) {
         println!("{}", folder.display());
-        let site = Site::open(&folder, None).await;
+        let site = Site::open(folder, None).await;
         site.answers_as_it_did().await;
         site.wakes_what_rests().await;
         site.goes_on().await;
-        objects::open(&site.cluster, &folder).await.unwrap();
+        objects::open(&site.cluster, folder).await.unwrap();
         site.finish().await;
     }
 }

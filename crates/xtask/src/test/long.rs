@@ -84,6 +84,7 @@ pub(crate) const ALL: &[LongTest] = &[
     LongTest { name: "no-failed-calls", tests: &["no_failed_calls::"], needs: &[] },
     LongTest { name: "opentofu", tests: &["opentofu::"], needs: &[Program::OpenTofu] },
     LongTest { name: "proxies", tests: &["proxies::"], needs: &[Program::Proxies] },
+    LongTest { name: "releases", tests: &["releases::what_the_other_releases"], needs: &[] },
     LongTest {
         name: "s3",
         tests: &["objects::kills::", "objects::outages::", "objects::programs::"],
