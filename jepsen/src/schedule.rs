@@ -38,6 +38,8 @@ pub enum Fault {
     Stall,
     /// Links from the node to the others pass nothing; those to it do.
     OneWay,
+    /// Links to all others are reset and work again in turn, about once a second.
+    Flap,
     /// The struck nodes reach one another and none of the others.
     Split,
     /// Each node reaches a majority, and no two of them the same one.
@@ -122,7 +124,7 @@ pub struct Schedule {
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::Kill,
         Self::Restart,
         Self::KillAll,
@@ -132,6 +134,7 @@ impl Fault {
         Self::Cut,
         Self::Stall,
         Self::OneWay,
+        Self::Flap,
         Self::Split,
         Self::Ring,
         Self::Bridge,
@@ -166,6 +169,7 @@ impl Fault {
             Self::Cut => "cut",
             Self::Stall => "stall",
             Self::OneWay => "one-way",
+            Self::Flap => "flap",
             Self::Split => "split",
             Self::Ring => "ring",
             Self::Bridge => "bridge",

@@ -11,7 +11,15 @@ const GROUPS: [(&str, &[Fault]); 7] = [
     ("usual", &[Fault::Kill, Fault::KillAll, Fault::Pause, Fault::Restart, Fault::Split]),
     (
         "partitions",
-        &[Fault::Cut, Fault::Stall, Fault::OneWay, Fault::Split, Fault::Ring, Fault::Bridge],
+        &[
+            Fault::Cut,
+            Fault::Stall,
+            Fault::OneWay,
+            Fault::Flap,
+            Fault::Split,
+            Fault::Ring,
+            Fault::Bridge,
+        ],
     ),
     ("seals", &[Fault::Seal, Fault::SealAll]),
     (
@@ -127,6 +135,7 @@ fn about(fault: Fault) -> &'static str {
         Fault::Cut => "each node of a minority is cut off; connections are reset",
         Fault::Stall => "each node of a minority is cut off; packets to it are dropped",
         Fault::OneWay => "a node cannot reach the others, but they can reach it",
+        Fault::Flap => "the links of the leader or a minority are reset and work again in turn",
         Fault::Split => "a minority and a majority cannot reach each other",
         Fault::Ring => "each node reaches a majority, but no two nodes reach the same one",
         Fault::Bridge => "two halves cannot reach each other; one node reaches both",

@@ -177,6 +177,7 @@ async fn strike(
         Fault::Cut
         | Fault::Stall
         | Fault::OneWay
+        | Fault::Flap
         | Fault::Split
         | Fault::Ring
         | Fault::Bridge
@@ -219,7 +220,7 @@ async fn fall_behind(stand: &Stand, node: &Arc<Node>) -> anyhow::Result<()> {
 ///
 /// # Errors
 ///
-/// Immediately when a clock cannot be set.
+/// Immediately when a clock or a link cannot be set.
 async fn hold(
     stand: &Stand,
     planned: &Planned,
@@ -228,6 +229,9 @@ async fn hold(
 ) -> anyhow::Result<()> {
     if planned.kind == Fault::LostAnswers {
         links::lose_answers(stand, until).await;
+    }
+    if planned.kind == Fault::Flap {
+        links::flap(stand, &Vec::from_iter(nodes.iter().map(|node| node.id)), until).await?;
     }
     if planned.kind == Fault::ClockStrobe {
         let wrong = seconds_off(planned)?;

@@ -19,12 +19,15 @@ const LOST: Duration = Duration::from_millis(1200);
 const REFUSED: Duration = Duration::from_millis(50);
 /// Pause before the next node's answers are lost.
 const REST: Duration = Duration::from_millis(400);
+/// How long flapping links are cut, and then work, in turn. Some times end while followers ask for pre-votes, some before
+/// a heartbeat arrives, and some after an election.
+const FLAPS_MS: [(u64, u64); 5] = [(20, 400), (150, 60), (500, 800), (60, 150), (1200, 600)];
 
 /// State of the links that a fault breaks, or `None` if it breaks no links. Partitions that
 /// do not define the state alternate: one resets connections, the next drops what is sent.
 pub(super) fn link(kind: Fault, number: u64) -> Option<Link> {
     match kind {
-        Fault::Cut => Some(Link::Cut),
+        Fault::Cut | Fault::Flap => Some(Link::Cut),
         Fault::Stall | Fault::OneWay => Some(Link::Stalled),
         Fault::Slow => Some(Link::Slow(DELAY)),
         Fault::Split | Fault::Ring | Fault::Bridge if number.is_multiple_of(2) => {
@@ -55,6 +58,24 @@ pub(super) fn break_links(
     stand.cluster.set_pairs(broken(kind, struck, &nodes), link)
 }
 
+/// Lets the cut links of the nodes `struck` work again and cuts them in turn, until `until`.
+///
+/// # Errors
+///
+/// When the system refuses.
+pub(super) async fn flap(stand: &Stand, struck: &[u64], until: Instant) -> anyhow::Result<()> {
+    let times = FLAPS_MS.into_iter().flat_map(|(cut, open)| [(cut, Link::Open), (open, Link::Cut)]);
+    for (ms, next) in times.cycle() {
+        let time = Duration::from_millis(ms);
+        if Instant::now() + time >= until {
+            break;
+        }
+        sleep(time).await;
+        break_links(stand, Fault::Flap, struck, next)?;
+    }
+    Ok(())
+}
+
 /// Loses the answers of one member after another to the front, until `until`.
 pub(super) async fn lose_answers(stand: &Stand, until: Instant) {
     let links = stand.front().links();
@@ -78,7 +99,7 @@ fn broken(kind: Fault, struck: &[u64], nodes: &[u64]) -> BTreeSet<(u64, u64)> {
     let others: Vec<_> = (0..nodes.len()).filter(|node| !is_struck(*node)).collect();
     let first_half = |node: usize| others[..others.len() / 2].contains(&node);
     let breaks = |from: usize, to: usize| match kind {
-        Fault::Cut | Fault::Stall | Fault::Slow => is_struck(from) || is_struck(to),
+        Fault::Cut | Fault::Stall | Fault::Flap | Fault::Slow => is_struck(from) || is_struck(to),
         Fault::OneWay => is_struck(from),
         Fault::Split => is_struck(from) != is_struck(to),
         Fault::Bridge => !is_struck(from) && !is_struck(to) && first_half(from) != first_half(to),
