@@ -15,7 +15,8 @@ use crate::{core::Core, monitoring::warnings::Kind, seal::lifecycle::Phase};
 
 /// A step ends after this many keys, which take some milliseconds.
 const STEP: usize = 256;
-/// Shortest pause after a step; it is nine times what the step took.
+/// Shortest pause after a step. After whole zones, it is nine times what they took. Changed keys get no longer
+/// pause: `apply` sets their pace, and a backlog of them would be left to the next search.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Pause after a row that can't be read.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -47,13 +48,12 @@ async fn follow(core: &Arc<Core>) {
     loop {
         let mut next = Some(0);
         while let Some(zone) = next {
-            let begin = Instant::now();
             let reading = Arc::clone(core);
             let read = tokio::task::spawn_blocking(move || step(&reading, zone)).await;
             let pause = match read {
-                Ok(Ok(further)) => {
-                    next = further;
-                    PAUSE_MIN.max(begin.elapsed() * 9)
+                Ok(Ok(step)) => {
+                    next = step.next;
+                    PAUSE_MIN.max(step.whole_zones * 9)
                 }
                 Ok(Err(error)) => {
                     tracing::warn!(%error, "can't continue the index of keys");
@@ -85,17 +85,32 @@ fn read_at_once(core: &Core) {
     }
 }
 
-/// Brings zones up to date, starting at `zone`; returns where to continue.
-fn step(core: &Core, mut zone: usize) -> Result<Option<usize>, ReadError> {
-    let Ok(secrets) = core.seal.lifecycle.serving() else { return Ok(None) };
-    let reader = KeyReader::new(core, &secrets);
-    let mut read = 0;
-    while read < STEP {
-        let Some(behind) = core.replica.key_index.next_behind(zone) else { return Ok(None) };
-        read += core.replica.key_index.ask(behind, &reader, |_| ())?.1;
-        zone = behind + 1;
+/// The result of a step.
+#[derive(Default)]
+struct Step {
+    /// The zone at which to continue.
+    next: Option<usize>,
+    /// The time spent on zones that were unknown.
+    whole_zones: Duration,
+}
+
+/// Brings zones up to date, starting at `zone`.
+fn step(core: &Core, zone: usize) -> Result<Step, ReadError> {
+    let Ok(secrets) = core.seal.lifecycle.serving() else { return Ok(Step::default()) };
+    let (index, reader) = (&core.replica.key_index, KeyReader::new(core, &secrets));
+    let (mut step, mut read) = (Step::default(), 0);
+    for (zone, is_known) in index.behind(zone) {
+        let begin = Instant::now();
+        read += index.ask(zone, &reader, |_| ())?.1;
+        if !is_known {
+            step.whole_zones += begin.elapsed();
+        }
+        if read >= STEP {
+            step.next = Some(zone + 1);
+            break;
+        }
     }
-    Ok(Some(zone))
+    Ok(step)
 }
 
 async fn save(core: &Arc<Core>) {
@@ -134,13 +149,15 @@ fn save_zones(core: &Core) -> Result<(), StorageError> {
 }
 
 impl KeyIndex {
-    /// The next zone, starting at `zone`, that has something to read. If there is no room for
+    /// The zones from `first` on that have something to read, and whether each is known. If there is no room for
     /// another zone, unknown zones are skipped.
-    fn next_behind(&self, zone: usize) -> Option<usize> {
-        let full = self.known() + self.known() / ZONES >= limits::KEYS_INDEXED_MAX;
-        (zone..ZONES).find(|zone| {
-            let zone = self.places[*zone].zone.lock();
-            zone.is_behind() && !(full && zone.known().is_none())
+    fn behind(&self, first: usize) -> impl Iterator<Item = (usize, bool)> {
+        let known = self.known();
+        let is_full = known + known / ZONES >= limits::KEYS_INDEXED_MAX;
+        (first..ZONES).filter_map(move |number| {
+            let zone = self.places[number].zone.lock();
+            let is_known = zone.known().is_some();
+            (zone.is_behind() && (is_known || !is_full)).then_some((number, is_known))
         })
     }
 }
