@@ -103,6 +103,13 @@ impl Slice {
         self.server_cpu.as_secs_f64() * 1e6 / self.answered as f64
     }
 
+    /// The same for the callers' own process.
+    #[must_use]
+    #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
+    pub fn client_cpu_us(&self) -> f64 {
+        self.client_cpu.as_secs_f64() * 1e6 / self.answered as f64
+    }
+
     /// Median latency, milliseconds.
     #[must_use]
     pub fn p50_ms(&self) -> f64 {

@@ -8,29 +8,27 @@ use std::{
     net::SocketAddr,
     process::{Child, Command, Stdio},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use anyhow::Context as _;
 use clap::Args;
-use hdrhistogram::Histogram;
 use serde_json::{Value, json};
 use strongroom_benches::{
     lanes::Lanes,
-    load::{Call, Target, closed, histogram, quantile_ms},
+    load::{Call, Calling, Slice, Target, closed, histogram, quantile_ms},
     stats::Sample,
 };
 use strongroom_testkit::{AwsClient, create_access_key, free_address, wait};
-use tokio::task::JoinSet;
+use tonic::Status;
 
 use crate::{report::Figures, stand};
 
 const REQUIREMENTS: &str = "moto[kms,server]==5.2.7\n";
 /// Allows what the load does.
-const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow",
+pub(crate) const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow",
     "Action": ["kms:CreateKey", "kms:GenerateDataKey"], "Resource": "*"}}"#;
-/// Calls before those that count: connections are opened.
-const LEAD_IN: Duration = Duration::from_millis(300);
+const WAYS: [&str; 3] = ["moto", "three nodes, AWS's protocol", "three nodes, gRPC"];
 /// For moto to listen.
 const START: Duration = Duration::from_secs(30);
 
@@ -74,61 +72,33 @@ impl Drop for Moto {
     }
 }
 
-/// Where a client of AWS calls, with which key.
-struct Subject {
-    /// Caller `n` uses client `n` modulo their number.
-    clients: Vec<AwsClient>,
-    request: Value,
+/// A client of AWS, and its request.
+#[derive(Clone)]
+pub(crate) struct Caller {
+    client: AwsClient,
+    request: Arc<Value>,
 }
 
-impl Subject {
-    async fn new(clients: Vec<AwsClient>) -> anyhow::Result<Self> {
+impl Caller {
+    /// One for each client. They share a new key.
+    pub(crate) async fn all(clients: Vec<AwsClient>) -> anyhow::Result<Vec<Self>> {
         let made = clients[0].kms("CreateKey", &json!({})).await?;
         let key = made.body["KeyMetadata"]["KeyId"].clone();
         anyhow::ensure!(key.is_string(), "no key: {made:?}");
-        Ok(Self { clients, request: json!({ "KeyId": key, "KeySpec": "AES_256" }) })
-    }
-
-    /// Calls a second, and their latencies.
-    async fn slice(
-        &self,
-        in_flight: usize,
-        length: Duration,
-    ) -> anyhow::Result<(f64, Histogram<u64>)> {
-        let (from, mut callers) = (Instant::now() + LEAD_IN, JoinSet::new());
-        for position in 0..in_flight {
-            let client = self.clients[position % self.clients.len()].clone();
-            callers.spawn(call(client, self.request.clone(), from, from + length));
-        }
-        let mut latencies_us = histogram();
-        while let Some(counted) = callers.join_next().await {
-            for latency in counted?? {
-                latencies_us.saturating_record(latency);
-            }
-        }
-        let calls = u32::try_from(latencies_us.len()).unwrap_or(u32::MAX);
-        Ok((f64::from(calls) / length.as_secs_f64(), latencies_us))
+        let request = Arc::new(json!({ "KeyId": key, "KeySpec": "AES_256" }));
+        Ok(clients
+            .into_iter()
+            .map(|client| Self { client, request: Arc::clone(&request) })
+            .collect())
     }
 }
 
-/// Calls until `until`; latencies of the calls that were answered since `from`, in microseconds.
-async fn call(
-    client: AwsClient,
-    request: Value,
-    from: Instant,
-    until: Instant,
-) -> anyhow::Result<Vec<u64>> {
-    let mut latencies = Vec::new();
-    loop {
-        let started = Instant::now();
-        let answer = client.kms("GenerateDataKey", &request).await?;
-        anyhow::ensure!(answer.status == 200, "{}: {}", answer.error(), answer.reason());
-        let ended = Instant::now();
-        if ended > until {
-            return Ok(latencies);
-        }
-        if ended > from {
-            latencies.push(u64::try_from((ended - started).as_micros()).unwrap_or(u64::MAX));
+impl Calling for Caller {
+    async fn call(&mut self, _: usize) -> Result<(), Status> {
+        match self.client.kms("GenerateDataKey", &self.request).await {
+            Ok(answer) if answer.status == 200 => Ok(()),
+            Ok(answer) => Err(Status::unknown(answer.error())),
+            Err(error) => Err(Status::unavailable(error.to_string())),
         }
     }
 }
@@ -143,14 +113,14 @@ impl Aws {
         let servers = stand::servers(cluster.nodes())?;
         let first = AwsClient::new(&ca, servers[0].address, key)?;
         let own = servers.iter().map(|server| first.at(server.address)).collect();
-        let own = Subject::new(own).await?;
+        let own = Caller::all(own).await?;
         let moto = Moto::start().await?;
         let at_moto = AwsClient {
             endpoint: format!("http://{}", moto.1),
             region: "us-east-1".to_owned(),
             ..first
         };
-        let other = Subject::new(vec![at_moto]).await?;
+        let other = Caller::all(vec![at_moto]).await?;
         let lanes = Lanes::connect(&servers, 2, cluster.pki(), &tenant.user).await?;
         let processes = cluster.nodes().iter().map(|node| node.pid());
         let processes: Vec<u32> = processes.collect::<anyhow::Result<_>>()?;
@@ -159,31 +129,55 @@ impl Aws {
 
         let (mut figures, length) = (Figures::default(), Duration::from_millis(self.slice_ms));
         for in_flight in self.in_flight.iter().copied() {
-            let names = ["moto", "three nodes, AWS's protocol", "three nodes, gRPC"];
-            let mut rates = <[Vec<f64>; 3]>::default();
-            let mut latencies_us = [histogram(), histogram(), histogram()];
+            let callers = |all: &[Caller]| {
+                Vec::from_iter(all.iter().cycle().take(in_flight).cloned()).into_iter()
+            };
+            let mut rounds = Vec::new();
             for _ in 0..self.rounds {
-                let grpc = closed::slice(&target, in_flight, length).await?;
-                anyhow::ensure!(grpc.refused.is_empty(), "gRPC: {:?}", grpc.refused);
-                let slices = [
-                    other.slice(in_flight, length).await?,
-                    own.slice(in_flight, length).await?,
-                    (grpc.rate(), grpc.latency_us),
-                ];
-                for (position, (rate, latency_us)) in slices.into_iter().enumerate() {
-                    rates[position].push(rate);
-                    latencies_us[position].add(latency_us)?;
-                }
+                rounds.push([
+                    closed::slice_of(callers(&other), &[moto.0.id()], length).await?,
+                    closed::slice_of(callers(&own), &processes, length).await?,
+                    closed::slice(&target, in_flight, length).await?,
+                ]);
             }
-            for ((name, rates), latency_us) in names.into_iter().zip(rates).zip(&latencies_us) {
-                let name = format!("{in_flight} in flight: {name}");
-                let median = Sample::new(rates).median();
-                figures.round(format!("{name}: data keys a second"), median, 0, "/s");
-                figures.round(format!("{name}: p50"), quantile_ms(latency_us, 0.5), 2, "ms");
-                figures.round(format!("{name}: p99"), quantile_ms(latency_us, 0.99), 2, "ms");
-            }
+            add(&mut figures, in_flight, &rounds)?;
         }
         cluster.finish().await?;
         Ok(figures)
     }
+}
+
+fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) -> anyhow::Result<()> {
+    for (at, way) in WAYS.into_iter().enumerate() {
+        let (name, mut latency_us) = (format!("{in_flight} in flight: {way}"), histogram());
+        for slice in rounds.iter().map(|round| &round[at]) {
+            anyhow::ensure!(slice.refused.is_empty(), "{way}: {:?}", slice.refused);
+            latency_us.add(&slice.latency_us)?;
+        }
+        let median =
+            |of: fn(&Slice) -> f64| Sample::new(rounds.iter().map(|it| of(&it[at]))).median();
+        figures.round(format!("{name}: data keys a second"), median(Slice::rate), 0, "/s");
+        figures.round(
+            format!("{name}: server CPU for each"),
+            median(Slice::server_cpu_us),
+            0,
+            "µs",
+        );
+        figures.round(
+            format!("{name}: client CPU for each"),
+            median(Slice::client_cpu_us),
+            0,
+            "µs",
+        );
+        figures.round(format!("{name}: p50"), quantile_ms(&latency_us, 0.5), 2, "ms");
+        figures.round(format!("{name}: p99"), quantile_ms(&latency_us, 0.99), 2, "ms");
+    }
+    let ratios = rounds.iter().map(|[_, aws, grpc]| aws.rate() / grpc.rate());
+    figures.rounds(
+        &format!("{in_flight} in flight: AWS's protocol, divided by gRPC"),
+        ratios.collect(),
+        2,
+        "x",
+    );
+    Ok(())
 }
