@@ -4,6 +4,8 @@
 //! `ValidTo` is `valid_to_ms`. The tables here have the exceptions. A request can't ask for what the cluster lacks:
 //! such a member is refused, not ignored.
 
+use std::collections::HashMap;
+
 use prost_reflect::prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, FieldDescriptor, Kind as FieldKind, MapKey,
@@ -19,9 +21,8 @@ use crate::{
     value::Value,
 };
 
-const PACKAGE: &str = "strongroom.v1";
 /// Services whose calls have the names of AWS KMS.
-const SERVICES: [&str; 2] = ["Crypto", "Keys"];
+const SERVICES: [&str; 2] = ["strongroom.v1.Crypto", "strongroom.v1.Keys"];
 /// The only policy of a key.
 const POLICY_NAME: &str = "default";
 
@@ -50,16 +51,24 @@ const NOT_TOLD: [&str; 11] = [
 ];
 
 /// A request, as the cluster is asked.
-pub struct Asked {
+pub struct Asked<'a> {
     /// `/package.Service/Method`.
-    pub path: String,
+    pub path: &'a str,
     /// The message.
     pub message: Zeroizing<Vec<u8>>,
 }
 
 /// Translates by the descriptions of the cluster's messages.
 pub struct Messages {
-    pool: DescriptorPool,
+    /// By the name of the method.
+    calls: HashMap<String, Call>,
+}
+
+/// A call of the cluster.
+struct Call {
+    path: String,
+    input: MessageDescriptor,
+    output: MessageDescriptor,
 }
 
 impl Messages {
@@ -71,16 +80,16 @@ impl Messages {
     #[must_use]
     pub fn new(descriptors: &[u8]) -> Self {
         let pool = DescriptorPool::decode(descriptors);
-        Self { pool: pool.expect("the descriptors were made by our own build") }
-    }
-
-    /// Service, request and answer of a call.
-    fn call(&self, method: &str) -> Option<(&'static str, MessageDescriptor, MessageDescriptor)> {
-        SERVICES.into_iter().find_map(|service| {
-            let described = self.pool.get_service_by_name(&format!("{PACKAGE}.{service}"))?;
-            let method = described.methods().find(|known| known.name() == method)?;
-            Some((service, method.input(), method.output()))
-        })
+        let pool = pool.expect("the descriptors were made by our own build");
+        let mut calls = HashMap::new();
+        for service in SERVICES.iter().filter_map(|name| pool.get_service_by_name(name)) {
+            for method in service.methods() {
+                let path = format!("/{}/{}", service.full_name(), method.name());
+                let call = Call { path, input: method.input(), output: method.output() };
+                calls.entry(method.name().to_owned()).or_insert(call);
+            }
+        }
+        Self { calls }
     }
 
     /// Members of answers that would get lost: none, or AWS KMS has something new.
@@ -88,9 +97,9 @@ impl Messages {
     pub fn lost_members(&self) -> Vec<String> {
         let mut lost = Vec::new();
         for operation in Operation::all() {
-            let Some((_, _, output)) = self.call(operation.name()) else { continue };
+            let Some(call) = self.calls.get(operation.name()) else { continue };
             if let Some(shape) = operation.output() {
-                lose(shape, &output, &mut lost);
+                lose(shape, &call.output, &mut lost);
             }
         }
         lost
@@ -101,12 +110,12 @@ impl Messages {
     /// # Errors
     ///
     /// The refusal of something that the cluster does not have.
-    pub fn asked(&self, operation: Operation, request: &Value) -> Result<Asked, Fault> {
+    pub fn asked(&self, operation: Operation, request: &Value) -> Result<Asked<'_>, Fault> {
         let method = operation.name();
         if method == "DescribeCustomKeyStores" && request.get("Marker").is_some() {
             return Err(Fault { name: "InvalidMarkerException", message: None });
         }
-        let Some((service, input, _)) = self.call(method) else {
+        let Some(Call { path, input, .. }) = self.calls.get(method) else {
             return Err(absent(operation, request));
         };
         let Value::Map(members) = request else {
@@ -117,13 +126,12 @@ impl Messages {
             let message = "KeySpec and CustomerMasterKeySpec differ: give only KeySpec";
             return Err(Fault::new("ValidationException", message));
         }
-        let mut message = DynamicMessage::new(input);
+        let mut message = DynamicMessage::new(input.clone());
         for (name, value) in members.iter().filter(|(_, value)| !matches!(value, Value::Null)) {
             if !is_own_matter(name, value)? {
                 set(&mut message, name, value)?;
             }
         }
-        let path = format!("/{PACKAGE}.{service}/{method}");
         Ok(Asked { path, message: Zeroizing::new(message.encode_to_vec()) })
     }
 
@@ -137,10 +145,12 @@ impl Messages {
         operation: Operation,
         message: &[u8],
     ) -> Result<String, prost_reflect::prost::DecodeError> {
-        let Some((_, _, output)) = self.call(operation.name()) else { return Ok(String::new()) };
-        let message = DynamicMessage::decode(output, message)?;
+        let Some(call) = self.calls.get(operation.name()) else { return Ok(String::new()) };
+        let message = DynamicMessage::decode(call.output.clone(), message)?;
         Ok(match operation.output() {
-            Some(shape) => Json::from(structure(shape, &message)).to_string(),
+            Some(shape) => {
+                serde_json::to_string(&structure(shape, &message)).expect("its names are texts")
+            }
             None => String::new(),
         })
     }
@@ -251,7 +261,7 @@ fn field_of(message: &MessageDescriptor, member: &str) -> Option<FieldDescriptor
     renamed
         .and_then(|field| message.get_field_by_name(field))
         .or_else(|| message.get_field_by_name(&name))
-        .or_else(|| message.get_field_by_name(&format!("{name}_ms")))
+        .or_else(|| message.get_field_by_name(&(name + "_ms")))
 }
 
 /// `KeyId` as `key_id`.
@@ -328,9 +338,10 @@ fn single(kind: FieldKind, field: &str, value: &Value) -> Result<Field, Fault> {
 
 /// Whether a value of our enumeration, such as `KEY_STATE_PENDING_IMPORT`, is one of AWS: `PendingImport`.
 fn same(described: &EnumDescriptor, ours: &str, theirs: &str) -> bool {
-    let letters = |text: &str| text.replace('_', "").to_ascii_lowercase();
-    let prefix = snake(described.name()).to_ascii_uppercase() + "_";
-    ours.strip_prefix(&prefix).is_some_and(|ours| letters(ours) == letters(theirs))
+    fn letters(text: &str) -> impl Iterator<Item = u8> {
+        text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    letters(ours).eq(letters(described.name()).chain(letters(theirs)))
 }
 
 /// The members of `shape` that the message has.

@@ -100,11 +100,12 @@ fn check(
         _ if problems.len() >= PROBLEMS_MAX => {}
         (Kind::Structure(members), Value::Map(_)) => {
             for member in members {
-                let path = joined(path, &lower_camel(member.name));
+                let path = || joined(path, &lower_camel(member.name));
                 match value.get(member.name) {
-                    Some(value) => check(value, SHAPES.get(member.shape), &path, problems)?,
+                    Some(value) => check(value, SHAPES.get(member.shape), &path(), problems)?,
                     None if member.required => problems.push(format!(
-                        "Value null at '{path}' failed to satisfy constraint: Member must not be null"
+                        "Value null at '{}' failed to satisfy constraint: Member must not be null",
+                        path()
                     )),
                     None => {}
                 }

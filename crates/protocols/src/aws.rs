@@ -10,7 +10,7 @@ mod xks;
 
 use std::{
     convert::Infallible,
-    sync::{Arc, LazyLock},
+    sync::{Arc, LazyLock, OnceLock},
     task::{Context, Poll},
 };
 
@@ -47,6 +47,8 @@ struct SignedRequest {
     id: AccessKeyId,
     session: Option<Vec<u8>>,
     signed: Signed,
+    /// The secret that has made the signature. Each decision asks again, and comparing is cheaper than five HMACs.
+    signer: OnceLock<AccessKeySecret>,
 }
 
 impl AccessKeyProof for SignedRequest {
@@ -59,7 +61,14 @@ impl AccessKeyProof for SignedRequest {
     }
 
     fn is_by(&self, secret: &AccessKeySecret) -> bool {
-        self.signed.is_by(secret.expose())
+        if let Some(signer) = self.signer.get() {
+            return signer.is(secret);
+        }
+        let is_by = self.signed.is_by(secret.expose());
+        if is_by {
+            self.signer.get_or_init(|| secret.duplicate());
+        }
+        is_by
     }
 }
 
@@ -206,7 +215,7 @@ impl Arrived {
         let session = signed.session_token.as_ref().map(|token| {
             data_encoding::BASE64URL_NOPAD.decode(token.as_bytes()).map_err(|_| unknown())
         });
-        Ok(SignedRequest { id, session: session.transpose()?, signed })
+        Ok(SignedRequest { id, session: session.transpose()?, signed, signer: OnceLock::new() })
     }
 
     /// A call of `path` on behalf of who signed the request.
@@ -237,4 +246,38 @@ fn answered(content: &'static str, body: impl Into<Bytes>) -> Response<Body> {
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content));
     response.headers_mut().insert(Status::GRPC_STATUS, HeaderValue::from_static("0"));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// `get-vanilla` of AWS's test suite for signatures.
+    #[test]
+    fn a_request_stays_signed_by_one_secret_only() {
+        let authorization = "AWS4-HMAC-SHA256 Credential=AKIDEXAMPLE/20150830/us-east-1/service/aws4_request, \
+            SignedHeaders=host;x-amz-date, Signature=5fa00fa31553b73ebf1942676e86291e8372ff2a2260956d9b8aae1d763fbf31";
+        let headers = [
+            ("host", "example.amazonaws.com"),
+            ("x-amz-date", "20150830T123600Z"),
+            ("authorization", authorization),
+        ];
+        let body_sha256 = <sha2::Sha256 as sha2::Digest>::digest([]).into();
+        let request = strongroom_aws::Request {
+            method: "GET",
+            path: "/",
+            query: "",
+            headers: &headers,
+            body_sha256,
+        };
+        let signed =
+            Signed::read(&request, Scope { region: None, service: "service" }, 1_440_938_160)
+                .unwrap();
+        let id = AccessKeyId::parse("AKIAIOSFODNN7EXAMPLE").unwrap();
+        let request = SignedRequest { id, session: None, signed, signer: OnceLock::new() };
+        let [right, wrong] = [b"wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY", &[b'A'; 40]]
+            .map(|text| AccessKeySecret::from_slice(text).unwrap());
+        let answers = [&wrong, &wrong, &right, &wrong, &right].map(|secret| request.is_by(secret));
+        assert_eq!(answers, [false, false, true, false, true]);
+    }
 }

@@ -5,6 +5,9 @@ use data_encoding::HEXLOWER;
 
 use super::{Request, SIGNATURE};
 
+/// Most canonical requests are shorter.
+const USUAL_BYTES: usize = 1024;
+
 /// Names and values of a query, percent-encoded as they were sent.
 pub(super) fn parameters(query: &str) -> Vec<(&str, &str)> {
     let pairs = query.split('&').filter(|pair| !pair.is_empty());
@@ -69,13 +72,20 @@ pub(super) fn canonical_with(
         .collect();
     query.sort_unstable();
     let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let mut text = format!("{}\n{path}\n{}\n", request.method, query.join("&"));
+    let mut text = String::with_capacity(USUAL_BYTES);
+    text.extend([request.method, "\n", path, "\n", &query.join("&"), "\n"]);
     for name in signed {
+        text.extend([name, ":"]);
         let values = request.headers.iter().filter(|(known, _)| known == name);
-        let values: Vec<_> = values.map(|(_, value)| single_spaced(value)).collect();
-        text += &format!("{name}:{}\n", values.join(","));
+        for (position, (_, value)) in values.enumerate() {
+            text.extend((position > 0).then_some(','));
+            for (position, word) in value.split_ascii_whitespace().enumerate() {
+                text.extend([if position > 0 { " " } else { "" }, word]);
+            }
+        }
+        text.push('\n');
     }
-    text += &format!("\n{}\n{payload}", signed.join(";"));
+    text.extend(["\n", &signed.join(";"), "\n", payload]);
     HEXLOWER.encode(digest(&SHA256, text.as_bytes()).as_ref())
 }
 
@@ -91,8 +101,4 @@ fn path(path: &str) -> String {
     }
     let ends = if path.ends_with('/') && !parts.is_empty() { "/" } else { "" };
     encoded(&format!("/{}{ends}", parts.join("/")), b"/")
-}
-
-fn single_spaced(value: &str) -> String {
-    value.split_ascii_whitespace().collect::<Vec<_>>().join(" ")
 }

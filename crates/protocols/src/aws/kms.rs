@@ -23,7 +23,7 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let request = operation.read(&arrived.body).map_err(fault)?;
     operation.check(&request).map_err(fault)?;
     let Asked { path, message } = MESSAGES.asked(operation, &request).map_err(fault)?;
-    let call = arrived.call_of(&path, &message, &signer);
+    let call = arrived.call_of(path, &message, &signer);
     let refused = |status| refused(&arrived.core, operation, &request, status);
     let message = arrived.calls.unary(call).await.map_err(refused)?;
     let answer = MESSAGES.answer(operation, &message);
