@@ -37,7 +37,6 @@ mod failover;
 #[cfg(test)]
 mod fuzz;
 mod gate;
-mod gathering;
 mod group_commit;
 mod identity;
 mod known_members;
@@ -69,7 +68,6 @@ mod watchdog;
 pub use authority::{Authority, SnapshotProofs};
 pub use config::{ConfigError, RaftConfig};
 pub use errors::{FatalReason, ProposeError, RaftError, ReadError, Stopped};
-pub use gathering::Gathering;
 pub use identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal};
 pub use link::{LeaderLink, Links};
 pub use member_list::{MemberListProofs, MemberLists};

@@ -6,13 +6,15 @@
 
 use std::time::{Duration, Instant};
 
-use strongroom_raft::Gathering;
-
 /// Numbers of callers for which a batch waits. With fewer, the two kinds can't be told apart. With
 /// more, a commit costs each of them little anyway.
 const CALLERS: std::ops::RangeInclusive<usize> = 4..=128;
 /// A wait has not paid if fewer calls than this came. One or two often come by chance.
 const RETURNED_MIN: usize = 3;
+/// The longest wait, however slow commits are.
+const WAIT_MAX: Duration = Duration::from_millis(50);
+/// First and longest time without waits, after one that did not pay.
+const REST: (Duration, Duration) = (Duration::from_millis(10), Duration::from_secs(2));
 
 /// Attempts that arrived in some time.
 #[derive(Clone, Copy)]
@@ -31,7 +33,11 @@ impl Arrivals {
 
 /// What a ledger knows about its callers.
 pub(super) struct Returning {
-    gathering: Gathering,
+    /// A moving average of the time that a commit takes.
+    commit: Duration,
+    /// How long the last rest was, halved for each wait that paid since.
+    rest: Duration,
+    rests_until: Instant,
     /// When the last batch ended, how many callers it answered, and how many others were queued.
     ended: Instant,
     answered: usize,
@@ -41,25 +47,27 @@ pub(super) struct Returning {
 }
 
 impl Returning {
-    pub(super) fn new(gathering: Gathering, now: Instant) -> Self {
-        Self { gathering, ended: now, answered: 0, queued: 0, waits: false }
+    pub(super) fn new(now: Instant) -> Self {
+        let (commit, rest) = (Duration::ZERO, Duration::ZERO);
+        Self { commit, rest, rests_until: now, ended: now, answered: 0, queued: 0, waits: false }
     }
 
     /// How many attempts to wait for, and until when, if `queued` are there. `None`: send them now.
     /// Ask again if they come in time.
     pub(super) fn wait(&mut self, queued: usize, now: Instant) -> Option<(usize, Instant)> {
         let all = self.queued + self.answered;
-        if !CALLERS.contains(&all) {
+        // A longer wait would cost more than the commit that it saves. A call after a quiet time never waits.
+        let end = self.ended + self.commit;
+        if !CALLERS.contains(&all) || !(self.rests_until..end).contains(&now) {
             return None;
         }
-        let end = self.gathering.end_of_wait(0, now)?;
         self.waits = true;
         let half = self.queued + self.answered.div_ceil(2);
         if queued < half {
             return Some((half, end));
         }
         // The others may have gone to another node. They are awaited as long as some keep coming.
-        let quiet = now + self.gathering.commit_time() / 4;
+        let quiet = now + self.commit / 4;
         (queued < all).then_some((queued + 1, quiet.min(end)))
     }
 
@@ -70,11 +78,20 @@ impl Returning {
             let while_waiting = Arrivals { count, time: began - self.ended };
             let afterwards = Arrivals { count: queued, time: now - began };
             let have_returned = count >= RETURNED_MIN && 2 * count >= self.answered;
-            let paid = have_returned && afterwards.are_far_slower_than(while_waiting);
-            self.gathering.waited(paid, now);
+            self.waited(have_returned && afterwards.are_far_slower_than(while_waiting), now);
         }
-        self.gathering.committed(began, now);
+        self.commit = (3 * self.commit + (now - began).min(WAIT_MAX)) / 4;
         (self.ended, self.answered, self.queued) = (now, answered, queued);
+    }
+
+    /// Notes whether a wait paid. The more of them don't, the rarer they become.
+    fn waited(&mut self, paid: bool, now: Instant) {
+        if paid {
+            self.rest /= 2;
+        } else {
+            self.rest = (self.rest * 2).clamp(REST.0, REST.1);
+            self.rests_until = now + self.rest;
+        }
     }
 }
 
@@ -95,7 +112,7 @@ mod tests {
         again: impl Fn(u32) -> Option<Duration>,
     ) -> Vec<Duration> {
         let start = Instant::now();
-        let mut returning = Returning::new(Gathering::with_free_processors(start), start);
+        let mut returning = Returning::new(start);
         let mut coming: BinaryHeap<_> = first.map(|time| Reverse(start + time)).collect();
         let (mut now, mut queue, mut took) = (start, Vec::new(), Vec::new());
         // Lets time pass until `count` are queued, or until `end`.
@@ -145,6 +162,28 @@ mod tests {
     fn callers_that_come_back_late_are_not_awaited() {
         let commits = commits_for_a_call(20, COMMIT * 3 / 2);
         assert!(commits < 3.05, "{commits}");
+    }
+
+    #[test]
+    fn slow_commits_make_no_long_waits() {
+        let began = Instant::now();
+        let (mut returning, ended) = (Returning::new(began), began + Duration::from_secs(5));
+        (0..100).for_each(|_| returning.ended(began, 20, 0, ended));
+        let (_, end) = returning.wait(1, ended).unwrap();
+        assert!(end <= ended + WAIT_MAX);
+    }
+
+    #[test]
+    fn waits_that_do_not_pay_become_rare_and_come_back() {
+        let now = Instant::now();
+        let mut returning = Returning::new(now);
+        let mut rest_after = |paid: &[bool]| {
+            paid.iter().for_each(|paid| returning.waited(*paid, now));
+            returning.rests_until - now
+        };
+        assert_eq!(rest_after(&[false]), REST.0);
+        assert_eq!(rest_after(&[false; 20]), REST.1);
+        assert_eq!(rest_after(&[&[true; 20][..], &[false]].concat()), REST.0);
     }
 
     #[test]

@@ -13,7 +13,6 @@ use bytes::Bytes;
 use prometheus::Histogram;
 use strongroom_base::{BootId, NodeId, Plant, planted};
 use strongroom_crypto::BatchSignature;
-use strongroom_raft::Gathering;
 use strongroom_state::BatchOutcome;
 
 use super::{
@@ -90,7 +89,7 @@ pub async fn run(
 ) {
     let queue = ledger.queue;
     let mut open = queue.watch();
-    let mut returning = Returning::new(Gathering::of_this_thread(Instant::now()), Instant::now());
+    let mut returning = Returning::new(Instant::now());
     loop {
         gather(&queue, &mut returning).await;
         let began = Instant::now();
