@@ -198,7 +198,7 @@ pub(crate) fn memory_image(pid: u32, image: &Path) -> anyhow::Result<()> {
     let mut memory = File::open(format!("/proc/{pid}/mem"))?;
     let mut image = File::create(image)?;
     let mut written = 0;
-    let mut chunk = vec![0; 1024 * 1024];
+    let (mut chunk, zeros, mut follows_zeros) = (vec![0; 1024 * 1024], vec![0; 1024 * 1024], false);
     for line in maps.lines() {
         let mut parts = line.split_whitespace();
         let range = parts.next().context("a mapping has a range")?;
@@ -215,7 +215,12 @@ pub(crate) fn memory_image(pid: u32, image: &Path) -> anyhow::Result<()> {
             let wanted = rest.min(chunk.len());
             // A mapping may have been removed meanwhile: continue with the next one.
             let Ok(read @ 1..) = memory.read(&mut chunk[..wanted]) else { break };
-            image.write_all(&chunk[..read])?;
+            // The allocator reserves a gigabyte that is never used. One chunk stands for it.
+            let is_zero = chunk[..read] == zeros[..read];
+            if !(is_zero && follows_zeros) {
+                image.write_all(&chunk[..read])?;
+            }
+            follows_zeros = is_zero;
             rest -= read;
             written += read;
         }
