@@ -5,7 +5,7 @@ mod key_store;
 mod programs;
 mod rust_sdk;
 
-use std::fs;
+use std::{collections::BTreeSet, fs};
 
 use serde_json::{Value, json};
 use strongroom_testkit::{AwsClient, Cluster, Front, create_access_key, evidence};
@@ -103,7 +103,8 @@ async fn a_client_of_aws_finds_the_same_keys_on_every_node_and_through_a_front()
     let auditor = site.cluster.node(1).caller().with_token(&auditor);
     let events = evidence::all_events(&auditor).await.unwrap();
     let decrypted = events.iter().filter(|it| it.operation == "Decrypt" && it.outcome == "success");
-    assert_eq!(decrypted.count(), 4);
+    // If a node is slow, the front asks another one, and each records its attempt.
+    assert_eq!(BTreeSet::from_iter(decrypted.map(|it| &it.request_id)).len(), 4);
     site.finish().await;
 }
 

@@ -22,6 +22,10 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &[
             "audit_log::outages::",
             "audit_log::counterparts::",
+            "audit_log::archive::a_restored",
+            "audit_log::proofs::a_rollback",
+            "audit_log::retention::a_cluster_below",
+            "audit_log::retention::the_space_returns",
             "releases::what_every_release_recorded",
         ],
         needs: &[Program::Go, Program::Python, Program::Rsyslog],
@@ -45,6 +49,7 @@ pub(crate) const ALL: &[LongTest] = &[
         name: "command-line",
         tests: &[
             "command_line::every_command",
+            "command_line::hosts::a_disk_waits",
             "command_line::tour::the_commands",
             "command_line::a_development_server",
             "imports::every_kind",
@@ -107,7 +112,13 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "unsealing",
-        tests: &["unsealing::counterparts::", "unsealing::kills::", "unsealing::windows::a_stolen"],
+        tests: &[
+            "unsealing::counterparts::",
+            "unsealing::kills::",
+            "unsealing::unsealers::another_cluster",
+            "unsealing::windows::a_rolling",
+            "unsealing::windows::a_stolen",
+        ],
         needs: &[Program::Unsealers],
     },
     LongTest { name: UPGRADE, tests: &["upgrades::", "rights::upgraded::lint_names"], needs: &[] },

@@ -32,7 +32,7 @@ const FILE: &str = "jepsen/RESULTS.md";
 /// work at least. Some bugs need two faults close together.
 const TOGETHER: [(&str, u64); 5] = [
     ("usual", 60),
-    ("partitions", 60),
+    ("partitions", 70),
     ("usual,partitions,clock-jump,restart-all,seal-all", 180),
     ("usual,disks,lost-answers,seal,transfer-leader", 180),
     ("partitions,lost-answers,clocks,snapshot,rolling-restart,rotate-barrier", 180),
