@@ -71,9 +71,11 @@ async fn a_client_of_aws_finds_the_same_keys_on_every_node_and_through_a_front()
     assert_eq!(&data_key["KeyId"], arn);
     let blob = &data_key["CiphertextBlob"];
     let request = json!({ "CiphertextBlob": blob, "EncryptionContext": context });
+    let mut request_ids = Vec::new();
     for client in [front, &node, &site.at_node(3)] {
-        let opened = ok(client, "Decrypt", request.clone()).await;
-        assert_eq!(opened["Plaintext"], data_key["Plaintext"]);
+        let opened = client.kms("Decrypt", &request).await.unwrap();
+        assert_eq!((opened.status, &opened.body["Plaintext"]), (200, &data_key["Plaintext"]));
+        request_ids.push(opened.headers["x-amzn-requestid"].to_str().unwrap().to_owned());
         let other = json!({ "CiphertextBlob": blob });
         assert_eq!(error(client, "Decrypt", other).await, refused("InvalidCiphertextException"));
         let unknown = json!({ "KeyId": "alias/none" });
@@ -103,6 +105,9 @@ async fn a_client_of_aws_finds_the_same_keys_on_every_node_and_through_a_front()
     let auditor = site.cluster.node(1).caller().with_token(&auditor);
     let events = evidence::all_events(&auditor).await.unwrap();
     let decrypted = events.iter().filter(|it| it.operation == "Decrypt" && it.outcome == "success");
+    for at_node in &request_ids[1..] {
+        assert_eq!(decrypted.clone().filter(|it| it.request_id == *at_node).count(), 1);
+    }
     // If a node is slow, the front asks another one, and each records its attempt.
     assert_eq!(BTreeSet::from_iter(decrypted.map(|it| &it.request_id)).len(), 4);
     site.finish().await;
