@@ -8,8 +8,8 @@
 //! The ids are divided into [`ZONES`] zones. A zone is read as a whole when it is first needed: by
 //! a search, or by a task that goes through all zones. That task does the work of one page at once,
 //! and then uses a tenth of one thread. Once a zone is read, `apply` names the keys that changed.
-//! The task reads them again at once, and so does a search that comes first. So a search that begins after a
-//! ReadIndex misses nothing that was acknowledged before.
+//! The task reads them again at once, and a search reads those that are left. So a search that begins
+//! after a ReadIndex misses nothing that was acknowledged before.
 //!
 //! Known zones are saved from time to time. After a start, only the keys that changed since then are
 //! decrypted again.

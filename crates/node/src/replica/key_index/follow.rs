@@ -15,8 +15,8 @@ use crate::{core::Core, monitoring::warnings::Kind, seal::lifecycle::Phase};
 
 /// A step ends after this many keys, which take some milliseconds.
 const STEP: usize = 256;
-/// Shortest pause after a step. After whole zones, it is nine times what they took. Changed keys get no longer
-/// pause: `apply` sets their pace, and a backlog of them would be left to the next search.
+/// Shortest pause after a step. After whole zones, it is nine times what they took. Reading changed keys
+/// adds nothing to it: `apply` sets their pace, and the next search would have to read a backlog.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 /// Pause after a row that can't be read.
 const AGAIN: Duration = Duration::from_secs(5);
