@@ -48,7 +48,9 @@ async fn followers_propose_nothing_and_name_the_leader() {
     let cluster = Cluster::formed_with(3, patient).await;
     let leader = cluster.leader().await;
     let follower = cluster.raft(cluster.follower().await).clone();
-    eventually("the follower to know the leader", || follower.status().leader).await;
+    // A heartbeat can come before the list of members, and Raft names only a leader that is in it.
+    let knows = || Some(follower.status()).filter(|it| it.leader.is_some() && it.initialised);
+    eventually("the follower to know the leader and the members", knows).await;
     let refused = follower.propose(batch::create_row(1, 1, 0, 0)).await;
     assert_eq!(refused, Err(ProposeError::NotLeader { leader: Some(id(leader)) }));
     let refused = follower.read_index().await;
