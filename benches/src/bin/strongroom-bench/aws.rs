@@ -17,7 +17,6 @@ use serde_json::{Value, json};
 use strongroom_benches::{
     lanes::Lanes,
     load::{Call, Calling, Slice, Target, closed, histogram, quantile_ms},
-    stats::Sample,
 };
 use strongroom_testkit::{AwsClient, create_access_key, free_address, wait};
 use tonic::Status;
@@ -154,21 +153,7 @@ fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) -> anyhow
             anyhow::ensure!(slice.refused.is_empty(), "{way}: {:?}", slice.refused);
             latency_us.add(&slice.latency_us)?;
         }
-        let median =
-            |of: fn(&Slice) -> f64| Sample::new(rounds.iter().map(|it| of(&it[at]))).median();
-        figures.round(format!("{name}: data keys a second"), median(Slice::rate), 0, "/s");
-        figures.round(
-            format!("{name}: server CPU for each"),
-            median(Slice::server_cpu_us),
-            0,
-            "µs",
-        );
-        figures.round(
-            format!("{name}: client CPU for each"),
-            median(Slice::client_cpu_us),
-            0,
-            "µs",
-        );
+        figures.data_keys(&name, rounds.iter().map(|round| &round[at]));
         figures.round(format!("{name}: p50"), quantile_ms(&latency_us, 0.5), 2, "ms");
         figures.round(format!("{name}: p99"), quantile_ms(&latency_us, 0.99), 2, "ms");
     }

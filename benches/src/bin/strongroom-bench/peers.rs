@@ -90,13 +90,7 @@ fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) {
         let name = format!("{in_flight} in flight: {name}");
         let median =
             |of: fn(&Slice) -> f64| Sample::new(rounds.iter().map(|it| of(&it[at]))).median();
-        figures.round(format!("{name}: data keys a second"), median(Slice::rate), 0, "/s");
-        figures.round(
-            format!("{name}: server CPU for each"),
-            median(Slice::server_cpu_us),
-            0,
-            "µs",
-        );
+        figures.data_keys(&name, rounds.iter().map(|round| &round[at]));
         figures.round(format!("{name}: p50"), median(Slice::p50_ms), 2, "ms");
         let p99 = median(|slice| quantile_ms(&slice.latency_us, 0.99));
         figures.round(format!("{name}: p99"), p99, 2, "ms");

@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use serde_json::{Map, Value, json};
-use strongroom_benches::stats::Sample;
+use strongroom_benches::{load::Slice, stats::Sample};
 
 /// Figures in the order in which they are shown.
 #[derive(Clone, Default)]
@@ -38,6 +38,21 @@ impl Figures {
         self.round(name, sample.median(), digits, unit);
         let spread = (sample.quantile(1.0) - sample.quantile(0.0)) / 2.0 / sample.median();
         self.round(format!("{name}: half the range of the rounds"), spread * 100.0, 0, "%");
+    }
+
+    /// The median rate of some rounds of data keys, and the median CPU time of each side.
+    pub(crate) fn data_keys<'a>(
+        &mut self,
+        name: &str,
+        rounds: impl Iterator<Item = &'a Slice> + Clone,
+    ) {
+        let mut median = |what, of: fn(&Slice) -> f64, unit| {
+            let sample = Sample::new(rounds.clone().map(of));
+            self.round(format!("{name}: {what}"), sample.median(), 0, unit);
+        };
+        median("data keys a second", Slice::rate, "/s");
+        median("server CPU for each", Slice::server_cpu_us, "µs");
+        median("client CPU for each", Slice::client_cpu_us, "µs");
     }
 
     /// A time in milliseconds.
