@@ -151,11 +151,7 @@ async fn strike(
         }
         Fault::TransferLeader => return transfer_leader(stand, &nodes[0]).await,
         Fault::Snapshot => fall_behind(stand, &nodes[0]).await?,
-        Fault::RotateBarrier => {
-            let administrator = &stand.open_places()[0].administrator;
-            let rotated = stand.book.scribe().rotate_barrier(administrator).await;
-            rotated.map_err(|failed| anyhow::anyhow!("{failed:?}"))?;
-        }
+        Fault::RotateBarrier => rotate_barrier(stand).await?,
         Fault::DiskHang | Fault::DiskFull | Fault::LoseWrites => {
             return disks::strike(stand, kind, nodes);
         }
@@ -200,6 +196,16 @@ async fn transfer_leader(stand: &Stand, leader: &Node) -> anyhow::Result<Install
         Err(failed) if failed.is_unknown => bail!("{failed:?}"),
         Err(_) => Ok(Installed::Skipped),
     }
+}
+
+/// Tries one node after another: callers seal nodes, and rotate the barrier, too.
+async fn rotate_barrier(stand: &Stand) -> anyhow::Result<()> {
+    wait::until("the barrier is rotated", LEADER, || async {
+        let mut scribe = stand.book.scribe();
+        let administrator = &stand.any_place(&mut scribe).administrator;
+        scribe.rotate_barrier(administrator).await.map_err(|failed| anyhow::anyhow!("{failed:?}"))
+    })
+    .await
 }
 
 /// Kills a node, and waits until the others have purged the log that it needs.

@@ -3,12 +3,13 @@
 
 use std::{fs, io::Read as _, path::Path};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use futures::future::join_all;
 use strongroom_jepsen::value::Value;
 use strongroom_testkit::{Builder, Explain as _, faults::files_under, fixture::Shell, wait};
 use strongroom_wire::v1::{GetAuditSettingsRequest, ListAuditFeedsRequest};
 
-use crate::{finale::PATIENCE, stand::Stand};
+use crate::{finale::PATIENCE, scribe::Scribe, stand::Stand};
 
 /// Allows the nodes to use the folder.
 pub(crate) fn allow(builder: Builder, folder: &Path) -> Builder {
@@ -47,10 +48,11 @@ pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
             let settings = settings.explain("the settings")?.into_inner();
             let feeds = auditor.audit().list_audit_feeds(ListAuditFeedsRequest {}).await;
             let feed = feeds.explain("the feeds")?.into_inner().feeds.pop().context("no feed")?;
-            ensure!(
-                settings.first_sequence > 0 && feed.next_sequence >= settings.next_sequence,
-                "{feed:?}"
-            );
+            if settings.first_sequence == 0 {
+                add_events(stand).await;
+                bail!("none of {} events is pruned", settings.next_sequence);
+            }
+            ensure!(feed.next_sequence >= settings.next_sequence, "{feed:?}");
             Ok((settings.first_sequence, feed.next_sequence))
         })
         .await?;
@@ -81,6 +83,17 @@ pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
         ("events", delivered(&folder.join("feed"))?.into()),
     ]));
     Ok(())
+}
+
+/// On a slow machine, the callers end before the log exceeds its retention.
+async fn add_events(stand: &Stand) {
+    let (user, blob) = (&stand.open_places()[0].user, stand.blobs.lock()[0].clone());
+    let decrypt = async |mut scribe: Scribe| {
+        for _ in 0..16 {
+            let _is_recorded = scribe.decrypt(user, &blob, None).await;
+        }
+    };
+    join_all((0..16).map(|_| decrypt(stand.book.scribe()))).await;
 }
 
 /// The events in the order in which their files were written. Names have a time, but some runs have wrong clocks.
