@@ -111,8 +111,18 @@ impl Fixture {
         let entries = fs::read_dir(&kept).with_context(|| format!("no {}", kept.display()))?;
         let mut folders =
             entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
-        folders.sort();
+        folders.sort_by_key(|folder| version_numbers(folder));
         Ok(folders)
+    }
+
+    /// The folder of the fixture with this name.
+    ///
+    /// # Errors
+    ///
+    /// If there is none.
+    pub fn folder(release: &str) -> anyhow::Result<PathBuf> {
+        let found = Self::folders()?.into_iter().find(|folder| folder.ends_with(release));
+        found.with_context(|| format!("there is no fixture {release}"))
     }
 
     /// Reads a fixture.
@@ -177,5 +187,22 @@ impl Fixture {
             As::User => &self.tokens.user,
             As::Auditor => &self.tokens.auditor,
         }
+    }
+}
+
+/// The numbers in the name of a fixture's folder. As text, 0.10.0 would sort before 0.2.0.
+fn version_numbers(folder: &Path) -> Vec<u32> {
+    let name = folder.file_name().unwrap_or_default().to_string_lossy();
+    name.split(['.', '+']).filter_map(|number| number.parse().ok()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_are_ordered_by_their_numbers() {
+        let names = ["0.2.0", "0.9.0", "0.9.0+13", "0.10.0"];
+        assert!(names.is_sorted_by_key(|name| version_numbers(Path::new(name))));
     }
 }

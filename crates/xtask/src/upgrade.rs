@@ -14,7 +14,7 @@ const USAGE: &str = "usage: cargo xtask upgrade [COMMIT] (default: the first rel
 /// The first commit that counts as released.
 const FIRST: &str = "7223759";
 /// The latest one.
-pub(crate) const LATEST: &str = "259c8e8";
+pub(crate) const LATEST: &str = "507bec91";
 /// The scenario's variable for the program of the earlier release.
 pub(crate) const PROGRAM: &str = "STRONGROOM_EARLIER_PROGRAM";
 

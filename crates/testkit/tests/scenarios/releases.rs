@@ -62,7 +62,7 @@ async fn what_every_release_recorded_is_archived_and_pruned() {
 /// That the space then returns is tested with a small disk, in `audit_log::retention`.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_below_its_disk_reserve_is_upgraded_archived_and_pruned() {
-    let folder = Fixture::folders().unwrap().into_iter().find(|it| it.ends_with("0.8.0")).unwrap();
+    let folder = Fixture::folder("0.8.0").unwrap();
     let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let clock = Clock::create(place.path().join("clock")).unwrap();
     let Some(clock) = clock else { return skip("libfaketime is not installed") };

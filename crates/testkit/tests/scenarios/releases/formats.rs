@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_formats_begin_after_the_last_member_is_upgraded() {
-    let folder = Fixture::folders().unwrap().into_iter().find(|it| it.ends_with(RELEASE)).unwrap();
+    let folder = Fixture::folder(RELEASE).unwrap();
     let fixture = Fixture::read(&folder).unwrap();
     let builder = Cluster::builder("new-formats").nodes(NODES).cluster(fixture.cluster);
     let cluster = builder.prepare().await.unwrap();
