@@ -73,7 +73,7 @@ Tasks:
                  --seconds N, --seed N, --list
   record         adds new items to the recorded interfaces, `interface/*.txt`
   pictures       takes the pictures in docs/images anew, with a browser
-  fixture NAME   writes the data that this release stores, which every later release must
+  fixture        writes the data that this release stores, which every later release must
                  open; run it once for each release
   upgrade        builds the program of the first release, or of a COMMIT, and upgrades a cluster
                  of it node by node under load
