@@ -15,8 +15,8 @@ use std::hint::black_box;
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
 use strongroom_base::LogIndex;
-use strongroom_format::store::{Guard, PlainName, Transaction};
 use strongroom_state::{Applied, MapTables, Outcome, Proposers, Verdict, apply, row};
+use strongroom_store_proto::store::{Guard, PlainName, Transaction};
 
 /// Rows that a use relies on: token, principal, role, key, material.
 const ROWS: u32 = 5;

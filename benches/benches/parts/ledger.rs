@@ -24,8 +24,8 @@ use node::ledger::{
 use prometheus::{Histogram, HistogramOpts};
 use strongroom_base::{AuditSequence, BootId, LogIndex, NodeId};
 use strongroom_crypto::BatchSignature;
-use strongroom_format::store::{self, guard::Expect};
 use strongroom_state::{BatchOutcome, Verdict};
+use strongroom_store_proto::store::{self, guard::Expect};
 use tokio::{runtime::Runtime, task::JoinSet};
 
 use crate::apply::build;

@@ -13,8 +13,8 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use futures::future::BoxFuture;
 use http::{HeaderMap, HeaderValue, Request, Response, header::CONTENT_TYPE, request::Parts};
 use http_body_util::{BodyExt as _, Full};
-use strongroom_edge::metadata::FORWARDED;
 use strongroom_node::commit::errors;
+use strongroom_server_common::metadata::FORWARDED;
 use tonic::{Code, Status, body::Body};
 use tower::{Layer as _, Service, ServiceExt as _, util::BoxCloneSyncService};
 

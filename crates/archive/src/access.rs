@@ -150,7 +150,9 @@ impl Access {
             return Err(AccessError::NoKeys);
         }
         self.endpoint()?;
-        strongroom_trust::certificates(self.ca.as_bytes()).map(drop).map_err(|_| AccessError::Ca)
+        strongroom_outbound_tls::certificates(self.ca.as_bytes())
+            .map(drop)
+            .map_err(|_| AccessError::Ca)
     }
 }
 

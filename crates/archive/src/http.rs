@@ -55,7 +55,8 @@ impl OneServer {
     /// For the server of `access`.
     pub(crate) fn new(access: &Access) -> Result<Self, AccessError> {
         let server = access.endpoint()?;
-        let tls = strongroom_trust::client(access.ca.as_bytes()).map_err(|_| AccessError::Ca)?;
+        let tls =
+            strongroom_outbound_tls::client(access.ca.as_bytes()).map_err(|_| AccessError::Ca)?;
         let client = Client::builder()
             .redirect(redirect::Policy::none())
             .https_only(!access.allow_http)

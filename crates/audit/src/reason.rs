@@ -250,7 +250,7 @@ impl fmt::Display for Reason {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_interface::{Item, hold};
+    use strongroom_compat_check::{Item, hold};
 
     use super::*;
 

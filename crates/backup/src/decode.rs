@@ -3,7 +3,7 @@
 use std::fmt;
 
 use sha2::{Digest as _, Sha256};
-use strongroom_format::{
+use strongroom_store_proto::{
     SNAPSHOT_FORMAT, STATE_FORMAT, check_files, decode,
     store::{SnapshotFile, SnapshotManifest},
 };

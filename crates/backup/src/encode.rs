@@ -1,6 +1,6 @@
 //! Writing a backup.
 
-use strongroom_format::{encode, store::SnapshotManifest};
+use strongroom_store_proto::{encode, store::SnapshotManifest};
 
 use crate::{
     DATA_BYTES_MAX, Header,

@@ -12,8 +12,8 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use strongroom_base::UnixMillis;
+use strongroom_cert_identity::{Expiry, PeerIdentity, ServerVerifier, day};
 use strongroom_files::pem::{self, PemError};
-use strongroom_identity::{Expiry, PeerIdentity, ServerVerifier, day};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower::Service;

@@ -274,7 +274,7 @@ fn command_of(version: &'static str) -> clap::Command {
 /// Lets every argument that is a key or an alias be written without `alias/`.
 fn with_aliases(command: clap::Command) -> clap::Command {
     use clap::builder::{StringValueParser, TypedValueParser as _};
-    use strongroom_tasks::names;
+    use strongroom_admin_workflows::names;
     let command = command.mut_args(|argument| match argument.get_id().as_str() {
         "key_id" | "source_key_id" | "destination_key_id" => {
             argument.value_parser(StringValueParser::new().map(|text| names::key(&text)))

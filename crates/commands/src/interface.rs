@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
-use strongroom_interface::{Item, compare, hold, source};
+use strongroom_compat_check::{Item, compare, hold, source};
 
 use crate::{args::Cli, commands, failure, profile::ProfileFile};
 
@@ -89,7 +89,7 @@ fn the_command_line_is_as_recorded() {
 
 #[test]
 fn a_flag_that_is_gone_or_changed_and_a_new_one_that_is_required_are_named() {
-    let record = std::fs::read_to_string(strongroom_interface::path("commands")).unwrap();
+    let record = std::fs::read_to_string(strongroom_compat_check::path("commands")).unwrap();
     let broken = |change: fn(Arg) -> Arg| {
         let changed = Cli::command().mut_subcommand("key", |key| {
             key.mut_subcommand("create", |create| create.mut_arg("description", change))
@@ -114,7 +114,7 @@ fn a_flag_that_is_gone_or_changed_and_a_new_one_that_is_required_are_named() {
 #[test]
 fn profiles_are_as_recorded() {
     let complete = serde_json::json!({ "profiles": { "any": {} } });
-    let keys = strongroom_interface::keys::of::<ProfileFile>(&complete);
+    let keys = strongroom_compat_check::keys::of::<ProfileFile>(&complete);
     hold("configuration", "client", keys);
 }
 
@@ -142,9 +142,9 @@ fn environment_variables_are_as_recorded() {
     };
     let parts: [(&str, &[&str]); 4] = [
         ("command", &["commands"]),
-        ("node", &["node", "api", "protocols", "server", "edge"]),
-        ("front", &["front", "edge"]),
-        ("gateway", &["s3", "edge"]),
+        ("node", &["node", "api", "protocols", "server", "server-common"]),
+        ("front", &["front", "server-common"]),
+        ("gateway", &["s3", "server-common"]),
     ];
     for (part, crates) in parts {
         let folders = crates.iter().map(|name| format!("{}/../{name}", env!("CARGO_MANIFEST_DIR")));

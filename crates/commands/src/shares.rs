@@ -82,10 +82,11 @@ fn one(
         None => files::read_bounded(io::stdin().lock(), FILE_BYTES_MAX),
     };
     let mut bytes = bytes.with_context(place)?;
-    if strongroom_holder::is_encrypted(&bytes) {
+    if strongroom_share_encryption::is_encrypted(&bytes) {
         *is_encrypted = true;
-        let mut tries =
-            identities.iter().map(|identity| strongroom_holder::decrypt(&bytes, identity));
+        let mut tries = identities
+            .iter()
+            .map(|identity| strongroom_share_encryption::decrypt(&bytes, identity));
         let first = tries.next().context("the share is encrypted: add --identity, or pipe the output of `age -d` into this command");
         bytes = first
             .with_context(place)?
@@ -194,7 +195,7 @@ pub(crate) fn holders(given: &[String], shares: Option<u32>) -> anyhow::Result<(
     };
     let holders: Vec<_> = given.iter().zip(1..).map(read).collect::<Result<_, _>>()?;
     // Nothing that may be a secret key is sent.
-    strongroom_holder::holders(holders.iter().map(|it| (&*it.name, &*it.recipient)))
+    strongroom_share_encryption::holders(holders.iter().map(|it| (&*it.name, &*it.recipient)))
         .map_err(|(at, error)| anyhow::anyhow!("--holder number {}: {error}", at + 1))?;
     let count = u32::try_from(holders.len())?;
     let shares = shares.unwrap_or(count);
@@ -233,8 +234,8 @@ pub(crate) fn require_encrypted<'a>(
     holders: &[Holder],
     mut shares: impl Iterator<Item = &'a str>,
 ) -> anyhow::Result<()> {
-    let are_safe =
-        holders.is_empty() || shares.all(|it| strongroom_holder::is_encrypted(it.as_bytes()));
+    let are_safe = holders.is_empty()
+        || shares.all(|it| strongroom_share_encryption::is_encrypted(it.as_bytes()));
     ensure!(
         are_safe,
         "a node with an older program has returned the shares in the clear, and they were dropped"

@@ -1,7 +1,7 @@
 //! The client, as the tasks that the console has, too, call it.
 
+use strongroom_admin_workflows::{Calls, names, with_calls};
 use strongroom_client::{Error, proto};
-use strongroom_tasks::{Calls, names, with_calls};
 
 use crate::{
     connect::{Session, on_one},

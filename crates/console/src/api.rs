@@ -51,7 +51,7 @@ impl Api {
 
     /// Asks who the visitor is, and has the sign-in recorded.
     pub(crate) async fn sign_in(mut self) -> Result<v1::WhoAmIResponse, Status> {
-        self.extensions.insert(strongroom_edge::ConsoleLogin);
+        self.extensions.insert(strongroom_server_common::ConsoleLogin);
         self.ask(v1::WhoAmIRequest {}).await
     }
 
@@ -62,8 +62,11 @@ impl Api {
         operations: &'static [&'static str],
         key_id: &str,
     ) -> Vec<&'static str> {
-        let rights =
-            strongroom_edge::OwnRights { operations, key_id: key_id.to_owned(), ..<_>::default() };
+        let rights = strongroom_server_common::OwnRights {
+            operations,
+            key_id: key_id.to_owned(),
+            ..<_>::default()
+        };
         let mut api = self.clone();
         api.extensions.insert(rights.clone());
         let _ = tokio::time::timeout(Duration::from_secs(1), api.ask(v1::WhoAmIRequest {})).await;
@@ -113,7 +116,7 @@ macro_rules! for_tasks {
     )*)*};
 }
 
-impl strongroom_tasks::Calls for Api {
+impl strongroom_admin_workflows::Calls for Api {
     type Error = Problem;
 
     fn reason(problem: &Problem) -> &str {
@@ -124,7 +127,7 @@ impl strongroom_tasks::Calls for Api {
         Problem::refused(&message)
     }
 
-    strongroom_tasks::with_calls!(for_tasks);
+    strongroom_admin_workflows::with_calls!(for_tasks);
 }
 
 macro_rules! calls {

@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::{IntoResponse, Redirect, Response};
 use http::StatusCode;
-use strongroom_edge::statuses;
+use strongroom_server_common::statuses;
 use tonic::{Code, Status};
 
 use crate::{pages::html, visitor};

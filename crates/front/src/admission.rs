@@ -4,8 +4,8 @@
 use std::{sync::Arc, time::Instant};
 
 use strongroom_base::limits;
-use strongroom_edge::budget::{Budget, Portion};
 use strongroom_net::{Place, Places};
+use strongroom_server_common::budget::{Budget, Portion};
 use tonic::Status;
 
 use crate::{

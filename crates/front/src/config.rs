@@ -5,15 +5,15 @@ use std::{net::SocketAddr, time::Duration};
 use serde::Deserialize;
 use strongroom_base::{ClusterId, limits};
 use strongroom_client::Address;
-pub use strongroom_edge::{
+use strongroom_files::configuration::{self, listen_address};
+pub use strongroom_server_common::{
     configuration::{ConfigError, Sources, TlsConfig},
     logging::LogFormat,
 };
-use strongroom_edge::{
+use strongroom_server_common::{
     configuration::{invalid, require},
     logging::Lines,
 };
-use strongroom_files::configuration::{self, listen_address};
 
 /// Prefix of environment variables: `STRONGROOM_FRONT__LISTEN__CLIENT` is
 /// `listen.client`.

@@ -9,8 +9,8 @@ use std::{
 };
 
 use strongroom_base::limits;
-use strongroom_edge::budget::Budget;
 use strongroom_net::ConnectInfo;
+use strongroom_server_common::budget::Budget;
 use tokio::sync::Notify;
 
 use crate::source_addresses::SourceAddress;

@@ -17,8 +17,8 @@
 use std::time::Duration;
 
 use strongroom_client::reason::NO_SERVING_NODE;
-use strongroom_edge::statuses::{self, RETRY_SOON, plain, status};
-pub(crate) use strongroom_edge::statuses::{displaced, unimplemented};
+use strongroom_server_common::statuses::{self, RETRY_SOON, plain, status};
+pub(crate) use strongroom_server_common::statuses::{displaced, unimplemented};
 use tonic::{Code, Status};
 
 /// Nodes may serve again after this time.
@@ -104,7 +104,7 @@ pub(crate) fn stream_lost() -> Status {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_edge::statuses::DOMAIN;
+    use strongroom_server_common::statuses::DOMAIN;
     use tonic_types::StatusExt as _;
 
     use super::*;

@@ -3,13 +3,13 @@
 
 use serde_json::json;
 use strongroom_client::reason::NO_SERVING_NODE;
-use strongroom_interface::{Item, hold, keys, source};
+use strongroom_compat_check::{Item, hold, keys, source};
 
 use crate::{config::Config, server};
 
 /// Where its errors are made.
 const FOLDERS: [&str; 2] =
-    [env!("CARGO_MANIFEST_DIR"), concat!(env!("CARGO_MANIFEST_DIR"), "/../edge")];
+    [env!("CARGO_MANIFEST_DIR"), concat!(env!("CARGO_MANIFEST_DIR"), "/../server-common")];
 
 #[test]
 fn configuration_keys_are_as_recorded() {

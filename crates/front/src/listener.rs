@@ -10,8 +10,8 @@ use std::{
 use hyper::{Request, body::Incoming as RequestBody, service::service_fn};
 use hyper_util::rt::TokioIo;
 use strongroom_base::limits;
-use strongroom_edge::{connections, http1};
 use strongroom_net::{Gate, Incoming, TlsConn};
+use strongroom_server_common::{connections, http1};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{connection::Connection, service::Service, source_addresses::SourceAddresses};

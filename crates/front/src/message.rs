@@ -12,8 +12,8 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use strongroom_edge::budget::{Budget, Portion};
 use strongroom_net::Places;
+use strongroom_server_common::budget::{Budget, Portion};
 use tonic::Status;
 
 use crate::errors;

@@ -10,11 +10,11 @@ use http::{
 };
 use rand::random;
 use strongroom_base::RequestId;
-pub(crate) use strongroom_edge::metadata::time_given;
-use strongroom_edge::metadata::{
+use strongroom_net::{PeerIdentity, Role};
+pub(crate) use strongroom_server_common::metadata::time_given;
+use strongroom_server_common::metadata::{
     self, FORWARDED_FOR, FORWARDED_IDENTITY, REQUEST_ID, TIMEOUT, timeout,
 };
-use strongroom_net::{PeerIdentity, Role};
 use tonic::Status;
 
 use crate::errors;

@@ -259,7 +259,7 @@ pub(crate) fn code_name(code: Code) -> &'static str {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
-    use strongroom_interface::{Item, hold};
+    use strongroom_compat_check::{Item, hold};
 
     use super::*;
 

@@ -19,7 +19,7 @@ use crate::{metrics, server::Shared};
 /// The routes.
 pub(crate) fn router(front: Arc<Shared>) -> Router {
     let measured = Arc::clone(&front);
-    strongroom_edge::monitor::router(move || {
+    strongroom_server_common::monitor::router(move || {
         fill(&measured);
         measured.service.metrics.text()
     })
@@ -113,7 +113,7 @@ fn fill(front: &Shared) {
     let reloads = front.certificates.counts();
     metrics::set(&read.reloads.with_label_values(&["taken"]), reloads.reloaded);
     metrics::set(&read.reloads.with_label_values(&["refused"]), reloads.failed);
-    metrics::set(&read.log_lines_dropped, strongroom_edge::logging::dropped());
+    metrics::set(&read.log_lines_dropped, strongroom_server_common::logging::dropped());
 }
 
 fn name(health: Health) -> &'static str {

@@ -8,7 +8,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt as _, Full};
 use strongroom_base::{RequestId, limits};
 use strongroom_client::balance::{Connection, Kept, ResponseBody};
-use strongroom_edge::budget::{Budget, Portion};
+use strongroom_server_common::budget::{Budget, Portion};
 use tonic::{Code, Status, body::Body};
 use tower::Service as _;
 

@@ -11,8 +11,8 @@ use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use strongroom_aws::Operation;
 use strongroom_client::balance::{Repeat, changes};
-use strongroom_edge::aws::Asked;
 use strongroom_operations::{Place, find_call};
+use strongroom_server_common::aws::Asked;
 use strongroom_wire::{
     FILE_DESCRIPTOR_SET,
     v1::{CreateKeyRequest, RevokeTokenRequest},

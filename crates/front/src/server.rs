@@ -8,10 +8,10 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use strongroom_base::limits::{HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX};
-use strongroom_edge::process;
 use strongroom_net::{
     AcceptorLimits, AcceptorStats, CertStore, Incoming, Listener as Kind, Role, Unread, listen,
 };
+use strongroom_server_common::process;
 use tokio::{net::TcpListener, sync::watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -64,7 +64,8 @@ pub struct Front {
 /// Runs a front until it is told to stop. Returns the exit code.
 #[must_use]
 pub fn run_blocking(config: Config) -> i32 {
-    let _flush = strongroom_edge::logging::install(config.log.lines(), Some(crate::record::TARGET));
+    let _flush =
+        strongroom_server_common::logging::install(config.log.lines(), Some(crate::record::TARGET));
     if let Some(warning) = strongroom_base::planted_warning() {
         tracing::error!("{warning}");
     }

@@ -16,11 +16,11 @@ use http_body_util::Limited;
 use hyper::body::{Body as _, Incoming};
 use strongroom_base::{RequestId, limits};
 use strongroom_client::balance::Kept;
-use strongroom_edge::{
+use strongroom_net::{Unread, hold_headers, read_rest};
+use strongroom_server_common::{
     aws::{self, Asked, Original},
     metadata::FORWARDED_LINE,
 };
-use strongroom_net::{Unread, hold_headers, read_rest};
 use tokio_util::sync::CancellationToken;
 use tonic::{Status, body::Body};
 

@@ -19,11 +19,11 @@ use parking_lot::Mutex;
 use strongroom_base::limits::{
     FRONT_ARRIVAL_MS, FRONT_PROBES_PER_SOURCE, FRONT_SOURCES_KEPT, FRONT_STREAMS_PER_SOURCE,
 };
-use strongroom_edge::{
+use strongroom_net::{Places, source_network};
+use strongroom_server_common::{
     budget::{Budget, Portion},
     token_bucket::TokenBucket,
 };
-use strongroom_net::{Places, source_network};
 
 use crate::connection::Connection;
 

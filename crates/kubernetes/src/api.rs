@@ -76,7 +76,7 @@ impl Api {
         };
         let client =
             Client::builder().no_proxy().redirect(Policy::none()).timeout(Duration::from_secs(30));
-        let tls = strongroom_trust::client(account("ca.crt")?.as_bytes())?;
+        let tls = strongroom_outbound_tls::client(account("ca.crt")?.as_bytes())?;
         Ok(Self { client: client.tls_backend_preconfigured(tls).build()?, url, secrets })
     }
 

@@ -17,7 +17,7 @@ pub(crate) mod rekey;
 use std::fmt::Write as _;
 
 use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Revision};
-use strongroom_format::{self as format, FormatError, store};
+use strongroom_store_proto::{self as format, FormatError, store};
 
 use crate::{
     cluster::partition::Partition,

@@ -13,7 +13,7 @@ use strongroom_crypto::{
     IndexKey, Nonces, SecretBytes, TokenSecret, name_row_id, open_session, seal_session,
     token_row_id,
 };
-use strongroom_format::store::{AuditStep, EpochKind, PlainName};
+use strongroom_store_proto::store::{AuditStep, EpochKind, PlainName};
 
 use crate::{
     access::{

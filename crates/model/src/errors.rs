@@ -740,7 +740,7 @@ const fn of_kmip(cause: strongroom_kmip::Cause) -> (Reason, Class) {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_interface::{Item, hold};
+    use strongroom_compat_check::{Item, hold};
 
     use super::*;
 

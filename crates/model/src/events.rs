@@ -15,7 +15,7 @@ use strongroom_audit::{
 };
 use strongroom_base::{AttemptId, KeyId, KeyVersion, NodeId, RequestId, UnixMillis, limits};
 use strongroom_crypto::{Context, SEALED_OVERHEAD_BYTES, commit};
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use crate::{
     access::{Authenticated, Login},

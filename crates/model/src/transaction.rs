@@ -7,7 +7,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::leaf_digest;
 use strongroom_base::{AttemptId, Revision, limits};
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use crate::{
     decision::{Decision, PlainChange, RowChange},

@@ -14,7 +14,7 @@ use strongroom_base::limits::{
     CLIENT_CONNECTIONS_MAX, HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX, MEMBERS_MAX,
     SILENT_CONNECTIONS_MAX,
 };
-use strongroom_identity::PeerIdentity;
+use strongroom_cert_identity::PeerIdentity;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -333,7 +333,8 @@ pub(crate) async fn shake_hands(
     };
     let mut info = ConnectInfo::new(remote, identity).ended_by(end);
     let of_peer = certificate.filter(|_| listener == Listener::Peer);
-    info.public_key = of_peer.and_then(|it| strongroom_identity::public_key(it)).map(Arc::from);
+    info.public_key =
+        of_peer.and_then(|it| strongroom_cert_identity::public_key(it)).map(Arc::from);
     Ok(TlsConn::new(stream, info, not_after, open))
 }
 

@@ -8,7 +8,7 @@ use rcgen::{
 };
 use rustls_pki_types::CertificateDer;
 use strongroom_base::{ClusterId, UnixMillis};
-use strongroom_identity::{PeerIdentity, Role};
+use strongroom_cert_identity::{PeerIdentity, Role};
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer as _};
 
 use crate::{

@@ -10,7 +10,7 @@ use std::{
 };
 
 use strongroom_base::UnixMillis;
-use strongroom_identity::PeerIdentity;
+use strongroom_cert_identity::PeerIdentity;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,

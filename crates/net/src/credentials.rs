@@ -18,12 +18,12 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use strongroom_base::UnixMillis;
+pub(crate) use strongroom_cert_identity::validity;
+use strongroom_cert_identity::{Expiry, IdentityError, Link, PeerIdentity, require_server_chain};
 use strongroom_files::{
     pem::{self, PemError},
     read,
 };
-pub(crate) use strongroom_identity::validity;
-use strongroom_identity::{Expiry, IdentityError, Link, PeerIdentity, require_server_chain};
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 

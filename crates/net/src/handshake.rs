@@ -15,7 +15,7 @@ use rustls::{
     version::{TLS12, TLS13},
 };
 use strongroom_base::{ClusterId, NodeId};
-use strongroom_identity::IdentityError;
+use strongroom_cert_identity::IdentityError;
 
 use crate::{
     acceptor::Listener,

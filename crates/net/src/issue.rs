@@ -16,12 +16,12 @@ use std::{
 
 use rcgen::{BasicConstraints, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 use strongroom_base::{ClusterId, NodeId, UnixMillis};
+use strongroom_cert_identity::{IdentityError, PeerIdentity, Role};
 use strongroom_files::{
     Existing, Privacy, Target, WriteError,
     pem::{self, PemError},
     read, write_together,
 };
-use strongroom_identity::{IdentityError, PeerIdentity, Role};
 use zeroize::Zeroizing;
 
 use crate::{

@@ -10,7 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use strongroom_base::{UnixMillis, limits::OPERATORS_SEEN_MAX};
-use strongroom_identity::Role;
+use strongroom_cert_identity::Role;
 
 /// Counters of one listener, shared with the code that exports them.
 #[derive(Debug, Default)]

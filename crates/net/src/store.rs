@@ -19,7 +19,7 @@ use std::{
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use strongroom_base::UnixMillis;
-use strongroom_identity::{PeerIdentity, notice};
+use strongroom_cert_identity::{PeerIdentity, notice};
 use tokio::time::MissedTickBehavior;
 
 use crate::{

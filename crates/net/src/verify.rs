@@ -14,7 +14,7 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, UnixTime};
 use strongroom_base::{ClusterId, NodeId};
-use strongroom_identity::{IdentityError, PeerIdentity, ServerRule, ServerVerifier};
+use strongroom_cert_identity::{IdentityError, PeerIdentity, ServerRule, ServerVerifier};
 
 use crate::{acceptor::Listener, handshake::provider, roots::Roots};
 

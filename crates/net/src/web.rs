@@ -8,7 +8,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use rustls::{ServerConfig, crypto::aws_lc_rs::default_provider, sign::SingleCertAndKey};
-use strongroom_identity::Expiry;
+use strongroom_cert_identity::Expiry;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 

@@ -11,16 +11,16 @@ use http::uri::Authority;
 use serde::Deserialize;
 use strongroom_base::{AccountId, ClusterId, KeyId, NodeId, limits};
 use strongroom_crypto::KeyMaterial;
-pub use strongroom_edge::{
+use strongroom_files::configuration::{self, listen_address};
+use strongroom_model::Partition;
+pub use strongroom_server_common::{
     configuration::{ConfigError, Sources, TlsConfig},
     logging::LogFormat,
 };
-use strongroom_edge::{
+use strongroom_server_common::{
     configuration::{invalid, require},
     logging::Lines,
 };
-use strongroom_files::configuration::{self, listen_address};
-use strongroom_model::Partition;
 
 use crate::commit::callers::Rates;
 

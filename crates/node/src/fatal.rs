@@ -69,6 +69,6 @@ pub(crate) fn hook() -> strongroom_storage::FatalHook {
 fn end(code: i32, reason: &str) -> ! {
     // The log may go to the disk that hangs. Neither of these waits for it long.
     tracing::error!(exit_code = code, "{reason}");
-    strongroom_edge::logging::flush();
+    strongroom_server_common::logging::flush();
     strongroom_secmem::exit_now(code)
 }

@@ -3,13 +3,13 @@
 
 use serde_json::json;
 use strongroom_audit::Reason;
-use strongroom_interface::{Item, hold, keys, source};
+use strongroom_compat_check::{Item, hold, keys, source};
 use strongroom_model::Class;
 
 use crate::{commit::errors, config::Config, fatal};
 
 /// Where its errors are made.
-const CRATES: [&str; 5] = ["node", "api", "protocols", "server", "edge"];
+const CRATES: [&str; 5] = ["node", "api", "protocols", "server", "server-common"];
 
 #[test]
 fn configuration_keys_are_as_recorded() {

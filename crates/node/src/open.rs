@@ -6,7 +6,6 @@ use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use strongroom_base::{BootId, NodeId};
 use strongroom_crypto::BatchSignature;
-use strongroom_format::store::PlainName;
 use strongroom_model::{Cluster, Partition, Region};
 use strongroom_net::CertStore;
 use strongroom_raft::{Authority, FatalReason, MemberLists, RaftConfig, RaftNode};
@@ -14,6 +13,7 @@ use strongroom_state::{Proposers, VerifyBatch};
 use strongroom_storage::{
     AfterSync, CeremonyBacklog, DataDir, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
 };
+use strongroom_store_proto::store::PlainName;
 use tokio::sync::watch;
 
 use crate::{

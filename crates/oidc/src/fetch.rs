@@ -76,7 +76,7 @@ pub async fn fetch(source: Source<'_>) -> Result<KeySet, FetchError> {
 
 /// A client that trusts the system's CAs and those in `ca`, PEM.
 pub(crate) fn client(ca: &str) -> Result<Client, FetchError> {
-    let tls = strongroom_trust::client(ca.as_bytes()).map_err(|_| FetchError::Ca)?;
+    let tls = strongroom_outbound_tls::client(ca.as_bytes()).map_err(|_| FetchError::Ca)?;
     Client::builder()
         .redirect(redirect::Policy::none())
         .https_only(true)

@@ -4,12 +4,12 @@ use std::{io, sync::Arc, time::Duration};
 
 use strongroom_api::{KmipCall, layers::CallLayer, perform_kmip};
 use strongroom_base::RequestId;
-use strongroom_edge::statuses;
 use strongroom_kmip::{
     Cause, Failure, HEAD_BYTES, Item, MESSAGE_BYTES_MAX, Message, Request, Tag, Value, Version,
 };
 use strongroom_net::{ConnectInfo, Role, TlsConn};
 use strongroom_node::{cluster::clock, commit::errors, core::Core, seal::lifecycle::Phase};
+use strongroom_server_common::statuses;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     time::timeout,

@@ -6,8 +6,8 @@
 
 use std::sync::Arc;
 
-use strongroom_format::store;
 use strongroom_state::Proposers;
+use strongroom_store_proto::store;
 
 use crate::member_list::{MemberListProofs, MemberLists};
 

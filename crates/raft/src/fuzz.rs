@@ -42,7 +42,7 @@ fn entry(random: &mut Random, index: u64) -> Entry {
         _ => {
             let stamp_ms = random.number() >> random.below(64);
             let command =
-                strongroom_format::store::Command { format: 1, stamp_ms, ..<_>::default() };
+                strongroom_store_proto::store::Command { format: 1, stamp_ms, ..<_>::default() };
             EntryPayload::Normal(Command(command.encode_to_vec().into()))
         }
     };

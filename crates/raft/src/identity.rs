@@ -331,8 +331,8 @@ fn entry<T: std::str::FromStr>(
 mod tests {
     use std::collections::BTreeMap;
 
-    use strongroom_format::store;
     use strongroom_net::{PeerIdentity, Role};
+    use strongroom_store_proto::store;
 
     use super::*;
     use crate::{authority::Authority, member_list::MemberListProofs};

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use strongroom_base::NodeId;
-use strongroom_format::store;
+use strongroom_store_proto::store;
 use tokio::sync::watch;
 use tonic::metadata::{Binary, MetadataValue};
 

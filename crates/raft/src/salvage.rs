@@ -7,9 +7,9 @@
 use openraft::EntryPayload;
 use prost::Message as _;
 use strongroom_base::{LogIndex, Term, UnixMillis};
-use strongroom_format::store;
 use strongroom_state::{Proposers, Table, Tables as _};
 use strongroom_storage::{RaftLog, SnapshotDir, StateDb};
+use strongroom_store_proto::store;
 
 use crate::{
     codec,

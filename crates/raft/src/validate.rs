@@ -250,7 +250,7 @@ mod tests {
     };
 
     use openraft::vote::RaftLeaderId as _;
-    use strongroom_format::store::Command;
+    use strongroom_store_proto::store::Command;
 
     use super::*;
     use crate::{

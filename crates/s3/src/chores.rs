@@ -7,8 +7,8 @@ use std::{
 };
 
 use strongroom_base::UnixMillis;
+use strongroom_cert_identity::notice;
 use strongroom_files::read;
-use strongroom_identity::notice;
 use strongroom_net::last_expiry;
 use tokio::{task::spawn_blocking, time::sleep};
 

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf};
 
 use serde::Deserialize;
-use strongroom_edge::{configuration::require, logging::Lines};
-pub use strongroom_edge::{
+use strongroom_files::configuration::{self, listen_address};
+use strongroom_server_common::{configuration::require, logging::Lines};
+pub use strongroom_server_common::{
     configuration::{ConfigError, Sources},
     logging::LogFormat,
 };
-use strongroom_files::configuration::{self, listen_address};
 
 /// Prefix of environment variables: `STRONGROOM_S3__LISTEN__CLIENT` is `listen.client`.
 pub const ENVIRONMENT_PREFIX: &str = "STRONGROOM_S3";
@@ -214,7 +214,7 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use strongroom_interface::{hold, keys};
+    use strongroom_compat_check::{hold, keys};
 
     use super::*;
 

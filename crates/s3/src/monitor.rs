@@ -115,7 +115,7 @@ pub(crate) fn router(gateway: Arc<Gateway>, metrics: Arc<Metrics>) -> Router {
             |error| (StatusCode::SERVICE_UNAVAILABLE, format!("{}\n", errors::told(error)));
         ready(&gateway).await.map(|()| "ok\n").map_err(refused)
     };
-    strongroom_edge::monitor::router(text)
+    strongroom_server_common::monitor::router(text)
         .route("/readyz", get(ready))
         .route("/status", get(status))
 }
@@ -136,7 +136,7 @@ pub(crate) async fn ready(gateway: &Gateway) -> S3Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use strongroom_interface::{Item, hold};
+    use strongroom_compat_check::{Item, hold};
 
     use super::*;
 

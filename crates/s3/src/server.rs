@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, bail};
-use strongroom_edge::{logging, process};
 use strongroom_net::{WebCertificate, listen};
+use strongroom_server_common::{logging, process};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{

@@ -14,10 +14,10 @@ mod shutdown;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use strongroom_edge::{logging, process};
 use strongroom_net::AcceptorStats;
 pub use strongroom_node::version;
 use strongroom_secmem::exit_now;
+use strongroom_server_common::{logging, process};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use strongroom_api::{layers::CallLayer, leader_share};

@@ -33,7 +33,7 @@ pub(crate) static PREPARING: AtomicBool = AtomicBool::new(false);
 /// The routes.
 pub(crate) fn router(node: Arc<Running>) -> Router {
     let measured = Arc::clone(&node);
-    strongroom_edge::monitor::router(move || metrics(&measured))
+    strongroom_server_common::monitor::router(move || metrics(&measured))
         .route("/readyz", get(ready))
         .route("/status", get(state))
         .with_state(node)

@@ -14,10 +14,6 @@ use serde::Serialize;
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
 use strongroom_console::Console;
-use strongroom_edge::{
-    aws::AwsEdge,
-    connections::{KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX, PENDING_RESETS_MAX},
-};
 use strongroom_net::{AcceptorLimits, Incoming, Listener, listen};
 use strongroom_node::{
     config::Config,
@@ -26,6 +22,10 @@ use strongroom_node::{
 use strongroom_protocols::{
     aws::AwsLayer,
     console::{self, ConsoleLayer, ConsoleSite},
+};
+use strongroom_server_common::{
+    aws::AwsEdge,
+    connections::{KEEP_ALIVE_EVERY, KEEP_ALIVE_TIMEOUT, LOCAL_RESETS_MAX, PENDING_RESETS_MAX},
 };
 use strongroom_wire::peer::node_server::NodeServer;
 use tokio::net::TcpListener;

@@ -21,7 +21,7 @@ pub(super) async fn run(node: Arc<Running>) {
     tokio::spawn(async move {
         tokio::time::sleep_until(end + Duration::from_secs(1)).await;
         tracing::error!("the shutdown took too long; exiting immediately");
-        strongroom_edge::logging::flush();
+        strongroom_server_common::logging::flush();
         strongroom_secmem::exit_now(EXIT_CLEAN);
     });
     tracing::info!("shutting down");

@@ -2,12 +2,12 @@
 
 use strongroom_audit::{LeafIndexes, verify_consistency, verify_inclusion};
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, PrincipalId, UnixMillis};
-use strongroom_format::store::{EpochKind, PlainName};
 use strongroom_state::{
     MapTables, Order, StoredRow, audit_size, body, cluster_time, consistency_proof, epochs,
     inclusion_proof, leaf, leaves_by_key, leaves_by_principal, recomputed_hash, rows_page, scrub,
     state_hash, tree_root,
 };
+use strongroom_store_proto::store::{EpochKind, PlainName};
 
 use crate::{
     life::Seen,

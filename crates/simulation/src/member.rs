@@ -2,9 +2,9 @@
 
 use strongroom_barrier::{Sealed, Step, Unsealed};
 use strongroom_base::{BootId, ClusterId, Revision, SealEpoch};
-use strongroom_format::store::{ClusterRecord, PlainName, SealConfigRecord};
 use strongroom_fuzz::Random;
 use strongroom_state::{Applied, MapTables, StoredRow, plain};
+use strongroom_store_proto::store::{ClusterRecord, PlainName, SealConfigRecord};
 
 use crate::{origin::Origin, proposal::Proposal};
 
@@ -48,10 +48,10 @@ pub(crate) fn record(tables: &MapTables, name: PlainName) -> StoredRow {
 fn seal_config(tables: &MapTables) -> Option<strongroom_barrier::SealConfig> {
     let seal = plain(tables, PlainName::SealConfig).unwrap()?;
     let seal: SealConfigRecord =
-        strongroom_format::decode("SealConfigRecord", &seal.value).unwrap();
+        strongroom_store_proto::decode("SealConfigRecord", &seal.value).unwrap();
     let cluster = record(tables, PlainName::Cluster);
     let cluster: ClusterRecord =
-        strongroom_format::decode("ClusterRecord", &cluster.value).unwrap();
+        strongroom_store_proto::decode("ClusterRecord", &cluster.value).unwrap();
     let digests = seal.share_digests.into_iter().map(|digest| digest.try_into().unwrap());
     let config = strongroom_barrier::SealConfig::new(
         ClusterId::from_slice(&cluster.cluster_id).unwrap(),

@@ -7,8 +7,8 @@ use prost::Message;
 use strongroom_barrier::{InitRequest, Initialised, Unsealed, initialise, unseal};
 use strongroom_base::{ClusterId, HistoryId, Revision, SealEpoch};
 use strongroom_crypto::{Entropy, Nonces};
-use strongroom_format::store::{ClusterRecord, SealConfigRecord};
 use strongroom_fuzz::Random;
+use strongroom_store_proto::store::{ClusterRecord, SealConfigRecord};
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([0xc1; 16]);
 /// Number of shares and threshold, by seal epoch from 1.

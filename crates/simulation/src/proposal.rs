@@ -7,11 +7,11 @@ use strongroom_audit::{Kind, Leaf};
 use strongroom_barrier::{Keyring, Unsealed};
 use strongroom_base::{HistoryId, Revision};
 use strongroom_crypto::{Nonces, RowAddress};
-use strongroom_format::store::{
-    AuditRecord, EpochKind, Guard, PlainName, Transaction, UnsealMarkRecord,
-};
 use strongroom_fuzz::Random;
 use strongroom_state::{MapTables, StoredRow, row, rows_page};
+use strongroom_store_proto::store::{
+    AuditRecord, EpochKind, Guard, PlainName, Transaction, UnsealMarkRecord,
+};
 
 use crate::{
     build,

@@ -13,11 +13,11 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 use strongroom_audit::{Kind, Leaf, LeafIndexes};
 use strongroom_base::limits;
-use strongroom_format::store::{
+use strongroom_state::{Outcome, RefusalCause, Verdict, VerifyBatch};
+use strongroom_store_proto::store::{
     Batch, ClusterRecord, Command, EpochKind, Guard, PlainName, PlainVersion, SealConfigRecord,
     Transaction, command, guard, write,
 };
-use strongroom_state::{Outcome, RefusalCause, Verdict, VerifyBatch};
 
 /// Names of the plain records, as numbers.
 const CLUSTER: i32 = PlainName::Cluster as i32;

@@ -2,9 +2,9 @@
 //! and all tables, and appends arbitrary entries. It has none of the keyring's keys.
 
 use prost::Message;
-use strongroom_format::store::{AuditRecord, Batch, Guard, PlainName, Write};
 use strongroom_fuzz::Random;
 use strongroom_state::row;
+use strongroom_store_proto::store::{AuditRecord, Batch, Guard, PlainName, Write};
 
 use crate::{
     build,

@@ -7,9 +7,9 @@
 use std::collections::BTreeMap;
 
 use prost::Message;
-use strongroom_format::store::{Batch, Command, Guard, PlainName, command::Body};
 use strongroom_fuzz::Random;
 use strongroom_state::{Applied, BatchOutcome, MapTables, Outcome, TablesError, Verdict};
+use strongroom_store_proto::store::{Batch, Command, Guard, PlainName, command::Body};
 
 use crate::{
     build,

@@ -5,7 +5,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use prost::Message as _;
 use strongroom_audit::{Frontier, LeafIndexes, committed_leaf_hash};
 use strongroom_base::{AuditSequence, Plant, UnixMillis, planted};
-use strongroom_format::store::{ClusterRecord, EpochKind, PlainName};
+use strongroom_store_proto::store::{ClusterRecord, EpochKind, PlainName};
 
 use crate::{
     Packing, Table, Tables, TablesError, TablesReader,

@@ -7,7 +7,7 @@
 
 use prost::{Message, bytes::Bytes};
 use strongroom_base::{AuditSequence, BootId, LogIndex, NodeId, Revision, UnixMillis, limits};
-use strongroom_format::{
+use strongroom_store_proto::{
     COMMAND_FORMAT,
     store::{Batch, Command, Transaction, command::Body},
 };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use strongroom_base::BarrierEpoch;
-use strongroom_format::store::EpochKind;
+use strongroom_store_proto::store::EpochKind;
 
 use crate::{Table, Tables, TablesError, TablesReader, layout::epoch_key, read::rows_under};
 

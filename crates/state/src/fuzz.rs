@@ -9,12 +9,12 @@ use strongroom_base::{
     AttemptId, AuditSequence, BootId, KeyId, KeyVersion, LogIndex, NodeId, PrincipalId, UnixMillis,
     limits,
 };
-use strongroom_format::store::{
+use strongroom_fuzz::{Random, Target};
+use strongroom_store_proto::store::{
     AuditRecord, Batch, ClusterRecord, Command, EpochUnused, Guard, HashPoint, PlainName,
     PlainVersion, PlainWrite, RowAbsent, RowVersion, RowWrite, Transaction, Write, command::Body,
     guard::Expect, write::Target as Written,
 };
-use strongroom_fuzz::{Random, Target};
 
 use crate::{
     BatchId, BatchOutcome, BatchRefusal, MapTables, Outcome, Proposers, RefusalCause, StateHash,

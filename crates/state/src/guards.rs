@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_base::{BarrierEpoch, KeyId, Plant, Revision, limits, planted};
-use strongroom_format::store::{EpochKind, Guard, PlainName, guard::Expect};
+use strongroom_store_proto::store::{EpochKind, Guard, PlainName, guard::Expect};
 
 use crate::{
     Table, TablesError, TablesReader,

@@ -15,7 +15,7 @@
 
 use sha2::{Digest, Sha256};
 use strongroom_audit::Frontier;
-use strongroom_format::STATE_FORMAT;
+use strongroom_store_proto::STATE_FORMAT;
 
 use crate::{
     StateHash, Table, TablesError, TablesReader, layout::META_ACCUMULATOR, lthash::Accumulator,

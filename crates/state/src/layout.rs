@@ -1,6 +1,6 @@
 //! Keys and values of the tables.
 //!
-//! Format 1 of the state (`strongroom_format::STATE_FORMAT`). Integers big
+//! Format 1 of the state (`strongroom_store_proto::STATE_FORMAT`). Integers big
 //! endian, so that keys sort as their numbers do. A database may store neighbouring entries of the
 //! audit log under one key ([`Packing`](crate::Packing)); readers don't see that.
 //!
@@ -27,7 +27,7 @@
 //! | uses | key id (16) ‖ version (4) | uses (8) ‖ sequence of the last one (8) |
 
 use strongroom_base::{BarrierEpoch, Revision};
-use strongroom_format::store::{EpochKind, PlainName};
+use strongroom_store_proto::store::{EpochKind, PlainName};
 
 use crate::{Table, TablesError};
 

@@ -178,7 +178,7 @@ pub struct Applied {
     /// Rows that it wrote or deleted, in order; a row may occur twice.
     pub rows_changed: Vec<RowKey>,
     /// Plain records that it wrote, in order.
-    pub plain_changed: Vec<strongroom_format::store::PlainName>,
+    pub plain_changed: Vec<strongroom_store_proto::store::PlainName>,
     /// Audit sequence number of its first record, or of the next one.
     pub first_sequence: AuditSequence,
     /// Audit records that it appended.

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use prost::Message;
 use strongroom_audit::{Kind, Leaf};
-use strongroom_format::store::{
+use strongroom_store_proto::store::{
     self, Batch, ClusterRecord, PlainName, guard::Expect, write::Target,
 };
 

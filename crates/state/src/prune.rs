@@ -7,7 +7,7 @@ use strongroom_audit::{
     tile::WIDTH,
 };
 use strongroom_base::{AuditSequence, BarrierEpoch};
-use strongroom_format::store::{AuditStep, AuditStepKind, EpochKind};
+use strongroom_store_proto::store::{AuditStep, AuditStepKind, EpochKind};
 
 use crate::{
     Order, StoredNodes, Table, Tables, TablesError,

@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use strongroom_audit::{self as audit, Frontier, Hash, Nodes, ProofError, tile::HEIGHT};
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, PrincipalId, Revision, UnixMillis};
-use strongroom_format::store::{EpochKind, PlainName};
+use strongroom_store_proto::store::{EpochKind, PlainName};
 
 use crate::{
     Entry, Order, Table, Tables, TablesError, TablesReader,

@@ -3,7 +3,7 @@
 
 use strongroom_audit::LeafIndexes;
 use strongroom_base::{LogIndex, Revision};
-use strongroom_format::store::PlainName;
+use strongroom_store_proto::store::PlainName;
 
 use crate::{
     Table, Tables, TablesError,

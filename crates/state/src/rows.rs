@@ -4,7 +4,7 @@
 //! accumulator, and the index of each row table's last deletion.
 
 use strongroom_base::{LogIndex, Revision};
-use strongroom_format::store::{EpochKind, PlainName};
+use strongroom_store_proto::store::{EpochKind, PlainName};
 
 use crate::{
     RowKey, Table, Tables, TablesError, TablesReader,

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, fmt};
 
 use strongroom_audit::{Frontier, LeafIndexes};
 use strongroom_base::{AuditSequence, BarrierEpoch, UnixMillis};
-use strongroom_format::store::EpochKind;
+use strongroom_store_proto::store::EpochKind;
 
 use crate::{
     StateHash, StoredLeaf, Table, TablesError, TablesReader,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use prost::Message;
 use strongroom_audit::LeafIndexes;
 use strongroom_base::{LogIndex, limits};
-use strongroom_format::store::{
+use strongroom_store_proto::store::{
     AuditRecord, ClusterRecord, PlainName, Transaction, Write, write::Target as Written,
 };
 

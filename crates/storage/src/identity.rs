@@ -10,7 +10,7 @@ use data_encoding::HEXLOWER;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use strongroom_base::{ClusterId, Incarnation, NodeId};
-use strongroom_format::DIRECTORY_FORMAT;
+use strongroom_store_proto::DIRECTORY_FORMAT;
 
 use crate::{
     error::{Damage, StorageError},

@@ -138,7 +138,8 @@ impl KmsConfig {
                 .with_context(|| format!("can't read {}", path.display()))
         };
         let ca = self.ca.as_ref().map(read).transpose()?.unwrap_or_default();
-        let tls = strongroom_trust::client(&ca).ok().context("kms.ca has no certificates")?;
+        let tls =
+            strongroom_outbound_tls::client(&ca).ok().context("kms.ca has no certificates")?;
         let client = Client::builder()
             .redirect(redirect::Policy::none())
             .https_only(true)

@@ -1,7 +1,7 @@
 //! Compares the crate graph with the architecture's table of crates.
 //!
 //! A crate may import only what its row lists. Tests may import a little more: `testkit`, which
-//! starts real clusters, `fuzz`, which creates inputs, `interface`, which reads records, and the
+//! starts real clusters, `fuzz`, which creates inputs, `compat-check`, which reads records, and the
 //! crates in [`IN_TESTS`].
 
 use std::collections::BTreeSet;
@@ -86,32 +86,32 @@ const TABLE: &[Row] = &[
     row("barrier", &["base", "crypto"], Never(PURE_NEVER)),
     row(
         "model",
-        &["base", "operations", "format", "crypto", "policy", "audit", "kmip", "ssh"],
+        &["base", "operations", "store-proto", "crypto", "policy", "audit", "kmip", "ssh"],
         Never(PURE_NEVER),
     ),
     row("kmip", &[], Never(PURE_NEVER)),
     row("ssh", &[], Never(PURE_NEVER)),
     row("policy", &["base", "operations"], Never(PURE_NEVER)),
     row("audit", &["base", "operations"], Never(&ASYNC)),
-    row("format", &["base"], Never(&["tonic"])),
-    row("backup", &["format"], Never(PURE_NEVER)),
-    row("trust", &["base", "files", "identity"], Never(&["tonic"])),
-    row("archive", &["audit", "backup", "files", "format", "trust"], Never(&["tonic"])),
-    row("feed", &["archive", "aws", "files", "trust", "wire"], Never(&[])),
-    row("tasks", &["base", "wire"], Never(&[])),
+    row("store-proto", &["base"], Never(&["tonic"])),
+    row("backup", &["store-proto"], Never(PURE_NEVER)),
+    row("outbound-tls", &["base", "files", "cert-identity"], Never(&["tonic"])),
+    row("archive", &["audit", "backup", "files", "store-proto", "outbound-tls"], Never(&["tonic"])),
+    row("audit-export", &["archive", "aws", "files", "outbound-tls", "wire"], Never(&[])),
+    row("admin-workflows", &["base", "wire"], Never(&[])),
     row("traces", &["files"], Never(&[])),
-    row("kubernetes", &["client", "files", "trust"], Never(&[])),
-    row("holder", &["files", "secmem"], Never(PURE_NEVER)),
-    row("unsealer", &["crypto", "files", "trust"], Never(&["tonic"])),
-    row("oidc", &["base", "trust"], Never(&["tonic"])),
+    row("kubernetes", &["client", "files", "outbound-tls"], Never(&[])),
+    row("share-encryption", &["files", "secmem"], Never(PURE_NEVER)),
+    row("unsealer", &["crypto", "files", "outbound-tls"], Never(&["tonic"])),
+    row("oidc", &["base", "outbound-tls"], Never(&["tonic"])),
     row("aws", &["operations"], Never(PURE_NEVER)),
-    row("state", &["base", "format", "audit"], Never(STATE_NEVER)),
-    row("wire", &["base", "format"], Never(&[])),
-    row("identity", &["base"], Never(PURE_NEVER)),
-    row("net", &["base", "files", "identity"], Never(&[])),
-    row("edge", &["aws", "base", "files", "net"], Never(&[])),
-    row("storage", &["base", "format", "state"], Never(&["tonic"])),
-    row("raft", &["base", "format", "state", "wire", "net", "storage"], Never(&[])),
+    row("state", &["base", "store-proto", "audit"], Never(STATE_NEVER)),
+    row("wire", &["base", "store-proto"], Never(&[])),
+    row("cert-identity", &["base"], Never(PURE_NEVER)),
+    row("net", &["base", "files", "cert-identity"], Never(&[])),
+    row("server-common", &["aws", "base", "files", "net"], Never(&[])),
+    row("storage", &["base", "store-proto", "state"], Never(&["tonic"])),
+    row("raft", &["base", "store-proto", "state", "wire", "net", "storage"], Never(&[])),
     row(
         "node",
         &[
@@ -120,8 +120,8 @@ const TABLE: &[Row] = &[
             "base",
             // Another region is another cluster, of which a node is a client.
             "client",
-            "feed",
-            "holder",
+            "audit-export",
+            "share-encryption",
             "unsealer",
             "traces",
             "secmem",
@@ -130,7 +130,7 @@ const TABLE: &[Row] = &[
             "model",
             "policy",
             "audit",
-            "format",
+            "store-proto",
             "state",
             "files",
             "wire",
@@ -139,7 +139,7 @@ const TABLE: &[Row] = &[
             "raft",
             "oidc",
             "operations",
-            "edge",
+            "server-common",
         ],
         Never(&[]),
     ),
@@ -151,9 +151,9 @@ const TABLE: &[Row] = &[
             "barrier",
             "base",
             "crypto",
-            "edge",
+            "server-common",
             "files",
-            "format",
+            "store-proto",
             "kmip",
             "model",
             "net",
@@ -171,8 +171,19 @@ const TABLE: &[Row] = &[
     row(
         "protocols",
         &[
-            "api", "aws", "base", "console", "crypto", "edge", "files", "kmip", "model", "net",
-            "node", "secmem", "wire",
+            "api",
+            "aws",
+            "base",
+            "console",
+            "crypto",
+            "server-common",
+            "files",
+            "kmip",
+            "model",
+            "net",
+            "node",
+            "secmem",
+            "wire",
         ],
         Never(&[]),
     ),
@@ -186,7 +197,7 @@ const TABLE: &[Row] = &[
             "commands",
             "console",
             "crypto",
-            "edge",
+            "server-common",
             "front",
             "model",
             "net",
@@ -201,20 +212,40 @@ const TABLE: &[Row] = &[
     ),
     row(
         "console",
-        &["edge", "files", "oidc", "operations", "policy", "secmem", "tasks", "wire"],
+        &[
+            "server-common",
+            "files",
+            "oidc",
+            "operations",
+            "policy",
+            "secmem",
+            "admin-workflows",
+            "wire",
+        ],
         Never(&[]),
     ),
     row(
         "front",
-        &["aws", "base", "operations", "files", "wire", "net", "client", "edge"],
+        &["aws", "base", "operations", "files", "wire", "net", "client", "server-common"],
         Never(&[]),
     ),
     row(
         "s3",
-        &["aws", "base", "client", "crypto", "edge", "files", "identity", "net", "policy", "trust"],
+        &[
+            "aws",
+            "base",
+            "client",
+            "crypto",
+            "server-common",
+            "files",
+            "cert-identity",
+            "net",
+            "policy",
+            "outbound-tls",
+        ],
         Never(&[]),
     ),
-    row("client", &["base", "operations", "files", "identity", "wire", "crypto"], Never(&[])),
+    row("client", &["base", "operations", "files", "cert-identity", "wire", "crypto"], Never(&[])),
     row(
         "commands",
         &[
@@ -225,30 +256,30 @@ const TABLE: &[Row] = &[
             "base",
             "client",
             "crypto",
-            "edge",
-            "feed",
+            "server-common",
+            "audit-export",
             "files",
-            "holder",
+            "share-encryption",
             "kubernetes",
             "net",
             "policy",
             "ssh",
-            "tasks",
+            "admin-workflows",
         ],
         Never(&[]),
     ),
     row("cli", &["commands", "secmem", "server"], Never(&[])),
     row("fuzz", &[], Only(&[])),
-    row("interface", &[], Only(&["serde", "serde_json"])),
+    row("compat-check", &[], Only(&["serde", "serde_json"])),
     row(
         "simulation",
-        &["base", "crypto", "barrier", "audit", "format", "state", "fuzz"],
+        &["base", "crypto", "barrier", "audit", "store-proto", "state", "fuzz"],
         Never(PURE_NEVER),
     ),
     Row { name: "testkit", ours: Ours::Any, external: Never(&[]) },
     Row { name: "benches", ours: Ours::Any, external: Never(&[]) },
     Row { name: "jepsen", ours: Ours::Any, external: Never(&[]) },
-    row("xtask", &["interface"], Only(&["anyhow", "public-api", "serde_json"])),
+    row("xtask", &["compat-check"], Only(&["anyhow", "public-api", "serde_json"])),
 ];
 
 const fn row(name: &'static str, ours: &'static [&'static str], external: External) -> Row {
@@ -310,7 +341,7 @@ fn faults(package: &Package) -> Vec<String> {
         faults.push(format!("`{name}` may not import `{ours}`"));
     }
     let in_tests = |ours: &str| {
-        matches!(ours, "testkit" | "fuzz" | "interface") || IN_TESTS.contains(&(name, ours))
+        matches!(ours, "testkit" | "fuzz" | "compat-check") || IN_TESTS.contains(&(name, ours))
     };
     for ours in package.ours_dev.iter().filter(|ours| !allowed(ours) && !in_tests(ours)) {
         faults.push(format!("`{name}` may not import `{ours}`, in its tests either"));

@@ -1,14 +1,14 @@
 //! Compares the public items of the client library with their record. Also `record`, which adds new
 //! items to the records of all interfaces.
 //!
-//! The other records are checked by tests, beside the code that they are about (crate `interface`).
+//! The other records are checked by tests, beside the code that they are about (crate `compat-check`).
 //! The public items are those in the output of `rustdoc`, read by the crate `public-api`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
-use strongroom_interface::{Comparison, Item, RECORD, compare, merged, path};
+use strongroom_compat_check::{Comparison, Item, RECORD, compare, merged, path};
 
 use crate::{
     cargo::cargo,

@@ -11,11 +11,11 @@ use bytes::Bytes;
 use http::HeaderMap;
 use http_body::{Body, Frame, SizeHint};
 use strongroom_base::limits;
-use strongroom_edge::{
+use strongroom_net::{ConnectInfo, OnItsWay, Place, hold_data, hold_headers};
+use strongroom_server_common::{
     budget::{Budget, Portion},
     statuses,
 };
-use strongroom_net::{ConnectInfo, OnItsWay, Place, hold_data, hold_headers};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 

@@ -6,8 +6,8 @@ use std::{
 };
 
 use strongroom_base::limits;
-use strongroom_edge::budget::{Budget, Portion};
 use strongroom_net::{ConnectInfo, OnItsWay, Place, Places, Unread};
+use strongroom_server_common::budget::{Budget, Portion};
 
 use strongroom_node::monitoring::metrics::Bound;
 

@@ -14,7 +14,6 @@ use std::{
 use http::{HeaderValue, Request, Response};
 use http_body::Body as _;
 use strongroom_base::{RequestId, limits};
-use strongroom_edge::metadata;
 use strongroom_net::{ConnectInfo, Role, hold_headers, read_rest};
 use strongroom_node::{
     commit::{
@@ -27,6 +26,7 @@ use strongroom_node::{
     seal::lifecycle::Lifecycle,
 };
 use strongroom_operations::{Place, find_call};
+use strongroom_server_common::metadata;
 use strongroom_traces::Span;
 use tonic::{body::Body, server::NamedService};
 use tower::{Layer, Service};

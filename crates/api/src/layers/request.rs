@@ -12,9 +12,9 @@ use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use strongroom_base::limits;
-use strongroom_edge::budget::{Budget, Portion};
 use strongroom_net::{Place, read_rest};
 use strongroom_node::commit::errors;
+use strongroom_server_common::budget::{Budget, Portion};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 

@@ -249,7 +249,8 @@ impl Access for AccessService {
         request: Request<v1::WhoAmIRequest>,
     ) -> Result<Response<v1::WhoAmIResponse>, Status> {
         let caller = Caller::of(&request)?;
-        let is_login = request.extensions().get::<strongroom_edge::ConsoleLogin>().is_some();
+        let is_login =
+            request.extensions().get::<strongroom_server_common::ConsoleLogin>().is_some();
         // Older members could not show the event.
         if is_login
             && strongroom_node::cluster::versions::require_retention(&self.core.replica).is_ok()
@@ -259,7 +260,7 @@ impl Access for AccessService {
             })
             .await?;
         }
-        let rights = request.extensions().get::<strongroom_edge::OwnRights>();
+        let rights = request.extensions().get::<strongroom_server_common::OwnRights>();
         let key = super::convert::optional_key("key_id", rights.map_or("", |it| &it.key_id))?;
         let response = read(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
             if let Some(rights) = rights {

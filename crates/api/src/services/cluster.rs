@@ -6,8 +6,6 @@ use strongroom_audit::Operation;
 use strongroom_barrier::DropEpochError;
 use strongroom_base::{BarrierEpoch, NodeId, Revision};
 use strongroom_crypto::Nonces;
-use strongroom_edge::logging;
-use strongroom_format::store::EpochKind;
 use strongroom_model::{self as model, Basis, Limit, MemberChange, Refusal, RotatedKeyring, facts};
 use strongroom_node::{
     cluster::{clock, leadership, members},
@@ -26,6 +24,8 @@ use strongroom_node::{
     },
 };
 use strongroom_raft::RaftError;
+use strongroom_server_common::logging;
+use strongroom_store_proto::store::EpochKind;
 use strongroom_wire::v1::{self, cluster_server::Cluster};
 use tonic::{Request, Response, Status};
 

@@ -8,7 +8,7 @@ use strongroom_archive::{
     Access, Archive, ArchiveError, BucketUrl, Entry, Head, Keys, PutError, Summary,
 };
 use strongroom_backup::{DATA_BYTES_MAX, Damage, Encoder, Header};
-use strongroom_format::store::{SnapshotFile, SnapshotManifest};
+use strongroom_store_proto::store::{SnapshotFile, SnapshotManifest};
 use strongroom_testkit::{Mishap, ObjectStore};
 
 const NAME: &str = "new.srb";

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use rustls::{Error, RootCertStore};
 use rustls_pki_types::UnixTime;
 use strongroom_base::ClusterId;
-use strongroom_identity::{IdentityError, PeerIdentity, Role, ServerRule, refusal};
+use strongroom_cert_identity::{IdentityError, PeerIdentity, Role, ServerRule, refusal};
 
 /// Why a genuine certificate is not that of a node of the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

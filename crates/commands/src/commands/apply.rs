@@ -158,7 +158,8 @@ impl<'a> Plan<'a> {
     /// Shows with the last change how a document differs; an empty one does not exist.
     fn with_diff(&mut self, present: &str, wanted: &str) {
         if let Some(last) = self.changes.last_mut() {
-            last.diff = strongroom_tasks::changes::diff(&canonical(present), &canonical(wanted));
+            last.diff =
+                strongroom_admin_workflows::changes::diff(&canonical(present), &canonical(wanted));
         }
     }
 }

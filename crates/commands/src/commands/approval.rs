@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum, builder::RangedU64ValueParser};
 use serde::Serialize;
+use strongroom_admin_workflows::changes::{self, Completed};
 use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
 };
-use strongroom_tasks::changes::{self, Completed};
 
 use crate::{
     commands::{DONE, policy::finished},

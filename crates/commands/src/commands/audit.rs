@@ -12,12 +12,12 @@ use std::net::IpAddr;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use strongroom_admin_workflows::{csv, names};
+use strongroom_audit_export::Json;
 use strongroom_client::{
     EventTail, limits,
     proto::{Event, EventFilter, ListEventsRequest},
 };
-use strongroom_feed::Json;
-use strongroom_tasks::{csv, names};
 
 pub(crate) use self::proofs::verify;
 use crate::{

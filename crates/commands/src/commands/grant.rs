@@ -210,7 +210,7 @@ fn show_list(output: Output, grants: &[GrantListEntry]) -> anyhow::Result<()> {
             output.cell(&grant.grantee_principal, Tone::Plain),
             output.cell(joined(&grant.operations), Tone::Plain),
             output.cell(time_text(grant.created_ms), Tone::Faint),
-            output.cell(strongroom_tasks::application::constraint(grant), Tone::Plain),
+            output.cell(strongroom_admin_workflows::application::constraint(grant), Tone::Plain),
         ]);
     }
     output.show(&table)

@@ -193,7 +193,9 @@ fn request(args: &InitArgs) -> anyhow::Result<InitRequest> {
         let holder = holders.iter().find(|holder| holder.name == *given);
         let key = holder
             .map_or_else(|| shares::recipient(given), |holder| Ok(holder.recipient.clone()))?;
-        strongroom_holder::Recipient::parse(&key).map(|_| key).map_err(anyhow::Error::from)
+        strongroom_share_encryption::Recipient::parse(&key)
+            .map(|_| key)
+            .map_err(anyhow::Error::from)
     };
     Ok(InitRequest {
         token_recipient: args

@@ -235,7 +235,8 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
     let policy = args.policy.as_deref().map(super::policy::read_for_new_key).transpose()?;
     let mut named = None;
     if let Some(alias) = &args.alias {
-        named = strongroom_tasks::names::owner(session, alias).await.context("--alias")?;
+        named =
+            strongroom_admin_workflows::names::owner(session, alias).await.context("--alias")?;
         // With a client token, the key may be that of an earlier run.
         if let Some(id) = named.as_ref().filter(|_| args.client_token.is_empty()) {
             anyhow::bail!(

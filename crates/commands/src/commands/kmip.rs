@@ -5,10 +5,10 @@ mod client;
 use anyhow::bail;
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_admin_workflows::kmip::state;
 use strongroom_client::proto::{
     KmipChange, KmipObject, ListKmipObjectsRequest, UpdateKmipObjectRequest,
 };
-use strongroom_tasks::kmip::state;
 
 use crate::{
     commands::DONE,

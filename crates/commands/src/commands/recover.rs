@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use strongroom_edge::configuration::Sources;
+use strongroom_server_common::configuration::Sources;
 
 use crate::{files, settings::Environment};
 

@@ -119,7 +119,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         role: Role::from(args.role).into(),
         ttl_seconds: args.ttl.unwrap_or(0),
     };
-    let call = strongroom_tasks::credentials::create_token(session, request);
+    let call = strongroom_admin_workflows::credentials::create_token(session, request);
     let answer = waiting(output, "creating a token", call).await?;
     let is_new = answer.principal_created;
     let metadata = deliver(answer, parts, args.token_out.as_ref(), output)?;
@@ -250,7 +250,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     loop {
         if let Some(name) = &args.user {
             let user = crate::tasks::principal(session, name).await?;
-            tokens = strongroom_tasks::credentials::tokens(session, &user).await?;
+            tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
             break;
         }
         let request = ListTokensRequest { limit: args.limit, marker };

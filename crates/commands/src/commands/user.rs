@@ -6,11 +6,11 @@ use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
+use strongroom_admin_workflows::credentials;
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
     SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
 };
-use strongroom_tasks::credentials;
 
 use crate::{
     commands::{DONE, group::joined, key::tag::tag, policy::finished},
@@ -196,7 +196,7 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
     };
     let mut sessions = Vec::new();
     for it in credentials::sessions(session, &user, crate::times::unix_ms()).await? {
-        let role = strongroom_tasks::names::find_principal(session, &it.role_id).await?;
+        let role = strongroom_admin_workflows::names::find_principal(session, &it.role_id).await?;
         sessions.push((
             role.map_or(it.role_id, |role| role.principal_name),
             it.name,

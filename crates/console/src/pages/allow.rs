@@ -3,7 +3,7 @@
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
 use http::Uri;
-use strongroom_tasks::{
+use strongroom_admin_workflows::{
     application,
     names::{self, Aliases},
 };

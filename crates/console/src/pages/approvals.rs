@@ -2,7 +2,7 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
-use strongroom_tasks::{
+use strongroom_admin_workflows::{
     changes::{self, Completed, Described},
     names,
 };

@@ -19,7 +19,7 @@ use axum::{
 use data_encoding::HEXLOWER;
 use http::{Uri, header};
 use serde::Serialize;
-use strongroom_tasks::{
+use strongroom_admin_workflows::{
     csv,
     denials::{self, Denial},
     names::{self, Aliases},

@@ -12,7 +12,7 @@ use axum::{
 use data_encoding::BASE64URL_NOPAD;
 use http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts};
 use serde::{Deserialize, Serialize};
-use strongroom_edge::statuses;
+use strongroom_server_common::statuses;
 use strongroom_wire::v1::{
     InitRequest, InitResponse, NodeState, NodeStatusRequest, NodeStatusResponse,
     ResetUnsealRequest, SealNodeRequest, SubmitShareRequest,

@@ -5,7 +5,7 @@
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
 use serde::Serialize;
-use strongroom_edge::statuses;
+use strongroom_server_common::statuses;
 use strongroom_wire::v1::{
     CreateAliasRequest, CreateKeyRequest, KeySpec, KeyUsage, ListRolesRequest, ListUsersRequest,
     Tag,
@@ -378,7 +378,7 @@ pub(crate) async fn step(Posted { visitor, form }: Posted) -> Answer {
 
 async fn alias_problem(visitor: &Visitor, draft: &Draft) -> Option<String> {
     let alias = Some(&draft.alias).filter(|alias| !alias.is_empty())?;
-    match strongroom_tasks::names::owner(&visitor.api, &format!("alias/{alias}")).await {
+    match strongroom_admin_workflows::names::owner(&visitor.api, &format!("alias/{alias}")).await {
         Ok(owner) => owner
             .map(|id| format!("The alias {alias} is taken by the key {id}. Choose another one.")),
         Err(problem) => Some(problem.text()),

@@ -5,7 +5,7 @@ use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
-use strongroom_tasks::names::Aliases;
+use strongroom_admin_workflows::names::Aliases;
 use strongroom_wire::v1::{
     DescribeKeyRequest, EventFilter, GetKeyLastUsageRequest, KeyLastUsage, KeyMetadata,
     ListEventsRequest, ScheduleKeyDeletionRequest,

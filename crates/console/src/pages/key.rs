@@ -7,12 +7,12 @@ use axum::{
 };
 use data_encoding::BASE64;
 use http::Uri;
-use strongroom_files::public_key::{PublicKey, to_pem};
-use strongroom_tasks::{
+use strongroom_admin_workflows::{
     application,
     key_users::{self, KeyUser},
     names,
 };
+use strongroom_files::public_key::{PublicKey, to_pem};
 use strongroom_wire::v1::*;
 
 use crate::{

@@ -42,7 +42,7 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
     let objects = found
         .objects
         .into_iter()
-        .map(|it| (strongroom_tasks::kmip::state(&it, text::time), it))
+        .map(|it| (strongroom_admin_workflows::kmip::state(&it, text::time), it))
         .collect();
     Ok(html(&Page { frame: Frame::of(&visitor), user, objects, next: found.next_marker, problem })?)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect, Response};
-use strongroom_tasks::names::Aliases;
+use strongroom_admin_workflows::names::Aliases;
 use strongroom_wire::v1::{
     GetBackupScheduleRequest, GetBackupScheduleResponse, GetOverviewRequest, GetOverviewResponse,
     ListMembersRequest, ListPendingChangesRequest, Member, Minute, NodeState, NodeStatusRequest,

@@ -5,8 +5,8 @@ use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
+use strongroom_admin_workflows::credentials::{self, Session};
 use strongroom_policy::Kind;
-use strongroom_tasks::credentials::{self, Session};
 use strongroom_wire::v1::*;
 
 use crate::{

@@ -2,8 +2,8 @@
 
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
+use strongroom_admin_workflows::{application, names};
 use strongroom_policy::{Document, Kind};
-use strongroom_tasks::{application, names};
 use strongroom_wire::v1::{DescribeKeyRequest, SimulatePrincipalPolicyRequest, SimulatedDecision};
 
 use crate::{api::Api, form::Form, problem::Problem};

@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse as _, Redirect},
 };
 use http::Uri;
-use strongroom_tasks::credentials::{self, Session};
+use strongroom_admin_workflows::credentials::{self, Session};
 use strongroom_wire::v1::*;
 
 use crate::{

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, UnixMillis, limits};
 use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
-use strongroom_format::store;
 use strongroom_policy::{self as policy, Document, Kind};
+use strongroom_store_proto::store;
 
 pub(crate) use self::record::by_session;
 use self::record::sealed;

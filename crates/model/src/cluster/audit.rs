@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use strongroom_audit::{Fact, FactName, Hash, Operation, Reason};
 use strongroom_base::{HistoryId, Plant, Revision, planted};
-use strongroom_format::store::{AuditStep, AuditStepKind};
+use strongroom_store_proto::store::{AuditStep, AuditStepKind};
 
 use super::{
     backups::{shortened, with_store},

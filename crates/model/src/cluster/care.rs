@@ -2,7 +2,7 @@
 
 use strongroom_audit::{Fact, Operation};
 use strongroom_base::{BarrierEpoch, Revision};
-use strongroom_format::store::{AuditStep, AuditStepKind, EpochKind, PlainName};
+use strongroom_store_proto::store::{AuditStep, AuditStepKind, EpochKind, PlainName};
 
 use crate::{
     access::{

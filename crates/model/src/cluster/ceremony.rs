@@ -7,7 +7,7 @@ use sha2::{Digest, Sha256};
 use strongroom_audit::{Fact, Operation, Reason};
 use strongroom_base::{LogIndex, PrincipalId, Revision, SealEpoch, TokenId, UnixMillis};
 use strongroom_crypto::{Entropy, TokenSecret};
-use strongroom_format::{
+use strongroom_store_proto::{
     self as format,
     store::{self, PlainName},
 };

@@ -6,7 +6,7 @@ use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::{NodeId, Revision, UnixMillis};
 use strongroom_crypto::SecretBytes;
-use strongroom_format::store::PlainName;
+use strongroom_store_proto::store::PlainName;
 use subtle::ConstantTimeEq as _;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use strongroom_audit::{Fact, Operation};
 use strongroom_base::{NodeId, Plant, Revision, UnixMillis, planted};
-use strongroom_format::store::{HolderRecord, PlainName, WindowRecord};
+use strongroom_store_proto::store::{HolderRecord, PlainName, WindowRecord};
 
 use crate::{
     cluster::{Cluster, ceremony::SealConfig},

@@ -6,7 +6,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{ClusterId, HistoryId, LogIndex, NodeId, Plant, Revision, limits, planted};
-use strongroom_format::{
+use strongroom_store_proto::{
     self as format,
     store::{self, PlainName},
 };

@@ -3,7 +3,7 @@
 use sha2::{Digest, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::Revision;
-use strongroom_format::store::PlainName;
+use strongroom_store_proto::store::PlainName;
 
 use crate::{
     cluster::ceremony::SealConfig,

@@ -5,7 +5,7 @@ use strongroom_audit::{
 };
 use strongroom_base::{AttemptId, KeyId, KeyVersion, NodeId, PrincipalId, RequestId, UnixMillis};
 use strongroom_crypto::{Context, commit};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use crate::{Role, events::committed};
 

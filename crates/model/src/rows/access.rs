@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::{AccountId, PrincipalId, Revision, TokenId, UnixMillis};
 use strongroom_crypto::AccessKeyId;
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::{
     field,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use strongroom_audit::Operation;
 use strongroom_base::{ChangeId, PrincipalId, UnixMillis, limits};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::cluster::RecordError;

@@ -2,7 +2,7 @@
 
 use strongroom_base::UnixMillis;
 use strongroom_crypto::SecretBytes;
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::cluster::RecordError;

@@ -2,7 +2,7 @@
 
 use strongroom_base::{HistoryId, KeyId, Revision};
 use strongroom_crypto::SecretBytes;
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::StoreAccess;
 use crate::cluster::RecordError;

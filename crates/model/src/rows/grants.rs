@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use strongroom_base::{GrantId, KeyId, PrincipalId, UnixMillis};
-use strongroom_format::{self as format, store};
 use strongroom_policy::{self as policy, Constraint};
+use strongroom_store_proto::{self as format, store};
 
 use super::{field, row_id};
 use crate::{cluster::RecordError, rows::tables::RowId};

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use strongroom_base::{PrincipalId, UnixMillis, limits};
 use strongroom_crypto::{AccessKeyId, AccessKeySecret, SecretBytes};
-use strongroom_format::{self as format, store};
 use strongroom_policy::{Document, Kind};
+use strongroom_store_proto::{self as format, store};
 
 use super::{
     field,

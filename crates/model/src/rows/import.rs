@@ -13,7 +13,7 @@
 
 use strongroom_base::{KeyId, KeyVersion, MaterialId, UnixMillis};
 use strongroom_crypto::{KeyMaterial, SecretBytes, WrappingAlgorithm};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::{cluster::RecordError, rows::tables::RowId};

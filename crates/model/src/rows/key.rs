@@ -2,7 +2,7 @@
 
 use strongroom_base::{AccountId, KeyId, KeyVersion, PrincipalId, UnixMillis};
 use strongroom_crypto::{KeySpec, KeyUsage};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::{field, multi_region::MultiRegion};
 use crate::cluster::RecordError;

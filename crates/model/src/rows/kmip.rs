@@ -2,8 +2,8 @@
 
 use strongroom_base::{KeyId, PrincipalId, UnixMillis};
 use strongroom_crypto::SecretBytes;
-use strongroom_format::{self as format, store};
 use strongroom_kmip::Object;
+use strongroom_store_proto::{self as format, store};
 
 use super::{Deletion, field};
 use crate::cluster::RecordError;

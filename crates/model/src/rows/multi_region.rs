@@ -1,7 +1,7 @@
 //! What a region knows about the others that have the same key.
 
 use strongroom_base::UnixMillis;
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use super::field;
 use crate::cluster::RecordError;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use strongroom_base::UnixMillis;
-use strongroom_format::{self as format, store};
 use strongroom_policy::{Document, Kind};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::cluster::RecordError;

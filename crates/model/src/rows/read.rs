@@ -7,7 +7,7 @@
 use std::{error::Error, marker::PhantomData, ops::Deref, sync::Arc};
 
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, Revision, UnixMillis};
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use crate::{
     cluster::RecordError,

@@ -2,7 +2,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, PrincipalId, UnixMillis};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_base::PrincipalId;
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::cluster::RecordError;

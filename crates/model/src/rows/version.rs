@@ -1,7 +1,7 @@
 //! Rows of the versions of a key: how each came to be.
 
 use strongroom_base::{MaterialId, UnixMillis};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::field;
 use crate::cluster::RecordError;

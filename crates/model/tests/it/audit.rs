@@ -3,12 +3,12 @@
 use prost::Message;
 use strongroom_base::{AuditSequence, limits};
 use strongroom_crypto::{Context, SecretBytes};
-use strongroom_format::store;
 use strongroom_model::{
     DecryptBatchRequest, DecryptRequest, EncryptRequest, EventView, Role, Sealer, decrypt_batch,
     encode_transaction, encrypt,
 };
 use strongroom_state::{Verdict, leaf};
+use strongroom_store_proto::store;
 
 use crate::world::{World, circumstances, context, key_ref};
 

@@ -2,12 +2,12 @@
 
 use strongroom_audit::{Kind, LeafOutcome, Operation, Reason};
 use strongroom_base::SealEpoch;
-use strongroom_format::store::PlainName;
 use strongroom_model::{
     Cluster, InitTokenDigest, Refusal, Role, RowTable, SealConfig, UnsealMark, admit_init,
     complete_unseal, facts, record_step,
 };
 use strongroom_state::{Verdict, plain};
+use strongroom_store_proto::store::PlainName;
 
 use crate::world::{World, init_token, seal_config};
 

@@ -3,7 +3,6 @@
 
 use strongroom_base::{BarrierEpoch, KeyId};
 use strongroom_crypto::{Entropy, SecretBytes, TokenSecret};
-use strongroom_format::store::{self, EpochKind, guard::Expect};
 use strongroom_model::{
     CreateKey, CreateToken, DataKeyPairRequest, DataKeysRequest, Decision, DecryptBatchRequest,
     DecryptRequest, Description, EncryptRequest, KeyReference, MacRequest, PrincipalReference,
@@ -15,6 +14,7 @@ use strongroom_model::{
     untag_resource, update_alias, update_key_description, verify,
 };
 use strongroom_state::{MapTables, Table, Tables, TablesReader, Verdict};
+use strongroom_store_proto::store::{self, EpochKind, guard::Expect};
 
 use crate::{
     services::service,

@@ -13,7 +13,6 @@ use strongroom_crypto::{
     AuditKey, BarrierKey, Context, Entropy, IndexKey, Nonces, RowAddress, TokenSecret, open_body,
     open_row, row_tag, seal_body, seal_row,
 };
-use strongroom_format::store::{self, PlainName};
 use strongroom_model::{
     AliasName, Authenticated, Basis, Circumstances, Cluster, CreateKey, CreateToken, Decided,
     Decision, EventView, Formation, InitTokenDigest, KeyReference, Leftover, NameIndex, Opened,
@@ -26,6 +25,7 @@ use strongroom_state::{
     MapTables, Order, Outcome, Proposers, Verdict, apply, audit_size, body, cluster_time, leaf,
     leaves_by_key, plain, row, rows_page,
 };
+use strongroom_store_proto::store::{self, PlainName};
 
 /// Entropy that counts: every draw differs from all others.
 #[derive(Clone, Default)]

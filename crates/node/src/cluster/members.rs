@@ -14,9 +14,9 @@ use std::{
 };
 
 use strongroom_base::{NodeId, Revision};
-use strongroom_format::store::PlainName;
 use strongroom_model::{Cluster, Members};
 use strongroom_raft::{Member, MembershipStep, RaftRole, RaftStatus};
+use strongroom_store_proto::store::PlainName;
 use strongroom_wire::v1;
 use tonic::Status;
 

@@ -15,10 +15,10 @@ use std::{sync::Arc, time::Instant};
 use bytes::Bytes;
 use prost::Message;
 use strongroom_base::{LogIndex, NodeId, UnixMillis, limits};
-use strongroom_format::{COMMAND_FORMAT, store};
 use strongroom_raft::{ProposeError, RaftNode};
 use strongroom_state::check_unsigned;
 use strongroom_storage::StateDb;
+use strongroom_store_proto::{COMMAND_FORMAT, store};
 
 use crate::{
     cluster::{clock::StampClock, reports::Reports},

@@ -9,9 +9,9 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use strongroom_base::{ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
-use strongroom_edge::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
 use strongroom_model::{AccessKeyProof, WebIdentity};
 use strongroom_net::{ConnectInfo, PeerIdentity, Role};
+use strongroom_server_common::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataMap, MetadataValue},

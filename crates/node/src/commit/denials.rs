@@ -11,9 +11,9 @@ use std::{collections::HashMap, net::IpAddr, time::Instant};
 
 use parking_lot::Mutex;
 use strongroom_base::{PrincipalId, limits};
-use strongroom_edge::token_bucket::TokenBucket;
 use strongroom_model::{Class, Refusal};
 use strongroom_net::source_network;
+use strongroom_server_common::token_bucket::TokenBucket;
 
 /// Token buckets by principal, bounded in number.
 #[derive(Default)]

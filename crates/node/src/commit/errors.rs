@@ -17,9 +17,9 @@
 use std::time::Duration;
 
 use strongroom_audit::Reason;
-pub use strongroom_edge::statuses::invalid_argument;
-use strongroom_edge::statuses::{self, RETRY_SOON, plain, status};
 use strongroom_model::{Class, Refusal};
+pub use strongroom_server_common::statuses::invalid_argument;
+use strongroom_server_common::statuses::{self, RETRY_SOON, plain, status};
 use tonic::{Code, Status};
 
 /// A cluster without a quorum may be asked again after this time.

@@ -23,8 +23,8 @@ use std::{
 };
 
 use strongroom_base::{LogIndex, Plant, planted};
-use strongroom_format::store;
 use strongroom_state::Verdict;
+use strongroom_store_proto::store;
 use tokio::sync::oneshot;
 
 pub(crate) use batch::encode as encode_batch;

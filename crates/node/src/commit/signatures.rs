@@ -14,11 +14,11 @@ use parking_lot::Mutex;
 use strongroom_crypto::{
     BatchSignature, verify_batch, verify_batch_blake3, verify_members, verify_snapshot,
 };
-use strongroom_format::store::{self, PlainName};
 use strongroom_model::{Cluster, Members};
 use strongroom_raft::{MemberListProofs, SnapshotProofs};
 use strongroom_state::VerifyBatch;
 use strongroom_storage::StateDb;
+use strongroom_store_proto::store::{self, PlainName};
 
 use crate::seal::{
     lifecycle::{Lifecycle, Secrets},

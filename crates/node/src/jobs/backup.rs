@@ -15,8 +15,8 @@ mod scheduled;
 pub mod trial;
 
 use strongroom_base::SealEpoch;
-use strongroom_format::store::PlainName;
 use strongroom_model::{Cluster, UnsealMark};
+use strongroom_store_proto::store::PlainName;
 
 use crate::{core::Core, seal::unseal};
 

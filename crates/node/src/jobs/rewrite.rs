@@ -12,10 +12,10 @@ use std::{
 };
 
 use strongroom_base::{BarrierEpoch, limits};
-use strongroom_format::store::EpochKind;
 use strongroom_model::{self as model, RowId, RowTable};
 use strongroom_raft::RaftRole;
 use strongroom_state::{TablesError, Verdict};
+use strongroom_store_proto::store::EpochKind;
 
 use crate::{
     commit::own_acts::{self, OwnActError},

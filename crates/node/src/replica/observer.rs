@@ -12,11 +12,11 @@ use std::{
 };
 
 use strongroom_base::LogIndex;
-use strongroom_format::store::PlainName;
 use strongroom_model::{Cluster, RowId, RowTable};
 use strongroom_raft::{ApplyObserver, MemberLists};
 use strongroom_state::{Applied, BatchRefusal, Outcome, RefusalCause};
 use strongroom_storage::{DataDir, RaftLog, StateDb};
+use strongroom_store_proto::store::PlainName;
 use tokio::sync::watch;
 
 use crate::{

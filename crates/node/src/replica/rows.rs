@@ -13,10 +13,10 @@ use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
 use strongroom_base::{AuditSequence, KeyId, UnixMillis, limits};
 use strongroom_crypto::{Nonces, RowAddress, SecretBytes, TokenSecret};
-use strongroom_format::store::{self, guard::Expect};
 use strongroom_model::{NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
 use strongroom_state::{StoredRow, TablesError};
 use strongroom_storage::StateDb;
+use strongroom_store_proto::store::{self, guard::Expect};
 
 use crate::{commit::turns::Patience, seal::lifecycle::Secrets};
 

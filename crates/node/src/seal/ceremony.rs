@@ -15,10 +15,10 @@ use parking_lot::Mutex;
 use strongroom_audit::{Detail, Fact, Leaf, Operation, Reason};
 use strongroom_barrier::ShareRefusal;
 use strongroom_base::LogIndex;
-use strongroom_format::store;
 use strongroom_model::{self as model, facts};
 use strongroom_state::Verdict;
 use strongroom_storage::{CeremonyBacklog, CeremonyError, CeremonyRecord};
+use strongroom_store_proto::store;
 use tokio::sync::Notify;
 use tonic::Status;
 

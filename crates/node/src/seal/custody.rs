@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 use strongroom_audit::{Fact, Operation};
 use strongroom_barrier::Share;
 use strongroom_base::{Revision, limits};
-use strongroom_format::store::HolderRecord;
-use strongroom_holder::Holder;
 use strongroom_model::{self as model, Cluster, SealConfig, facts};
+use strongroom_share_encryption::Holder;
 use strongroom_state::Verdict;
+use strongroom_store_proto::store::HolderRecord;
 use strongroom_wire::v1;
 use tonic::Status;
 
@@ -54,14 +54,13 @@ pub(super) fn holders(asked: &[v1::Holder], shares: u8) -> Result<Vec<Holder>, S
     if ![0, shares.into()].contains(&asked.len()) {
         return Err(errors::invalid_argument("holders", "must be as many as the shares, or none"));
     }
-    strongroom_holder::holders(asked.iter().map(|it| (&*it.name, &*it.recipient))).map_err(
-        |(at, error)| {
+    strongroom_share_encryption::holders(asked.iter().map(|it| (&*it.name, &*it.recipient)))
+        .map_err(|(at, error)| {
             errors::invalid_argument(
                 "holders",
                 &format!("are refused at number {}: {error}", at + 1),
             )
-        },
-    )
+        })
 }
 
 /// What the cluster keeps of them.

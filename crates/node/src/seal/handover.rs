@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use strongroom_audit::{Fact, FactName, Operation};
 use strongroom_barrier::{self as barrier, Share, Step, UnsealProgress};
 use strongroom_base::{Incarnation, NodeId, limits};
-use strongroom_format::store::{PinnedMember, WindowRecord};
 use strongroom_model::facts;
+use strongroom_store_proto::store::{PinnedMember, WindowRecord};
 use strongroom_wire::v1;
 use tonic::Status;
 

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use strongroom_barrier::{self as barrier, InitRequest, Share};
 use strongroom_base::{ClusterId, HistoryId, SealEpoch, limits};
 use strongroom_crypto::{Nonces, ShareScheme, TokenSecret};
-use strongroom_format::store::{Custody, PlainName};
-use strongroom_holder::{Holder, Recipient};
 use strongroom_model::{
     self as model, Cluster, Formation, InitTokenDigest, Leftover, Partition, PrincipalName, Region,
     RowId, RowTable, SealConfig, Version,
 };
+use strongroom_share_encryption::{Holder, Recipient};
 use strongroom_state::Verdict;
+use strongroom_store_proto::store::{Custody, PlainName};
 use strongroom_wire::v1;
 use tonic::Status;
 use zeroize::Zeroize;

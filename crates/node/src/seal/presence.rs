@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use strongroom_base::{Incarnation, NodeId};
 use strongroom_crypto::{Question, READ_NONCE_BYTES};
-pub use strongroom_format::store::PinnedMember;
+pub use strongroom_store_proto::store::PinnedMember;
 use strongroom_wire::peer::{ProveUnsealedRequest, ProveUnsealedResponse};
 
 use crate::{cluster::peers, core::Core, entropy::random_id};

@@ -14,10 +14,10 @@ use std::{
 use strongroom_audit::{Fact, FactName};
 use strongroom_barrier as barrier;
 use strongroom_base::{Plant, Revision, planted};
-use strongroom_format::store::PlainName;
 use strongroom_model::{self as model, Cluster, PlainRevisions, SealConfig};
 use strongroom_state::{TablesError, Verdict};
 use strongroom_storage::StateDb;
+use strongroom_store_proto::store::PlainName;
 
 use crate::{
     cluster::clock,

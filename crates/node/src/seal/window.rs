@@ -7,9 +7,9 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_barrier::{Nonces, Unsealed};
 use strongroom_base::NodeId;
 use strongroom_crypto::{TransferKey, seal_transfer};
-use strongroom_format::store::{PinnedMember, WindowRecord};
 use strongroom_model::{self as model, facts};
 use strongroom_state::Verdict;
+use strongroom_store_proto::store::{PinnedMember, WindowRecord};
 use strongroom_wire::peer::{GetRootKeyRequest, GetRootKeyResponse};
 use tonic::Status;
 

@@ -3,11 +3,11 @@
 use http::Response;
 use strongroom_aws::{About, Asked, Operation, Value};
 use strongroom_base::KeyId;
-use strongroom_edge::{
+use strongroom_node::{commit::errors, core::Core};
+use strongroom_server_common::{
     aws::{self, KMS},
     statuses,
 };
-use strongroom_node::{commit::errors, core::Core};
 use tonic::{Code, Status, body::Body};
 
 use super::{Arrived, MESSAGES, answered};

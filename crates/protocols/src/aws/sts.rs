@@ -4,8 +4,8 @@ use http::Response;
 use prost::Message;
 use strongroom_api::calls::Calls;
 use strongroom_aws::{StsFault, StsRequest, sts_answer};
-use strongroom_edge::aws;
 use strongroom_node::commit::errors;
+use strongroom_server_common::aws;
 use strongroom_wire::v1;
 use tonic::{Status, body::Body};
 

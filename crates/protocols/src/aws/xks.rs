@@ -7,7 +7,6 @@ use prost::Message as _;
 use serde_json::json;
 use strongroom_aws::{Fault, XKS_SERVICE, XksBody, XksOperation, XksRequest, xks_answer};
 use strongroom_crypto::{BlobParts, SecretBytes};
-use strongroom_edge::aws;
 use strongroom_model::{
     self as model, DecryptRequest, KeyReference, KeyStoreEncryptRequest, Refusal, key_store_context,
 };
@@ -21,6 +20,7 @@ use strongroom_node::{
     monitoring::status,
     seal::lifecycle::Phase,
 };
+use strongroom_server_common::aws;
 use strongroom_wire::v1::{self, KeySpec, KeyState, KeyUsage};
 use tonic::{Status, body::Body};
 

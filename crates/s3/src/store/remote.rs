@@ -137,7 +137,7 @@ impl Trusting {
             .connect_timeout(Duration::from_secs(5))
             .read_timeout(SILENCE)
             .user_agent("strongroom")
-            .tls_backend_preconfigured(strongroom_trust::client(&self.0)?);
+            .tls_backend_preconfigured(strongroom_outbound_tls::client(&self.0)?);
         Ok(client.build()?)
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn fill(node: &Running, metrics: &Metrics, gauges: &Gauges) {
     let (ended, exported) = strongroom_traces::counts();
     count(&gauges.spans, ended);
     count(&gauges.spans_exported, exported);
-    count(&gauges.log_lines_dropped, strongroom_edge::logging::dropped());
+    count(&gauges.log_lines_dropped, strongroom_server_common::logging::dropped());
     fill_ledger(&node.core, metrics, gauges);
     fill_raft(&node.core, &raft, gauges);
     fill_storage(&node.core, metrics, gauges);

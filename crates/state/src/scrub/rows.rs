@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use strongroom_base::{BarrierEpoch, Revision};
-use strongroom_format::store::EpochKind;
+use strongroom_store_proto::store::EpochKind;
 
 use super::{Finding, ScrubReport, compare_counts, malformed};
 use crate::{

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use strongroom_base::{LogIndex, Revision};
-use strongroom_format::store::{PlainName, Transaction};
 use strongroom_state::{
     Finding, MapTables, Proposers, StoredRow, Table, Tables, TablesReader, apply, put_membership,
     scrub, scrub_audit, scrub_audit_quickly, scrub_rows, scrub_summed_rows, state_hash, sum_rows,
 };
+use strongroom_store_proto::store::{PlainName, Transaction};
 
 use crate::support::build::{
     absent, batch, command, delete, plain, put, put_plain, record, sealed, transaction, version,

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use prost::Message;
 use strongroom_audit::{Kind, Leaf};
 use strongroom_base::LogIndex;
-use strongroom_format::store::{
-    AuditRecord, Batch, ClusterRecord, Command, PlainName, SealConfigRecord, Transaction, Write,
-    command,
-};
 use strongroom_state::{
     Applied, MapTables, Outcome, Proposers, RefusalCause, Unproven, Verdict, VerifyBatch, apply,
     check_unsigned, plain as plain_record, state_hash,
+};
+use strongroom_store_proto::store::{
+    AuditRecord, Batch, ClusterRecord, Command, PlainName, SealConfigRecord, Transaction, Write,
+    command,
 };
 
 use crate::support::build::{absent, batch, plain, put, put_plain, record, sealed, transaction};

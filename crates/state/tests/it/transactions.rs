@@ -3,14 +3,14 @@
 use prost::Message;
 use strongroom_audit::{Frontier, verify_consistency, verify_inclusion};
 use strongroom_base::{AuditSequence, BarrierEpoch, LogIndex, UnixMillis, limits};
-use strongroom_format::store::{
-    Batch, ClusterRecord, Command, EpochKind, Guard, PlainName, Transaction, command,
-};
 use strongroom_state::{
     Applied, CLUSTER_VERSION_MAX, MapTables, Order, Outcome, Proposers, RefusalCause, StoredRow,
     Table, Tables, TablesError, Verdict, apply, audit_size, cluster_time, consistency_proof,
     first_leaf_not_before, inclusion_proof, leaf, leaves_page, plain as plain_record, row,
     rows_page, rows_under, tree_root,
+};
+use strongroom_store_proto::store::{
+    Batch, ClusterRecord, Command, EpochKind, Guard, PlainName, Transaction, command,
 };
 
 use crate::support::build::{
@@ -52,7 +52,7 @@ impl Log {
     fn verdict(
         &mut self,
         guards: Vec<Guard>,
-        writes: Vec<strongroom_format::store::Write>,
+        writes: Vec<strongroom_store_proto::store::Write>,
     ) -> Verdict {
         let reads = u32::try_from(guards.len()).unwrap();
         let decided = transaction(self.index, reads, writes);

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, ReadOptions, WriteBatch};
-use strongroom_format::LOG_FORMAT;
+use strongroom_store_proto::LOG_FORMAT;
 
 use super::{
     LogEntry,

@@ -5,7 +5,7 @@
 
 use std::path::PathBuf;
 
-use strongroom_format::{SNAPSHOT_FORMAT, STATE_FORMAT};
+use strongroom_store_proto::{SNAPSHOT_FORMAT, STATE_FORMAT};
 
 use super::{SnapshotDir, SnapshotManifest, StateDb, snapshot};
 use crate::{StorageError, files};

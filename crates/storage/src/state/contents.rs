@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use strongroom_base::ClusterId;
-pub use strongroom_format::store::SnapshotManifest;
-use strongroom_format::{
+pub use strongroom_store_proto::store::SnapshotManifest;
+use strongroom_store_proto::{
     FormatError, MANIFEST_FILE, SNAPSHOT_FORMAT, STATE_FORMAT, check_files, cluster_id, decode,
     encode, version,
 };
@@ -60,7 +60,7 @@ pub(super) fn write(directory: &Path, manifest: &SnapshotManifest) -> Result<(),
 
 #[cfg(test)]
 mod tests {
-    use strongroom_format::store::SnapshotFile;
+    use strongroom_store_proto::store::SnapshotFile;
 
     use super::*;
 

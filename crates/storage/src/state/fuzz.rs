@@ -4,8 +4,8 @@ use std::path::{Component, Path};
 
 use prost::Message as _;
 use strongroom_base::ClusterId;
-use strongroom_format::{SNAPSHOT_FORMAT, STATE_FORMAT, decode, store::SnapshotFile};
 use strongroom_fuzz::{Random, Target};
+use strongroom_store_proto::{SNAPSHOT_FORMAT, STATE_FORMAT, decode, store::SnapshotFile};
 
 use super::{SnapshotError, SnapshotManifest, contents};
 
@@ -54,7 +54,9 @@ fn a_manifest_that_is_taken_names_files_of_its_own_folder_and_no_other() {
             for file in &manifest.files {
                 let mut parts = Path::new(&file.name).components();
                 assert!(matches!(parts.next(), Some(Component::Normal(_))), "{:?}", file.name);
-                assert!(parts.next().is_none() && file.name != strongroom_format::MANIFEST_FILE);
+                assert!(
+                    parts.next().is_none() && file.name != strongroom_store_proto::MANIFEST_FILE
+                );
             }
             let lengths = manifest.files.iter().map(|file| u128::from(file.length));
             assert_eq!(u128::from(contents::bytes(&manifest)), lengths.sum::<u128>());

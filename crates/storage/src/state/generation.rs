@@ -26,8 +26,8 @@ use rocksdb::{
     checkpoint::Checkpoint,
 };
 use strongroom_base::ClusterId;
-use strongroom_format::STATE_FORMAT;
 use strongroom_state::{Order, Table};
+use strongroom_store_proto::STATE_FORMAT;
 
 use super::{StateOptions, pruned::Dropped, resources::Resources};
 use crate::{

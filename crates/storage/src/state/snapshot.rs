@@ -21,7 +21,7 @@ use std::{
 use aws_lc_rs::digest::{Context, SHA256};
 use parking_lot::Mutex;
 use strongroom_base::{ClusterId, limits};
-use strongroom_format::{FormatError, store::SnapshotFile};
+use strongroom_store_proto::{FormatError, store::SnapshotFile};
 
 use super::{
     SnapshotManifest, contents,
@@ -409,7 +409,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let cause = cause(&contents::read(directory.path()).unwrap_err());
         assert!(
-            cause.contains(strongroom_format::MANIFEST_FILE) && !cause.contains("replace"),
+            cause.contains(strongroom_store_proto::MANIFEST_FILE) && !cause.contains("replace"),
             "{cause}"
         );
     }

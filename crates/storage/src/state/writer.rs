@@ -15,7 +15,7 @@ use std::{
 };
 
 use aws_lc_rs::digest::{Context, SHA256};
-use strongroom_format::store::SnapshotFile;
+use strongroom_store_proto::store::SnapshotFile;
 
 use super::{SnapshotDir, SnapshotError, SnapshotManifest, snapshot};
 use crate::{StorageError, files};

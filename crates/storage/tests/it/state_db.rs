@@ -5,11 +5,11 @@ use std::{fs, path::Path, thread};
 use proptest::prelude::*;
 use sha2::{Digest, Sha256};
 use strongroom_base::LogIndex;
-use strongroom_format::store::SnapshotFile;
 use strongroom_state::{MapTables, Order, Table, Tables, TablesReader};
 use strongroom_storage::{
     SnapshotDir, SnapshotError, SnapshotManifest, StateDb, StateOptions, StorageError,
 };
+use strongroom_store_proto::store::SnapshotFile;
 
 use crate::support::{append, copy, directory, log, never, open, recorder, state, wait};
 

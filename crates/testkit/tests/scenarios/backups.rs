@@ -4,8 +4,10 @@ use std::{collections::BTreeSet, path::Path, process::Command, time::Duration};
 
 use strongroom_backup::{Decoder, Encoder, Opening, Part};
 use strongroom_crypto::{BatchKey, Entropy, batch_public_key, sign_backup};
-use strongroom_format::store::{PlainName, PlainVersion, PlainWrite, guard::Expect, write::Target};
 use strongroom_model::Cluster as ClusterRecord;
+use strongroom_store_proto::store::{
+    PlainName, PlainVersion, PlainWrite, guard::Expect, write::Target,
+};
 use strongroom_testkit::{
     Caller, Cluster, Explain as _, Link, Node, StatusExt as _, Tenant, Who, load::Load,
     rounds::rounds, server_binary,

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use strongroom_base::{LogIndex, NodeId};
-use strongroom_format::store::PlainName;
 use strongroom_state::{
     Entry, Order, Proposers, ScrubReport, StateHash, StoredRow, Table, Tables, TablesReader as _,
     apply, plain, scrub, state_hash,
 };
 use strongroom_storage::{DataDir, RaftLog, StateDb, StateOptions, StorageError};
+use strongroom_store_proto::store::PlainName;
 use strongroom_testkit::{Node, Pki};
 
 /// A node's disk, opened. The node can't start while this value lives.

@@ -12,11 +12,11 @@ use std::{
 };
 
 use prost::Message as _;
-use strongroom_format::store::{
+use strongroom_state::{Entry, Table, layout};
+use strongroom_store_proto::store::{
     Batch, Command, Guard, PlainName, PlainVersion, PlainWrite, RowVersion, RowWrite, Transaction,
     Write, command::Body, guard::Expect, write::Target,
 };
-use strongroom_state::{Entry, Table, layout};
 use strongroom_testkit::{Cluster, Explain as _, Node, Tenant, faults::copy_folder, wait};
 use strongroom_wire::v1::{ListEventsRequest, Role, TakeSnapshotRequest};
 

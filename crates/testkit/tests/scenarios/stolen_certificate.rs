@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::Context as _;
 use prost::Message as _;
-use strongroom_format::store::{
+use strongroom_store_proto::store::{
     AuditRecord, Batch, Command, Guard, PlainName, PlainVersion, PlainWrite, RowAbsent, RowWrite,
     Transaction, Write, command::Body, guard::Expect, write::Target,
 };

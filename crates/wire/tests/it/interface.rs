@@ -6,7 +6,7 @@ use prost_types::{
     MethodDescriptorProto,
     field_descriptor_proto::{Label, Type},
 };
-use strongroom_interface::{Item, hold};
+use strongroom_compat_check::{Item, hold};
 
 const PACKAGE: &str = "strongroom.v1";
 
@@ -107,8 +107,8 @@ fn changed(change: impl Fn(&mut FieldDescriptorProto)) -> FileDescriptorSet {
 #[test]
 fn a_field_that_is_renamed_renumbered_retyped_or_repeated_is_named() {
     let record =
-        std::fs::read_to_string(strongroom_interface::path("protocol")).unwrap_or_default();
-    let broken = |protocol| strongroom_interface::compare(&record, &items(&protocol)).broken;
+        std::fs::read_to_string(strongroom_compat_check::path("protocol")).unwrap_or_default();
+    let broken = |protocol| strongroom_compat_check::compare(&record, &items(&protocol)).broken;
     assert_eq!(broken(protocol()), <[String; 0]>::default());
     assert_eq!(
         broken(changed(|field| field.name = Some("resource".to_owned()))),

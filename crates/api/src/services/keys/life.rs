@@ -2,7 +2,6 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyVersion, limits};
-use strongroom_edge::statuses;
 use strongroom_model::{self as model, EnableKeyRotation, ListKeyRotations, ScheduleKeyDeletion};
 use strongroom_node::{
     commit::{
@@ -13,6 +12,7 @@ use strongroom_node::{
     core::Core,
     jobs::regions,
 };
+use strongroom_server_common::statuses;
 use strongroom_wire::v1;
 use tonic::Status;
 

@@ -5,7 +5,6 @@ use std::time::Instant;
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, RequestId};
 use strongroom_crypto::TransferKey;
-use strongroom_edge::statuses;
 use strongroom_model::{
     self as model, Description, KeyReference, NewKeyPolicy, OfRegion, ReceivedKey, Replica,
 };
@@ -20,6 +19,7 @@ use strongroom_node::{
     entropy::{OsEntropy, random_id},
     jobs::regions,
 };
+use strongroom_server_common::statuses;
 use strongroom_wire::v1;
 use tonic::Status;
 

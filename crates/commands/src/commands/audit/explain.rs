@@ -1,8 +1,8 @@
 //! `strongroom audit explain`.
 
 use serde_json::json;
+use strongroom_admin_workflows::{denials, names::Aliases};
 use strongroom_client::proto::{EventFilter, ListEventsRequest};
-use strongroom_tasks::{denials, names::Aliases};
 
 use crate::{connect::Session, output::Tone, progress::waiting, times::time_text};
 
@@ -54,7 +54,7 @@ pub(super) async fn run(
         )
     });
     if output.is_json() {
-        let event = strongroom_feed::Json::from(&event);
+        let event = strongroom_audit_export::Json::from(&event);
         return output.json(
             &json!({ "event": event, "cause": denial.cause, "remedy": denial.remedy, "fix": fix }),
         );

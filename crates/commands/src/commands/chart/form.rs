@@ -15,7 +15,7 @@ use strongroom_client::{
     Client,
     proto::{ConfirmInitRequest, CreateTokenRequest, Holder, InitRequest, NodeState, Role},
 };
-use strongroom_holder::Recipient;
+use strongroom_share_encryption::Recipient;
 
 use super::{Chart, patiently, random_text};
 use crate::{commands::init, connect::on_one, shares};
@@ -28,7 +28,7 @@ impl Chart {
             return Ok(());
         }
         let pairs = release.holders.iter().map(|(name, key)| (&**name, key.trim()));
-        strongroom_holder::holders(pairs)
+        strongroom_share_encryption::holders(pairs)
             .map_err(|(at, error)| anyhow::anyhow!("holders, number {}: {error}", at + 1))?;
         init::check_threshold(release.holders.len().try_into()?, release.threshold)?;
         if !self.secret("operator").await?.exists() {

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::json;
-use strongroom_tasks::{application, key_users};
+use strongroom_admin_workflows::{application, key_users};
 
 use crate::{
     commands::access_key,

@@ -105,7 +105,7 @@ fn filter(conditions: Vec<Condition>) -> anyhow::Result<KeyFilter> {
     for condition in conditions {
         match condition {
             Condition::Alias(name) if filter.alias_name.is_empty() => {
-                filter.alias_name = strongroom_tasks::names::alias(&name)
+                filter.alias_name = strongroom_admin_workflows::names::alias(&name)
             }
             Condition::Alias(_) => anyhow::bail!("only one alias filter is allowed"),
             Condition::State(state) => filter.key_states.push(state),

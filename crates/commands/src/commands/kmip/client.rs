@@ -5,12 +5,12 @@ use std::{fs, path::PathBuf, time::SystemTime};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
+use strongroom_admin_workflows::names::find_principal;
 use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
     SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
 use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
-use strongroom_tasks::names::find_principal;
 use zeroize::Zeroizing;
 
 use crate::{

@@ -45,7 +45,7 @@ impl Query {
     pub(super) fn filter(&self) -> Result<EventFilter, Problem> {
         let (from_ms, to_ms) = self.times(text::now_ms())?;
         Ok(EventFilter {
-            key_id: strongroom_tasks::names::key(&self.key),
+            key_id: strongroom_admin_workflows::names::key(&self.key),
             principal: self.principal.clone(),
             operations: self
                 .operation

@@ -3,7 +3,7 @@
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use super::{
     NewSession,

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use strongroom_base::{PrincipalId, UnixMillis};
 use strongroom_crypto::{AccessKeyId, AccessKeySecret, Entropy, Nonces, SecretBytes};
-use strongroom_format::{self as format, store};
 use strongroom_policy::{Document, Kind};
+use strongroom_store_proto::{self as format, store};
 
 use super::{Session, SessionLabels, of_user};
 use crate::{

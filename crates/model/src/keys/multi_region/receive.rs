@@ -3,7 +3,7 @@
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, UnixMillis, limits};
 use strongroom_crypto::{KeyMaterial, KeySpec, KeyUsage, TransferKey};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::Known;
 use crate::{

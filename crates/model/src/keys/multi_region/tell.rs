@@ -3,7 +3,7 @@
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, MaterialId, UnixMillis};
 use strongroom_crypto::{Entropy, KeyMaterial, Nonces, SecretBytes, seal_transfer};
-use strongroom_format::{self as format, store};
+use strongroom_store_proto::{self as format, store};
 
 use super::REGION;
 use crate::{

@@ -149,7 +149,7 @@ impl View<'_> {
 #[cfg(test)]
 mod tests {
     use strongroom_base::LogIndex;
-    use strongroom_format::store;
+    use strongroom_store_proto::store;
 
     use super::*;
 

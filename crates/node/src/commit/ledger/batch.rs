@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use prost::Message;
 use strongroom_base::{BootId, NodeId};
-use strongroom_format::store;
+use strongroom_store_proto::store;
 
 use super::Attempt;
 

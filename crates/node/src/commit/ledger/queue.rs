@@ -193,7 +193,7 @@ const BATCH_HEADER_BYTES: usize = 128;
 
 #[cfg(test)]
 mod tests {
-    use strongroom_format::store;
+    use strongroom_store_proto::store;
 
     use super::*;
 

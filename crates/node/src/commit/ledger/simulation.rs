@@ -20,11 +20,11 @@ use prost::Message;
 use strongroom_audit::{Detail, Kind, Leaf, LeafOutcome, Operation};
 use strongroom_base::{AttemptId, AuditSequence, BootId, LogIndex, NodeId, UnixMillis};
 use strongroom_crypto::BatchSignature;
-use strongroom_format::store;
 use strongroom_fuzz::Random;
 use strongroom_state::{
     BatchOutcome, MapTables, Outcome, Proposers, Verdict, apply, audit_size, leaf, plain,
 };
+use strongroom_store_proto::store;
 use tokio::{
     sync::{Notify, oneshot},
     task::yield_now,

@@ -14,13 +14,13 @@ use std::{
 
 use anyhow::{Context as _, anyhow, ensure};
 use strongroom_audit::{segment::Record, tile::WIDTH};
+use strongroom_audit_export::{Batch, Destination, Source};
 use strongroom_base::{Plant, planted};
-use strongroom_feed::{Batch, Destination, Source};
 use strongroom_model::{self as model, Feed, FeedProgress};
 use strongroom_state::{Order, TablesReader, window};
 use tokio::{runtime::Handle, task::JoinSet};
 
-pub use strongroom_feed::{Form, Server};
+pub use strongroom_audit_export::{Form, Server};
 
 use self::encryption::FileKey;
 pub use self::place::{FeedError, open};

@@ -2,9 +2,9 @@
 
 use strongroom_backup::Header;
 use strongroom_base::{LogIndex, Revision, UnixMillis};
-use strongroom_format::store::{PlainName, SnapshotManifest};
 use strongroom_model::{Cluster, SealConfig};
 use strongroom_state::{Table, TablesReader};
+use strongroom_store_proto::store::{PlainName, SnapshotManifest};
 
 use crate::{cluster::clock, monitoring::status::hex, seal::unseal::RecordsError};
 

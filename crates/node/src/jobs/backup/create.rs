@@ -7,10 +7,10 @@ use std::{
 
 use strongroom_backup::Encoder;
 use strongroom_base::{Plant, SealEpoch, planted};
-use strongroom_format::check_files;
 use strongroom_model::{Basis, record_first_backup};
 use strongroom_state::Verdict;
 use strongroom_storage::SnapshotDir;
+use strongroom_store_proto::check_files;
 use strongroom_wire::v1::CreateBackupResponse;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;

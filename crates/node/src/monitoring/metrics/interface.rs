@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use prometheus::proto::MetricType;
-use strongroom_interface::{Item, hold};
+use strongroom_compat_check::{Item, hold};
 
 use super::Metrics;
 

@@ -11,10 +11,10 @@ use std::{
 use strongroom_barrier::{Nonces, Rekey};
 use strongroom_base::{NodeId, RequestId, SealEpoch, limits};
 use strongroom_crypto::{TransferKey, seal_transfer};
-use strongroom_format::store::{Custody, UnsealerRecord};
 use strongroom_model::{self as model, Cluster, SealConfig};
 use strongroom_raft::PeerPool;
 use strongroom_state::Verdict;
+use strongroom_store_proto::store::{Custody, UnsealerRecord};
 use strongroom_wire::peer;
 use tonic::{Code, Status};
 

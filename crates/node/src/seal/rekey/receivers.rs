@@ -2,8 +2,8 @@
 
 use strongroom_barrier::ShareScheme;
 use strongroom_base::NodeId;
-use strongroom_format::store::UnsealerRecord;
-use strongroom_holder::Holder;
+use strongroom_share_encryption::Holder;
+use strongroom_store_proto::store::UnsealerRecord;
 use strongroom_wire::v1;
 use tonic::Status;
 

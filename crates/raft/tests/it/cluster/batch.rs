@@ -2,10 +2,10 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use strongroom_format::store::{
+use strongroom_state::{BatchOutcome, Outcome, Verdict};
+use strongroom_store_proto::store::{
     Batch, Command, Guard, RowAbsent, RowWrite, Transaction, Write, command, guard, write,
 };
-use strongroom_state::{BatchOutcome, Outcome, Verdict};
 
 /// A batch of `proposer` that creates its own row `sequence`, with `bytes` bytes of content.
 pub(crate) fn create_row(proposer: u64, sequence: u64, decided_at: u64, bytes: usize) -> Bytes {

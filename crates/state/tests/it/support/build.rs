@@ -3,11 +3,11 @@
 use prost::Message;
 use strongroom_audit::{Detail, Kind, Leaf, LeafOutcome, Operation};
 use strongroom_base::{AttemptId, KeyId, KeyVersion, NodeId, PrincipalId, UnixMillis};
-use strongroom_format::store::{
+use strongroom_state::{StoredRow, layout::TAG_BYTES};
+use strongroom_store_proto::store::{
     AuditRecord, Batch, Command, EpochKind, EpochUnused, Guard, HashPoint, PlainName, PlainVersion,
     PlainWrite, RowAbsent, RowVersion, RowWrite, Transaction, Write, command, guard, write,
 };
-use strongroom_state::{StoredRow, layout::TAG_BYTES};
 
 /// Bytes that look sealed under `epoch`; `content` makes them unique.
 pub fn sealed(epoch: u32, content: u64) -> Vec<u8> {

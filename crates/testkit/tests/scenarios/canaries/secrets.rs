@@ -9,8 +9,8 @@ use strongroom_crypto::{
     BarrierKey, KeyMaterial, KeyringAddress, RootKey, RowAddress, Share, combine, open_row,
     unwrap_keyring,
 };
-use strongroom_format::store::{ClusterRecord, KeyRow, PlainName};
 use strongroom_state::{Table, layout};
+use strongroom_store_proto::store::{ClusterRecord, KeyRow, PlainName};
 use strongroom_testkit::{Cluster, Who, scan::Canary};
 
 use crate::disk::Disk;

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow, ensure};
+use strongroom_audit_export::Packed;
 use strongroom_base::KeyId;
 use strongroom_client::envelope::{
     Encryption, GeneratedKey, KeyError, KeySource, UnwrapError, UnwrappedKey, WrappedKey,
 };
 use strongroom_crypto::{Context, EnvelopeDataKey};
-use strongroom_feed::Packed;
 use strongroom_model as model;
 
 use crate::{core::Core, entropy::OsEntropy, jobs::audit::commit};

@@ -1,7 +1,7 @@
 //! Whether this node may send events to the destination of a feed.
 
 use strongroom_archive::BucketUrl;
-use strongroom_feed::{Destination, DestinationError, Server};
+use strongroom_audit_export::{Destination, DestinationError, Server};
 use strongroom_model::FeedTarget;
 
 use crate::{

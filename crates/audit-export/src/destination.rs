@@ -108,7 +108,8 @@ impl Destination {
     ///
     /// [`DestinationError`]. Nobody was asked.
     pub fn server(server: Server, ca: &str, header: &[u8]) -> Result<Self, DestinationError> {
-        let tls = strongroom_trust::client(ca.as_bytes()).map_err(|_| DestinationError::Ca)?;
+        let tls =
+            strongroom_outbound_tls::client(ca.as_bytes()).map_err(|_| DestinationError::Ca)?;
         if server.0.scheme() == SYSLOG {
             let way = Way::Syslog(TlsConnector::from(Arc::new(tls)), server);
             return header.is_empty().then_some(Self(way)).ok_or(DestinationError::Header);

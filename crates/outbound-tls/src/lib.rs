@@ -16,8 +16,8 @@ use rustls::{
     server::ParsedCertificate,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use strongroom_cert_identity::{require_server_chain, validity};
 use strongroom_files::pem;
-use strongroom_identity::{require_server_chain, validity};
 
 /// The given certificates can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -51,7 +51,9 @@ pub struct Lines<'a> {
 #[must_use]
 pub fn install(lines: Lines<'_>, access: Option<&'static str>) -> Flush {
     let Lines { level, problem, quiet, format } = lines;
-    let mut level = if problem.is_some() { "info" } else { level }.to_owned();
+    let level = if problem.is_some() { "info" } else { level };
+    // Filters that were written for 0.9.0 have another name for this crate.
+    let mut level = level.replace("strongroom_edge", env!("CARGO_CRATE_NAME"));
     if let Some(library) = quiet.filter(|library| !level.contains(library)) {
         level += &format!(",{library}=error");
     }
