@@ -76,6 +76,8 @@ pub struct Basis<'a> {
     pub index: &'a dyn NameIndex,
     /// The cluster.
     pub cluster: &'a Cluster,
+    /// Revision of the cluster's record.
+    pub cluster_revision: Revision,
     /// Revision of the keyring under which rows and bodies will be sealed. It is in every read set,
     /// so that nothing is written under an older keyring.
     pub keyring: Revision,
@@ -88,6 +90,18 @@ pub struct Basis<'a> {
     pub ahead_ms: u64,
     /// The node's clock: the creation date of new items.
     pub node_time: UnixMillis,
+}
+
+impl Basis<'_> {
+    /// Adds the records on which every decision relies.
+    fn guard(&self, reads: &mut ReadSet) {
+        reads.expect_plain(PlainName::Keyring, self.keyring);
+        // A node that lags must not decide by the rules of a version that was raised meanwhile. The
+        // newest version needs no guard: it can't be raised while this program is a member.
+        if self.cluster.version < Cluster::VERSION_KNOWN {
+            reads.expect_plain(PlainName::Cluster, self.cluster_revision);
+        }
+    }
 }
 
 /// A change of a row.
@@ -210,7 +224,7 @@ impl<'a> Reading<'a> {
     /// Begins on behalf of a caller: reads all rows on which the caller's rights depend.
     pub(crate) fn by(basis: &'a Basis<'a>, caller: &Authenticated) -> Self {
         let mut reads = caller.reads.clone();
-        reads.expect_plain(PlainName::Keyring, basis.keyring);
+        basis.guard(&mut reads);
         let approval = Approval::Unasked;
         Self {
             basis,
@@ -226,7 +240,7 @@ impl<'a> Reading<'a> {
     /// Begins on behalf of the cluster itself.
     pub(crate) fn by_itself(basis: &'a Basis<'a>) -> Self {
         let mut reads = ReadSet::default();
-        reads.expect_plain(PlainName::Keyring, basis.keyring);
+        basis.guard(&mut reads);
         let approval = Approval::Unneeded;
         Self {
             basis,

@@ -2,6 +2,7 @@
 
 mod builder;
 mod ceremony;
+mod upgrade;
 
 use std::{
     collections::BTreeMap,

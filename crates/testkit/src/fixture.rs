@@ -179,6 +179,18 @@ impl Fixture {
         lines.take(ENVELOPE_TEXT_BYTES).collect()
     }
 
+    /// Its shares and the administrator's token.
+    #[must_use]
+    pub fn ceremony(&self) -> crate::Ceremony {
+        crate::Ceremony {
+            shares: self.shares.clone(),
+            threshold: self.shares.len(),
+            administrator_token: self.tokens.administrator.clone(),
+            init_token: Vec::new(),
+            seal_epoch: 0,
+        }
+    }
+
     /// The token for calls of `role`.
     #[must_use]
     pub fn token(&self, role: As) -> &str {

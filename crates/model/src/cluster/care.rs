@@ -86,18 +86,12 @@ pub fn record_console_login(basis: &Basis<'_>, caller: &Authenticated) -> Decide
 }
 
 /// Raises the cluster version, once every member understands the new one.
-///
-/// `present` is the cluster's record, and `revision` its revision.
 #[must_use]
-pub fn upgrade_cluster(
-    basis: &Basis<'_>,
-    (present, revision): (&Cluster, Revision),
-    version: u32,
-) -> Decision {
+pub fn upgrade_cluster(basis: &Basis<'_>, version: u32) -> Decision {
     let mut reading = Reading::by_itself(basis);
-    reading.expect_plain(PlainName::Cluster, revision);
+    reading.expect_plain(PlainName::Cluster, basis.cluster_revision);
     let mut writing = reading.settle();
-    writing.put_plain(PlainName::Cluster, Cluster { version, ..present.clone() }.encode());
+    writing.put_plain(PlainName::Cluster, Cluster { version, ..basis.cluster.clone() }.encode());
     let event = EventDraft::by_itself(Operation::UpgradeCluster);
     writing.finish(event.fact(facts::cluster_version(version)))
 }

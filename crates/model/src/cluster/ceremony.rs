@@ -299,6 +299,7 @@ impl<'a> Formation<'a> {
             rows: &NoRows,
             index: self.index,
             cluster: self.cluster,
+            cluster_revision: self.revisions.cluster,
             keyring: self.revisions.keyring,
             applied: self.applied,
             cluster_time: UnixMillis::default(),

@@ -108,6 +108,7 @@ mod tests {
             rows,
             index: &index(),
             cluster: &cluster,
+            cluster_revision: Revision(1),
             keyring: Revision(1),
             applied: LogIndex(1),
             cluster_time: UnixMillis(1),

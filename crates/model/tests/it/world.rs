@@ -105,6 +105,7 @@ impl View {
             rows: self,
             index: &self.keyring.index as &dyn NameIndex,
             cluster: &self.cluster,
+            cluster_revision: self.revision(PlainName::Cluster),
             keyring: self.revision(PlainName::Keyring),
             applied: self.applied,
             cluster_time: cluster_time(&self.tables).unwrap(),

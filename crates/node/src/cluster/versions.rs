@@ -19,20 +19,11 @@ use crate::{
     core::Core,
     monitoring::warnings::Kind,
     replica::ReplicaParts,
-    seal::unseal::{self, RecordsError},
+    seal::unseal,
 };
 
 /// Between two checks whether the version can be raised.
 const EVERY: Duration = Duration::from_secs(2);
-
-/// Why the version was not raised.
-#[derive(Debug, thiserror::Error)]
-enum UpgradeError {
-    #[error(transparent)]
-    Records(#[from] RecordsError),
-    #[error(transparent)]
-    Commit(#[from] OwnActError),
-}
 
 /// The newest version that all configured members support; the first one if a member does not
 /// answer. Asks them.
@@ -184,19 +175,16 @@ pub async fn run(core: Arc<Core>) {
     }
 }
 
-async fn raise(core: &Core) -> Result<(), UpgradeError> {
+async fn raise(core: &Core) -> Result<(), OwnActError> {
     let leads = core.cluster.raft.status().role == RaftRole::Leader && !core.is_draining();
     let Some(secrets) = core.seal.lifecycle.serving().ok().filter(|_| leads) else { return Ok(()) };
-    let records = unseal::records(&core.replica.state)?;
-    let (present, revision) = (&records.cluster, records.revisions.cluster);
-    let Some(version) = reported_by_all(core).filter(|version| *version > present.version) else {
+    let present = secrets.cluster.version;
+    let Some(version) = reported_by_all(core).filter(|version| *version > present) else {
         return Ok(());
     };
-    let decide = |basis: &model::Basis<'_>| {
-        Ok(Some(model::upgrade_cluster(basis, (present, revision), version)))
-    };
+    let decide = |basis: &model::Basis<'_>| Ok(Some(model::upgrade_cluster(basis, version)));
     if own_acts::commit(core, secrets, decide).await? == Some(Verdict::Admitted) {
-        tracing::info!(from = present.version, to = version, "the cluster has a new version");
+        tracing::info!(from = present, to = version, "the cluster has a new version");
     }
     Ok(())
 }

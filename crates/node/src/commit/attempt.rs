@@ -110,6 +110,7 @@ impl<'a> DecisionContext<'a> {
             rows,
             index: rows,
             cluster: &self.secrets.cluster,
+            cluster_revision: self.secrets.cluster_revision,
             keyring: self.secrets.keyring_revision(),
             cluster_time: self.cluster_time,
             ahead_ms: self.core.cluster.ahead.to_lose_ms(),

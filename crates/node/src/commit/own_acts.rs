@@ -44,6 +44,7 @@ pub fn decide_on<R>(core: &Core, secrets: &Secrets, decide: impl FnOnce(&Basis<'
         rows: &view,
         index: &view,
         cluster: &secrets.cluster,
+        cluster_revision: secrets.cluster_revision,
         keyring: secrets.keyring_revision(),
         // The leader gives the stamps: no entry that it proposes from now on has an earlier one.
         cluster_time: core.commit.admission.cluster_time(),

@@ -91,7 +91,8 @@ impl Observer {
         }
     }
 
-    fn keyring_changed(&self) {
+    /// Decisions take the keyring and the cluster version from the secrets.
+    fn renew_secrets(&self) {
         match unseal::reopen(&self.lifecycle, &self.state) {
             Ok(()) => self.rows.clear(),
             Err(error) => {
@@ -143,8 +144,10 @@ impl ApplyObserver for Observer {
             self.lifecycle.formed();
             self.seal_changed();
         }
-        if applied.plain_changed.contains(&PlainName::Keyring) {
-            self.keyring_changed();
+        if applied.plain_changed.contains(&PlainName::Keyring)
+            || applied.plain_changed.contains(&PlainName::Cluster)
+        {
+            self.renew_secrets();
         }
         if applied.plain_changed.contains(&PlainName::Members) {
             self.members_changed();
@@ -186,7 +189,7 @@ impl ApplyObserver for Observer {
         if let Ok(size) = strongroom_state::audit_size(&self.state.latest()) {
             self.audit_size.send_replace(size);
         }
-        self.keyring_changed();
+        self.renew_secrets();
     }
 
     fn published(&self, took: Duration) {

@@ -79,8 +79,10 @@ impl Phase {
 pub struct Secrets {
     /// Root key and keyring.
     pub unsealed: Unsealed,
-    /// The cluster.
+    /// The cluster's record, as applied here. The secrets are replaced when it changes.
     pub cluster: Cluster,
+    /// Revision of that record.
+    pub cluster_revision: Revision,
     /// The unsealing that they come from.
     pub generation: u64,
 }
@@ -96,6 +98,12 @@ impl Secrets {
     #[must_use]
     pub fn keyring_revision(&self) -> Revision {
         self.unsealed.keyring_revision()
+    }
+
+    /// Revisions of the keyring and of the cluster's record. Both come from one view of the state,
+    /// so a later view has the greater pair.
+    pub(crate) fn revisions(&self) -> (Revision, Revision) {
+        (self.keyring_revision(), self.cluster_revision)
     }
 }
 
@@ -373,14 +381,13 @@ impl Lifecycle {
         });
     }
 
-    /// Replaces the secrets by those of a newer keyring, within the same unsealing. Does nothing if
-    /// the node was sealed since, or has a newer keyring already.
+    /// Replaces the secrets by those of newer records, within the same unsealing. Does nothing if
+    /// the node was sealed since, or has newer records already.
     pub fn replace(&self, next: Secrets) {
         let next = Arc::new(next);
         self.phase.send_if_modified(|phase| {
             let same = self.generation.load(Ordering::Acquire) == next.generation;
-            let present = self.secrets().map(|secrets| secrets.keyring_revision());
-            let newer = present.is_none_or(|present| present < next.keyring_revision());
+            let newer = self.secrets().is_none_or(|present| present.revisions() < next.revisions());
             if phase.has_secrets() && same && newer {
                 self.enforce(Arc::clone(&next));
             }

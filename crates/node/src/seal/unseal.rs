@@ -161,8 +161,8 @@ pub(super) fn config_of(
     )?)
 }
 
-/// Opens the keyring of the applied state again, under the root key that the node holds; does
-/// nothing on a sealed node.
+/// Puts the keyring and the cluster's record of the applied state in force, under the root key that
+/// the node holds; does nothing on a sealed node.
 ///
 /// # Errors
 ///
@@ -176,13 +176,17 @@ pub fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError
         lifecycle
             .under_expected_root(&config, revision, &records.keyring)
             .ok_or(RecordsError::OtherRoot)?
-    } else if revision == present.keyring_revision() {
+    } else if (revision, records.revisions.cluster) == present.revisions() {
         return Ok(());
     } else {
         present.unsealed.renewed(revision, &records.keyring)?
     };
-    let (cluster, generation) = (records.cluster, present.generation);
-    lifecycle.replace(Secrets { unsealed, cluster, generation });
+    lifecycle.replace(Secrets {
+        unsealed,
+        cluster: records.cluster,
+        cluster_revision: records.revisions.cluster,
+        generation: present.generation,
+    });
     Ok(())
 }
 
@@ -203,10 +207,12 @@ pub fn begin(
     if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
         return Err(RecordsError::Foreign);
     }
-    if !lifecycle.unsealed(round, way, |generation| Secrets { unsealed, cluster, generation }) {
+    let cluster_revision = records.revisions.cluster;
+    let secrets = |generation| Secrets { unsealed, cluster, cluster_revision, generation };
+    if !lifecycle.unsealed(round, way, secrets) {
         tracing::info!("the node was sealed or unsealed meanwhile");
     }
-    // Another keyring may have been applied since the records were read.
+    // Another keyring or cluster version may have been applied since the records were read.
     reopen(lifecycle, &core.replica.state).inspect_err(|_| {
         lifecycle.seal();
     })

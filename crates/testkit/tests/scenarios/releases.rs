@@ -6,7 +6,6 @@ mod resting;
 mod site;
 
 use site::Site;
-pub(crate) use site::ceremony;
 use strongroom_testkit::{
     Clock,
     fixture::{As, Fixture, objects},

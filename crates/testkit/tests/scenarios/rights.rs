@@ -7,6 +7,7 @@ mod manual;
 mod second_person;
 mod sessions;
 mod upgraded;
+mod versions;
 
 use std::{fs, sync::LazyLock};
 
@@ -149,6 +150,11 @@ struct Site {
 impl Site {
     async fn new(name: &str) -> Self {
         Self::on(Cluster::builder(name).nodes(1).fixed_ports().kmip().serving().await.unwrap())
+    }
+
+    /// A cluster that was just upgraded from a release.
+    async fn upgraded(name: &str, release: &str) -> Self {
+        Self::on(Cluster::builder(name).upgraded_from(release).await.unwrap())
     }
 
     fn on(cluster: Cluster) -> Self {

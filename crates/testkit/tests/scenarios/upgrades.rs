@@ -2,8 +2,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use strongroom_testkit::{Cluster, server_binary, skip, wait};
-use strongroom_wire::v1::SealStatusRequest;
+use strongroom_testkit::{Cluster, server_binary, skip};
 
 use crate::no_failed_calls::Callers;
 
@@ -41,14 +40,7 @@ async fn a_cluster_of_an_earlier_release_is_upgraded_node_by_node_without_a_fail
         cluster.equal_hashes().await.unwrap();
     }
     // Once all members understand them, the cluster uses new features.
-    wait::until("the newest cluster version is in use", PATIENCE, || async {
-        let status = user.seal().seal_status(SealStatusRequest {}).await?.into_inner();
-        let (in_use, newest) = (status.cluster_version, status.cluster_version_max);
-        anyhow::ensure!(in_use == newest && newest != 0, "version {in_use} of {newest}");
-        Ok(())
-    })
-    .await
-    .unwrap();
+    cluster.wait_newest_version().await.unwrap();
     callers.progress(100).await;
     callers.finish("during the upgrade").await;
     assert_eq!(user.decrypt(&blob, &[]).await.unwrap(), plaintext);

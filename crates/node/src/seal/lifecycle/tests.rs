@@ -44,7 +44,7 @@ fn opened(made: &Initialised, shares: &[Share], generation: u64) -> Secrets {
         version: Cluster::VERSION_KNOWN,
         batch_public_key: made.keyring.batch_public_key(),
     };
-    Secrets { unsealed, cluster, generation }
+    Secrets { unsealed, cluster, cluster_revision: Revision(1), generation }
 }
 
 /// A node that has its secrets and does not serve yet.
@@ -135,6 +135,7 @@ async fn secrets_with_an_older_keyring_count_until_nobody_borrows_them() {
     lifecycle.replace(Secrets {
         unsealed: borrowed.unsealed.renewed(revision, &record).unwrap(),
         cluster: borrowed.cluster.clone(),
+        cluster_revision: borrowed.cluster_revision,
         generation: borrowed.generation,
     });
     assert_eq!(lifecycle.secrets().unwrap().keyring_revision(), revision);

@@ -11,7 +11,7 @@ use strongroom_testkit::{
     wait,
 };
 
-use super::site::{NODES, ceremony};
+use super::site::NODES;
 
 /// The last release without CRCs in the Raft log and without BLAKE3 in signatures.
 const RELEASE: &str = "0.6.0";
@@ -23,7 +23,7 @@ async fn new_formats_begin_after_the_last_member_is_upgraded() {
     let fixture = Fixture::read(&folder).unwrap();
     let builder = Cluster::builder("new-formats").nodes(NODES).cluster(fixture.cluster);
     let cluster = builder.prepare().await.unwrap();
-    cluster.remember(ceremony(&fixture));
+    cluster.remember(fixture.ceremony());
     for node in cluster.nodes() {
         unpack(&Fixture::archive(&folder, node.id), node.data_dir()).unwrap();
     }

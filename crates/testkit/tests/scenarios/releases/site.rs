@@ -10,7 +10,7 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use strongroom_testkit::{
-    Caller, Ceremony, Clock, Cluster, Explain as _, Node, StatusExt as _, Who, evidence,
+    Caller, Clock, Cluster, Explain as _, Node, StatusExt as _, Who, evidence,
     fixture::{As, Call, Fixture, Reader, Shell, unpack, uses},
     wait,
 };
@@ -28,17 +28,6 @@ pub(super) const NODES: u64 = 3;
 const TOGETHER: usize = 16;
 const PATIENCE: Duration = Duration::from_secs(60);
 const ROLES: [As; 3] = [As::Administrator, As::User, As::Auditor];
-
-/// The shares and the administrator's token of a release.
-pub(crate) fn ceremony(fixture: &Fixture) -> Ceremony {
-    Ceremony {
-        shares: fixture.shares.clone(),
-        threshold: fixture.shares.len(),
-        administrator_token: fixture.tokens.administrator.clone(),
-        init_token: Vec::new(),
-        seal_epoch: 0,
-    }
-}
 
 /// A cluster on the data directories of a release.
 pub(super) struct Site {
@@ -97,7 +86,7 @@ impl Site {
     }
 
     async fn unsealed(folder: &Path, fixture: Fixture, cluster: Cluster) -> Self {
-        cluster.remember(ceremony(&fixture));
+        cluster.remember(fixture.ceremony());
         cluster.unseal_all().await.unwrap();
         // One node replayed its whole Raft log, the others opened their state: the result is the
         // same.

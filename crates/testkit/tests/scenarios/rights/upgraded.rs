@@ -2,10 +2,7 @@
 
 use std::time::Duration;
 
-use strongroom_testkit::{
-    fixture::{Fixture, unpack},
-    server_binary, wait,
-};
+use strongroom_testkit::server_binary;
 
 use super::{keys::protection_of_used_keys, *};
 
@@ -13,31 +10,9 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The last release without strict permissions.
 const RELEASE: &str = "0.8.0";
 
-impl Site {
-    async fn has_newest_version(&self) {
-        wait::until("the newest cluster version is in use", PATIENCE, || async {
-            let status = self.root.call("Seal/SealStatus", json!({})).await?;
-            anyhow::ensure!(status["cluster_version"] == status["cluster_version_max"], "{status}");
-            Ok(())
-        })
-        .await
-        .unwrap();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_second_action_needs_an_allow_only_after_an_administrator_says_so() {
-    let folder = Fixture::folders().unwrap().into_iter().find(|it| it.ends_with(RELEASE)).unwrap();
-    let fixture = Fixture::read(&folder).unwrap();
-    let cluster = Cluster::builder("not-strict").cluster(fixture.cluster).prepare().await.unwrap();
-    cluster.remember(crate::releases::ceremony(&fixture));
-    for node in cluster.nodes() {
-        unpack(&Fixture::archive(&folder, node.id), node.data_dir()).unwrap();
-        node.start().await.unwrap();
-    }
-    cluster.unseal_all().await.unwrap();
-    let site = Site::on(cluster);
-    site.has_newest_version().await;
+    let site = Site::upgraded("not-strict", RELEASE).await;
 
     let by_tag = json!({ "StringEquals": { "aws:PrincipalTag/team": "a" } });
     let trusted = with(trust("AWS", ACCOUNT), "Action", "sts:AssumeRole");
@@ -103,7 +78,7 @@ async fn lint_names_what_an_upgrade_affects_and_stored_documents_and_sessions_go
     node.stop(PATIENCE).await.unwrap();
     node.use_program(server_binary().unwrap());
     site.cluster.revive(node).await.unwrap();
-    site.has_newest_version().await;
+    site.cluster.wait_newest_version().await.unwrap();
     session.kms(Protocol::Grpc, "CreateKey", &json!({})).await.unwrap();
     refused(ann.kms(Protocol::Grpc, "DisableKey", &json!({ "KeyId": key })).await, DENIED, "");
     site.put("ann", &json!([never, allow("kms:Decrypt")])).await.unwrap();
