@@ -3,6 +3,7 @@
 use std::{
     env,
     error::Error,
+    fmt::{self, Write as _},
     fs, io,
     path::{Path, PathBuf},
 };
@@ -78,6 +79,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let out = PathBuf::from(env::var("OUT_DIR")?);
     // Before the peers' protocol is there: callers are told of theirs only.
     fs::write(out.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
+    fs::write(out.join("rpcs.rs"), list_rpcs(&compiler)?)?;
     compiler.open_files(protos(&root.join("strongroom/peer/v1"))?)?;
     tonic_prost_build::configure()
         // Borrowed from the received buffer instead of copied.
@@ -98,4 +100,45 @@ fn protos(directory: &Path) -> io::Result<Vec<PathBuf>> {
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "proto"));
     paths.sort();
     Ok(paths)
+}
+
+/// Source code for the unary calls: `impl Rpc` for each request, and the macro `with_rpcs`.
+fn list_rpcs(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
+    let mut impls = String::new();
+    let mut rules = String::new();
+    for service in compiler.descriptor_pool().services() {
+        let name = service.name();
+        writeln!(rules, "({name}, $apply:ident $(, $more:tt)?) => {{ $apply! {{ {name} {{")?;
+        for method in service.methods() {
+            if method.is_client_streaming() || method.is_server_streaming() {
+                continue;
+            }
+            let request = method.input().name().to_owned();
+            let response = method.output().name().to_owned();
+            let path = format!("/{}/{}", service.full_name(), method.name());
+            writeln!(rules, "{}({request}) -> {response};", snake_case(method.name()))?;
+            writeln!(impls, "impl Rpc for v1::{request} {{")?;
+            writeln!(impls, "type Response = v1::{response};")?;
+            writeln!(impls, "const PATH: &'static str = {path:?}; }}")?;
+        }
+        writeln!(rules, "}} $($more)? }} }};")?;
+    }
+    Ok(format!(
+        "{impls}
+        /// `with_rpcs!(Keys, other)` expands to `other! {{ Keys {{ method(Request) -> Response; … }} }}`,
+        /// with all unary calls of that service. A third argument is appended.
+        #[macro_export]
+        macro_rules! with_rpcs {{ {rules} }}"
+    ))
+}
+
+fn snake_case(name: &str) -> String {
+    let mut snake = String::new();
+    for letter in name.chars() {
+        if letter.is_ascii_uppercase() && !snake.is_empty() {
+            snake.push('_');
+        }
+        snake.push(letter.to_ascii_lowercase());
+    }
+    snake
 }

@@ -82,9 +82,7 @@ pub async fn allow<C: Calls>(
     let mut user = find_principal(calls, name).await?;
     let is_new = user.is_none() && !name.starts_with("role/");
     if is_new {
-        calls
-            .create_user(CreateUserRequest { principal_name: name.to_owned(), ..<_>::default() })
-            .await?;
+        calls.call(CreateUserRequest { principal_name: name.to_owned(), ..<_>::default() }).await?;
         user = find_principal(calls, name).await?;
     }
     let user = user.ok_or_else(|| C::refusal(format!("there is no {name}")))?;
@@ -95,11 +93,10 @@ pub async fn allow<C: Calls>(
         name: "application".to_owned(),
         ..<_>::default()
     };
-    let granted = calls.create_grant(grant).await;
+    let granted = calls.call(grant).await;
     // The second person sees both changes at once.
     let goes_on = granted.as_ref().err().is_none_or(|it| C::reason(it) == "APPROVAL_REQUIRED");
     let request = CreateAccessKeyRequest { principal: user.principal_id };
-    let access_key =
-        if is_new && goes_on { Some(calls.create_access_key(request).await) } else { None };
+    let access_key = if is_new && goes_on { Some(calls.call(request).await) } else { None };
     Ok(Allowed { grant_id: granted?.grant_id, access_key: access_key.transpose()? })
 }

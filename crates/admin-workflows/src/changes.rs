@@ -126,17 +126,15 @@ async fn present<C: Calls>(calls: &C, change: &PendingChange) -> Result<Option<S
         | "AttachPolicy"
         | "DetachPolicy"
         | "SetPermissionsBoundary" => {
-            let policy = calls.get_policy(GetPolicyRequest { policy_name: text("policy") }).await;
+            let policy = calls.call(GetPolicyRequest { policy_name: text("policy") }).await;
             found::<C, _>(policy)?.and_then(|it| Some(it.policy?.document))
         }
         "PutKeyPolicy" => {
-            Some(calls.get_key_policy(GetKeyPolicyRequest { key_id: text("key") }).await?.policy)
+            Some(calls.call(GetKeyPolicyRequest { key_id: text("key") }).await?.policy)
         }
-        "UpdateRole" => calls
-            .get_role(GetRoleRequest { role: text("role") })
-            .await?
-            .role
-            .map(|it| it.trust_policy),
+        "UpdateRole" => {
+            calls.call(GetRoleRequest { role: text("role") }).await?.role.map(|it| it.trust_policy)
+        }
         _ => None,
     })
 }

@@ -17,7 +17,7 @@ const SESSIONS_MAX: usize = 50;
 pub async fn tokens<C: Calls>(calls: &C, user: &User) -> Result<Vec<TokenMetadata>, C::Error> {
     let (mut tokens, mut marker) = (Vec::new(), String::new());
     loop {
-        let page = calls.list_tokens(ListTokensRequest { limit: 1000, marker }).await?;
+        let page = calls.call(ListTokensRequest { limit: 1000, marker }).await?;
         tokens.extend(page.tokens.into_iter().filter(|it| it.principal_id == user.principal_id));
         marker = page.next_marker;
         if marker.is_empty() {
@@ -36,18 +36,15 @@ pub async fn create_token<C: Calls>(
     calls: &C,
     request: CreateTokenRequest,
 ) -> Result<CreateTokenResponse, C::Error> {
-    match calls.create_token(request.clone()).await {
+    match calls.call(request.clone()).await {
         Err(error)
             if C::reason(&error) == "ROLE_NOT_ATTACHED" && request.role() == Role::Policy => {}
         response => return response,
     }
     calls
-        .attach_role(AttachRoleRequest {
-            principal: request.principal_name.clone(),
-            role: request.role,
-        })
+        .call(AttachRoleRequest { principal: request.principal_name.clone(), role: request.role })
         .await?;
-    calls.create_token(request).await
+    calls.call(request).await
 }
 
 /// A session of a role. No node stores sessions, so the audit log is all that knows them.
@@ -87,7 +84,7 @@ pub async fn sessions<C: Calls>(
             page_token,
             ascending: false,
         };
-        let page = calls.list_events(request).await?;
+        let page = calls.call(request).await?;
         for event in page.events {
             let role_id = event.detail.get("principal").cloned().unwrap_or_default();
             if !is_role || role_id == of.principal_id {
@@ -112,22 +109,21 @@ pub async fn sessions<C: Calls>(
 /// The first refusal, after everything else was tried.
 pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Error> {
     let principal = user.principal_id.clone();
-    let keys =
-        calls.list_access_keys(ListAccessKeysRequest { principal: principal.clone() }).await?;
+    let keys = calls.call(ListAccessKeysRequest { principal: principal.clone() }).await?;
     // People who revoke their own credentials lose the right to go on. So everything is listed first.
     let tokens = tokens(calls, user).await?;
     let mut done = Vec::new();
     if user.certificate_login {
         let request = SetCertificateLoginRequest { principal, allowed: false };
-        done.push(calls.set_certificate_login(request).await.map(drop));
+        done.push(calls.call(request).await.map(drop));
     }
     for token in tokens.into_iter().filter(|it| it.valid) {
         let target = Some(revoke_token_request::Target::TokenId(token.token_id));
-        done.push(calls.revoke_token(RevokeTokenRequest { target }).await.map(drop));
+        done.push(calls.call(RevokeTokenRequest { target }).await.map(drop));
     }
     for key in keys.access_keys.into_iter().filter(|it| it.active) {
         let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
-        done.push(calls.update_access_key(request).await.map(drop));
+        done.push(calls.call(request).await.map(drop));
     }
     done.into_iter().try_fold(0, |count, done| done.map(|()| count + 1))
 }

@@ -40,13 +40,12 @@ pub async fn page<C: Calls>(
 ) -> Result<(Vec<KeyUser>, String), C::Error> {
     let (mut all, mut marker) = (Vec::new(), marker.to_owned());
     if !marker.starts_with(ROLES) {
-        let page =
-            calls.list_users(ListUsersRequest { limit: PAGE, marker, ..<_>::default() }).await?;
+        let page = calls.call(ListUsersRequest { limit: PAGE, marker, ..<_>::default() }).await?;
         all.extend(page.users.into_iter().map(|user| (user, BTreeSet::new())));
         marker = if page.next_marker.is_empty() { ROLES.to_owned() } else { page.next_marker };
     }
     if let Some(roles) = marker.strip_prefix(ROLES).map(str::to_owned) {
-        let page = calls.list_roles(ListRolesRequest { limit: PAGE, marker: roles }).await?;
+        let page = calls.call(ListRolesRequest { limit: PAGE, marker: roles }).await?;
         all.extend(
             page.roles
                 .into_iter()
@@ -95,7 +94,7 @@ async fn simulate<C: Calls>(
         key_id: key.key_id.clone(),
         ..<_>::default()
     };
-    let Some(response) = found::<C, _>(calls.simulate_principal_policy(request).await)? else {
+    let Some(response) = found::<C, _>(calls.call(request).await)? else {
         return Ok(None);
     };
     if !response.has_ways {
@@ -121,15 +120,14 @@ async fn simulate<C: Calls>(
 /// Single sessions and services, which the key's policy or grants name. They can't be simulated.
 async fn others<C: Calls>(calls: &C, key: &KeyMetadata) -> Result<Vec<KeyUser>, C::Error> {
     let mut named = BTreeMap::<String, BTreeMap<String, Vec<String>>>::new();
-    let policy =
-        calls.get_key_policy(GetKeyPolicyRequest { key_id: key.key_id.clone() }).await?.policy;
+    let policy = calls.call(GetKeyPolicyRequest { key_id: key.key_id.clone() }).await?.policy;
     for session in allowed_by(&policy).into_iter().filter(|it| it.starts_with("assumed-role/")) {
         named.entry(session).or_default().insert("the key policy".to_owned(), Vec::new());
     }
     let mut marker = String::new();
     loop {
         let request = ListGrantsRequest { key_id: key.key_id.clone(), marker, ..<_>::default() };
-        let page = calls.list_grants(request).await?;
+        let page = calls.call(request).await?;
         for mut grant in
             page.grants.into_iter().filter(|it| !it.grantee_principal.contains(":iam::"))
         {

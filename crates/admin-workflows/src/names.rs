@@ -36,7 +36,7 @@ pub fn is_alias(key: &str) -> bool {
 /// A refusal if no key can get it.
 pub async fn owner<C: Calls>(calls: &C, alias: &str) -> Result<Option<String>, C::Error> {
     let is_reserved = alias.starts_with("alias/aws/") || alias.starts_with("alias/strongroom/");
-    match calls.describe_key(DescribeKeyRequest { key_id: alias.to_owned() }).await {
+    match calls.call(DescribeKeyRequest { key_id: alias.to_owned() }).await {
         _ if is_reserved => {
             Err(C::refusal(format!("{alias} is reserved for the keys of services")))
         }
@@ -66,14 +66,13 @@ pub fn principal(arn: &str) -> String {
 /// Those of the calls.
 pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<User>, C::Error> {
     if !name.starts_with("role/") {
-        let user =
-            found::<C, _>(calls.get_user(GetUserRequest { principal: name.to_owned() }).await)?;
+        let user = found::<C, _>(calls.call(GetUserRequest { principal: name.to_owned() }).await)?;
         // Ids of users and roles have the same form.
         if user.is_some() || name.parse::<KeyId>().is_err() {
             return Ok(user.and_then(|it| it.user));
         }
     }
-    let role = found::<C, _>(calls.get_role(GetRoleRequest { role: name.to_owned() }).await)?;
+    let role = found::<C, _>(calls.call(GetRoleRequest { role: name.to_owned() }).await)?;
     Ok(role.and_then(|it| it.role?.principal))
 }
 
@@ -81,10 +80,7 @@ pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<Us
 pub async fn misspelt<C: Calls>(calls: &C, filter: &EventFilter) -> Option<String> {
     let (key_id, user) = (filter.key_id.clone(), &filter.principal);
     if !key_id.is_empty()
-        && matches!(
-            found::<C, _>(calls.describe_key(DescribeKeyRequest { key_id }).await),
-            Ok(None)
-        )
+        && matches!(found::<C, _>(calls.call(DescribeKeyRequest { key_id }).await), Ok(None))
     {
         return Some(format!("there is no key {}", filter.key_id));
     }
@@ -104,9 +100,7 @@ impl Aliases {
         for ids in ids.chunks(TOGETHER) {
             let mut asked = Vec::new();
             for id in ids {
-                asked.push(
-                    calls.list_aliases(ListAliasesRequest { key_id: id.clone(), ..<_>::default() }),
-                );
+                asked.push(calls.call(ListAliasesRequest { key_id: id.clone(), ..<_>::default() }));
             }
             for (id, response) in ids.iter().zip(join_all(asked).await) {
                 match response {

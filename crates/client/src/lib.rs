@@ -47,6 +47,7 @@ mod import;
 mod node;
 mod repeats;
 mod retry;
+mod rpc;
 mod tail;
 mod tls;
 mod token;

@@ -1,30 +1,13 @@
 //! The client, as the tasks that the console has, too, call it.
 
-use strongroom_admin_workflows::{Calls, names, with_calls};
+use strongroom_admin_workflows::{Calls, Rpc, names};
 use strongroom_client::{Error, proto};
+use strongroom_operations::{Place, find_call};
 
 use crate::{
     connect::{Session, on_one},
     output::printable,
 };
-
-macro_rules! implement {
-    (
-        cluster { $($name:ident($request:ident) -> $response:ident;)* }
-        node { $($of_node:ident($node_request:ident) -> $node_response:ident;)* }
-    ) => {
-        $(async fn $name(&self, request: proto::$request) -> anyhow::Result<proto::$response> {
-            Ok(self.client.$name(request).await?)
-        })*
-        $(async fn $of_node(&self, request: proto::$node_request) -> anyhow::Result<proto::$node_response> {
-            let send = |node: strongroom_client::Node| {
-                let request = Clone::clone(&request);
-                async move { node.$of_node(request).await }
-            };
-            Ok(on_one(&self.client, send).await?)
-        })*
-    };
-}
 
 impl Calls for Session {
     type Error = anyhow::Error;
@@ -37,13 +20,22 @@ impl Calls for Session {
         anyhow::anyhow!(message)
     }
 
-    with_calls!(implement);
+    async fn call<R: Rpc>(&self, request: R) -> anyhow::Result<R::Response> {
+        if find_call(R::PATH).is_some_and(|call| call.place == Place::AnyNode) {
+            return Ok(self.client.rpc(request).await?);
+        }
+        // A front does not forward this call.
+        let send = |node: strongroom_client::Node| {
+            let request = request.clone();
+            async move { node.rpc(request).await }
+        };
+        Ok(on_one(&self.client, send).await?)
+    }
 }
 
 /// The metadata of a key.
 pub(crate) async fn key(session: &Session, key: &str) -> anyhow::Result<proto::KeyMetadata> {
-    let response =
-        session.describe_key(proto::DescribeKeyRequest { key_id: key.to_owned() }).await?;
+    let response = session.call(proto::DescribeKeyRequest { key_id: key.to_owned() }).await?;
     response.key_metadata.ok_or_else(|| anyhow::anyhow!("the server sent no key"))
 }
 

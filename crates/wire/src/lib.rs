@@ -6,6 +6,9 @@
 
 mod codec;
 mod redacted;
+mod rpc;
+
+pub use rpc::{Rpc, unary};
 
 /// The public interface, `strongroom.v1`.
 #[allow(

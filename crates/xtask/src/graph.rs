@@ -262,6 +262,7 @@ const TABLE: &[Row] = &[
             "share-encryption",
             "kubernetes",
             "net",
+            "operations",
             "policy",
             "ssh",
             "admin-workflows",

@@ -66,11 +66,11 @@ pub async fn complete<C: Calls>(
             let (role, ttl_seconds) = (parts.role(), parts.number("ttl_seconds"));
             let request =
                 CreateTokenRequest { principal_name: parts.text("user"), role, ttl_seconds };
-            return calls.create_token(request).await.map(Completed::Token);
+            return calls.call(request).await.map(Completed::Token);
         }
         "CreateAccessKey" => {
             let request = CreateAccessKeyRequest { principal: parts.text("user") };
-            return calls.create_access_key(request).await.map(Completed::AccessKey);
+            return calls.call(request).await.map(Completed::AccessKey);
         }
         _ if !part(change, "key").is_empty() => of_key(calls, parts).await?,
         _ => of_access(calls, parts).await?,
@@ -142,35 +142,28 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
     match parts.0.operation.as_str() {
         "CreateAlias" => {
             let request = CreateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
-            calls.create_alias(request).await?;
+            calls.call(request).await?;
         }
         "UpdateAlias" => {
             let request = UpdateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
-            calls.update_alias(request).await?;
+            calls.call(request).await?;
         }
-        "DeleteAlias" => {
-            _ = calls.delete_alias(DeleteAliasRequest { alias_name: text("alias") }).await?
-        }
-        "DisableKeyRotation" => {
-            _ = calls.disable_key_rotation(DisableKeyRotationRequest { key_id }).await?
-        }
-        "EnableKey" => _ = calls.enable_key(EnableKeyRequest { key_id }).await?,
+        "DeleteAlias" => _ = calls.call(DeleteAliasRequest { alias_name: text("alias") }).await?,
+        "DisableKeyRotation" => _ = calls.call(DisableKeyRotationRequest { key_id }).await?,
+        "EnableKey" => _ = calls.call(EnableKeyRequest { key_id }).await?,
         "EnableKeyRotation" => {
             let request = EnableKeyRotationRequest {
                 key_id,
                 rotation_period_in_days: parts.number("rotation_period_in_days"),
             };
-            calls.enable_key_rotation(request).await?;
+            calls.call(request).await?;
         }
         "ForgetRegion" => {
-            _ = calls.forget_region(ForgetRegionRequest { key_id, region: text("region") }).await?
+            _ = calls.call(ForgetRegionRequest { key_id, region: text("region") }).await?
         }
         "UpdatePrimaryRegion" => {
             _ = calls
-                .update_primary_region(UpdatePrimaryRegionRequest {
-                    key_id,
-                    primary_region: text("region"),
-                })
+                .call(UpdatePrimaryRegionRequest { key_id, primary_region: text("region") })
                 .await?
         }
         "PutKeyPolicy" => {
@@ -179,22 +172,20 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
                 policy: text("policy"),
                 bypass_policy_lockout_safety_check: parts.is("bypass_policy_lockout_safety_check"),
             };
-            calls.put_key_policy(request).await?;
+            calls.call(request).await?;
         }
         "ScheduleKeyDeletion" => {
             let request = ScheduleKeyDeletionRequest {
                 key_id,
                 pending_window_in_days: parts.number("waiting_period_in_days"),
             };
-            calls.schedule_key_deletion(request).await?;
+            calls.call(request).await?;
         }
-        "TagResource" => {
-            _ = calls.tag_resource(TagResourceRequest { key_id, tags: parts.tags() }).await?
-        }
+        "TagResource" => _ = calls.call(TagResourceRequest { key_id, tags: parts.tags() }).await?,
         "UntagResource" => {
             let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
-            let tag_keys = parts.removed(calls.list_resource_tags(request).await?.tags);
-            calls.untag_resource(UntagResourceRequest { key_id, tag_keys }).await?;
+            let tag_keys = parts.removed(calls.call(request).await?.tags);
+            calls.call(UntagResourceRequest { key_id, tag_keys }).await?;
         }
         "CreateGrant" => {
             let constraints = GrantConstraints {
@@ -210,7 +201,7 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
                 name: text("name"),
                 dry_run: false,
             };
-            calls.create_grant(request).await?;
+            calls.call(request).await?;
         }
         _ => return of_access(calls, parts).await,
     }
@@ -222,67 +213,55 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
     let (principal, policy_name) = (text("principal"), text("policy"));
     match parts.0.operation.as_str() {
         "AddUserToGroup" => {
-            _ = calls
-                .add_user_to_group(AddUserToGroupRequest { group_name: text("group"), principal })
-                .await?
+            _ = calls.call(AddUserToGroupRequest { group_name: text("group"), principal }).await?
         }
         "RemoveUserFromGroup" => {
             _ = calls
-                .remove_user_from_group(RemoveUserFromGroupRequest {
-                    group_name: text("group"),
-                    principal,
-                })
+                .call(RemoveUserFromGroupRequest { group_name: text("group"), principal })
                 .await?
         }
         "AttachRole" => {
             _ = calls
-                .attach_role(AttachRoleRequest { principal: text("user"), role: parts.role() })
+                .call(AttachRoleRequest { principal: text("user"), role: parts.role() })
                 .await?
         }
-        "DeletePolicy" => _ = calls.delete_policy(DeletePolicyRequest { policy_name }).await?,
-        "DeleteRole" => _ = calls.delete_role(DeleteRoleRequest { role: principal }).await?,
-        "DeleteUser" => _ = calls.delete_user(DeleteUserRequest { principal }).await?,
+        "DeletePolicy" => _ = calls.call(DeletePolicyRequest { policy_name }).await?,
+        "DeleteRole" => _ = calls.call(DeleteRoleRequest { role: principal }).await?,
+        "DeleteUser" => _ = calls.call(DeleteUserRequest { principal }).await?,
         "PutPolicy" => {
-            _ = calls
-                .put_policy(PutPolicyRequest { policy_name, document: text("document") })
-                .await?
+            _ = calls.call(PutPolicyRequest { policy_name, document: text("document") }).await?
         }
         "SetCertificateLogin" => {
             _ = calls
-                .set_certificate_login(SetCertificateLoginRequest {
-                    principal: text("user"),
-                    allowed: true,
-                })
+                .call(SetCertificateLoginRequest { principal: text("user"), allowed: true })
                 .await?
         }
-        "TagUser" => _ = calls.tag_user(TagUserRequest { principal, tags: parts.tags() }).await?,
+        "TagUser" => _ = calls.call(TagUserRequest { principal, tags: parts.tags() }).await?,
         "UpdateAccessKey" => {
             let request =
                 UpdateAccessKeyRequest { access_key_id: text("access_key_id"), active: true };
-            calls.update_access_key(request).await?;
+            calls.call(request).await?;
         }
         "AttachPolicy" => {
             use attach_policy_request::Holder::{GroupName, Principal};
             let holder =
                 if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
-            calls.attach_policy(AttachPolicyRequest { policy_name, holder: Some(holder) }).await?;
+            calls.call(AttachPolicyRequest { policy_name, holder: Some(holder) }).await?;
         }
         "DetachPolicy" => {
             use detach_policy_request::Holder::{GroupName, Principal};
             let holder =
                 if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
-            calls.detach_policy(DetachPolicyRequest { policy_name, holder: Some(holder) }).await?;
+            calls.call(DetachPolicyRequest { policy_name, holder: Some(holder) }).await?;
         }
         "SetPermissionsBoundary" => {
             let policy_name = if text("effect") == "given" { policy_name } else { String::new() };
-            calls
-                .set_permissions_boundary(SetPermissionsBoundaryRequest { principal, policy_name })
-                .await?;
+            calls.call(SetPermissionsBoundaryRequest { principal, policy_name }).await?;
         }
         "UntagUser" => {
             let present = names::find_principal(calls, &names::principal(&principal)).await?;
             let tag_keys = parts.removed(present.unwrap_or_default().tags);
-            calls.untag_user(UntagUserRequest { principal, tag_keys }).await?;
+            calls.call(UntagUserRequest { principal, tag_keys }).await?;
         }
         "CreateRole" => {
             let whole = format!("/{}", text("role").trim_start_matches('/'));
@@ -294,7 +273,7 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
                 description: text("description"),
                 path: format!("{path}/"),
             };
-            calls.create_role(request).await?;
+            calls.call(request).await?;
         }
         "UpdateRole" => {
             let request = UpdateRoleRequest {
@@ -303,7 +282,7 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
                 max_session_seconds: Some(parts.number("max_session_seconds")),
                 description: Some(text("description")),
             };
-            calls.update_role(request).await?;
+            calls.call(request).await?;
         }
         _ => return of_cluster(calls, parts).await,
     }
@@ -313,9 +292,7 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
 async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
     let text = |name| parts.text(name);
     match parts.0.operation.as_str() {
-        "DeleteAuditFeed" => {
-            _ = calls.delete_audit_feed(DeleteAuditFeedRequest { name: text("name") }).await?
-        }
+        "DeleteAuditFeed" => _ = calls.call(DeleteAuditFeedRequest { name: text("name") }).await?,
         "UpdateKmipObject" => {
             let change = if text("change") == "Enable" {
                 KmipChange::Enable
@@ -323,36 +300,30 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
                 KmipChange::ScheduleDeletion
             };
             calls
-                .update_kmip_object(UpdateKmipObjectRequest {
+                .call(UpdateKmipObjectRequest {
                     user: text("user"),
                     object_id: text("object"),
                     change: change.into(),
                 })
                 .await?;
         }
-        "RemoveBackupSchedule" => {
-            _ = calls.remove_backup_schedule(RemoveBackupScheduleRequest {}).await?
-        }
+        "RemoveBackupSchedule" => _ = calls.call(RemoveBackupScheduleRequest {}).await?,
         "RemoveMember" => {
             let request = RemoveMemberRequest {
                 node_id: parts.number("node"),
                 accept_loss_of_quorum: parts.is("accept_loss_of_quorum"),
             };
-            calls.remove_member(request).await?;
+            calls.call(request).await?;
         }
         "SetApprovalRule" => {
             let request = SetApprovalRuleRequest {
                 required: parts.is("required"),
                 valid_hours: parts.number("valid_hours"),
             };
-            calls.set_approval_rule(request).await?;
+            calls.call(request).await?;
         }
         "SetStrictPermissions" => {
-            _ = calls
-                .set_strict_permissions(SetStrictPermissionsRequest {
-                    enabled: parts.is("enabled"),
-                })
-                .await?
+            _ = calls.call(SetStrictPermissionsRequest { enabled: parts.is("enabled") }).await?
         }
         "PutIdentityProvider" => {
             let (url, audiences) = (text("url"), parts.list("audiences"));
@@ -363,9 +334,7 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
                 ca: text("ca"),
                 created_ms: 0,
             };
-            calls
-                .put_identity_provider(PutIdentityProviderRequest { provider: Some(provider) })
-                .await?;
+            calls.call(PutIdentityProviderRequest { provider: Some(provider) }).await?;
         }
         "SetAuditRetention" => {
             let retention = AuditRetention {
@@ -373,9 +342,7 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
                 max_bytes: parts.number("max_bytes"),
                 discard_unarchived: parts.is("discard_unarchived"),
             };
-            calls
-                .set_audit_retention(SetAuditRetentionRequest { retention: Some(retention) })
-                .await?;
+            calls.call(SetAuditRetentionRequest { retention: Some(retention) }).await?;
         }
         "SetBackupSchedule" => {
             let back_up_now = parts.is("back_up_now");
@@ -387,7 +354,7 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
                 object_store: None,
             };
             let schedule = (!back_up_now).then_some(schedule);
-            calls.set_backup_schedule(SetBackupScheduleRequest { schedule, back_up_now }).await?;
+            calls.call(SetBackupScheduleRequest { schedule, back_up_now }).await?;
         }
         other => return Err(C::refusal(format!("this program can't complete {other}"))),
     }

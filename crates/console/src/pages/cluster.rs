@@ -5,7 +5,7 @@ use axum::response::{IntoResponse as _, Redirect};
 use strongroom_wire::v1::*;
 
 use crate::{
-    api::{Api, Call},
+    api::Api,
     form::Form,
     pages::{Frame, html, trouble},
     problem::{Answer, Problem},
@@ -48,7 +48,11 @@ impl Page {
     }
 }
 
-async fn if_allowed<M: Call>(api: &Api, is_allowed: bool, message: M) -> Option<M::Answer> {
+async fn if_allowed<M: strongroom_wire::Rpc>(
+    api: &Api,
+    is_allowed: bool,
+    message: M,
+) -> Option<M::Response> {
     if is_allowed { api.ask(message).await.ok() } else { None }
 }
 

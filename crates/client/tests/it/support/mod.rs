@@ -27,6 +27,7 @@ use strongroom_client::{
     },
     reason,
 };
+use strongroom_wire::with_rpcs;
 use tokio::{net::TcpListener, sync::oneshot, task::JoinHandle};
 use tokio_stream::{
     StreamExt as _,
@@ -278,7 +279,7 @@ pub(crate) async fn closed_port() -> String {
 }
 
 macro_rules! scripted {
-    ($service:ident { $($name:ident($request:ident) -> $answer:ident;)+ }) => {
+    ($service:ident { $($name:ident($request:ident) -> $answer:ident;)+ } $({ $($streams:tt)* })?) => {
         #[tonic::async_trait]
         impl $service for Script {
             $(
@@ -289,166 +290,15 @@ macro_rules! scripted {
                     self.answer(request).await
                 }
             )+
+            $($($streams)*)?
         }
     };
 }
 
-scripted!(Keys {
-    create_key(CreateKeyRequest) -> CreateKeyResponse;
-    describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
-    get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
-    list_keys(ListKeysRequest) -> ListKeysResponse;
-    enable_key(EnableKeyRequest) -> EnableKeyResponse;
-    disable_key(DisableKeyRequest) -> DisableKeyResponse;
-    schedule_key_deletion(ScheduleKeyDeletionRequest) -> ScheduleKeyDeletionResponse;
-    cancel_key_deletion(CancelKeyDeletionRequest) -> CancelKeyDeletionResponse;
-    get_key_last_usage(GetKeyLastUsageRequest) -> GetKeyLastUsageResponse;
-    enable_key_rotation(EnableKeyRotationRequest) -> EnableKeyRotationResponse;
-    disable_key_rotation(DisableKeyRotationRequest) -> DisableKeyRotationResponse;
-    get_key_rotation_status(GetKeyRotationStatusRequest) -> GetKeyRotationStatusResponse;
-    rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
-    get_parameters_for_import(GetParametersForImportRequest) -> GetParametersForImportResponse;
-    import_key_material(ImportKeyMaterialRequest) -> ImportKeyMaterialResponse;
-    delete_imported_key_material(
-        DeleteImportedKeyMaterialRequest) -> DeleteImportedKeyMaterialResponse;
-    list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
-    update_key_description(UpdateKeyDescriptionRequest) -> UpdateKeyDescriptionResponse;
-    get_service_key(GetServiceKeyRequest) -> GetServiceKeyResponse;
-    create_alias(CreateAliasRequest) -> CreateAliasResponse;
-    update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
-    delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
-    list_aliases(ListAliasesRequest) -> ListAliasesResponse;
-    tag_resource(TagResourceRequest) -> TagResourceResponse;
-    untag_resource(UntagResourceRequest) -> UntagResourceResponse;
-    list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
-    get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;
-    describe_custom_key_stores(DescribeCustomKeyStoresRequest) -> DescribeCustomKeyStoresResponse;
-    list_key_policies(ListKeyPoliciesRequest) -> ListKeyPoliciesResponse;
-    replicate_key(ReplicateKeyRequest) -> ReplicateKeyResponse;
-    forget_region(ForgetRegionRequest) -> ForgetRegionResponse;
-    update_primary_region(UpdatePrimaryRegionRequest) -> UpdatePrimaryRegionResponse;
-    prepare_key_transfer(PrepareKeyTransferRequest) -> PrepareKeyTransferResponse;
-    synchronize_multi_region_key(SynchronizeMultiRegionKeyRequest) -> SynchronizeMultiRegionKeyResponse;
-    put_key_policy(PutKeyPolicyRequest) -> PutKeyPolicyResponse;
-    create_grant(CreateGrantRequest) -> CreateGrantResponse;
-    list_grants(ListGrantsRequest) -> ListGrantsResponse;
-    list_retirable_grants(ListRetirableGrantsRequest) -> ListRetirableGrantsResponse;
-    retire_grant(RetireGrantRequest) -> RetireGrantResponse;
-    revoke_grant(RevokeGrantRequest) -> RevokeGrantResponse;
-});
-
-scripted!(Crypto {
-    generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
-    generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
-        -> GenerateDataKeyWithoutPlaintextResponse;
-    generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
-    encrypt(EncryptRequest) -> EncryptResponse;
-    decrypt(DecryptRequest) -> DecryptResponse;
-    decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
-    re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
-    generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
-    generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
-        -> GenerateDataKeyPairWithoutPlaintextResponse;
-    encrypt_batch(EncryptBatchRequest) -> EncryptBatchResponse;
-    sign(SignRequest) -> SignResponse;
-    sign_batch(SignBatchRequest) -> SignBatchResponse;
-    verify(VerifyRequest) -> VerifyResponse;
-    verify_batch(VerifyBatchRequest) -> VerifyBatchResponse;
-    generate_mac(GenerateMacRequest) -> GenerateMacResponse;
-    generate_mac_batch(GenerateMacBatchRequest) -> GenerateMacBatchResponse;
-    verify_mac(VerifyMacRequest) -> VerifyMacResponse;
-    derive_shared_secret(DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
-    encapsulate(EncapsulateRequest) -> EncapsulateResponse;
-    decapsulate(DecapsulateRequest) -> DecapsulateResponse;
-    generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
-});
-
-scripted!(Seal {
-    init(InitRequest) -> InitResponse;
-    submit_share(SubmitShareRequest) -> SubmitShareResponse;
-    reset_unseal(ResetUnsealRequest) -> ResetUnsealResponse;
-    seal_node(SealNodeRequest) -> SealNodeResponse;
-    seal_status(SealStatusRequest) -> SealStatusResponse;
-    begin_emergency_access(BeginEmergencyAccessRequest) -> BeginEmergencyAccessResponse;
-    submit_emergency_share(SubmitEmergencyShareRequest) -> SubmitEmergencyShareResponse;
-    begin_rekey(BeginRekeyRequest) -> BeginRekeyResponse;
-    submit_rekey_share(SubmitRekeyShareRequest) -> SubmitRekeyShareResponse;
-    confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
-    verify_share(VerifyShareRequest) -> VerifyShareResponse;
-    begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
-    get_terms(GetTermsRequest) -> GetTermsResponse;
-    submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
-    test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
-    remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
-    close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
-    mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
-});
-
-#[tonic::async_trait]
-impl Audit for Script {
-    async fn list_events(
-        &self,
-        request: Request<proto::ListEventsRequest>,
-    ) -> Result<Response<proto::ListEventsResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn get_event_proof(
-        &self,
-        request: Request<proto::GetEventProofRequest>,
-    ) -> Result<Response<proto::GetEventProofResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn get_checkpoint(
-        &self,
-        request: Request<proto::GetCheckpointRequest>,
-    ) -> Result<Response<proto::GetCheckpointResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn get_audit_settings(
-        &self,
-        request: Request<proto::GetAuditSettingsRequest>,
-    ) -> Result<Response<proto::GetAuditSettingsResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn set_audit_retention(
-        &self,
-        request: Request<proto::SetAuditRetentionRequest>,
-    ) -> Result<Response<proto::SetAuditRetentionResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn set_audit_archive(
-        &self,
-        request: Request<proto::SetAuditArchiveRequest>,
-    ) -> Result<Response<proto::SetAuditArchiveResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn create_audit_feed(
-        &self,
-        request: Request<proto::CreateAuditFeedRequest>,
-    ) -> Result<Response<proto::CreateAuditFeedResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn delete_audit_feed(
-        &self,
-        request: Request<proto::DeleteAuditFeedRequest>,
-    ) -> Result<Response<proto::DeleteAuditFeedResponse>, Status> {
-        self.answer(request).await
-    }
-
-    async fn list_audit_feeds(
-        &self,
-        request: Request<proto::ListAuditFeedsRequest>,
-    ) -> Result<Response<proto::ListAuditFeedsResponse>, Status> {
-        self.answer(request).await
-    }
-
+with_rpcs!(Keys, scripted);
+with_rpcs!(Crypto, scripted);
+with_rpcs!(Seal, scripted);
+with_rpcs!(Audit, scripted, {
     type TailEventsStream = ReceiverStream<Result<proto::TailEventsResponse, Status>>;
 
     /// Two events from the requested sequence number on, then the end.
@@ -469,4 +319,4 @@ impl Audit for Script {
         }
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
-}
+});

@@ -93,7 +93,7 @@ pub(super) async fn run(
             waiting(
                 output,
                 "asking for a backup",
-                strongroom_admin_workflows::Calls::set_backup_schedule(session, request),
+                strongroom_admin_workflows::Calls::call(session, request),
             )
             .await?;
             output.say("A backup begins now. See: strongroom backup schedule show")

@@ -1,0 +1,49 @@
+//! Calls by the type of their request, for the command line's workflows.
+//!
+//! They are hidden from the documentation, and so are not among the promised items: unlike the named
+//! methods, they don't keep a caller from sending a share to a front.
+
+use std::any::Any;
+
+use strongroom_wire::{Rpc, unary};
+
+use crate::{
+    Client, Error, Node,
+    attempt::ANSWER_BYTES_MAX,
+    repeats::{Call, Repeat, changes},
+};
+
+impl Client {
+    /// Makes the call that takes this request, on any node that responds. It is retried like the
+    /// method of the same name, but never hedged. For a call that acts on one node, use [`Node::rpc`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error`]: refused, unreachable, or outcome unknown.
+    #[doc(hidden)]
+    pub async fn rpc<R: Rpc>(&self, request: R) -> Result<R::Response, Error> {
+        let call = Call { repeat: repeat_of(&request), changes: changes(R::PATH) };
+        self.call(call, request, |connection, request| unary(connection, request, ANSWER_BYTES_MAX))
+            .await
+    }
+}
+
+impl Node {
+    /// Makes the call that takes this request, on this node, once.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`]: refused, unreachable, or outcome unknown.
+    #[doc(hidden)]
+    pub async fn rpc<R: Rpc>(&self, request: R) -> Result<R::Response, Error> {
+        self.send(request, |connection, request| unary(connection, request, ANSWER_BYTES_MAX)).await
+    }
+}
+
+/// For two calls, the message decides whether a retry is safe.
+fn repeat_of<R: Rpc>(request: &R) -> Repeat {
+    let request: &dyn Any = request;
+    let creation = request.downcast_ref().map(Repeat::of_creation);
+    let revocation = request.downcast_ref().map(Repeat::of_revocation);
+    creation.or(revocation).unwrap_or_else(|| Repeat::of_path(R::PATH))
+}
