@@ -98,7 +98,7 @@ const TABLE: &[Row] = &[
     row("outbound-tls", &["base", "files", "cert-identity"], Never(&["tonic"])),
     row("archive", &["audit", "backup", "files", "store-proto", "outbound-tls"], Never(&["tonic"])),
     row("audit-export", &["archive", "aws", "files", "outbound-tls", "wire"], Never(&[])),
-    row("admin-workflows", &["base", "wire"], Never(&[])),
+    row("admin-workflows", &["base", "operations", "wire"], Never(&[])),
     row("traces", &["files"], Never(&[])),
     row("kubernetes", &["client", "files", "outbound-tls"], Never(&[])),
     row("share-encryption", &["files", "secmem"], Never(PURE_NEVER)),

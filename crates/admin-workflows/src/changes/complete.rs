@@ -5,17 +5,31 @@
 
 use std::{collections::BTreeMap, str::FromStr};
 
+use strongroom_operations::Operation;
+
 use super::part;
 use crate::{Calls, names, v1::*};
 
-/// The operations whose parts say everything.
-const KNOWN: &str = "AddUserToGroup AttachPolicy AttachRole CreateAccessKey CreateAlias CreateGrant CreateRole \
-    CreateToken DeleteAlias DeleteAuditFeed DeletePolicy DeleteRole DeleteUser \
-    DetachPolicy DisableKeyRotation EnableKey EnableKeyRotation ForgetRegion PutIdentityProvider \
-    PutKeyPolicy PutPolicy RemoveBackupSchedule RemoveMember RemoveUserFromGroup ScheduleKeyDeletion \
-    SetApprovalRule SetAuditRetention SetBackupSchedule SetCertificateLogin SetPermissionsBoundary \
-    SetStrictPermissions TagResource TagUser UntagResource UntagUser UpdateAccessKey UpdateAlias \
-    UpdateKmipObject UpdatePrimaryRegion UpdateRole";
+/// Whether [`complete`] can send this operation again. The scenario `rights::completion` requires a round
+/// trip of each such operation.
+fn is_supported(operation: Operation) -> bool {
+    match operation {
+        // The person repeats these. Most have more in their requests than the cluster keeps.
+        Operation::AddMember
+        | Operation::CreateAuditFeed
+        | Operation::DeleteImportedKeyMaterial
+        | Operation::DropBarrierEpoch
+        | Operation::ImportKeyMaterial
+        | Operation::KmipDestroy
+        | Operation::RemoveCertificateAuthority
+        | Operation::RenewToken
+        | Operation::ReplaceMember
+        | Operation::ReplicateKey
+        | Operation::SetAuditArchive
+        | Operation::SetCertificateAuthority => false,
+        other => other.can_need_second_person(),
+    }
+}
 
 /// What a change has made.
 pub enum Completed {
@@ -33,7 +47,7 @@ pub fn can_be_completed(change: &PendingChange) -> bool {
     // `a=b=c` can be two different pairs.
     let is_unclear =
         |it: &ChangePart| it.name.starts_with("context_") && it.value.matches('=').count() > 1;
-    KNOWN.split(' ').any(|name| name == change.operation)
+    Operation::from_name(&change.operation).is_some_and(is_supported)
         && !change.parts.iter().any(|it| it.name == "secret_access_key" || is_unclear(it))
 }
 
@@ -55,25 +69,26 @@ pub async fn complete<C: Calls>(
         ));
     } else if change.approved_by.is_empty() {
         return refused("nobody has approved this change yet");
-    } else if !can_be_completed(change) {
+    }
+    let operation = Operation::from_name(&change.operation).filter(|_| can_be_completed(change));
+    let Some(operation) = operation else {
         return refused(
             "the cluster does not keep all of this change: send the same command or form again",
         );
-    }
+    };
     let parts = Parts(change);
-    match change.operation.as_str() {
-        "CreateToken" => {
+    match operation {
+        Operation::CreateToken => {
             let (role, ttl_seconds) = (parts.role(), parts.number("ttl_seconds"));
             let request =
                 CreateTokenRequest { principal_name: parts.text("user"), role, ttl_seconds };
             return calls.call(request).await.map(Completed::Token);
         }
-        "CreateAccessKey" => {
+        Operation::CreateAccessKey => {
             let request = CreateAccessKeyRequest { principal: parts.text("user") };
             return calls.call(request).await.map(Completed::AccessKey);
         }
-        _ if !part(change, "key").is_empty() => of_key(calls, parts).await?,
-        _ => of_access(calls, parts).await?,
+        _ => of_key(calls, operation, parts).await?,
     }
     Ok(Completed::Done)
 }
@@ -137,36 +152,44 @@ impl Parts<'_> {
     }
 }
 
-async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+async fn of_key<C: Calls>(
+    calls: &C,
+    operation: Operation,
+    parts: Parts<'_>,
+) -> Result<(), C::Error> {
     let (text, key_id) = (|name| parts.text(name), parts.text("key"));
-    match parts.0.operation.as_str() {
-        "CreateAlias" => {
+    match operation {
+        Operation::CreateAlias => {
             let request = CreateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
             calls.call(request).await?;
         }
-        "UpdateAlias" => {
+        Operation::UpdateAlias => {
             let request = UpdateAliasRequest { alias_name: text("alias"), target_key_id: key_id };
             calls.call(request).await?;
         }
-        "DeleteAlias" => _ = calls.call(DeleteAliasRequest { alias_name: text("alias") }).await?,
-        "DisableKeyRotation" => _ = calls.call(DisableKeyRotationRequest { key_id }).await?,
-        "EnableKey" => _ = calls.call(EnableKeyRequest { key_id }).await?,
-        "EnableKeyRotation" => {
+        Operation::DeleteAlias => {
+            _ = calls.call(DeleteAliasRequest { alias_name: text("alias") }).await?
+        }
+        Operation::DisableKeyRotation => {
+            _ = calls.call(DisableKeyRotationRequest { key_id }).await?
+        }
+        Operation::EnableKey => _ = calls.call(EnableKeyRequest { key_id }).await?,
+        Operation::EnableKeyRotation => {
             let request = EnableKeyRotationRequest {
                 key_id,
                 rotation_period_in_days: parts.number("rotation_period_in_days"),
             };
             calls.call(request).await?;
         }
-        "ForgetRegion" => {
-            _ = calls.call(ForgetRegionRequest { key_id, region: text("region") }).await?
+        Operation::ForgetRegion => {
+            calls.call(ForgetRegionRequest { key_id, region: text("region") }).await?;
         }
-        "UpdatePrimaryRegion" => {
-            _ = calls
+        Operation::UpdatePrimaryRegion => {
+            calls
                 .call(UpdatePrimaryRegionRequest { key_id, primary_region: text("region") })
-                .await?
+                .await?;
         }
-        "PutKeyPolicy" => {
+        Operation::PutKeyPolicy => {
             let request = PutKeyPolicyRequest {
                 key_id,
                 policy: text("policy"),
@@ -174,20 +197,22 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
             };
             calls.call(request).await?;
         }
-        "ScheduleKeyDeletion" => {
+        Operation::ScheduleKeyDeletion => {
             let request = ScheduleKeyDeletionRequest {
                 key_id,
                 pending_window_in_days: parts.number("waiting_period_in_days"),
             };
             calls.call(request).await?;
         }
-        "TagResource" => _ = calls.call(TagResourceRequest { key_id, tags: parts.tags() }).await?,
-        "UntagResource" => {
+        Operation::TagResource => {
+            _ = calls.call(TagResourceRequest { key_id, tags: parts.tags() }).await?
+        }
+        Operation::UntagResource => {
             let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
             let tag_keys = parts.removed(calls.call(request).await?.tags);
             calls.call(UntagResourceRequest { key_id, tag_keys }).await?;
         }
-        "CreateGrant" => {
+        Operation::CreateGrant => {
             let constraints = GrantConstraints {
                 encryption_context_equals: parts.pairs("context_equals"),
                 encryption_context_subset: parts.pairs("context_subset"),
@@ -203,67 +228,69 @@ async fn of_key<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
             };
             calls.call(request).await?;
         }
-        _ => return of_access(calls, parts).await,
+        _ => return of_access(calls, operation, parts).await,
     }
     Ok(())
 }
 
-async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+async fn of_access<C: Calls>(
+    calls: &C,
+    operation: Operation,
+    parts: Parts<'_>,
+) -> Result<(), C::Error> {
     let text = |name| parts.text(name);
     let (principal, policy_name) = (text("principal"), text("policy"));
-    match parts.0.operation.as_str() {
-        "AddUserToGroup" => {
-            _ = calls.call(AddUserToGroupRequest { group_name: text("group"), principal }).await?
+    match operation {
+        Operation::AddUserToGroup => {
+            calls.call(AddUserToGroupRequest { group_name: text("group"), principal }).await?;
         }
-        "RemoveUserFromGroup" => {
-            _ = calls
-                .call(RemoveUserFromGroupRequest { group_name: text("group"), principal })
-                .await?
+        Operation::RemoveUserFromGroup => {
+            calls.call(RemoveUserFromGroupRequest { group_name: text("group"), principal }).await?;
         }
-        "AttachRole" => {
-            _ = calls
-                .call(AttachRoleRequest { principal: text("user"), role: parts.role() })
-                .await?
+        Operation::AttachRole => {
+            calls.call(AttachRoleRequest { principal: text("user"), role: parts.role() }).await?;
         }
-        "DeletePolicy" => _ = calls.call(DeletePolicyRequest { policy_name }).await?,
-        "DeleteRole" => _ = calls.call(DeleteRoleRequest { role: principal }).await?,
-        "DeleteUser" => _ = calls.call(DeleteUserRequest { principal }).await?,
-        "PutPolicy" => {
-            _ = calls.call(PutPolicyRequest { policy_name, document: text("document") }).await?
+        Operation::DeletePolicy => _ = calls.call(DeletePolicyRequest { policy_name }).await?,
+        Operation::DeleteRole => _ = calls.call(DeleteRoleRequest { role: principal }).await?,
+        Operation::DeleteUser => _ = calls.call(DeleteUserRequest { principal }).await?,
+        Operation::PutPolicy => {
+            calls.call(PutPolicyRequest { policy_name, document: text("document") }).await?;
         }
-        "SetCertificateLogin" => {
-            _ = calls
+        Operation::SetCertificateLogin => {
+            calls
                 .call(SetCertificateLoginRequest { principal: text("user"), allowed: true })
-                .await?
+                .await?;
         }
-        "TagUser" => _ = calls.call(TagUserRequest { principal, tags: parts.tags() }).await?,
-        "UpdateAccessKey" => {
+        Operation::TagUser => {
+            _ = calls.call(TagUserRequest { principal, tags: parts.tags() }).await?
+        }
+        Operation::UpdateAccessKey => {
             let request =
                 UpdateAccessKeyRequest { access_key_id: text("access_key_id"), active: true };
             calls.call(request).await?;
         }
-        "AttachPolicy" => {
+        Operation::AttachPolicy => {
             use attach_policy_request::Holder::{GroupName, Principal};
             let holder =
                 if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
             calls.call(AttachPolicyRequest { policy_name, holder: Some(holder) }).await?;
         }
-        "DetachPolicy" => {
+        Operation::DetachPolicy => {
             use detach_policy_request::Holder::{GroupName, Principal};
             let holder =
                 if principal.is_empty() { GroupName(text("group")) } else { Principal(principal) };
             calls.call(DetachPolicyRequest { policy_name, holder: Some(holder) }).await?;
         }
-        "SetPermissionsBoundary" => {
+        Operation::SetPermissionsBoundary => {
             let policy_name = if text("effect") == "given" { policy_name } else { String::new() };
             calls.call(SetPermissionsBoundaryRequest { principal, policy_name }).await?;
         }
-        "UntagUser" => {
+        Operation::UntagUser => {
             let present = names::find_principal(calls, &names::principal(&principal)).await?;
             let tag_keys = parts.removed(present.unwrap_or_default().tags);
             calls.call(UntagUserRequest { principal, tag_keys }).await?;
         }
-        "CreateRole" => {
+        Operation::CreateRole => {
             let whole = format!("/{}", text("role").trim_start_matches('/'));
             let (path, name) = whole.rsplit_once('/').unwrap_or_default();
             let request = CreateRoleRequest {
@@ -275,7 +302,7 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
             };
             calls.call(request).await?;
         }
-        "UpdateRole" => {
+        Operation::UpdateRole => {
             let request = UpdateRoleRequest {
                 role: text("role"),
                 trust_policy: Some(text("trust_policy")),
@@ -284,16 +311,22 @@ async fn of_access<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error
             };
             calls.call(request).await?;
         }
-        _ => return of_cluster(calls, parts).await,
+        _ => return of_cluster(calls, operation, parts).await,
     }
     Ok(())
 }
 
-async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Error> {
+async fn of_cluster<C: Calls>(
+    calls: &C,
+    operation: Operation,
+    parts: Parts<'_>,
+) -> Result<(), C::Error> {
     let text = |name| parts.text(name);
-    match parts.0.operation.as_str() {
-        "DeleteAuditFeed" => _ = calls.call(DeleteAuditFeedRequest { name: text("name") }).await?,
-        "UpdateKmipObject" => {
+    match operation {
+        Operation::DeleteAuditFeed => {
+            _ = calls.call(DeleteAuditFeedRequest { name: text("name") }).await?
+        }
+        Operation::UpdateKmipObject => {
             let change = if text("change") == "Enable" {
                 KmipChange::Enable
             } else {
@@ -307,25 +340,25 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
                 })
                 .await?;
         }
-        "RemoveBackupSchedule" => _ = calls.call(RemoveBackupScheduleRequest {}).await?,
-        "RemoveMember" => {
+        Operation::RemoveBackupSchedule => _ = calls.call(RemoveBackupScheduleRequest {}).await?,
+        Operation::RemoveMember => {
             let request = RemoveMemberRequest {
                 node_id: parts.number("node"),
                 accept_loss_of_quorum: parts.is("accept_loss_of_quorum"),
             };
             calls.call(request).await?;
         }
-        "SetApprovalRule" => {
+        Operation::SetApprovalRule => {
             let request = SetApprovalRuleRequest {
                 required: parts.is("required"),
                 valid_hours: parts.number("valid_hours"),
             };
             calls.call(request).await?;
         }
-        "SetStrictPermissions" => {
-            _ = calls.call(SetStrictPermissionsRequest { enabled: parts.is("enabled") }).await?
+        Operation::SetStrictPermissions => {
+            calls.call(SetStrictPermissionsRequest { enabled: parts.is("enabled") }).await?;
         }
-        "PutIdentityProvider" => {
+        Operation::PutIdentityProvider => {
             let (url, audiences) = (text("url"), parts.list("audiences"));
             let provider = IdentityProvider {
                 url,
@@ -336,7 +369,7 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
             };
             calls.call(PutIdentityProviderRequest { provider: Some(provider) }).await?;
         }
-        "SetAuditRetention" => {
+        Operation::SetAuditRetention => {
             let retention = AuditRetention {
                 max_age_seconds: parts.number("max_age_seconds"),
                 max_bytes: parts.number("max_bytes"),
@@ -344,7 +377,7 @@ async fn of_cluster<C: Calls>(calls: &C, parts: Parts<'_>) -> Result<(), C::Erro
             };
             calls.call(SetAuditRetentionRequest { retention: Some(retention) }).await?;
         }
-        "SetBackupSchedule" => {
+        Operation::SetBackupSchedule => {
             let back_up_now = parts.is("back_up_now");
             let (every_hours, keep) = (parts.number("every_hours"), parts.number("keep"));
             let schedule = BackupSchedule {

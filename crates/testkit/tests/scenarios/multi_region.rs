@@ -120,12 +120,21 @@ async fn pass_message(from: Client, to: Client, primary: &Value, replica: &Value
 /// Two regions, and the roads to them.
 pub(crate) async fn two_regions(
     files: &TempDir,
+    names: [&'static str; 2],
+) -> ([Cluster; 2], [Road; 2]) {
+    two_regions_with(files, names, |builder| builder).await
+}
+
+/// The same with further settings.
+pub(crate) async fn two_regions_with(
+    files: &TempDir,
     [east, west]: [&'static str; 2],
+    configure: impl Fn(Builder) -> Builder,
 ) -> ([Cluster; 2], [Road; 2]) {
     let (to_east, to_west) = (Road::new(east).await, Road::new(west).await);
     let region = |name: &'static str, other: &Road| -> Builder {
         let builder = Cluster::builder(name).fixed_ports().set("cluster", "region", name);
-        builder.region(other.entry(files))
+        configure(builder.region(other.entry(files)))
     };
     let east = region(east, &to_west).serving().await.unwrap();
     let west = region(west, &to_east).beside(&east).serving().await.unwrap();

@@ -1,5 +1,6 @@
 //! Whatever can narrow a right is obeyed, or refused by name.
 
+mod completion;
 mod conditions;
 mod explanations;
 mod keys;
