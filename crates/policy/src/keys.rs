@@ -176,6 +176,8 @@ condition_keys! {
     SshLifetimeSeconds = "ssh:LifetimeSeconds": Number;
     SshPrincipal = "ssh:Principal": Text;
 
+    IsOwnGrant = "strongroom:IsOwnGrant": Bool;
+
     RoleResourceTag = "iam:ResourceTag/": Text;
     AwsServiceName = "sts:AWSServiceName": Text;
     DurationSeconds = "sts:DurationSeconds": Number;

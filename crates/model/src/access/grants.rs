@@ -496,9 +496,11 @@ pub fn retire_grant(
         return Ok(reading.refuse(event, Refusal::GrantNotFound));
     };
     let grant = &place.grantee.grants[place.at];
-    let ask = Ask { details: &of_constraint(grant.constraint.as_ref()), ..OPERATION.into() };
-    if !grant.rule.can_be_retired_by(CallerNames::of(basis.cluster, caller).caller())
-        && let Err(refusal) = permit_retirement_for_account(&mut reading, caller, ask, &key)?
+    let is_own = grant.rule.can_be_retired_by(CallerNames::of(basis.cluster, caller).caller());
+    let mut details = of_constraint(grant.constraint.as_ref());
+    details.push(Detail::of(policy::Key::IsOwnGrant, policy::Value::Bool(is_own)));
+    let ask = Ask { details: &details, ..OPERATION.into() };
+    if !is_own && let Err(refusal) = permit_retirement_for_account(&mut reading, caller, ask, &key)?
     {
         return Ok(reading.refuse(event.caused_by(&refusal), Refusal::GrantNotFound));
     }

@@ -42,7 +42,7 @@ const BEARER: &[Key] = &[Key::AwsServiceName, Key::DurationSeconds];
 const CALL: &[Key] = &[Key::CallerAccount, Key::ViaService];
 const CIPHER: &[Key] =
     &[Key::EncryptionAlgorithm, Key::EncryptionContext, Key::EncryptionContextKeys];
-const CONSTRAINT: &[Key] = &[Key::GrantConstraintType];
+const RETIREMENT: &[Key] = &[Key::GrantConstraintType, Key::IsOwnGrant];
 const CONTEXT: &[Key] = &[Key::EncryptionContext, Key::EncryptionContextKeys];
 const DELETION: &[Key] = &[Key::ScheduleKeyDeletionPendingWindowInDays];
 const EXPIRY: &[Key] = &[Key::ExpirationModel, Key::ValidTo];
@@ -146,7 +146,7 @@ actions! {
     ReEncryptFrom = "kms:ReEncryptFrom": Write, KmsKey [USE, CIPHER, SAME_KEY];
     ReEncryptTo = "kms:ReEncryptTo": Write, KmsKey [USE, CIPHER, SAME_KEY];
     ReplicateKey = "kms:ReplicateKey": Write, KmsKey [CALL, REPLICA];
-    RetireGrant = "kms:RetireGrant": PermissionsManagement, KmsKey [CALL, CONTEXT, CONSTRAINT];
+    RetireGrant = "kms:RetireGrant": PermissionsManagement, KmsKey [CALL, CONTEXT, RETIREMENT];
     RevokeGrant = "kms:RevokeGrant": PermissionsManagement, KmsKey [CALL, FOR_SERVICE];
     RotateKeyOnDemand = "kms:RotateKeyOnDemand": Write, KmsKey [CALL];
     ScheduleKeyDeletion = "kms:ScheduleKeyDeletion": Write, KmsKey [CALL, UNUSED, DELETION];

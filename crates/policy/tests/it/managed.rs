@@ -35,7 +35,8 @@ fn allows(managed: &Managed, action: Action) -> bool {
         resource: Some(Source { name: "resource", document: of_resource }),
         ..Policies::default()
     };
-    let request = Request { caller: CALLER, action, resource, values: &Facts::default() };
+    let values = &Facts::parse("strongroom:IsOwnGrant=true");
+    let request = Request { caller: CALLER, action, resource, values };
     decide(&request, &policies).is_allowed()
 }
 
