@@ -28,6 +28,7 @@ pub async fn tokens<C: Calls>(calls: &C, user: &User) -> Result<Vec<TokenMetadat
 }
 
 /// Creates a token. The user gets the role `policy` if it lacks it: that role has no rights of its own.
+/// If somebody has detached the role, the user stays locked out.
 ///
 /// # Errors
 ///
@@ -36,14 +37,28 @@ pub async fn create_token<C: Calls>(
     calls: &C,
     request: CreateTokenRequest,
 ) -> Result<CreateTokenResponse, C::Error> {
-    match calls.call(request.clone()).await {
+    let refusal = match calls.call(request.clone()).await {
         Err(error)
-            if C::reason(&error) == "ROLE_NOT_ATTACHED" && request.role() == Role::Policy => {}
+            if C::reason(&error) == "ROLE_NOT_ATTACHED" && request.role() == Role::Policy =>
+        {
+            error
+        }
         response => return response,
+    };
+    let principal = request.principal_name.clone();
+    let was_detached = match C::metadata(&refusal, "detached") {
+        Some(value) => value == "true",
+        // A node before version 0.10.0 does not say. A token of the role shows that the user had it.
+        None => {
+            let user = calls.call(GetUserRequest { principal: principal.clone() }).await?.user;
+            let tokens = tokens(calls, &user.unwrap_or_default()).await?;
+            tokens.iter().any(|token| token.role == request.role)
+        }
+    };
+    if was_detached {
+        return Err(refusal);
     }
-    calls
-        .call(AttachRoleRequest { principal: request.principal_name.clone(), role: request.role })
-        .await?;
+    calls.call(AttachRoleRequest { principal, role: request.role }).await?;
     calls.call(request).await
 }
 

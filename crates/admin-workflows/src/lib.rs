@@ -21,6 +21,9 @@ pub trait Calls: Sync {
     /// The cluster's reason, such as `KEY_NOT_FOUND`; empty if there is none.
     fn reason(error: &Self::Error) -> &str;
 
+    /// A value in the metadata of the cluster's error.
+    fn metadata<'a>(error: &'a Self::Error, name: &str) -> Option<&'a str>;
+
     /// A task itself refuses.
     fn refusal(message: String) -> Self::Error;
 

@@ -16,6 +16,10 @@ impl Calls for Session {
         error.downcast_ref::<Error>().map_or("", Error::reason)
     }
 
+    fn metadata<'a>(error: &'a anyhow::Error, name: &str) -> Option<&'a str> {
+        error.downcast_ref::<Error>()?.metadata().get(name).map(String::as_str)
+    }
+
     fn refusal(message: String) -> anyhow::Error {
         anyhow::anyhow!(message)
     }

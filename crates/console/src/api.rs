@@ -110,6 +110,10 @@ impl strongroom_admin_workflows::Calls for Api {
         problem.reason()
     }
 
+    fn metadata<'a>(problem: &'a Problem, name: &str) -> Option<&'a str> {
+        problem.metadata.get(name).map(String::as_str)
+    }
+
     fn refusal(message: String) -> Problem {
         Problem::refused(&message)
     }

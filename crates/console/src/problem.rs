@@ -1,5 +1,7 @@
 //! Errors, as people read them.
 
+use std::collections::HashMap;
+
 use askama::Template;
 use axum::response::{IntoResponse, Redirect, Response};
 use http::StatusCode;
@@ -15,6 +17,8 @@ pub(crate) struct Problem {
     /// The cluster's reason, such as `KEY_DISABLED`; empty if the console itself refuses.
     reason: String,
     message: String,
+    /// What the cluster sent with its reason.
+    pub(crate) metadata: HashMap<String, String>,
 }
 
 /// A value of this type is what a page answers.
@@ -32,12 +36,17 @@ struct Page<'a> {
 impl Problem {
     /// The console refuses a request.
     pub(crate) fn refused(message: &str) -> Self {
-        Self { status: StatusCode::BAD_REQUEST, reason: String::new(), message: message.to_owned() }
+        Self {
+            status: StatusCode::BAD_REQUEST,
+            reason: String::new(),
+            message: message.to_owned(),
+            metadata: HashMap::new(),
+        }
     }
 
     /// There is no such page.
     pub(crate) fn not_found(message: &str) -> Self {
-        Self { status: StatusCode::NOT_FOUND, reason: String::new(), message: message.to_owned() }
+        Self { status: StatusCode::NOT_FOUND, ..Self::refused(message) }
     }
 
     /// The cluster's reason; empty if the console itself refuses.
@@ -110,15 +119,15 @@ impl From<Status> for Problem {
             _ => StatusCode::BAD_REQUEST,
         };
         let message = format!("{}{}", status.message(), remedy(&info.reason));
-        Self { status: http, reason: info.reason, message }
+        Self { status: http, reason: info.reason, message, metadata: info.metadata }
     }
 }
 
 impl From<askama::Error> for Problem {
     fn from(error: askama::Error) -> Self {
         tracing::error!(%error, "a page can't be rendered");
-        let message = "This page can't be shown. The log of the node says why.".to_owned();
-        Self { status: StatusCode::INTERNAL_SERVER_ERROR, reason: String::new(), message }
+        let message = "This page can't be shown. The log of the node says why.";
+        Self { status: StatusCode::INTERNAL_SERVER_ERROR, ..Self::refused(message) }
     }
 }
 

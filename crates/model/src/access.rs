@@ -19,6 +19,7 @@ pub(crate) mod simulate;
 pub(crate) mod strict;
 pub(crate) mod tokens;
 pub(crate) mod trust;
+pub(crate) mod unrecorded_detach;
 pub(crate) mod users;
 
 use std::{net::IpAddr, sync::Arc};

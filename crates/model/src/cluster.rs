@@ -124,7 +124,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 13;
+    pub const VERSION_KNOWN: u32 = 14;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -155,6 +155,8 @@ impl Cluster {
     pub const VERSION_WITH_CUSTODY: u32 = 12;
     /// Version from which on there are objects of KMIP, and signatures and certificates of SSH (ADRs 0062 and 0063).
     pub const VERSION_WITH_KMIP_AND_SSH: u32 = 13;
+    /// Version from which on a user's row records the roles that were detached (ADR 0066).
+    pub const VERSION_WITH_DETACHED_ROLES: u32 = 14;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

@@ -244,10 +244,15 @@ pub enum Refusal {
     #[error("the token does not exist")]
     TokenNotFound,
     /// The principal exists and does not have the role.
-    #[error("the principal does not have the role {role}: attach it first")]
+    #[error(
+        "the principal does not have the role {role}{}: attach it first",
+        if *.detached { ", because somebody detached it" } else { "" }
+    )]
     RoleNotAttached {
         /// The role.
         role: Role,
+        /// Whether it was taken away. Tools must then not attach it automatically.
+        detached: bool,
     },
     /// A document that is no policy, or one that its author could not change again.
     #[error("{0}")]
@@ -712,7 +717,9 @@ impl Refusal {
             Self::KeyUsageInvalid { key, usage } => {
                 vec![("key_id", key.to_string()), ("key_usage", usage.name().to_owned())]
             }
-            Self::RoleNotAttached { role } => vec![("role", role.name().to_owned())],
+            Self::RoleNotAttached { role, detached } => {
+                vec![("role", role.name().to_owned()), ("detached", detached.to_string())]
+            }
             Self::Kmip(failure) => vec![("kmip_reason", failure.cause.reason().to_string())],
             Self::ApprovalRequired { change } => vec![("change_id", change.to_string())],
             Self::EpochInUse { epoch } | Self::EpochNotFound { epoch } => {
@@ -765,7 +772,7 @@ mod tests {
             Refusal::IdempotencyMismatch,
             Refusal::PrincipalNotFound,
             Refusal::TokenNotFound,
-            Refusal::RoleNotAttached { role: Role::User },
+            Refusal::RoleNotAttached { role: Role::User, detached: false },
             Refusal::LastAdministrator(LockOut::OwnRights),
             Refusal::AlreadyInitialised,
             Refusal::InitTokenMismatch,

@@ -64,6 +64,7 @@ pub use access::trust::{
     RoleSettings, RoleView, create_role, delete_role, get_role, revoke_sessions, update_role,
     view_role,
 };
+pub use access::unrecorded_detach::find_unrecorded_detach;
 pub use access::users::{
     UserView, create_user, delete_user, get_user, set_certificate_login, tag_user, untag_user,
     view_user,

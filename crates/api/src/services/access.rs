@@ -13,7 +13,7 @@ use strongroom_model::{
 use strongroom_node::{
     cluster::versions,
     commit::{
-        attempt::{Effect, commit, read},
+        attempt::{Effect, commit, read, search},
         caller::Caller,
         errors,
     },
@@ -21,6 +21,7 @@ use strongroom_node::{
     seal::emergency,
 };
 use strongroom_oidc::KeyCache;
+use strongroom_server_common::statuses;
 use strongroom_wire::v1::{self, access_server::Access};
 use tonic::{Request, Response, Status};
 
@@ -124,6 +125,29 @@ fn token_id(field: &'static str, text: &str) -> Result<TokenId, Status> {
     text.parse().map_err(|_| errors::invalid_argument(field, "must be the UUID of a token"))
 }
 
+/// Reads all tokens, because no index leads from a user to its tokens. Fails if the role was detached.
+async fn find_unrecorded_detach(
+    core: &Arc<Core>,
+    caller: &Caller,
+    request: CreateToken,
+) -> Result<(), Status> {
+    let node = Arc::clone(core);
+    search(core, caller, Operation::CreateToken, move |basis, _| {
+        let mut after: Option<Vec<u8>> = None;
+        loop {
+            let mut ids =
+                page_of_ids(&node, RowTable::Tokens, after.as_deref(), limits::TOKENS_PAGE_MAX)?;
+            let rows = ids.iter().filter_map(|id| model::RowId::from_slice(id).ok());
+            let found = model::find_unrecorded_detach(basis, &request, rows)?;
+            after = ids.pop();
+            if found.is_err() || after.is_none() {
+                return Ok(found);
+            }
+        }
+    })
+    .await
+}
+
 #[tonic::async_trait]
 impl Access for AccessService {
     async fn create_token(
@@ -139,7 +163,13 @@ impl Access for AccessService {
         let created = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
             model::create_token(basis, by, &asked, entropy)
         })
-        .await?;
+        .await;
+        if let Err(status) = &created
+            && statuses::info(status).metadata.get("detached").is_some_and(|value| value == "false")
+        {
+            find_unrecorded_detach(&self.core, &caller, asked).await?;
+        }
+        let created = created?;
         Ok(Response::new(v1::CreateTokenResponse {
             token: created.token.expose_text().expose().to_owned(),
             metadata: Some(metadata(&created.view)),

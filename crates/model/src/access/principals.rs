@@ -366,8 +366,8 @@ pub fn attach_role(
     change_role(basis, caller, Operation::AttachRole, principal, role)
 }
 
-/// Removes a role from a principal, and permanently disables the tokens issued for it. Removing it
-/// again changes nothing.
+/// Removes a role from a principal, and permanently disables the tokens issued for it. The role is
+/// recorded as detached, also if the principal did not have it.
 ///
 /// # Errors
 ///
@@ -400,25 +400,27 @@ fn change_role(
     let event = event.fact(facts::principal(principal.id));
     let row = RowId::principal(principal.id);
     let attachments = reading.must_find::<Attachments>(row)?;
-    let attach = operation == Operation::AttachRole;
-    if attachments.since(role).is_some() == attach {
-        return Ok(reading.allow(event, ()));
-    }
-    if !attach && let Some(lock_out) = locks_out(caller, principal.id, role) {
-        return Ok(reading.refuse(event, Refusal::LastAdministrator(lock_out)));
-    }
-    if attach {
+    let is_attached = attachments.since(role).is_some();
+    let changed = if operation == Operation::DetachRole {
+        if is_attached && let Some(lock_out) = locks_out(caller, principal.id, role) {
+            return Ok(reading.refuse(event, Refusal::LastAdministrator(lock_out)));
+        }
+        attachments.without(role, basis.cluster)
+    } else if is_attached {
+        None
+    } else {
         let request = ChangeRequest::new(operation)
             .with("role", role.name())
             .with("user", principal.name.as_str());
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
             return Ok(reading.refuse(event, refusal));
         }
-    }
+        Some(attachments.with(role, reading.revision()))
+    };
     let mut writing = reading.settle();
-    let changed =
-        if attach { attachments.with(role, writing.revision()) } else { attachments.without(role) };
-    writing.put(row, changed);
+    if let Some(changed) = changed {
+        writing.put(row, changed);
+    }
     Ok(writing.allow(event, ()))
 }
 

@@ -35,8 +35,8 @@ use crate::{
 /// Asks for a token.
 #[derive(Clone)]
 pub struct CreateToken {
-    name: PrincipalName,
-    role: Role,
+    pub(super) name: PrincipalName,
+    pub(super) role: Role,
     ttl_seconds: u64,
 }
 
@@ -165,7 +165,8 @@ pub fn create_token(
             Some(Refusal::PrincipalDeleted)
         } else {
             let is_attached = attachments.since(request.role).is_some();
-            (!is_attached).then_some(Refusal::RoleNotAttached { role: request.role })
+            let detached = attachments.is_detached(request.role);
+            (!is_attached).then_some(Refusal::RoleNotAttached { role: request.role, detached })
         };
         if let Some(refusal) = refusal {
             return Ok(reading.refuse(event.fact(facts::principal(principal.id)), refusal));
@@ -382,10 +383,29 @@ pub fn delete_expired_token(basis: &Basis<'_>, id: TokenId) -> Result<Option<Dec
     let event = EventDraft::by_itself(Operation::RevokeToken)
         .fact(facts::token(id))
         .fact(facts::principal(token.principal));
-    let mut writing = reading.settle();
-    writing.delete(RowTable::Tokens, found.0);
-    writing.delete(RowTable::TokenIds, id_row);
+    let writing = delete_token(reading, found.0, &token)?;
     Ok(Some(writing.finish(event)))
+}
+
+fn delete_token(mut reading: Reading<'_>, row: RowId, token: &Token) -> Result<Writing, ReadError> {
+    // The token can be the only trace of a detach that an earlier version did not record.
+    let owner = RowId::principal(token.principal);
+    let unguarded = ReadSet::default().find::<Attachments>(reading.basis.rows, owner)?;
+    let lacks_role = |attachments: &Found<Attachments>| attachments.since(token.role).is_none();
+    let mut recorded = None;
+    // Otherwise the row stays out of the read set: new tokens write it, and must not delay a revocation.
+    if unguarded.as_ref().is_some_and(lacks_role) {
+        let attachments = reading.find::<Attachments>(owner)?.filter(lacks_role);
+        recorded = attachments.and_then(|found| found.without(token.role, reading.basis.cluster));
+    }
+
+    let mut writing = reading.settle();
+    writing.delete(RowTable::Tokens, row);
+    writing.delete(RowTable::TokenIds, RowId::token_id(token.id));
+    if let Some(attachments) = recorded {
+        writing.put(owner, attachments);
+    }
+    Ok(writing)
 }
 
 fn revoke_one(
@@ -407,9 +427,7 @@ fn revoke_one(
         return Ok(reading.refuse(event, Refusal::LastAdministrator(LockOut::ExpiringCaller)));
     }
     let event = event.fact(facts::principal(token.principal));
-    let mut writing = reading.settle();
-    writing.delete(RowTable::Tokens, found.0);
-    writing.delete(RowTable::TokenIds, id_row);
+    let writing = delete_token(reading, found.0, &token)?;
     Ok(writing.allow(event, ()))
 }
 

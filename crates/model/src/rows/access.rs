@@ -12,7 +12,11 @@ use super::{
     policies::names,
     row_id,
 };
-use crate::{Role, cluster::RecordError, rows::tables::RowId};
+use crate::{
+    Role,
+    cluster::{Cluster, RecordError},
+    rows::tables::RowId,
+};
 
 /// A principal. No `Debug`: names reach no trace.
 #[derive(Clone, PartialEq, Eq)]
@@ -243,6 +247,8 @@ impl RoleState {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Attachments {
     roles: Vec<(Role, Revision)>,
+    /// Roles that were taken away. None of them is in `roles`.
+    detached: BTreeSet<Role>,
     generation: u64,
     /// Policies and groups.
     pub rules: Rules,
@@ -283,7 +289,7 @@ impl Attachments {
     /// The attachments of a new principal.
     #[must_use]
     pub fn first(role: Role, since: Revision) -> Self {
-        Self { roles: vec![(role, since)], generation: 1, rules: Rules::default() }
+        Self { roles: vec![(role, since)], generation: 1, ..Self::default() }
     }
 
     /// The roles, ascending.
@@ -301,6 +307,7 @@ impl Attachments {
     #[must_use]
     pub fn with(&self, role: Role, since: Revision) -> Self {
         let mut changed = self.touched();
+        changed.detached.remove(&role);
         if changed.since(role).is_none() {
             changed.roles.push((role, since));
             changed.roles.sort_unstable();
@@ -308,12 +315,20 @@ impl Attachments {
         changed
     }
 
-    /// These but one role.
-    #[must_use]
-    pub fn without(&self, role: Role) -> Self {
-        let mut changed = self.touched();
+    /// These but one role, which is recorded as detached if all members can read that. `None` if
+    /// nothing changes.
+    pub(crate) fn without(&self, role: Role, cluster: &Cluster) -> Option<Self> {
+        let mut changed = self.clone();
         changed.roles.retain(|(attached, _)| *attached != role);
-        changed
+        if cluster.version >= Cluster::VERSION_WITH_DETACHED_ROLES {
+            changed.detached.insert(role);
+        }
+        (changed != *self).then(|| changed.touched())
+    }
+
+    /// Whether a role is recorded as detached.
+    pub(crate) fn is_detached(&self, role: Role) -> bool {
+        self.detached.contains(&role)
     }
 
     /// The same with the next generation: a new token of the principal writes this, so that a later
@@ -337,6 +352,7 @@ impl Attachments {
             policies: self.rules.policies.iter().cloned().collect(),
             groups: self.rules.groups.iter().cloned().collect(),
             boundary: self.rules.boundary.clone().unwrap_or_default(),
+            detached: self.detached.iter().map(|role| role.number()).collect(),
         })
     }
 
@@ -358,7 +374,9 @@ impl Attachments {
             groups: names(ROW, "groups", row.groups)?,
             boundary: Some(row.boundary).filter(|name| !name.is_empty()),
         };
-        Ok(Self { roles, generation: row.generation, rules })
+        let detached: Option<_> = row.detached.into_iter().map(Role::from_number).collect();
+        let detached = detached.ok_or(field(ROW, "detached"))?;
+        Ok(Self { roles, detached, generation: row.generation, rules })
     }
 }
 

@@ -161,7 +161,7 @@ fn a_role_that_comes_back_revives_no_token() {
     let mut entropy = world.now.entropy.clone();
     let refused = create_token(&world.now.basis(), &by, &request, &mut entropy);
     let refusal = world.commit(refused).map(|_| ()).unwrap_err();
-    assert_eq!(refusal, Refusal::RoleNotAttached { role: Role::User });
+    assert_eq!(refusal, Refusal::RoleNotAttached { role: Role::User, detached: false });
 
     // Attached again by a node whose applied index lags far behind.
     let mut behind = world.now.clone();

@@ -18,6 +18,10 @@ impl Calls for Site {
         &error.reason
     }
 
+    fn metadata<'a>(_: &'a Refused, name: &str) -> Option<&'a str> {
+        unreachable!("completing a change does not read `{name}`")
+    }
+
     fn refusal(message: String) -> Refused {
         Refused { reason: String::new(), message }
     }

@@ -85,3 +85,37 @@ async fn lint_names_what_an_upgrade_affects_and_stored_documents_and_sessions_go
     refused(site.put("new", &never).await, "MALFORMED_POLICY", "aws:SourceVpc");
     site.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_token_does_not_undo_a_detach_from_before_or_after_the_upgrade() {
+    let site = Site::on(Cluster::builder("detached").upgrading_from(RELEASE).await.unwrap());
+    let shell = Shell::new(&site.cluster, &site.token);
+    let create = |user: &str| format!("token create --user {user} --role policy");
+    let lock_out = async |user: &str| {
+        let request = json!({ "principal_name": user, "role": "ROLE_POLICY" });
+        let created = site.administer("Access/CreateToken", request).await;
+        shell.says(&format!("role detach {user} policy"), 0, "");
+        text(&created["metadata"]["token_id"])
+    };
+    lock_out("with-dead-token").await;
+    let dead_token = lock_out("cleaned-up").await;
+    site.cluster.finish_upgrade().await.unwrap();
+    shell.says(&format!("token revoke {dead_token}"), 0, "");
+    shell.says(&create("without-token"), 0, "");
+    shell.says("user revoke without-token", 0, "");
+    shell.says("role detach without-token policy", 0, "");
+
+    // This caller may not list tokens.
+    let rights = allow(vec!["strongroom:CreateToken", "strongroom:AttachRole"]);
+    let issuer = site.user("issuer", &rights).await.aws;
+    let credentials = format!("{}.{}", issuer.id, issuer.secret);
+    let issuer = Shell::new(&site.cluster, &credentials);
+    for user in ["with-dead-token", "cleaned-up", "without-token"] {
+        issuer.says(&create(user), 1, "somebody detached it");
+        issuer.says(&format!("role attach {user} policy"), 0, "");
+        issuer.says(&create(user), 0, "");
+    }
+    // A user of the release who never had the role.
+    issuer.says(&create("alice"), 0, "");
+    site.finish().await;
+}
