@@ -204,6 +204,8 @@ pub(crate) struct Reading<'a> {
     pub(crate) explanations: Option<Vec<Explanation>>,
     /// Only in a simulation: documents that count although they are not in force.
     pub(crate) drafts: crate::access::rights::Drafts,
+    /// What strict permissions would have refused.
+    pub(crate) tolerated: Option<Box<Refusal>>,
 }
 
 /// Whether a second person has a say in a change ([`crate::access::approvals`]).
@@ -234,6 +236,7 @@ impl<'a> Reading<'a> {
             approval,
             explanations: None,
             drafts: <_>::default(),
+            tolerated: None,
         }
     }
 
@@ -250,6 +253,7 @@ impl<'a> Reading<'a> {
             approval,
             explanations: None,
             drafts: <_>::default(),
+            tolerated: None,
         }
     }
 
@@ -373,8 +377,8 @@ impl<'a> Reading<'a> {
 
     /// Ends the reading; the revision of all writes is known from here on.
     pub(crate) fn settle(self) -> Writing {
-        let Self { basis, reads, not_after, approval, .. } = self;
-        let mut writing = Writing::new(reads, basis.applied, not_after);
+        let Self { basis, reads, not_after, approval, tolerated, .. } = self;
+        let mut writing = Writing { tolerated, ..Writing::new(reads, basis.applied, not_after) };
         (writing.asked, writing.approved) = match approval {
             Approval::Unasked | Approval::Needed(..) => (false, None),
             Approval::Unneeded => (true, None),
@@ -423,13 +427,23 @@ pub(crate) struct Writing {
     /// Whether it was asked if a second person has a say.
     asked: bool,
     approved: Option<(ChangeId, Approver)>,
+    tolerated: Option<Box<Refusal>>,
 }
 
 impl Writing {
     pub(crate) fn new(reads: ReadSet, applied: LogIndex, not_after: Option<UnixMillis>) -> Self {
         let decided_at = decided_at(&reads, applied);
         let (writes, plain_writes) = (Vec::new(), Vec::new());
-        Self { decided_at, reads, not_after, writes, plain_writes, asked: true, approved: None }
+        Self {
+            decided_at,
+            reads,
+            not_after,
+            writes,
+            plain_writes,
+            asked: true,
+            approved: None,
+            tolerated: None,
+        }
     }
 
     /// Applied index decided on.
@@ -473,7 +487,8 @@ impl Writing {
     ///
     /// Panics if nobody asked whether the change needs a second person, although it can.
     pub(crate) fn finish(self, event: EventDraft) -> Decision {
-        let Self { decided_at, reads, not_after, writes, plain_writes, asked, approved } = self;
+        let Self { decided_at, reads, not_after, writes, plain_writes, asked, approved, tolerated } =
+            self;
         let changes = !writes.is_empty() || !plain_writes.is_empty();
         let operation = event.operation();
         assert!(
@@ -494,7 +509,7 @@ impl Writing {
             plain_writes,
             not_before: None,
             not_after,
-            event,
+            event: event.tolerating(tolerated.as_deref()),
             further: Vec::new(),
             audit_step: None,
             is_recorded: true,

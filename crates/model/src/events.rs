@@ -32,6 +32,8 @@ const CALLER_SESSION: &str = "caller_session_name";
 const CALLER_PROVIDER: &str = "caller_provider";
 const CALLER_SUBJECT: &str = "caller_subject";
 const CALLER_SOURCE_IDENTITY: &str = "caller_source_identity";
+/// Name of the parameter that says why strict permissions would have refused a call.
+const STRICT_REFUSAL: &str = "strict_would_refuse";
 /// Name of the parameter that says why a call was denied.
 const DENIAL_CAUSE: &str = "denial_cause";
 /// Most bytes of it that are kept: documents choose the names in it.
@@ -206,6 +208,15 @@ impl EventDraft {
     pub(crate) fn caused_by(self, refusal: &Refusal) -> Self {
         let Some(cause) = refusal.cause() else { return self };
         self.parameter(DENIAL_CAUSE, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
+    }
+
+    /// With the refusal that strict permissions would have given, if the call succeeds.
+    pub(crate) fn tolerating(self, refusal: Option<&Refusal>) -> Self {
+        let Some(refusal) = refusal.filter(|_| self.outcome == LeafOutcome::Success) else {
+            return self;
+        };
+        let cause = refusal.cause().map_or_else(|| refusal.to_string(), Into::into);
+        self.parameter(STRICT_REFUSAL, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
     }
 
     /// Refused for this reason.

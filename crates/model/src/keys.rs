@@ -410,8 +410,10 @@ pub fn create_key(
         let ask = Ask { details: &[policy.detail()], ..Operation::CreateKey.into() };
         // The key has no policy yet that could decide.
         let key = Key { has_policy: false, ..key.clone() };
-        let checked = policy.check(&mut reading, caller, ask, &key)?;
-        if let Err(refusal) = checked.and_then(|()| policy.check_against(id, None)) {
+        if let Err(refusal) = policy.check(&mut reading, caller, ask, &key)? {
+            return Ok(reading.refuse(event, refusal));
+        }
+        if let Err(refusal) = policy.check_against(&mut reading, id, None)? {
             return Ok(reading.refuse(event, refusal));
         }
         reading.expect_absent(RowTable::KeyPolicies, RowId::key(id));

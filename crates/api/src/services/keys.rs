@@ -78,7 +78,7 @@ impl Keys for KeysService {
         if request.key_usage == i32::from(v1::KeyUsage::SignSshCertificates) {
             versions::require_kmip_and_ssh(&self.core.replica)?;
         }
-        let asked = match policy {
+        let asked = match policy.clone() {
             Some(policy) => asked.with_policy(policy),
             None => asked,
         };
@@ -90,7 +90,10 @@ impl Keys for KeysService {
             None => asked,
         };
         let view = create::create_key(&self.core, caller, asked).await?;
-        Ok(Response::new(v1::CreateKeyResponse { key_metadata: Some(key_metadata(&view)) }))
+        Ok(Response::new(v1::CreateKeyResponse {
+            key_metadata: Some(key_metadata(&view)),
+            advice: access::policy_advice(&self.core, view.id, policy.as_ref()),
+        }))
     }
 
     async fn describe_key(

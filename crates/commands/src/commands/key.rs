@@ -232,7 +232,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: Session) -> anyhow::Re
 
 async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
     let Session { client, output, .. } = session;
-    let policy = args.policy.as_deref().map(super::policy::read_for_new_key).transpose()?;
+    let policy = args.policy.as_deref().map(super::policy::read).transpose()?;
     let mut named = None;
     if let Some(alias) = &args.alias {
         named =
@@ -257,6 +257,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         multi_region: args.multi_region,
     };
     let response = waiting(*output, "creating the key", client.create_key(request)).await?;
+    super::policy::advise(&response.advice);
     let key = response.key_metadata.context("the server sent no key")?;
     let (mut names, id) = (Names { aliases: Vec::new(), tags: args.tags }, &key.key_id);
     if let Some(alias_name) = args.alias {

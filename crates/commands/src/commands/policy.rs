@@ -19,7 +19,6 @@ use strongroom_client::proto::{
     detach_policy_request,
 };
 use strongroom_files::text;
-use strongroom_policy::{Document, Kind};
 
 pub(crate) use self::lint::lint_file;
 use crate::{
@@ -209,17 +208,6 @@ pub(crate) fn advise(advice: &[String]) {
     for advice in advice {
         eprintln!("note: {advice}");
     }
-}
-
-/// Reads the policy of a new key. The answer to such a call has no advice, so it is shown here.
-pub(crate) fn read_for_new_key(path: &Path) -> anyhow::Result<String> {
-    let text = read(path)?;
-    if let Ok(document) = Document::parse(Kind::Key, text.as_bytes()) {
-        advise(
-            &strongroom_policy::lint(&document).iter().map(ToString::to_string).collect::<Vec<_>>(),
-        );
-    }
-    Ok(text)
 }
 
 /// Reads a document in any usual encoding. An empty one is refused: the cluster would take it for none.

@@ -11,6 +11,7 @@ use crate::{
         policies::CheckedDocument,
         principals::PrincipalReference,
         rights::{Ask, Detail, Documents, Target, view_key},
+        strict::if_strict,
     },
     cluster::Cluster,
     decision::{Basis, Decided, Reading, Viewed},
@@ -25,6 +26,7 @@ use crate::{
 };
 
 /// A policy for a key.
+#[derive(Clone)]
 pub struct NewKeyPolicy {
     checked: CheckedDocument,
     bypass: bool,
@@ -40,10 +42,13 @@ impl NewKeyPolicy {
         Ok(Self { checked: CheckedDocument::new(Kind::Key, document)?, bypass })
     }
 
-    /// What is probably not as its author wants it.
+    /// What is probably not as its author wants it, as the policy of this key.
     #[must_use]
-    pub fn advice(&self, account: &AccountId) -> Vec<String> {
-        self.checked.advice(account)
+    pub fn advice(&self, account: &AccountId, key: KeyId) -> Vec<String> {
+        let mut advice = self.checked.advice(account);
+        let for_others = denies_for_other_keys(&self.checked.document, None, &key.to_string());
+        advice.extend(for_others.as_ref().map(ToString::to_string));
+        advice
     }
 
     /// The document, as it is kept.
@@ -56,12 +61,25 @@ impl NewKeyPolicy {
         Detail::bypass(self.bypass)
     }
 
-    /// Whether it may take the place of `before` for a key: no new or changed statement limits less than it says.
+    /// Whether it may take the place of `before` for a key. Programs create keys from templates that
+    /// earlier releases accepted, so only a strict cluster refuses it.
     pub(crate) fn check_against(
         &self,
+        reading: &mut Reading<'_>,
         key: KeyId,
         before: Option<&KeyPolicy>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<Result<(), Refusal>, ReadError> {
+        if_strict(reading, self.check_limits(key, before))
+    }
+
+    /// Whether a statement limits less than it says.
+    #[must_use]
+    pub fn has_ineffective_limit(&self, key: KeyId) -> bool {
+        self.check_limits(key, None).is_err()
+    }
+
+    /// Refuses a new or changed statement that limits less than it says.
+    fn check_limits(&self, key: KeyId, before: Option<&KeyPolicy>) -> Result<(), Refusal> {
         let before = before.map(|before| &before.document);
         self.checked.check_against(before)?;
         let refusal = denies_for_other_keys(&self.checked.document, before, &key.to_string());
@@ -176,7 +194,7 @@ pub fn put_key_policy(
     }
     let (id, row) = (RowId::key(key.id), policy.row(basis.cluster));
     let before = reading.find::<KeyPolicy>(id)?;
-    if let Err(refusal) = policy.check_against(key.id, before.as_deref()) {
+    if let Err(refusal) = policy.check_against(&mut reading, key.id, before.as_deref())? {
         return Ok(reading.refuse(event, refusal));
     }
     let request = ChangeRequest::new(OPERATION)

@@ -119,6 +119,7 @@ pub(crate) fn group_row(basis: &Basis<'_>, name: &str) -> RowId {
 }
 
 /// A document that was read successfully, with the text that is kept.
+#[derive(Clone)]
 pub struct CheckedDocument {
     pub(crate) text: String,
     pub(crate) document: Document,

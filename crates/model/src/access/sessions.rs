@@ -29,7 +29,7 @@ use crate::{
         policies::CheckedDocument,
         principals::{PrincipalReference, find_principal},
         rights::{Ask, Detail, Permitted, permit_assumption},
-        strict::is_strict,
+        strict::if_strict,
         tokens::end_after,
     },
     cluster::Cluster,
@@ -223,8 +223,8 @@ impl AssumeRole {
         reading: &mut Reading<'_>,
     ) -> Result<Result<Vec<String>, Refusal>, ReadError> {
         // Nobody knows whether the document is new: a program may have sent it for years.
-        if let Some(Err(refusal)) = self.policy.as_ref().map(|policy| policy.check_against(None))
-            && is_strict(reading)?
+        if let Some(policy) = &self.policy
+            && let Err(refusal) = if_strict(reading, policy.check_against(None))?
         {
             return Ok(Err(refusal));
         }

@@ -12,6 +12,7 @@ use crate::{
         rights::{permit_call, view},
     },
     decision::{Approval, Basis, Decided, Reading, Viewed},
+    errors::Refusal,
     events::EventDraft,
     rows::{
         StrictPermissions,
@@ -21,8 +22,23 @@ use crate::{
 };
 
 /// Whether the cluster is strict.
-pub(crate) fn is_strict(reading: &mut Reading<'_>) -> Result<bool, ReadError> {
+fn is_strict(reading: &mut Reading<'_>) -> Result<bool, ReadError> {
     Ok(reading.find::<StrictPermissions>(RowId::only())?.is_some())
+}
+
+/// Lets a failed check count only in a strict cluster. Otherwise the call goes on, and its audit event has
+/// the refusal, so that `policy lint` can name the caller.
+pub(crate) fn if_strict(
+    reading: &mut Reading<'_>,
+    check: Result<(), Refusal>,
+) -> Result<Result<(), Refusal>, ReadError> {
+    match check {
+        Err(refusal) if !is_strict(reading)? => {
+            reading.tolerated.get_or_insert(Box::new(refusal));
+            Ok(Ok(()))
+        }
+        check => Ok(check),
+    }
 }
 
 /// Shows whether the cluster is strict.

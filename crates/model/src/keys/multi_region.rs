@@ -135,7 +135,7 @@ pub fn replicate_key(
     }
     if let Some(policy) = replica.as_ref().and_then(|(replica, _)| replica.policy.as_ref()) {
         let own = reading.find::<KeyPolicy>(RowId::key(key.id))?;
-        if let Err(refusal) = policy.check_against(key.id, own.as_deref()) {
+        if let Err(refusal) = policy.check_against(&mut reading, key.id, own.as_deref())? {
             return Ok(reading.refuse(event, refusal));
         }
     }

@@ -52,7 +52,7 @@ pub enum Concern {
         key: String,
     },
     /// The statement allows more, or denies less, than its reader expects.
-    #[error("this statement limits less than it says, and is refused if it is new or changed: {0}")]
+    #[error("this statement limits less than it says: {0}")]
     WiderThanItReads(Gap),
     /// Every holder of a provider's token can assume the role.
     #[error(

@@ -4,6 +4,7 @@ mod completion;
 mod conditions;
 mod explanations;
 mod keys;
+mod lenient;
 mod manual;
 mod second_person;
 mod sessions;

@@ -72,7 +72,23 @@ pub(super) async fn put_key_policy(
         model::put_key_policy(basis, by, &key, &policy)
     })
     .await?;
-    Ok(v1::PutKeyPolicyResponse { advice: policy.advice(&core.config.cluster.account) })
+    // The id is also the end of the key's ARN.
+    let key = request.key_id.rsplit('/').next().and_then(|id| id.parse().ok());
+    let advice = key.map(|key| policy_advice(core, key, Some(&policy))).unwrap_or_default();
+    Ok(v1::PutKeyPolicyResponse { advice })
+}
+
+/// Advice about a policy that a key has got. AWS's protocol has no field for it, so the log warns, too.
+pub(super) fn policy_advice(
+    core: &Core,
+    key: strongroom_base::KeyId,
+    policy: Option<&NewKeyPolicy>,
+) -> Vec<String> {
+    let Some(policy) = policy else { return Vec::new() };
+    if policy.has_ineffective_limit(key) {
+        tracing::warn!(%key, "a key policy limits less than it says: see `strongroom policy lint`");
+    }
+    policy.advice(&core.config.cluster.account, key)
 }
 
 /// Answers `CreateGrant`.

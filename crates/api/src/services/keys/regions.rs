@@ -77,10 +77,13 @@ pub(super) async fn replicate_key(
     }
     let view = view?;
     let told = regions::tell(core, view.id, &region, Some(&new)).await;
+    // Only an empty policy fails here: the text was read above.
+    let policy = model::NewKeyPolicy::new(new.policy.clone(), true).ok();
     Ok(v1::ReplicateKeyResponse {
         replica_key_metadata: told.map_err(|error| error.status())?,
         replica_policy: new.policy,
         replica_tags: new.tags,
+        advice: super::access::policy_advice(core, view.id, policy.as_ref()),
     })
 }
 

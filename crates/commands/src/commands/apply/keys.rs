@@ -48,7 +48,9 @@ async fn create(client: &Client, name: &str, request: CreateKeyRequest) -> Resul
             client_token: format!("{}-{number}", token_name(name)),
             ..request.clone()
         };
-        match client.create_key(request).await.map(|it| it.key_metadata.unwrap_or_default()) {
+        let created = client.create_key(request).await;
+        let created = created.inspect(|it| crate::commands::policy::advise(&it.advice));
+        match created.map(|it| it.key_metadata.unwrap_or_default()) {
             // This token is that of a key which had the alias earlier.
             Err(error) if ["IDEMPOTENCY_MISMATCH", "KEY_NOT_FOUND"].contains(&error.reason()) => {}
             Ok(key) if key.key_state() != KeyState::Enabled => {}

@@ -74,7 +74,7 @@ pub(super) async fn run(command: RegionsCommand, session: &Session) -> anyhow::R
     let Session { client, output, .. } = session;
     match command {
         RegionsCommand::Replicate(args) => {
-            let policy = args.policy.as_deref().map(policy::read_for_new_key).transpose()?;
+            let policy = args.policy.as_deref().map(policy::read).transpose()?;
             let request = ReplicateKeyRequest {
                 key_id: args.key_id,
                 replica_region: args.region,
@@ -85,6 +85,7 @@ pub(super) async fn run(command: RegionsCommand, session: &Session) -> anyhow::R
             };
             let call = client.replicate_key(request);
             let answer = waiting(*output, "replicating the key", call).await?;
+            policy::advise(&answer.advice);
             let replica = answer.replica_key_metadata.context("the server sent no key")?;
             show(*output, &replica, &Names { aliases: Vec::new(), tags: args.tags })
         }

@@ -9,7 +9,7 @@ use super::{
     documents::{Documents, Weighed},
 };
 use crate::{
-    access::{Authenticated, strict::is_strict},
+    access::{Authenticated, strict::if_strict},
     decision::Reading,
     errors::Refusal,
     rows::{Key, read::ReadError},
@@ -159,8 +159,11 @@ impl Judge<'_, '_> {
             all.extend(explanation);
         }
         let Some(Denied { refusal, always_counts }) = denied else { return Ok(()) };
-        let counts = always_counts || is_strict(self.reading)?;
-        self.verdict = if counts { Err(refusal) } else { Ok(Permitted::Leniently) };
+        self.verdict = if always_counts {
+            Err(refusal)
+        } else {
+            if_strict(self.reading, Err(refusal))?.map(|()| Permitted::Leniently)
+        };
         Ok(())
     }
 }
