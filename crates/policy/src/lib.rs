@@ -114,7 +114,8 @@ pub use explain::{Decision, Denial, Grounds, Layer, Place};
 pub use grant::{Constraint, Grant, GrantError, Pairs};
 pub use keys::{Key, Type};
 pub use lint::{
-    Advice, Concern, Gap, Never, changed_by_upgrade, denies_for_other_keys, lint, refusal,
+    Advice, Concern, Gap, Never, changed_by_strict_permissions, changed_by_upgrade,
+    denies_for_other_keys, lint, refusal,
 };
 pub use lockout::{LockedOut, keeps_control};
 pub use managed::{MANAGED, Managed, default_key_policy};

@@ -3,11 +3,13 @@
 mod concern;
 mod gaps;
 mod reach;
+mod strict;
 mod upgrade;
 mod web_identity;
 
 pub use concern::{Advice, Concern, Gap, Never};
 pub use gaps::{denies_for_other_keys, refusal};
+pub use strict::changed_by_strict_permissions;
 pub use upgrade::changed_by_upgrade;
 
 use crate::{

@@ -78,7 +78,7 @@ Examples:
     /// Show or say whether a parameter that needs a second action in AWS needs an Allow of it
     #[command(after_help = "\
 For example, CreateKey with tags also needs kms:TagResource. A Deny of the second action always holds.
-New clusters are strict. In an upgraded one, `strongroom policy lint` shows first which policies lack an action.")]
+New clusters are strict. In an upgraded one, `strongroom policy lint` shows first who would be refused.")]
     Strict {
         /// Whether it does; without it, the setting is shown
         state: Option<Switch>,
@@ -238,6 +238,13 @@ async fn strict(state: Option<Switch>, session: &Session) -> anyhow::Result<u8> 
     let enabled = if let Some(enabled) = state.map(|state| state == Switch::On) {
         let call = client.set_strict_permissions(SetStrictPermissionsRequest { enabled });
         waiting(*output, "changing the setting", call).await?;
+        if enabled {
+            // Scripts must not wait long. `policy lint` has more time for the same search.
+            let time_limit = std::time::Duration::from_secs(5);
+            for line in lint::lenient::recent_callers(session, time_limit).await {
+                eprintln!("warning: {}", crate::output::printable(&line));
+            }
+        }
         enabled
     } else {
         let call = client.get_strict_permissions(GetStrictPermissionsRequest {});

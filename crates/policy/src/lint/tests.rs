@@ -330,7 +330,6 @@ fn statements_that_an_upgrade_affects_are_named() {
     };
     assert_eq!(plain("Allow", "kms:Decrypt") + &plain("Deny", "kms:Decrypt"), "");
     assert!(plain("Deny", "kms:TagResource").contains("CreateKey and ReplicateKey with tags"));
-    assert!(plain("Allow", "kms:CreateKey").contains("also needs `kms:TagResource`"));
     let unused =
         conditional("Deny", r#"{"NumericEquals": {"kms:TrailingDaysWithoutKeyUsage": 0}}"#);
     assert!(changes(&unused).contains("Statement[0]: `kms:TrailingDaysWithoutKeyUsage`"));

@@ -44,14 +44,6 @@ pub fn changed_by_upgrade(document: &Document) -> Vec<Advice> {
     if document.can_allow(Action::RetireGrant) {
         add(None, "`kms:RetireGrant` lets its holders retire the grants of others, too".to_owned());
     }
-    for (first, second, calls) in [
-        (Action::CreateKey, Action::TagResource, "CreateKey with tags"),
-        (Action::ReplicateKey, Action::CreateKey, "ReplicateKey"),
-    ] {
-        if document.can_allow(first) && !document.can_allow(second) {
-            add(None, format!("with strict permissions, {calls} also needs `{second}`"));
-        }
-    }
     all
 }
 

@@ -1,6 +1,7 @@
 //! `strongroom policy lint`.
 
 mod cluster;
+pub(super) mod lenient;
 
 use std::path::{Path, PathBuf};
 
@@ -19,7 +20,8 @@ use crate::{
 #[derive(Args)]
 #[command(after_help = "\
 A file is checked without a cluster. A cluster without strict permissions, such as one of an older version, is also
-searched for the documents and tokens about which version 0.9.0 decides differently.")]
+searched for the documents and tokens about which version 0.9.0 decides differently, and for the callers that
+strict permissions would refuse.")]
 pub(crate) struct LintArgs {
     /// File with the JSON document; - is standard input. Without it, the cluster's documents are checked
     pub(crate) file: Option<PathBuf>,

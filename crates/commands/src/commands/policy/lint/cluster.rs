@@ -1,19 +1,23 @@
 //! Advice about all documents and tokens of a cluster. It needs only calls that clusters before version 0.9.0 have.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt as _, stream};
 use strongroom_client::{
     Code,
     proto::{
-        GetKeyPolicyRequest, GetPolicyRequest, GetStrictPermissionsRequest, ListGroupsRequest,
-        ListKeysRequest, ListTokensRequest, Role,
+        GetKeyPolicyRequest, GetPolicyRequest, GetStrictPermissionsRequest, ListKeysRequest,
+        ListTokensRequest, Role,
     },
 };
-use strongroom_policy::{Action, Caller, Document, Kind, changed_by_upgrade, lint};
+use strongroom_policy::{
+    Action, Caller, Document, Kind, changed_by_strict_permissions, changed_by_upgrade,
+    denies_for_other_keys, lint, refusal,
+};
 
+use super::lenient;
 use crate::{
-    commands::{policy, role, user},
+    commands::{policy, role},
     connect::Session,
     names,
     progress::{all_pages, waiting},
@@ -21,6 +25,8 @@ use crate::{
 
 /// Key policies that are asked for at a time.
 const IN_FLIGHT: usize = 16;
+/// How long the audit log is searched.
+const SEARCH_TIME: Duration = Duration::from_secs(300);
 
 /// Lines that each begin with what they are about.
 struct Findings {
@@ -41,7 +47,33 @@ impl Findings {
                 changes.iter().map(|change| format!("{subject}: from version 0.9.0 on: {change}")),
             );
         }
+        // Identity-based policies are named later, with their holders.
+        if kind == Kind::Trust {
+            self.check_second_actions(subject, &document);
+        }
         Some(document)
+    }
+
+    fn check_second_actions(&mut self, subject: &str, document: &Document) {
+        if self.is_upgrading {
+            let changes = changed_by_strict_permissions(document);
+            self.lines.extend(changes.iter().map(|change| format!("{subject}: {change}")));
+        }
+    }
+
+    fn check_key(&mut self, subject: &str, key_id: &str, text: &str) {
+        let Some(document) = self.check(subject, Kind::Key, text) else { return };
+        let for_other_keys = denies_for_other_keys(&document, None, key_id);
+        self.lines.extend(for_other_keys.iter().map(|advice| format!("{subject}: {advice}")));
+        if self.is_upgrading && for_other_keys.or(refusal(&document, None)).is_some() {
+            self.lines.push(format!(
+                "{subject}: with strict permissions, a new key with this policy is refused"
+            ));
+        }
+        // Only calls about multi-Region keys have second actions that a key policy affects.
+        if key_id.starts_with("mrk-") {
+            self.check_second_actions(subject, &document);
+        }
     }
 }
 
@@ -51,7 +83,7 @@ pub(super) async fn advice(session: &Session) -> anyhow::Result<Vec<String>> {
     // An older cluster lacks the call. Any other error is met again below.
     let is_upgrading = !waiting(*output, "asking", strict).await.is_ok_and(|it| it.enabled);
     let mut findings = Findings { lines: Vec::new(), is_upgrading };
-    let mut allow_assumption = BTreeSet::new();
+    let mut policies = BTreeMap::new();
     for listed in policy::all(session).await? {
         let (name, is_fixed) = (listed.policy_name, listed.created_ms == 0);
         let call = client.get_policy(GetPolicyRequest { policy_name: name.clone() });
@@ -61,20 +93,32 @@ pub(super) async fn advice(session: &Session) -> anyhow::Result<Vec<String>> {
             true => Document::parse(Kind::Managed, text.as_bytes()).ok(),
             false => findings.check(&format!("policy {name}"), Kind::Managed, &text),
         };
-        if document.is_some_and(|document| document.can_allow(Action::AssumeRole)) {
-            allow_assumption.insert(name);
-        }
+        policies.extend(document.map(|document| (name, document)));
     }
+    let mut roles = Vec::new();
     let mut trusts = Vec::new();
     for role in role::all(session).await? {
-        let name = role.principal.unwrap_or_default().principal_name;
+        let principal = role.principal.unwrap_or_default();
+        let name = principal.principal_name.clone();
+        roles.push(principal);
         let trust =
             findings.check(&format!("trust policy of {name}"), Kind::Trust, &role.trust_policy);
         trusts.extend(trust.map(|trust| (name, trust)));
     }
     check_keys(session, &mut findings).await?;
-    if is_upgrading && !trusts.is_empty() {
-        findings.lines.extend(limited_tokens(session, &trusts, &allow_assumption).await?);
+    if is_upgrading {
+        let holders = match lenient::holders(session, roles).await {
+            Ok(holders) => holders,
+            Err(error) => {
+                findings.lines.push(format!("users and groups: not checked: {error:#}"));
+                Vec::new()
+            }
+        };
+        if !trusts.is_empty() {
+            findings.lines.extend(limited_tokens(session, &trusts, &policies, &holders).await?);
+        }
+        findings.lines.extend(lenient::by_policies(&policies, &holders, !trusts.is_empty()));
+        findings.lines.extend(lenient::recent_callers(session, SEARCH_TIME).await);
     }
     Ok(findings.lines)
 }
@@ -86,16 +130,14 @@ async fn check_keys(session: &Session, findings: &mut Findings) -> anyhow::Resul
         Ok((page.keys.into_iter().map(|key| key.key_id).collect(), page.next_marker))
     });
     let policies = stream::iter(keys.await?).map(|key_id: String| async move {
-        (
-            format!("policy of the key {key_id}"),
-            client.get_key_policy(GetKeyPolicyRequest { key_id }).await,
-        )
+        (key_id.clone(), client.get_key_policy(GetKeyPolicyRequest { key_id }).await)
     });
     let mut policies = policies.buffered(IN_FLIGHT);
     let check_all = async {
-        while let Some((subject, answer)) = policies.next().await {
+        while let Some((key_id, answer)) = policies.next().await {
+            let subject = format!("policy of the key {key_id}");
             match answer {
-                Ok(answer) => drop(findings.check(&subject, Kind::Key, &answer.policy)),
+                Ok(answer) => findings.check_key(&subject, &key_id, &answer.policy),
                 Err(error) if error.code() == Code::NotFound => {}
                 Err(error) if error.code() == Code::PermissionDenied => {
                     findings.lines.push(format!("{subject}: not checked: you may not read it"));
@@ -112,18 +154,12 @@ async fn check_keys(session: &Session, findings: &mut Findings) -> anyhow::Resul
 async fn limited_tokens(
     session: &Session,
     trusts: &[(String, Document)],
-    allow_assumption: &BTreeSet<String>,
+    policies: &BTreeMap<String, Document>,
+    holders: &[lenient::PolicyHolder],
 ) -> anyhow::Result<Vec<String>> {
     let Session { client, output, .. } = session;
-    let allows = |policies: &[String]| policies.iter().any(|name| allow_assumption.contains(name));
-    let groups = all_pages(*output, "listing groups", async |marker| {
-        let page = client.list_groups(ListGroupsRequest { marker, ..Default::default() }).await?;
-        Ok((page.groups, page.next_marker))
-    });
-    let groups = groups.await?.into_iter().filter(|group| allows(&group.policy_names));
-    let groups: BTreeSet<_> = groups.map(|group| group.group_name).collect();
-    let users = user::all(session, "", "").await?;
-    let users: BTreeMap<_, _> = users.iter().map(|user| (&user.principal_id, user)).collect();
+    let holders: BTreeMap<_, _> =
+        holders.iter().map(|holder| (&holder.principal.principal_id, holder)).collect();
     let tokens = all_pages(*output, "listing tokens", async |marker| {
         let page = client.list_tokens(ListTokensRequest { limit: 0, marker }).await?;
         Ok((page.tokens, page.next_marker))
@@ -131,11 +167,9 @@ async fn limited_tokens(
     let tokens =
         tokens.await?.into_iter().filter(|token| token.valid && token.role() != Role::Policy);
     let lines = tokens.filter_map(|token| {
-        let user = users.get(&token.principal_id)?;
-        let by_account = token.role() == Role::Administrator
-            || allows(&user.policy_names)
-            || user.group_names.iter().any(|group| groups.contains(group));
-        let caller = Caller::User { arn: &user.arn };
+        let holder = holders.get(&token.principal_id)?;
+        let by_account = token.role() == Role::Administrator || holder.can_do(policies, Action::AssumeRole);
+        let caller = Caller::User { arn: &holder.principal.arn };
         let roles = trusts.iter().filter(|(_, trust)| trust.can_allow_caller(Action::AssumeRole, caller, by_account));
         let roles: Vec<_> = roles.map(|(name, _)| name.as_str()).collect();
         (!roles.is_empty()).then(|| {

@@ -1,0 +1,132 @@
+//! Statements that allow a call, but perhaps not the second action that strict permissions require.
+//!
+//! It errs on the side of naming a statement: another document can allow the second action.
+
+use super::{Advice, Concern};
+use crate::{
+    actions::{Action, Resource},
+    condition::Condition,
+    document::{Document, Effect, Kind, Statement},
+    keys::Key,
+    principal::Principal,
+    text::Text,
+};
+
+/// An action, a second action, and the calls that need both.
+const SECOND_ACTIONS: [(Action, Action, &str); 8] = [
+    (Action::CreateKey, Action::TagResource, "CreateKey with tags"),
+    (Action::ReplicateKey, Action::CreateKey, "ReplicateKey"),
+    (Action::ReplicateKey, Action::TagResource, "ReplicateKey with tags"),
+    (Action::UpdatePrimaryRegion, Action::UpdatePrimaryRegion, "the key in the new primary region"),
+    (Action::AssumeRole, Action::TagSession, "a session with tags"),
+    (Action::AssumeRole, Action::SetSourceIdentity, "a session with a source identity"),
+    (Action::AssumeRoleWithWebIdentity, Action::TagSession, "a provider's token with tags"),
+    (
+        Action::AssumeRoleWithWebIdentity,
+        Action::SetSourceIdentity,
+        "a provider's token with a source identity",
+    ),
+];
+
+/// The statements of a document whose callers strict permissions can refuse.
+#[must_use]
+pub fn changed_by_strict_permissions(document: &Document) -> Vec<Advice> {
+    let mut advice = Vec::new();
+    for (index, statement) in document.statements.iter().enumerate() {
+        let missing: Vec<_> = SECOND_ACTIONS
+            .iter()
+            .filter(|(first, second, _)| lacks(document, statement, *first, *second))
+            .map(|(_, second, calls)| format!("{calls} also needs `{second}`"))
+            .collect();
+        if !missing.is_empty() {
+            let text = format!("with strict permissions, {}", missing.join("; "));
+            advice
+                .push(Advice { statement: Some(index), concern: Concern::ChangedByUpgrade(text) });
+        }
+    }
+    advice
+}
+
+fn allows(statement: &Statement, action: Action) -> bool {
+    statement.effect == Effect::Allow && statement.actions.contains(action)
+}
+
+/// Whether `statement` allows `first` in a request in which the document may not allow `second`.
+fn lacks(document: &Document, statement: &Statement, first: Action, second: Action) -> bool {
+    if !allows(statement, first) {
+        return false;
+    }
+    match (document.kind, first) {
+        // A key policy has no say about the replica. Whom it names directly may have no other policy.
+        (Kind::Key, Action::ReplicateKey) => {
+            let mut named = statement.who.iter().flat_map(|who| &who.list);
+            named.any(|principal| !matches!(principal, Principal::Account(_)))
+        }
+        (Kind::Key, _) if first.resource() != Resource::Key => false,
+        _ => {
+            let mut others = document.statements.iter();
+            !others.any(|other| allows(other, second) && covers(other, statement, first))
+        }
+    }
+}
+
+/// Whether `other` surely applies to the second action, whenever `statement` applies to `first`.
+fn covers(other: &Statement, statement: &Statement, first: Action) -> bool {
+    // Only the second actions of sessions are about the same resource, with the same values.
+    let is_same_request = first.resource() == Resource::Role;
+    let has_any_resource = other
+        .resources
+        .as_ref()
+        .is_none_or(|resources| !resources.except && resources.list.iter().any(Text::is_any));
+    let holds = |condition: &Condition| {
+        let is_about_caller = matches!(
+            condition.key,
+            Key::CallerAccount | Key::PrincipalArn | Key::PrincipalTag | Key::SourceIp
+        );
+        let has_same_values = is_same_request || is_about_caller || first == Action::CreateKey;
+        has_same_values && statement.conditions.contains(condition)
+    };
+    other.who == statement.who
+        && (has_any_resource || (is_same_request && other.resources == statement.resources))
+        && other.conditions.iter().all(holds)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether a document is named whose statements allow with these members.
+    fn is_named(kind: Kind, statements: &[&str]) -> bool {
+        let statements: Vec<_> = statements
+            .iter()
+            .map(|members| format!(r#"{{"Effect": "Allow", {members}}}"#))
+            .collect();
+        let text = format!(r#"{{"Statement": [{}]}}"#, statements.join(","));
+        !changed_by_strict_permissions(&Document::parse(kind, text.as_bytes()).unwrap()).is_empty()
+    }
+
+    #[test]
+    fn a_second_action_counts_only_if_it_reaches_as_far_as_the_first() {
+        let create = r#""Action": "kms:CreateKey", "Resource": "*""#;
+        let tag = r#""Action": "kms:TagResource", "Resource": "*""#;
+        let tag_one = r#""Action": "kms:TagResource", "Resource": "arn:aws:kms:*:*:key/1""#;
+        let tag_some =
+            format!(r#"{tag}, "Condition": {{"StringEquals": {{"aws:username": "a"}}}}"#);
+        assert!(is_named(Kind::Managed, &[create]));
+        assert!(is_named(Kind::Managed, &[create, tag_one]));
+        assert!(is_named(Kind::Managed, &[create, &tag_some]));
+        assert!(!is_named(Kind::Managed, &[create, tag]));
+
+        let one_region =
+            r#""Action": "kms:UpdatePrimaryRegion", "Resource": "arn:aws:kms:east:*:key/*""#;
+        assert!(is_named(Kind::Managed, &[one_region]));
+    }
+
+    #[test]
+    fn a_trust_policy_must_allow_labels_to_each_principal() {
+        let whole = r#""Action": "sts:*", "Principal": {"AWS": "111122223333"}"#;
+        let plain = r#""Action": "sts:AssumeRoleWithWebIdentity", "Principal": {"Federated": "id.example.com"}"#;
+        assert!(is_named(Kind::Trust, &[whole, plain]));
+        assert!(!is_named(Kind::Trust, &[whole]));
+    }
+}
