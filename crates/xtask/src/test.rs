@@ -83,10 +83,10 @@ impl Selection<'_> {
         }
         let server = program::find(&programs, program::SERVER)?;
         let mut runner = self.runner(&server)?;
-        if self.long.iter().any(|long| long.name == long::UPGRADE) {
-            steps.step("build the program of an earlier release", || {
-                let earlier = upgrade::build(self.earlier.unwrap_or(upgrade::LATEST))?;
-                runner.env(upgrade::PROGRAM, earlier);
+        for earlier in self.long.iter().filter_map(|long| long.earlier_program()) {
+            let commit = self.earlier.unwrap_or(earlier.commit);
+            steps.step(&format!("build the program of {commit}"), || {
+                runner.env(earlier.variable, upgrade::build(commit)?);
                 Ok(())
             });
         }

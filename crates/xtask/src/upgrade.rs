@@ -14,9 +14,18 @@ const USAGE: &str = "usage: cargo xtask upgrade [COMMIT] (default: the first rel
 /// The first commit that counts as released.
 const FIRST: &str = "7223759";
 /// The latest one.
-pub(crate) const LATEST: &str = "507bec91";
-/// The scenario's variable for the program of the earlier release.
-pub(crate) const PROGRAM: &str = "STRONGROOM_EARLIER_PROGRAM";
+pub(crate) const LATEST: EarlierProgram =
+    EarlierProgram { commit: "507bec91", variable: "STRONGROOM_EARLIER_PROGRAM" };
+/// The last release without strict permissions.
+pub(crate) const RELEASE_0_8: EarlierProgram =
+    EarlierProgram { commit: "259c8e8", variable: "STRONGROOM_PROGRAM_0_8" };
+
+/// The program of an earlier release, which a long test needs.
+pub(crate) struct EarlierProgram {
+    pub(crate) commit: &'static str,
+    /// Scenarios find its path in this variable.
+    pub(crate) variable: &'static str,
+}
 
 /// Runs the long test `upgrade` from any commit.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
@@ -37,6 +46,11 @@ pub(crate) fn build(commit: &str) -> anyhow::Result<PathBuf> {
     let build_directory = build_directory()?;
     let place = build_directory.join("earlier").join(&commit);
     let clone = place.to_str().context("the build directory is not UTF-8")?;
+    // Only a complete build leaves this file.
+    let program = place.join("target/debug/strongroom");
+    if program.exists() {
+        return Ok(program);
+    }
     if !place.exists() {
         git(&["clone", "--quiet", "--no-checkout", ".", clone])?;
     }
@@ -55,7 +69,7 @@ pub(crate) fn build(commit: &str) -> anyhow::Result<PathBuf> {
     build.env("CARGO_BUILD_BUILD_DIR", &build_directory);
     rocksdb::lend(&mut build, &place);
     steps::run(build)?;
-    Ok(place.join("target/debug/strongroom"))
+    Ok(program)
 }
 
 /// `manifest` with the profiles of `other`. They are the last sections of both.

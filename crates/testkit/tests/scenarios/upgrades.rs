@@ -9,18 +9,29 @@ use crate::no_failed_calls::Callers;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The program of an earlier release. `cargo xtask test upgrade` builds it and sets this.
 const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
+/// The same for the release 0.8.0, and `cargo xtask test upgrade-0.8`.
+pub(crate) const RELEASE_0_8: &str = "STRONGROOM_PROGRAM_0_8";
 
-pub(crate) fn earlier() -> Option<OsString> {
-    let program = std::env::var_os(EARLIER);
+pub(crate) fn earlier(variable: &str) -> Option<OsString> {
+    let program = std::env::var_os(variable);
     if program.is_none() {
-        skip("`cargo xtask test upgrade` builds the program of an earlier release");
+        skip("`cargo xtask test upgrade upgrade-0.8` builds the programs of earlier releases");
     }
     program
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_an_earlier_release_is_upgraded_node_by_node_without_a_failed_call() {
-    let Some(earlier) = earlier() else { return };
+    upgrade_under_load(EARLIER).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_0_8_is_upgraded_node_by_node_without_a_failed_call() {
+    upgrade_under_load(RELEASE_0_8).await;
+}
+
+async fn upgrade_under_load(variable: &str) {
+    let Some(earlier) = earlier(variable) else { return };
     let builder = Cluster::builder("upgrade").fixed_ports().program(earlier.into());
     let cluster = builder.serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();

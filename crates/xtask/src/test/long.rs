@@ -1,6 +1,9 @@
 //! The long tests: those that need minutes or big programs. Every other test is a quick one.
 
-use crate::prerequisites::Program;
+use crate::{
+    prerequisites::Program,
+    upgrade::{self, EarlierProgram},
+};
 
 /// A group of tests that `cargo xtask test NAME` runs.
 pub(crate) struct LongTest {
@@ -11,8 +14,19 @@ pub(crate) struct LongTest {
     pub(crate) needs: &'static [Program],
 }
 
-/// The long test that needs the program of an earlier release.
+impl LongTest {
+    pub(crate) fn earlier_program(&self) -> Option<EarlierProgram> {
+        match self.name {
+            UPGRADE => Some(upgrade::LATEST),
+            UPGRADE_0_8 => Some(upgrade::RELEASE_0_8),
+            _ => None,
+        }
+    }
+}
+
+/// The long tests that need the program of an earlier release.
 pub(crate) const UPGRADE: &str = "upgrade";
+const UPGRADE_0_8: &str = "upgrade-0.8";
 
 /// `CONTRIBUTING.md` says when to run each. None should take much more than five minutes.
 pub(crate) const ALL: &[LongTest] = &[
@@ -121,7 +135,12 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[Program::Unsealers],
     },
-    LongTest { name: UPGRADE, tests: &["upgrades::", "rights::upgraded::lint_names"], needs: &[] },
+    LongTest { name: UPGRADE, tests: &["upgrades::a_cluster_of_an_earlier"], needs: &[] },
+    LongTest {
+        name: UPGRADE_0_8,
+        tests: &["upgrades::a_cluster_of_0_8", "rights::upgraded::lint_names"],
+        needs: &[],
+    },
 ];
 
 pub(crate) fn named(name: &str) -> Option<&'static LongTest> {

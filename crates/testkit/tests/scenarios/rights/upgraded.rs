@@ -43,7 +43,7 @@ async fn a_second_action_needs_an_allow_only_after_an_administrator_says_so() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lint_names_what_an_upgrade_affects_and_stored_documents_and_sessions_go_on() {
-    let Some(earlier) = crate::upgrades::earlier() else { return };
+    let Some(earlier) = crate::upgrades::earlier(crate::upgrades::RELEASE_0_8) else { return };
     let builder = Cluster::builder("lint-upgrade").nodes(1).fixed_ports().program(earlier.into());
     let site = Site::on(builder.serving().await.unwrap());
     let key = site.key(json!({ "policy": protection_of_used_keys() })).await;
@@ -73,6 +73,12 @@ async fn lint_names_what_an_upgrade_affects_and_stored_documents_and_sessions_go
     }
     let limited = site.command("role assume shop --session one --policy-arn ann");
     assert!(!limited.0, "{}", limited.1);
+    assert!(!advice.contains("checked"), "{advice}");
+    // The old node does not say whether a role was detached.
+    let shell = Shell::new(&site.cluster, &site.token);
+    shell.says("token create --user ann --role policy", 0, "");
+    shell.says("role detach ann policy", 0, "");
+    shell.says("token create --user ann --role policy", 1, "ROLE_NOT_ATTACHED");
 
     let node = site.cluster.node(1);
     node.stop(PATIENCE).await.unwrap();
