@@ -5,6 +5,8 @@ mod formats;
 mod resting;
 mod site;
 
+use std::path::{Path, PathBuf};
+
 use site::Site;
 use strongroom_testkit::{
     Clock,
@@ -17,45 +19,92 @@ const DAY_SECONDS: i64 = 86_400;
 /// certificate from today has long expired.
 const LATER_DAYS: u32 = 12 * 365;
 
-/// The quick tests open these, and the newest. Each takes a minute.
+/// The quick tests open these, and the newest.
 const MAIN: [&str; 2] = ["0.1.0", "0.8.0"];
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_the_main_releases_stored_opens_whole_and_goes_on() {
-    open_and_go_on(true).await;
-}
+/// A module of three tests that share the fixtures, so that the runner can open them side by side.
+macro_rules! for_fixtures {
+    ($name:ident, $is_wanted:expr, $check:ident) => {
+        mod $name {
+            use super::*;
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_the_other_releases_stored_opens_whole_and_goes_on() {
-    open_and_go_on(false).await;
-}
-
-async fn open_and_go_on(main_ones: bool) {
-    let all = Fixture::folders().unwrap();
-    let is_main = |it: &&std::path::PathBuf| {
-        Some(*it) == all.last() || MAIN.iter().any(|name| it.ends_with(name))
+            for_fixtures!(@part first_third, 0, $is_wanted, $check);
+            for_fixtures!(@part second_third, 1, $is_wanted, $check);
+            for_fixtures!(@part last_third, 2, $is_wanted, $check);
+        }
     };
-    for folder in all.iter().filter(|it| is_main(it) == main_ones) {
-        println!("{}", folder.display());
-        let site = Site::open(folder, None).await;
-        site.answers_as_it_did().await;
-        site.wakes_what_rests().await;
-        site.goes_on().await;
-        objects::open(&site.cluster, folder).await.unwrap();
-        site.finish().await;
-    }
+    (@part $test:ident, $part:literal, $is_wanted:expr, $check:ident) => {
+        #[tokio::test(flavor = "multi_thread")]
+        async fn $test() {
+            for folder in third_of_fixtures($part, $is_wanted) {
+                println!("{}", folder.display());
+                $check(&folder).await;
+            }
+        }
+    };
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn what_every_release_recorded_is_archived_and_pruned() {
-    for folder in Fixture::folders().unwrap() {
-        println!("{}", folder.display());
-        let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let site = Site::open(&folder, None).await;
-        site.prunes(place.path()).await;
-        site.answers_as_it_did().await;
-        site.finish().await;
-    }
+for_fixtures!(what_the_main_releases_stored_opens_whole_and_goes_on, is_main, open_and_go_on);
+for_fixtures!(
+    what_the_other_releases_stored_opens_whole_and_goes_on,
+    |folder| !is_main(folder),
+    open_and_go_on
+);
+for_fixtures!(what_every_release_recorded_is_archived_and_pruned, |_| true, archive_and_prune);
+for_fixtures!(
+    what_every_release_backed_up_comes_back,
+    |folder| Fixture::backup(folder).exists(),
+    restore
+);
+for_fixtures!(what_every_release_stored_opens_years_later, |_| true, open_years_later);
+
+fn third_of_fixtures(part: usize, is_wanted: fn(&Path) -> bool) -> Vec<PathBuf> {
+    let wanted = Fixture::folders().unwrap().into_iter().filter(|folder| is_wanted(folder));
+    let third: Vec<_> = wanted.skip(part).step_by(3).collect();
+    assert!(!third.is_empty(), "there are fewer than three fixtures");
+    third
+}
+
+fn is_main(folder: &Path) -> bool {
+    let newest = Fixture::folders().unwrap().pop().unwrap();
+    folder == newest || MAIN.iter().any(|name| folder.ends_with(name))
+}
+
+async fn open_and_go_on(folder: &Path) {
+    let site = Site::open(folder, None).await;
+    site.answers_as_it_did().await;
+    site.wakes_what_rests().await;
+    site.goes_on().await;
+    objects::open(&site.cluster, folder).await.unwrap();
+    site.finish().await;
+}
+
+async fn archive_and_prune(folder: &Path) {
+    let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let site = Site::open(folder, None).await;
+    site.prunes(place.path()).await;
+    site.answers_as_it_did().await;
+    site.finish().await;
+}
+
+async fn restore(folder: &Path) {
+    let site = Site::restore(folder).await;
+    site.answers_as_it_did().await;
+    site.goes_on().await;
+    objects::open(&site.cluster, folder).await.unwrap();
+    site.finish().await;
+}
+
+async fn open_years_later(folder: &Path) {
+    let clocks = tempfile::tempdir().unwrap();
+    let Some(clock) = Clock::create(clocks.path().join("clock")).unwrap() else {
+        return skip("libfaketime is not installed");
+    };
+    clock.set(i64::from(LATER_DAYS) * DAY_SECONDS).unwrap();
+    let site = Site::open(folder, Some((&clock, LATER_DAYS))).await;
+    site.answers_as_it_did().await;
+    site.wakes_what_rests().await;
+    site.finish().await;
 }
 
 /// That the space then returns is tested with a small disk, in `audit_log::retention`.
@@ -110,37 +159,5 @@ fn the_audit_archive_of_every_release_verifies() {
         verify.args(["audit", "verify", "--public-key"]).arg(place.path().join("audit.pub"));
         let said = verify.arg(place.path()).output().unwrap();
         assert!(said.status.success(), "{said:?}");
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_every_release_backed_up_comes_back() {
-    for folder in Fixture::folders().unwrap() {
-        let backup = Fixture::backup(&folder);
-        if !backup.exists() {
-            continue;
-        }
-        println!("{}", backup.display());
-        let site = Site::restore(&folder).await;
-        site.answers_as_it_did().await;
-        site.goes_on().await;
-        objects::open(&site.cluster, &folder).await.unwrap();
-        site.finish().await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn what_every_release_stored_opens_years_later() {
-    for folder in Fixture::folders().unwrap() {
-        let clocks = tempfile::tempdir().unwrap();
-        let Some(clock) = Clock::create(clocks.path().join("clock")).unwrap() else {
-            skip("libfaketime is not installed");
-            return;
-        };
-        clock.set(i64::from(LATER_DAYS) * DAY_SECONDS).unwrap();
-        let site = Site::open(&folder, Some((&clock, LATER_DAYS))).await;
-        site.answers_as_it_did().await;
-        site.wakes_what_rests().await;
-        site.finish().await;
     }
 }
