@@ -54,7 +54,9 @@ Tasks:
   test           builds everything, then runs the quick tests and a short fault test
   test NAME      runs a long test (--list names them), or the tests with NAME in their names;
                  other arguments go to `cargo nextest run`
-  test --all     runs the quick tests and all long ones; --ci: one long test, chosen by the commit
+  test --all     runs the quick tests and all long ones
+  test --ci      runs long tests for up to an hour, less --spent SECONDS: first those that recent
+                 changes affect. `test --affected` only names these
   demo [--once]  builds the workspace and shows a cluster at work
   dist           writes a tarball, a Debian package and an image of the release profile, the Helm
                  chart, a bill of materials and checksums to target/dist; --profile dev builds faster

@@ -43,6 +43,20 @@ impl Steps {
         ok
     }
 
+    /// The same for a step that can give up. It then returns the reason, and counts as skipped.
+    pub(crate) fn optional_step(
+        &mut self,
+        name: &str,
+        step: impl FnOnce() -> anyhow::Result<Option<&'static str>>,
+    ) {
+        let mut gave_up = None;
+        self.step(name, || step().map(|reason| gave_up = reason));
+        if let Some(reason) = gave_up {
+            self.done.pop();
+            self.skipped(name, reason);
+        }
+    }
+
     /// Notes for the summary that something was not checked.
     pub(crate) fn skipped(&mut self, what: &str, reason: &str) {
         self.skipped.push(format!("{what}: {reason}"));

@@ -3,6 +3,8 @@
 //! The runner is cargo-nextest, which starts a process for each test. Scenarios mostly wait, so
 //! several clusters run at once.
 
+mod affected;
+mod budget;
 pub(crate) mod long;
 mod skips;
 
@@ -11,6 +13,7 @@ use std::{
     ffi::OsString,
     path::{Path, PathBuf},
     process::Command,
+    time::Duration,
 };
 
 use anyhow::{Context as _, bail};
@@ -18,7 +21,7 @@ use anyhow::{Context as _, bail};
 use self::{long::LongTest, skips::Skips};
 use crate::{
     cargo::{build_tests, cargo},
-    git, jepsen, prerequisites, program,
+    jepsen, prerequisites, program,
     steps::{self, Steps},
     tools, upgrade,
 };
@@ -46,10 +49,12 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let selection = match words[..] {
         [] => quick,
         ["--all"] => Selection { long: long::ALL.iter().collect(), ..quick },
-        ["--ci"] => {
-            let number = git(&["rev-list", "--count", "HEAD"])?.parse()?;
-            Selection { long: vec![long::in_turn(number)], ..quick }
+        ["--ci"] => return budget::run(Duration::ZERO),
+        ["--ci", "--spent", seconds] => {
+            let seconds = seconds.parse().context("--spent takes a number of seconds")?;
+            return budget::run(Duration::from_secs(seconds));
         }
+        ["--affected"] => return affected::print().map(|()| true),
         ["--list"] => {
             long::ALL.iter().for_each(|it| println!("{:<18}{}", it.name, it.tests.join(" ")));
             return Ok(true);

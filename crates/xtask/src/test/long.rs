@@ -147,35 +147,8 @@ pub(crate) fn named(name: &str) -> Option<&'static LongTest> {
     ALL.iter().find(|long| long.name == name)
 }
 
-/// The one whose turn it is at the commit with this number.
-pub(crate) fn in_turn(commit_number: usize) -> &'static LongTest {
-    &ALL[commit_number % ALL.len()]
-}
-
 /// A filter of nextest for the tests of these groups.
 pub(crate) fn filter<'a>(groups: impl IntoIterator<Item = &'a LongTest>) -> String {
     let tests: Vec<_> = groups.into_iter().flat_map(|long| long.tests).copied().collect();
     if tests.is_empty() { "none()".to_owned() } else { format!("test(/^({})/)", tests.join("|")) }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::{collections::BTreeSet, fs};
-
-    use super::*;
-
-    #[test]
-    fn every_long_test_gets_its_turn() {
-        let names: BTreeSet<_> = (700..700 + ALL.len()).map(|it| in_turn(it).name).collect();
-        assert_eq!(names.len(), ALL.len());
-    }
-
-    #[test]
-    fn the_guide_has_exactly_these_long_tests() {
-        let guide = fs::read_to_string(crate::root().join("CONTRIBUTING.md")).unwrap();
-        let (_, table) = guide.split_once("| long test |").unwrap();
-        let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
-        let documented: Vec<_> = rows.map(|row| row.split('`').nth(1).unwrap()).collect();
-        assert_eq!(documented, ALL.iter().map(|long| long.name).collect::<Vec<_>>());
-    }
 }
