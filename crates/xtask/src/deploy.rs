@@ -41,13 +41,16 @@ const TESTS: [(&str, Programs, &[Tool]); 9] = [
     ("archives", &[("rclone", "rclone")], &[]),
 ];
 
+pub(crate) fn names() -> [&'static str; TESTS.len()] {
+    TESTS.map(|test| test.0)
+}
+
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let named = |arg: &OsString| {
-        let names = || TESTS.map(|test| test.0).join(", ");
         TESTS
             .iter()
             .find(|test| test.0 == arg)
-            .with_context(|| format!("the tests are: {}", names()))
+            .with_context(|| format!("the tests are: {}", names().join(", ")))
     };
     let tests: Vec<_> = if args.is_empty() {
         TESTS.iter().collect()

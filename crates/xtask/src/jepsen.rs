@@ -9,6 +9,14 @@ pub(crate) const FAULTS: &str = "strongroom-faults";
 
 /// Arguments after the task are passed to the program: `--short`, `--nemesis`, `--help` …
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
+    if args.iter().any(|arg| arg == "--release") {
+        anyhow::ensure!(
+            !args.iter().any(|arg| proves(arg)),
+            "a release has no planted bugs: omit --release"
+        );
+        let args: Vec<_> = args.iter().filter(|arg| *arg != "--release").cloned().collect();
+        return program::become_with(FAULTS, &[], &args, Build::Release);
+    }
     // The longer runs need as many operations as an optimised server can do.
     let build = if args.iter().any(|arg| proves(arg)) {
         Build::WithPlanted

@@ -26,6 +26,7 @@ mod jepsen;
 mod prerequisites;
 mod program;
 mod record;
+mod release_check;
 mod rocksdb;
 mod simulate;
 mod steps;
@@ -57,6 +58,8 @@ Tasks:
   test --all     runs the quick tests and all long ones
   test --ci      runs long tests for up to an hour, less --spent SECONDS: first those that recent
                  changes affect. `test --affected` only names these
+  release-check  runs everything, for hours, and prints one table. Run it again to continue;
+                 --status only prints the table, --restart forgets it, STEP... runs only those
   demo [--once]  builds the workspace and shows a cluster at work
   dist           writes a tarball, a Debian package and an image of the release profile, the Helm
                  chart, a bill of materials and checksums to target/dist; --profile dev builds faster
@@ -68,7 +71,8 @@ Tasks:
   bench full     runs all benchmarks; takes hours. See --help. Each takes --release
   jepsen [args]  builds the workspace and tests a cluster under faults (see --help):
                  --short (two minutes), --nemesis, --workload, --time, --nodes, --seed,
-                 --all (the whole matrix), --prove (checks that planted bugs are found), --list
+                 --all (the whole matrix), --prove (checks that planted bugs are found), --list,
+                 --release (with servers of the release profile)
   simulate       builds the workspace and runs a million short simulations of the pure
                  crates: --lives N; --seed N repeats one simulation and prints its steps
   fuzz [target]  runs libFuzzer on each parser of untrusted bytes, or only one, for a minute:
@@ -96,6 +100,7 @@ fn main() -> ExitCode {
     }
     let result = match task.to_str() {
         Some("test") => test::run(&rest),
+        Some("release-check") => release_check::run(&rest),
         Some("demo") => demo::run(&rest),
         Some("deploy") => deploy::run(&rest),
         Some("dist") => dist::run(&rest),

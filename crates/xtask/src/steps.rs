@@ -109,7 +109,7 @@ fn shown(command: &Command) -> String {
     words.join(" ")
 }
 
-fn seconds(took: Duration) -> String {
+pub(crate) fn seconds(took: Duration) -> String {
     let tenths = took.as_millis() / 100;
     if tenths < 600 {
         format!("{}.{} s", tenths / 10, tenths % 10)
