@@ -17,6 +17,7 @@
 //! crates.
 
 mod item;
+pub mod json;
 pub mod keys;
 mod record;
 pub mod source;

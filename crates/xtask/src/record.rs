@@ -18,9 +18,10 @@ use crate::{
 
 /// Crates whose items are used by Rust programs, with their names there. `rustdoc-json` names them, too.
 const CRATES: [&str; 1] = ["strongroom-client"];
-/// Names of tests that check records end with one of these words. The tests for the protocol are in
-/// a file `interface.rs`, all others beside the code.
-const TESTS: [&str; 7] = ["test", "--workspace", "--lib", "--test", "it", "--", "_as_recorded"];
+/// Names of tests that check records end with one of these words. That for JSON output is a
+/// scenario, all others are beside the code.
+const TESTS: [&str; 9] =
+    ["test", "--workspace", "--lib", "--test", "it", "--test", "scenarios", "--", "_as_recorded"];
 
 /// Adds new items to the records.
 pub(crate) fn run() -> anyhow::Result<bool> {

@@ -39,6 +39,7 @@ mod imported_material;
 mod imports;
 mod init;
 mod instructions;
+mod json_output;
 mod key_rotation;
 mod killed_steps;
 mod kmip;
