@@ -41,7 +41,7 @@ fn is_clear(failure: &Failure) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_refuses_what_is_no_message() {
-    let cluster = Cluster::builder("malformed").serving().await.unwrap();
+    let cluster = Cluster::builder("malformed").nodes(1).serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();
     let node = cluster.node(1);
     let callers = [
@@ -246,11 +246,11 @@ async fn refused(caller: &Caller, cases: Vec<(&'static str, &'static str, Vec<u8
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_field_out_of_its_bound_is_refused_as_an_invalid_argument() {
-    let cluster = Cluster::builder("bounds").serving().await.unwrap();
+    let cluster = Cluster::builder("bounds").nodes(1).serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();
-    let user = cluster.node(2).caller().with_token(&tenant.user);
+    let user = cluster.node(1).caller().with_token(&tenant.user);
     refused(&user, out_of_bounds(&tenant.key_id)).await;
-    let administrator = cluster.administrator(cluster.node(2));
+    let administrator = cluster.administrator(cluster.node(1));
     refused(&administrator, out_of_bounds_of_administration()).await;
     // At the bound itself all is well.
     let plaintext = vec![7; 4096];

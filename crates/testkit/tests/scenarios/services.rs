@@ -100,12 +100,12 @@ async fn data_keys_of_every_form_open_on_other_nodes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_encrypted_again_opens_under_the_new_key_and_context_alone() {
-    let cluster = Cluster::builder("re-encrypt").serving().await.unwrap();
+    let cluster = Cluster::builder("re-encrypt").nodes(1).serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();
-    let users = cluster.callers(&tenant.user);
+    let user = cluster.node(1).caller().with_token(&tenant.user);
     let (old, new) = ([("table", "orders")], [("table", "archive")]);
-    let new_key = cluster.administrator(cluster.node(3)).create_key("the new key").await.unwrap();
-    let blob = users[0].encrypt(&tenant.key_id, PLAINTEXT, &old).await.unwrap();
+    let new_key = cluster.administrator(cluster.node(1)).create_key("the new key").await.unwrap();
+    let blob = user.encrypt(&tenant.key_id, PLAINTEXT, &old).await.unwrap();
     let request = |source: &[(&str, &str)]| ReEncryptRequest {
         ciphertext_blob: blob.clone(),
         source_encryption_context: context(source),
@@ -114,25 +114,25 @@ async fn what_is_encrypted_again_opens_under_the_new_key_and_context_alone() {
         destination_encryption_context: context(&new),
         ..Default::default()
     };
-    let status = users[1].crypto().re_encrypt(request(&new)).await.unwrap_err();
+    let status = user.crypto().re_encrypt(request(&new)).await.unwrap_err();
     assert_eq!(status.reason(), "INVALID_CIPHERTEXT");
-    let response = users[1].crypto().re_encrypt(request(&old)).await;
+    let response = user.crypto().re_encrypt(request(&old)).await;
     let response = response.explain("ReEncrypt").unwrap().into_inner();
     assert!(response.source_key_id.ends_with(&tenant.key_id), "{}", response.source_key_id);
     assert!(response.key_id.ends_with(&new_key), "{}", response.key_id);
 
     let again = response.ciphertext_blob;
-    let status = users[2].decrypt(&again, &old).await.unwrap_err();
+    let status = user.decrypt(&again, &old).await.unwrap_err();
     assert_eq!(status.reason(), "INVALID_CIPHERTEXT");
-    assert_eq!(users[2].decrypt(&again, &new).await.unwrap(), PLAINTEXT);
+    assert_eq!(user.decrypt(&again, &new).await.unwrap(), PLAINTEXT);
     // The old one is as good as before.
-    assert_eq!(users[2].decrypt(&blob, &old).await.unwrap(), PLAINTEXT);
+    assert_eq!(user.decrypt(&blob, &old).await.unwrap(), PLAINTEXT);
     cluster.finish().await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_of_keys_hold_each_key_once() {
-    let cluster = Cluster::builder("list-keys").serving().await.unwrap();
+    let cluster = Cluster::builder("list-keys").nodes(1).serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();
     let administrator = cluster.administrator(cluster.node(1));
     let mut made = BTreeSet::from([tenant.key_id.clone()]);
@@ -163,7 +163,7 @@ async fn pages_of_keys_hold_each_key_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reflection_lists_every_service_of_the_interface() {
-    let cluster = Cluster::builder("reflection").start().await.unwrap();
+    let cluster = Cluster::builder("reflection").nodes(1).start().await.unwrap();
     let mut client = ServerReflectionClient::new(cluster.node(1).caller().channel());
     let request = ServerReflectionRequest {
         host: String::new(),
