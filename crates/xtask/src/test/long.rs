@@ -37,6 +37,7 @@ pub(crate) const ALL: &[LongTest] = &[
             "audit_log::outages::",
             "audit_log::counterparts::",
             "audit_log::archive::a_restored",
+            "audit_log::archive::archived_events",
             "audit_log::proofs::a_rollback",
             "audit_log::retention::a_cluster_below",
             "audit_log::retention::the_space_returns",
@@ -71,6 +72,7 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[],
     },
+    LongTest { name: "conditions", tests: &["rights::conditions::an_allow"], needs: &[] },
     LongTest {
         name: "console",
         tests: &["console::people"],
@@ -80,6 +82,7 @@ pub(crate) const ALL: &[LongTest] = &[
     LongTest {
         name: "failover",
         tests: &[
+            "barrier_rotation::rotation_racing",
             "key_rotation::",
             "late_member::",
             "leader_kills::",
