@@ -124,7 +124,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 14;
+    pub const VERSION_KNOWN: u32 = 15;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -157,6 +157,9 @@ impl Cluster {
     pub const VERSION_WITH_KMIP_AND_SSH: u32 = 13;
     /// Version from which on a user's row records the roles that were detached (ADR 0066).
     pub const VERSION_WITH_DETACHED_ROLES: u32 = 14;
+    /// Version from which on the state knows which material is in backups, and the log can be
+    /// copied (ADR 0067).
+    pub const VERSION_WITH_CONTINUOUS_BACKUP: u32 = 15;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

@@ -20,6 +20,7 @@ use crate::{
     epochs::EpochCounts,
     guards::Guards,
     layout::META_CLUSTER_TIME,
+    new_material,
     provenance::Proposers,
     prune, read,
     rows::{self, Changes},
@@ -30,7 +31,7 @@ use crate::{
 const SIGNATURE_BYTES: usize = 64;
 
 /// Newest cluster version whose effects this program knows.
-pub const CLUSTER_VERSION_MAX: u32 = 14;
+pub const CLUSTER_VERSION_MAX: u32 = 15;
 
 /// Applies the command of the committed entry at `index`, if it comes from one of `proposers`.
 ///
@@ -249,6 +250,7 @@ impl<'a> Work<'a> {
         {
             return Ok(Verdict::Superseded);
         }
+        new_material::note(tables, &checked.changes, self.index, self.stamp)?;
         let revision = Revision::decided_at(checked.decided_at);
         for change in &checked.changes {
             self.changes.install(tables, &mut self.epochs, change, revision, self.index)?;

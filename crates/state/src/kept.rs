@@ -1,4 +1,4 @@
-//! What outlives the audit records that are pruned.
+//! What outlives the audit records that are pruned, and the journal of new material.
 //!
 //! The scrubber can't derive these entries from leaves, so the state hash has a sum of them. They are in the table
 //! `uses`, under a key id of zeros, which no key has: a member with an older program could not open a snapshot
@@ -33,6 +33,8 @@ pub(crate) enum Kept {
     /// Index of a tile of level 1 (8): empty. Records were discarded after some of its own were archived, so
     /// the archive may never get it.
     Tile = 6,
+    /// Log index (8) ‖ row table (1) ‖ row id: cluster time (8). That entry created the row.
+    NewMaterial = 7,
 }
 
 impl Kept {

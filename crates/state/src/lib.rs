@@ -17,6 +17,7 @@ mod kept;
 pub mod layout;
 mod lthash;
 mod map;
+pub mod new_material;
 mod outcome;
 mod provenance;
 mod prune;

@@ -1,0 +1,123 @@
+//! The journal of new key material: which entry of the log created which row (ADR 0067).
+//!
+//! A backup has a row exactly if it has that entry. A row's revision can't tell this: it is chosen
+//! before the commit, and a barrier rotation changes it.
+
+use prost::Message as _;
+use strongroom_base::{LogIndex, UnixMillis};
+use strongroom_store_proto::store::{BackupProgressRecord, ClusterRecord, PlainName};
+
+use crate::{
+    Entry, Order, Table, Tables, TablesError, TablesReader,
+    guards::Target,
+    kept::{Keeper, Kept},
+    layout::{number, row_key},
+    read,
+    rows::Change,
+};
+
+/// The row tables whose new rows are noted: key materials, rotations, and bytes of KMIP objects.
+pub const TABLES: [u8; 3] = [2, 21, 49];
+
+const VERSION_WITH_JOURNAL: u32 = 15;
+/// One transaction forgets at most this many rows. The rest goes after later backups.
+const FORGOTTEN_MAX: usize = 32_768;
+
+/// A row that was created. It may have been deleted since.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewMaterial {
+    /// The entry that created it.
+    pub index: LogIndex,
+    /// Cluster time of that entry.
+    pub stamp: UnixMillis,
+    /// One of [`TABLES`].
+    pub table: u8,
+    /// Its id.
+    pub row_id: Vec<u8>,
+}
+
+/// At most `limit` of the rows that entries after `index` created.
+///
+/// # Errors
+///
+/// [`TablesError`] when the tables can't be read.
+pub fn after(
+    tables: &impl TablesReader,
+    index: LogIndex,
+    order: Order,
+    limit: usize,
+) -> Result<Vec<NewMaterial>, TablesError> {
+    let from = index.next().0.to_be_bytes();
+    let entries = Kept::NewMaterial.range(tables, (&from, None), order, limit)?;
+    entries.iter().map(decode).collect()
+}
+
+fn decode((key, value): &Entry) -> Result<NewMaterial, TablesError> {
+    let Some((index, [table, row_id @ ..])) = key.split_first_chunk() else {
+        return Err(TablesError::damaged(Table::Uses, "an entry names no new row"));
+    };
+    Ok(NewMaterial {
+        index: LogIndex(u64::from_be_bytes(*index)),
+        stamp: UnixMillis(number(Table::Uses, value)?),
+        table: *table,
+        row_id: row_id.to_vec(),
+    })
+}
+
+/// Updates the journal for an admitted transaction, before its changes are installed.
+pub(crate) fn note(
+    tables: &mut impl Tables,
+    changes: &[Change<'_>],
+    index: LogIndex,
+    stamp: UnixMillis,
+) -> Result<(), TablesError> {
+    let mut created = Vec::new();
+    for change in changes {
+        match (change.target, change.value) {
+            (Target::Row { table, row_id }, Some(_)) if TABLES.contains(&table) => {
+                let key = row_key(table, row_id);
+                if tables.get(Table::Rows, &key)?.is_none() {
+                    created.push([&index.0.to_be_bytes()[..], &key].concat());
+                }
+            }
+            (Target::Plain(PlainName::BackupProgress), Some(record)) => forget(tables, record)?,
+            _ => {}
+        }
+    }
+    if created.is_empty() || !has_journal(tables)? {
+        return Ok(());
+    }
+
+    let mut keeper = Keeper::load(tables)?;
+    for id in created {
+        keeper.set(tables, (Kept::NewMaterial, &id), Some(&stamp.0.to_be_bytes()))?;
+    }
+    keeper.store(tables)
+}
+
+fn has_journal(tables: &impl TablesReader) -> Result<bool, TablesError> {
+    let record = read::plain(tables, PlainName::Cluster)?;
+    let cluster = record.and_then(|record| ClusterRecord::decode(&record.value[..]).ok());
+    Ok(cluster.is_some_and(|cluster| cluster.version >= VERSION_WITH_JOURNAL))
+}
+
+/// Forgets the rows that a new record of the backups' progress no longer needs.
+fn forget(tables: &mut impl Tables, record: &[u8]) -> Result<(), TablesError> {
+    let limit_of = |record: &[u8]| {
+        BackupProgressRecord::decode(record).map_or(0, |record| record.forget_through)
+    };
+    let present = read::plain(tables, PlainName::BackupProgress)?;
+    let limit = limit_of(record);
+    if limit <= present.map_or(0, |present| limit_of(&present.value)) {
+        return Ok(());
+    }
+
+    let end = limit.saturating_add(1).to_be_bytes();
+    let old =
+        Kept::NewMaterial.range(tables, (&[], Some(&end)), Order::Ascending, FORGOTTEN_MAX)?;
+    let mut keeper = Keeper::load(tables)?;
+    for (id, _) in old {
+        keeper.set(tables, (Kept::NewMaterial, &id), None)?;
+    }
+    keeper.store(tables)
+}
