@@ -33,6 +33,7 @@ mod block;
 mod decode;
 mod encode;
 mod header;
+pub mod segment;
 
 pub use block::{CONTENT_BYTES_MAX, DATA_BYTES_MAX};
 pub use decode::{Damage, Decoder, Opening, Part};

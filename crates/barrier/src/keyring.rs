@@ -31,8 +31,8 @@ use strongroom_crypto::{
     SecretBytes, TokenSecret, answer_mac, batch_public_key, body_epoch, name_row_id, open_body,
     open_marker, open_root_key, open_row, open_session, row_epoch, seal_body, seal_marker,
     seal_root_key, seal_row, seal_session, sign_backup, sign_batch, sign_batch_blake3,
-    sign_members, sign_note, sign_snapshot, token_row_id, unwrap_keyring, verify_answer,
-    wrap_keyring,
+    sign_members, sign_note, sign_segment, sign_snapshot, token_row_id, unwrap_keyring,
+    verify_answer, wrap_keyring,
 };
 
 mod encoding;
@@ -302,6 +302,12 @@ impl Keyring {
     #[must_use]
     pub fn sign_backup(&self, beginning: &[u8]) -> BatchSignature {
         sign_backup(&self.batch, beginning)
+    }
+
+    /// Signs a segment of the copied Raft log.
+    #[must_use]
+    pub fn sign_segment(&self, segment: &[u8]) -> BatchSignature {
+        sign_segment(&self.batch, segment)
     }
 
     /// Signs a text about the audit log. Returns the public key, and the signature.

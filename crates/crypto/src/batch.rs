@@ -150,6 +150,21 @@ pub fn verify_backup(public_key: &[u8], beginning: &[u8], signature: &[u8]) -> R
     verify(public_key, labels::BACKUP, beginning, signature)
 }
 
+/// Signs a segment of the copied Raft log.
+#[must_use]
+pub fn sign_segment(key: &BatchKey, segment: &[u8]) -> BatchSignature {
+    sign(key, labels::LOG_SEGMENT, blake3::hash(segment).as_bytes())
+}
+
+/// Checks the signature of such a segment.
+///
+/// # Errors
+///
+/// [`Forged`], as for [`verify_batch`].
+pub fn verify_segment(public_key: &[u8], segment: &[u8], signature: &[u8]) -> Result<(), Forged> {
+    verify(public_key, labels::LOG_SEGMENT, blake3::hash(segment).as_bytes(), signature)
+}
+
 /// Signs a list of members.
 #[must_use]
 pub fn sign_members(key: &BatchKey, list: &[u8]) -> BatchSignature {

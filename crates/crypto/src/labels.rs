@@ -63,6 +63,8 @@ pub const SNAPSHOT: Label = Label("strongroom/snapshot/v1");
 pub const MEMBERS: Label = Label("strongroom/members/v1");
 /// Digest of the beginning of a backup, which is signed (SHA-256).
 pub const BACKUP: Label = Label("strongroom/backup/v1");
+/// Digest of a segment of the copied Raft log, which is signed (SHA-256).
+pub const LOG_SEGMENT: Label = Label("strongroom/log-segment/v1");
 /// MAC of a leader's answer to a batch, under the batch key (HMAC).
 pub const ANSWER_BATCH: Label = Label("strongroom/answer-batch/v1");
 /// MAC of a leader's answer to a read, under the batch key (HMAC).
@@ -83,7 +85,7 @@ pub const SHARE_DIGEST: Label = Label("strongroom/share-digest/v1");
 pub const TOKEN_CHECKSUM: Label = Label("strongroom/token-checksum/v1");
 
 /// All of the above.
-pub const ALL: [Label; 31] = [
+pub const ALL: [Label; 32] = [
     ROW,
     AUDIT_BODY,
     KEYRING,
@@ -106,6 +108,7 @@ pub const ALL: [Label; 31] = [
     SNAPSHOT,
     MEMBERS,
     BACKUP,
+    LOG_SEGMENT,
     ANSWER_BATCH,
     ANSWER_READ,
     COMMITMENT,

@@ -88,8 +88,8 @@ pub use audit_body::{body_epoch, open_body, seal_body};
 pub use batch::{
     BATCH_PUBLIC_KEY_BYTES, BATCH_SIGNATURE_BYTES, BatchSignature, Forged, Question,
     READ_NONCE_BYTES, answer_mac, batch_public_key, sign_backup, sign_batch, sign_batch_blake3,
-    sign_members, sign_note, sign_snapshot, verify_answer, verify_backup, verify_batch,
-    verify_batch_blake3, verify_members, verify_snapshot,
+    sign_members, sign_note, sign_segment, sign_snapshot, verify_answer, verify_backup,
+    verify_batch, verify_batch_blake3, verify_members, verify_segment, verify_snapshot,
 };
 pub use blob::{
     BLOB_OVERHEAD_BYTES, BlobHeader, BlobKey, BlobParts, DERIVATION_BYTES, InvalidCiphertext,

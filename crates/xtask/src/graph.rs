@@ -94,7 +94,7 @@ const TABLE: &[Row] = &[
     row("policy", &["base", "operations"], Never(PURE_NEVER)),
     row("audit", &["base", "operations"], Never(&ASYNC)),
     row("store-proto", &["base"], Never(&["tonic"])),
-    row("backup", &["store-proto"], Never(PURE_NEVER)),
+    row("backup", &["crypto", "store-proto"], Never(PURE_NEVER)),
     row("outbound-tls", &["base", "files", "cert-identity"], Never(&["tonic"])),
     row("archive", &["audit", "backup", "files", "store-proto", "outbound-tls"], Never(&["tonic"])),
     row("audit-export", &["archive", "aws", "files", "outbound-tls", "wire"], Never(&[])),
