@@ -15,8 +15,8 @@ use crate::{
     head::{Entry, Head},
 };
 
-/// Files that are listed, at most: more than a century of hourly backups.
-pub(crate) const FILES_MAX: usize = 1_000_000;
+/// Files that are listed, at most: a segment of the log each second for a hundred days.
+pub(crate) const FILES_MAX: usize = 10_000_000;
 /// Bytes that usually contain the beginning of a backup.
 const HEAD_BYTES: u64 = 64 * 1024;
 
@@ -29,6 +29,13 @@ pub struct Archive(Place);
 enum Place {
     Directory(Directory),
     Bucket(Box<Bucket>),
+}
+
+/// What a place has.
+#[derive(Default)]
+pub(crate) struct Listing {
+    pub(crate) files: Vec<Entry>,
+    pub(crate) folders: Vec<String>,
 }
 
 /// A backup that is not there yet.
@@ -141,9 +148,14 @@ impl Archive {
     ///
     /// [`ArchiveError`].
     pub async fn entries(&self) -> Result<Vec<Entry>, ArchiveError> {
+        Ok(self.list("").await?.files)
+    }
+
+    /// The files and folders in this place whose names sort after `after`, in no order.
+    pub(crate) async fn list(&self, after: &str) -> Result<Listing, ArchiveError> {
         match &self.0 {
-            Place::Directory(directory) => directory.entries().await,
-            Place::Bucket(bucket) => bucket.entries().await,
+            Place::Directory(directory) => directory.list(after).await,
+            Place::Bucket(bucket) => bucket.list(after).await,
         }
     }
 

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 
 use crate::{
     access::{Access, AccessError, BucketUrl},
-    archive::{Bytes, FILES_MAX},
+    archive::{Bytes, FILES_MAX, Listing},
     error::{ArchiveError, chain},
     head::Entry,
     http::OneServer,
@@ -122,25 +122,35 @@ impl Bucket {
         Ok(Upload { stores, path, begun: None, buffer: Vec::new(), name: name.to_owned() })
     }
 
-    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, ArchiveError> {
-        let (folder, mut entries, mut page_token) = (self.folder(), Vec::new(), None);
+    pub(crate) async fn list(&self, after: &str) -> Result<Listing, ArchiveError> {
+        let folder = self.folder();
+        let mut listing = Listing::default();
+        let mut page_token = None;
+        let mut offset = (!after.is_empty()).then(|| format!("{folder}{after}"));
         loop {
             // Objects below a further prefix are not in this place.
             let delimiter = Some("/".into());
-            let options = PaginatedListOptions { delimiter, page_token, ..<_>::default() };
+            let options = PaginatedListOptions {
+                delimiter,
+                page_token,
+                offset: offset.take(),
+                ..<_>::default()
+            };
             let prefix = Some(folder.as_str()).filter(|folder| !folder.is_empty());
             let page = self.store.list_paginated(prefix, options).await;
             let page = page.map_err(|error| ArchiveError::store("", &error))?;
-            entries.extend(page.result.objects.into_iter().filter_map(|object| {
+            let folders = page.result.common_prefixes.iter().filter_map(Path::filename);
+            listing.folders.extend(folders.map(str::to_owned));
+            listing.files.extend(page.result.objects.into_iter().filter_map(|object| {
                 let name = object.location.as_ref().strip_prefix(&folder)?.to_owned();
                 (!name.contains('/')).then_some(Entry { name, bytes: object.size })
             }));
-            if entries.len() > FILES_MAX {
+            if listing.files.len() + listing.folders.len() > FILES_MAX {
                 return Err(ArchiveError::TooMany { max: FILES_MAX });
             }
             page_token = page.page_token;
             if page_token.is_none() {
-                return Ok(entries);
+                return Ok(listing);
             }
         }
     }

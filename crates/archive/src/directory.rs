@@ -14,7 +14,7 @@ use tokio::{
 };
 
 use crate::{
-    archive::{Bytes, FILES_MAX},
+    archive::{Bytes, FILES_MAX, Listing},
     error::ArchiveError,
     head::Entry,
 };
@@ -67,9 +67,10 @@ impl Directory {
         .await?
     }
 
-    pub(crate) async fn entries(&self) -> Result<Vec<Entry>, ArchiveError> {
+    pub(crate) async fn list(&self, after: &str) -> Result<Listing, ArchiveError> {
         let path = self.0.clone();
-        let listed = blocking(move || list(&path)).await?;
+        let after = after.to_owned();
+        let listed = blocking(move || list(&path, &after)).await?;
         listed.map_err(|error| ArchiveError::file(&self.0.display().to_string(), error))?
     }
 
@@ -100,27 +101,31 @@ impl Directory {
     }
 }
 
-/// Files with a name that is not hidden.
-fn list(path: &Path) -> io::Result<Result<Vec<Entry>, ArchiveError>> {
-    let mut entries = Vec::new();
+/// Files and folders with a name that is not hidden.
+fn list(path: &Path, after: &str) -> io::Result<Result<Listing, ArchiveError>> {
+    let mut listing = Listing::default();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
         // A name that is not UTF-8 can't be that of a backup, and can't be shown.
         let Ok(name) = entry.file_name().into_string() else { continue };
+        if name.starts_with('.') || name.as_str() <= after {
+            continue;
+        }
         let metadata = match fs::metadata(entry.path()) {
             // Removed meanwhile, or a link to nothing.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             metadata => metadata?,
         };
-        if !metadata.is_file() || name.starts_with('.') {
-            continue;
-        }
-        if entries.len() == FILES_MAX {
+        if listing.files.len() == FILES_MAX {
             return Ok(Err(ArchiveError::TooMany { max: FILES_MAX }));
         }
-        entries.push(Entry { name, bytes: metadata.len() });
+        if metadata.is_file() {
+            listing.files.push(Entry { name, bytes: metadata.len() });
+        } else if metadata.is_dir() {
+            listing.folders.push(name);
+        }
     }
-    Ok(Ok(entries))
+    Ok(Ok(listing))
 }
 
 /// A file that has no name yet.

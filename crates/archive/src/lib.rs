@@ -6,6 +6,7 @@
 //! | [`BucketUrl`], [`Access`] | where a bucket is, and with which keys |
 //! | [`Check`] | checks every byte of a backup as it passes |
 //! | [`Head`] | what the beginning of a file tells about the backup in it |
+//! | [`Segments`] | the copied Raft log beside the backups |
 //! | [`Log`] | the archive of an audit log |
 //! | [`name`] | names of new backups |
 //!
@@ -26,6 +27,7 @@ mod head;
 mod http;
 mod log;
 pub mod name;
+mod segments;
 
 pub use access::{Access, AccessError, BucketUrl, Keys, UrlError};
 pub use archive::{Archive, Bytes, PutError, Written};
@@ -33,3 +35,4 @@ pub use check::{Check, Summary};
 pub use error::ArchiveError;
 pub use head::{Entry, Head};
 pub use log::{Log, LogError, Verified};
+pub use segments::{SegmentError, SegmentFile, SegmentList, Segments};

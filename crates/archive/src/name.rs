@@ -2,7 +2,7 @@
 //!
 //! The time is for people. The random end makes two backups of one second differ. Nothing is
 //! concluded from a name, except that retention leaves everything alone whose name does not begin
-//! with [`SCHEDULED`].
+//! with [`SCHEDULED`] or [`EXTRA`].
 
 use jiff::Timestamp;
 
@@ -12,6 +12,17 @@ pub const ENDING: &str = ".srb";
 pub const MANUAL: &str = "strongroom-";
 /// How names of backups begin that the cluster created by its schedule.
 pub const SCHEDULED: &str = "strongroom-scheduled-";
+/// How names of backups begin that the cluster created in between, because its copied log needed one.
+pub const EXTRA: &str = "strongroom-extra-";
+
+/// The time in a name that [`new`] made, Unix milliseconds.
+#[must_use]
+pub fn time_ms(name: &str) -> Option<u64> {
+    let rest = [SCHEDULED, EXTRA, MANUAL].iter().find_map(|kind| name.strip_prefix(kind))?;
+    let (time, _random) = rest.split_once('Z')?;
+    let time = Timestamp::strptime("%Y-%m-%dT%H-%M-%S%z", format!("{time}+0000")).ok()?;
+    time.as_millisecond().try_into().ok()
+}
 
 /// A name that begins with `kind`, for a backup of the time `unix_ms`.
 #[must_use]
