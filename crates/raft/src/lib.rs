@@ -16,6 +16,7 @@
 //! | `memory` | position of each peer, sent to it when it restarts |
 //! | [`Authority`] | decides which batches and snapshots may change the state |
 //! | [`remains`], [`salvage`] | what a stopped node has, when the quorum is lost for ever |
+//! | [`replay`] | entries outside of Raft: reads them for a copy, and applies a copy to a snapshot |
 //! | `failover` | an election at once when the leader has died |
 //! | `monitor`, `watchdog` | detect a growing log and a hung disk |
 //!
@@ -51,6 +52,7 @@ mod pacing;
 mod peers;
 mod pipeline;
 mod reads;
+pub mod replay;
 mod retention;
 mod route;
 mod salvage;

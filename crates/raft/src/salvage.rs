@@ -7,7 +7,7 @@
 use openraft::EntryPayload;
 use prost::Message as _;
 use strongroom_base::{LogIndex, Term, UnixMillis};
-use strongroom_state::{Proposers, Table, Tables as _};
+use strongroom_state::Proposers;
 use strongroom_storage::{RaftLog, SnapshotDir, StateDb};
 use strongroom_store_proto::store;
 
@@ -15,7 +15,8 @@ use crate::{
     codec,
     errors::{RaftError, node_id},
     log_store::decode_entry,
-    state_thread::{LAST_APPLIED, StateError, applied_state, apply_entry, snapshot_meta},
+    replay::Replay,
+    state_thread::{StateError, applied_state, snapshot_meta},
     status::Member,
     types::{Entry, LogId, Membership, PeerNode},
 };
@@ -39,7 +40,7 @@ pub struct Remains {
     pub members: Vec<Member>,
 }
 
-fn unreadable(error: impl std::error::Error + Send + Sync + 'static) -> RaftError {
+pub(crate) fn unreadable(error: impl std::error::Error + Send + Sync + 'static) -> RaftError {
     RaftError::Storage(Box::new(error))
 }
 
@@ -118,17 +119,12 @@ pub fn salvage(
     let meta = snapshot_meta(&state.latest()).map_err(unreadable)?;
     let checkpoint = state.freeze(codec::encode(&meta)).map_err(unreadable)?;
     let snapshot = checkpoint.finish().map_err(unreadable)?;
-    let apply_rest = |batch: &mut strongroom_storage::StateBatch| -> Result<_, StateError> {
-        let mut last = meta.last_log_id;
-        entries_after(log, last, |entry| {
-            last = Some(entry.log_id);
-            apply_entry(batch, proposers, entry).map(drop)
-        })?;
-        if let Some(last) = &last {
-            batch.put(Table::Raft, LAST_APPLIED, &codec::encode(last))?;
-        }
-        let meta = codec::encode(&snapshot_meta(batch)?);
-        Ok((LogIndex(last.map_or(0, |last| last.index)), meta))
-    };
-    state.rewrite(&snapshot, apply_rest).map_err(unreadable)
+    let mut replay = Replay::new(state, &snapshot, proposers.clone())?;
+    let mut next = meta.last_log_id.map_or(0, |last| last.index + 1);
+    loop {
+        let entries = log.read(next, u64::MAX, READ_BYTES).map_err(unreadable)?;
+        let Some(last) = entries.last() else { return replay.snapshot() };
+        next = last.index + 1;
+        replay.apply(entries.iter().map(|entry| &entry.payload[..]), |_| true)?;
+    }
 }

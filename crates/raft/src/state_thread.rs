@@ -82,6 +82,9 @@ pub(crate) enum StateError {
         /// Index given.
         got: u64,
     },
+    /// A copied entry is not the one that was applied at its index.
+    #[error("entry {0} is not the one that was applied before: it is from another log")]
+    OtherEntry(u64),
     /// An entry of the log is damaged.
     #[error("can't read an entry of the Raft log")]
     Log(#[source] io::Error),

@@ -39,7 +39,8 @@ pub use data_dir::{DataDir, DataDirError};
 pub use error::{Damage, FatalHook, LogKey, StorageError};
 pub use log::{AfterSync, BeforeSync, Done, LogEntry, LogOptions, LogStats, RaftLog};
 pub use state::{
-    Checkpoint, Erasure, ErasureProgress, SnapshotDir, SnapshotError, SnapshotManifest,
-    SnapshotWriter, StateBatch, StateDb, StateOptions, StateReader, StateStats, StateView,
+    Checkpoint, Erasure, ErasureProgress, ScratchState, SnapshotDir, SnapshotError,
+    SnapshotManifest, SnapshotWriter, StateBatch, StateDb, StateOptions, StateReader, StateStats,
+    StateView,
 };
 pub use summaries::SummaryFiles;

@@ -22,8 +22,8 @@ mod merge;
 mod pruned;
 mod reader;
 mod resources;
-mod rewrite;
 mod runs;
+mod scratch;
 mod snapshot;
 mod writer;
 
@@ -45,6 +45,7 @@ pub use self::{
     contents::SnapshotManifest,
     erasure::{Erasure, ErasureProgress},
     reader::{StateReader, StateView},
+    scratch::ScratchState,
     snapshot::{SnapshotDir, SnapshotError},
     writer::SnapshotWriter,
 };

@@ -14,7 +14,7 @@ use crate::{
     state_machine::Snapshot,
     state_thread::{StateError, applied_state, snapshot_meta},
     status::Member,
-    types::{Membership, SnapshotMeta, Vote},
+    types::{Membership, Vote},
 };
 
 impl RaftNode {
@@ -47,16 +47,16 @@ impl RaftNode {
         let members = openraft::Membership::new(vec![voters], peers)
             .map_err(|_| RaftError::Members { cause: "a voter has no address" })?;
         let rewrite = move || -> Result<_, StateError> {
-            let mut meta = SnapshotMeta::default();
-            let changed = state.rewrite(&snapshot, |batch| -> Result<_, StateError> {
-                let (last, earlier) = applied_state(batch)?;
-                let highest = earlier.nodes().map(|(id, _)| *id).max().unwrap_or_default();
-                let membership = codec::encode(&Membership::new(last, members));
-                let applied = LogIndex(last.map_or(0, |last| last.index));
-                change(batch, applied, &membership, highest)?;
-                meta = snapshot_meta(batch)?;
-                Ok((applied, codec::encode(&meta)))
-            })?;
+            let mut scratch = state.scratch(&snapshot)?;
+            let mut batch = scratch.begin();
+            let (last, earlier) = applied_state(&batch)?;
+            let highest = earlier.nodes().map(|(id, _)| *id).max().unwrap_or_default();
+            let membership = codec::encode(&Membership::new(last, members));
+            let applied = LogIndex(last.map_or(0, |last| last.index));
+            change(&mut batch, applied, &membership, highest)?;
+            let meta = snapshot_meta(&batch)?;
+            scratch.commit(batch, applied)?;
+            let changed = scratch.snapshot(codec::encode(&meta))?;
             Ok((meta, changed))
         };
         let (meta, snapshot) =
