@@ -8,6 +8,7 @@ use std::{
 
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver as _;
+use strongroom_base::LogIndex;
 use strongroom_storage::RaftLog;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -16,6 +17,7 @@ use crate::{
     errors::FatalReason,
     node::Library,
     retention::{Retention, Transfers},
+    state_thread::ApplyObserver,
     status::RaftStatus,
     watchdog::{DiskHangs, Exit, millis},
 };
@@ -40,6 +42,7 @@ const HOLD_LOG_TIMES: u64 = 2;
 pub(crate) struct Monitor {
     pub(crate) raft: Library,
     pub(crate) log: RaftLog,
+    pub(crate) observer: Arc<dyn ApplyObserver>,
     pub(crate) bounds: Bounds,
     pub(crate) transfers: Transfers,
     /// What the watchdog finds.
@@ -75,7 +78,12 @@ impl Monitor {
                 continue;
             }
             let stats = self.log.stats();
-            self.purge(&status, stats.table_bytes).await;
+            let needed_after = self.observer.needs_log_after(stats.table_bytes);
+            self.purge(&status, stats.table_bytes, needed_after).await;
+            if needed_after.is_some() && needed_after < status.snapshot {
+                // A newer snapshot would free nothing.
+                continue;
+            }
             let due = snapshot_at.is_none_or(|at| at.elapsed() >= SNAPSHOT_PAUSE);
             if due && stats.table_bytes > self.bounds.log_bytes && self.snapshot_helps(&status) {
                 snapshot_at = Some(Instant::now());
@@ -106,12 +114,14 @@ impl Monitor {
     }
 
     /// Purges entries that are no longer needed.
-    async fn purge(&self, status: &RaftStatus, log_bytes: u64) {
+    async fn purge(&self, status: &RaftStatus, log_bytes: u64, needed_after: Option<LogIndex>) {
         let retention = Retention {
             keep: self.bounds.keep_after_snapshot,
             hold: log_bytes <= self.bounds.log_bytes.saturating_mul(HOLD_LOG_TIMES),
         };
-        if let Some(to) = retention.purge_to(status, &self.transfers.covered()) {
+        let Some(to) = retention.purge_to(status, &self.transfers.covered()) else { return };
+        let to = needed_after.map_or(to, |needed| to.min(needed));
+        if Some(to) > status.purged {
             // An error means that the core has stopped: the next check finds that.
             drop(self.raft.trigger().purge_log(to.0).await);
         }

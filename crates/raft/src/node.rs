@@ -153,8 +153,9 @@ impl RaftNode {
         let members = KnownMembers::new(authority.members);
         let pool = PeerPool::new(local, store, config.addresses.clone(), members.clone());
         let gate = LogGate::new(log.clone());
-        let machine = StateMachine::open(state.clone(), gate, authority.proposers, observer)
-            .map_err(|error| RaftError::Storage(Box::new(error)))?;
+        let machine =
+            StateMachine::open(state.clone(), gate, authority.proposers, Arc::clone(&observer))
+                .map_err(|error| RaftError::Storage(Box::new(error)))?;
         let (applied, state_thread) = (machine.applied(), machine.thread_end());
         let (snapshots_taken, awaited) = (machine.snapshots(), machine.awaited());
         let patience = Duration::from_millis(config.election_max_ms) * 2;
@@ -221,11 +222,11 @@ impl RaftNode {
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
             watchdog,
-            transfers: transfers.clone(),
+            transfers,
             snapshots: snapshots_taken,
             state_thread,
         };
-        inner.spawn_tasks(publish, groups, log, transfers, found, exit);
+        inner.spawn_tasks(publish, groups, log, observer, found, exit);
         Ok(Self(Arc::new(inner)))
     }
 
@@ -594,7 +595,7 @@ impl Inner {
         publish: watch::Sender<RaftStatus>,
         groups: Groups,
         log: RaftLog,
-        transfers: Transfers,
+        observer: Arc<dyn ApplyObserver>,
         hangs: mpsc::Receiver<DiskHangs>,
         exit: Arc<Exit>,
     ) {
@@ -607,7 +608,8 @@ impl Inner {
                 log_bytes: config.snapshot_log_bytes,
                 keep_after_snapshot: config.keep_after_snapshot,
             },
-            transfers,
+            observer,
+            transfers: self.transfers.clone(),
             hangs,
             exit,
             shutdown: self.cancel.clone(),

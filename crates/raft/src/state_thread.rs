@@ -51,6 +51,13 @@ pub trait ApplyObserver: Send + Sync {
     fn published(&self, took: Duration) {
         let _ = took;
     }
+
+    /// The entry after which the log must not be purged, while it has `log_bytes`. Asked on
+    /// another thread.
+    fn needs_log_after(&self, log_bytes: u64) -> Option<LogIndex> {
+        let _ = log_bytes;
+        None
+    }
 }
 
 /// Why the state could not be changed. Each ends Raft on this node.

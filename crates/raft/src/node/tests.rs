@@ -68,6 +68,7 @@ async fn a_core_that_was_told_to_stop_is_none_however_late_that_is_seen() {
     let monitor = Monitor {
         raft: node.0.raft.clone(),
         log,
+        observer: Arc::new(Nobody),
         bounds: Bounds { heard_within: PATIENCE, log_bytes: 1, keep_after_snapshot: 1 },
         transfers: Transfers::default(),
         hangs: mpsc::channel(1).1,
