@@ -3,6 +3,7 @@
 //! Fixed by `init` and replicated in plaintext. Only upgrades and restores change it.
 
 pub(crate) mod audit;
+pub(crate) mod backup_progress;
 pub(crate) mod backups;
 pub(crate) mod care;
 pub(crate) mod ceremony;
@@ -10,6 +11,7 @@ pub(crate) mod certificates;
 pub(crate) mod custody;
 pub(crate) mod emergency;
 pub(crate) mod feeds;
+pub(crate) mod log_copy;
 pub(crate) mod members;
 pub(crate) mod partition;
 pub(crate) mod rekey;

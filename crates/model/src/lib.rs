@@ -74,6 +74,7 @@ pub use cluster::audit::{
     AuditPlan, audit_plan, record_archive_problem, record_archived, record_pruned,
     record_unarchived, set_audit_archive, set_audit_retention,
 };
+pub use cluster::backup_progress::{BackupProgress, BaseBackup, ExtraBackup, LogOptions};
 pub use cluster::backups::{
     BackupRun, ScheduledBackups, SetBackupSchedule, back_up_now, record_backup_run,
     record_first_backup, remove_backup_schedule, saved_seal_epoch, scheduled_backups,
@@ -96,6 +97,7 @@ pub use cluster::emergency::grant_emergency_access;
 pub use cluster::feeds::{
     FEEDS_MAX, Feed, audit_feeds, create_audit_feed, delete_audit_feed, record_feed,
 };
+pub use cluster::log_copy::{LogChange, LogStep, record_log_step, record_saved};
 pub use cluster::members::{
     MemberChange, Members, WantedMember, change_members, remove_dead_member,
 };

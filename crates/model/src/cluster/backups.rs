@@ -12,7 +12,11 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         rights::{permit_call, view},
     },
-    cluster::Cluster,
+    cluster::{
+        Cluster,
+        backup_progress::{BackupProgress, BaseBackup, LogOptions},
+        log_copy::LogChange,
+    },
     decision::{Approval, Basis, Decided, Decision, Reading, Viewed},
     events::{EventDraft, facts},
     rows::{
@@ -31,6 +35,8 @@ const BACKUP: &str = "backup";
 const PAUSE_MS: u64 = 10_000;
 /// The longest time between two attempts that fail.
 const PAUSE_MAX_MS: u64 = 3_600_000;
+/// The same while the copied log waits for a backup.
+const URGENT_PAUSE_MAX_MS: u64 = 30_000;
 /// Longest text that says why an attempt failed, in bytes.
 const PROBLEM_BYTES_MAX: usize = 500;
 
@@ -44,6 +50,8 @@ pub struct SetBackupSchedule {
     pub destination: String,
     /// How the object store is reached.
     pub store: Option<StoreAccess>,
+    /// What happens between the backups.
+    pub log: LogChange,
 }
 
 /// Sets the schedule in place of an earlier one. If backups go to another place from now on, there
@@ -63,6 +71,15 @@ pub fn set_backup_schedule(
     if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
         return Ok(reading.refuse(event, refusal));
     }
+    let progress = BackupProgress::read(&mut reading)?;
+    let options_before = progress.as_ref().map(|progress| progress.options).unwrap_or_default();
+    let options = match request.log.applied_to(options_before) {
+        Ok(options) => options,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let values = options.described(options_before);
+    let event = values.iter().fold(event, |event, (name, value)| event.parameter(*name, value));
+
     let schedule = BackupSchedule {
         every_hours: request.every_hours,
         keep: request.keep,
@@ -80,7 +97,13 @@ pub fn set_backup_schedule(
     let runs = runs.as_deref().cloned().unwrap_or_default();
     let runs = if continues {
         let not_deleted = if schedule.keep.is_some() { runs.not_deleted } else { String::new() };
-        BackupRuns { last: runs.last, saved: runs.saved, not_deleted, ..BackupRuns::default() }
+        BackupRuns {
+            last: runs.last,
+            saved: runs.saved,
+            not_deleted,
+            log_problem: runs.log_problem,
+            ..BackupRuns::default()
+        }
     } else {
         BackupRuns { saved: runs.saved, ..BackupRuns::default() }
     };
@@ -90,12 +113,16 @@ pub fn set_backup_schedule(
         continues && keeps_more && described(basis, &earlier) == request
     });
     let keep = schedule.keep.map_or_else(|| "all".to_owned(), |keep| keep.to_string());
-    if only_keeps_more {
+    let request = values.iter().fold(request, |request, (name, value)| request.with(name, value));
+    if only_keeps_more && !options.are_weaker_than(options_before) {
         reading.approval(Approval::Unneeded);
     } else if let Err(refusal) = second_person(&mut reading, caller, request.with("keep", keep))? {
         return Ok(reading.refuse(event, refusal));
     }
     let mut writing = reading.settle();
+    if let Some(progress) = progress {
+        progress.write_options(&mut writing, options, basis.cluster.history, continues);
+    }
     writing.put(RowId::only(), schedule);
     writing.put(RowId::only(), runs);
     Ok(writing.allow(event, ()))
@@ -182,7 +209,11 @@ pub fn remove_backup_schedule(
         reading.approval(Approval::Unneeded);
     }
     let schedule = schedule.is_some();
+    let progress = BackupProgress::read(&mut reading)?;
     let mut writing = reading.settle();
+    if let Some(progress) = progress {
+        progress.write_options(&mut writing, LogOptions::default(), basis.cluster.history, false);
+    }
     if schedule {
         writing.delete(RowTable::BackupSchedule, RowId::only());
     }
@@ -203,6 +234,8 @@ pub struct ScheduledBackups {
     pub runs: BackupRuns,
     /// Whether it rests, because the cluster was restored since it was set.
     pub rests: bool,
+    /// How much of the log they have.
+    pub progress: BackupProgress,
 }
 
 impl ScheduledBackups {
@@ -221,12 +254,14 @@ impl ScheduledBackups {
     /// that grows. `None` while the schedule rests.
     #[must_use]
     pub fn next_attempt(&self, rekeyed: Option<SealEpoch>) -> Option<UnixMillis> {
-        let due = self.due(rekeyed);
+        let is_urgent = self.progress.copies() && self.progress.extra_backup.is_some();
+        let due = if is_urgent { self.schedule.set } else { self.due(rekeyed) };
         if self.rests || self.runs.failures == 0 {
             return Some(due).filter(|_| !self.rests);
         }
         let doublings = (self.runs.failures - 1).min(16);
-        let pause = (PAUSE_MS << doublings).min(PAUSE_MAX_MS);
+        let longest = if is_urgent { URGENT_PAUSE_MAX_MS } else { PAUSE_MAX_MS };
+        let pause = (PAUSE_MS << doublings).min(longest);
         Some(due.max(self.runs.failed.plus_ms(pause)))
     }
 }
@@ -244,7 +279,8 @@ pub fn scheduled_backups(basis: &Basis<'_>) -> Result<Option<ScheduledBackups>, 
     let runs = reads.find::<BackupRuns>(basis.rows, RowId::only())?;
     let runs = runs.as_deref().cloned().unwrap_or_default();
     let rests = schedule.history != basis.cluster.history;
-    Ok(Some(ScheduledBackups { schedule, runs, rests }))
+    let (_, progress) = BackupProgress::peek(basis)?;
+    Ok(Some(ScheduledBackups { schedule, runs, rests, progress }))
 }
 
 /// Shows the schedule to a caller.
@@ -267,6 +303,8 @@ pub enum BackupRun {
         backup: LastBackup,
         /// Log index up to which it has everything.
         index: LogIndex,
+        /// Whether only the copied log needed it. It does not move the schedule then.
+        is_extra: bool,
         /// Number of older backups that were deleted.
         deleted: u64,
         /// Why further ones were not; empty: there are none. No secret.
@@ -299,14 +337,16 @@ pub fn record_backup_run(
     let runs = reading.find::<BackupRuns>(RowId::only())?;
     let before = runs.as_deref().cloned().unwrap_or_default();
     let (runs, event) = match run {
-        BackupRun::Good { backup, index, deleted, not_deleted } => {
+        BackupRun::Good { backup, index, is_extra, deleted, not_deleted } => {
             let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
             let event = event.parameter(BACKUP, &backup.name);
             // Older programs know neither the further fields nor the reason.
             let is_known = basis.cluster.version >= Cluster::VERSION_WITH_WARNINGS;
             let seal_epoch = backup.seal_epoch.filter(|_| is_known);
+            let last = Some(LastBackup { seal_epoch, ..backup.clone() });
             let runs = BackupRuns {
-                last: Some(LastBackup { seal_epoch, ..backup.clone() }),
+                last: if *is_extra { before.last } else { last },
+                log_problem: before.log_problem,
                 saved: before.saved.max(seal_epoch),
                 rotated: before.rotated,
                 not_deleted: if is_known { shortened(not_deleted) } else { String::new() },
@@ -324,9 +364,17 @@ pub fn record_backup_run(
             (runs, event.refused_for(Reason::BackupFailed))
         }
     };
+    let progress = BackupProgress::read(&mut reading)?;
     let mut writing = reading.settle();
     if schedule.is_some_and(|schedule| schedule.set == set) {
         writing.put(RowId::only(), runs);
+        if let BackupRun::Good { backup, index, .. } = run
+            // A former leader can finish an older backup late.
+            && let Some(progress) = progress.filter(|progress| progress.base.index <= *index)
+        {
+            let base = BaseBackup { index: *index, name: backup.name.clone(), bytes: backup.bytes };
+            BackupProgress { base, ..progress }.write(&mut writing);
+        }
     }
     Ok(writing.finish(event))
 }

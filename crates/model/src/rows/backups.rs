@@ -128,6 +128,8 @@ pub struct BackupRuns {
     /// A backup that began before is outdated: somebody asked for another one, or the audit key was rotated while
     /// there was an archive, so that earlier backups can't read what follows.
     pub rotated: UnixMillis,
+    /// Why copying the log failed last, or where it had a gap.
+    pub log_problem: String,
 }
 
 /// A backup that was read back from its place.
@@ -157,6 +159,7 @@ impl BackupRuns {
             saved_seal_epoch: self.saved.map_or(0, |epoch| epoch.0),
             not_deleted: self.not_deleted.clone(),
             rotated_ms: self.rotated.0,
+            log_problem: self.log_problem.clone(),
         })
     }
 
@@ -169,6 +172,7 @@ impl BackupRuns {
             saved: known(row.saved_seal_epoch),
             not_deleted: row.not_deleted,
             rotated: UnixMillis(row.rotated_ms),
+            log_problem: row.log_problem,
             last: Some(LastBackup { began, name, bytes, seal_epoch })
                 .filter(|last| last.began.0 > 0),
             failures: row.failures,
@@ -237,6 +241,7 @@ mod tests {
             problem: "p".into(),
             saved: Some(SealEpoch(3)),
             not_deleted: "d".into(),
+            log_problem: "l".into(),
         };
         assert!(BackupRuns::decode(&runs.encode()).is_ok_and(|read| read == runs));
         let none = BackupRuns::default();

@@ -6,7 +6,7 @@
 
 use std::{error::Error, marker::PhantomData, ops::Deref, sync::Arc};
 
-use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, Revision, UnixMillis};
+use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, LogIndex, Revision, UnixMillis};
 use strongroom_store_proto::store;
 
 use crate::{
@@ -55,6 +55,25 @@ pub trait Rows {
     /// [`ReadError`] if the state can't be read.
     fn committed_at(&self, _record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
         Ok(None)
+    }
+
+    /// Revision and bytes of the record of the backups' progress, if there is one. It must be at
+    /// least as new as the rows that were read before.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if the state can't be read.
+    fn backup_progress(&self) -> Result<Option<(Revision, Vec<u8>)>, ReadError> {
+        Ok(None)
+    }
+
+    /// Row ids of the key versions and KMIP objects that entries after this one created.
+    ///
+    /// # Errors
+    ///
+    /// [`ReadError`] if the state can't be read.
+    fn material_after(&self, _index: LogIndex) -> Result<Vec<RowId>, ReadError> {
+        Err(ReadError::dangling(RowTable::KeyMaterials))
     }
 
     /// Whether the result of the decision is no longer needed. A long decision checks this from

@@ -30,6 +30,7 @@ fn schedule(store: &ObjectStore, prefix: &str, keep: u32) -> BackupSchedule {
         keep,
         destination: format!("s3://bucket/{prefix}"),
         object_store: Some(object_store),
+        ..BackupSchedule::default()
     }
 }
 

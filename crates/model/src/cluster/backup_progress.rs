@@ -1,0 +1,211 @@
+//! The plain record that says how much of the Raft log is in backups (ADR 0067).
+//!
+//! ```text
+//! log ────┬──────────────┬───────────────────────┬──────────►
+//!     log_start     base backup               copied
+//!                        └── a restore replays ──┘
+//! ```
+
+use strongroom_base::{HistoryId, LogIndex, Revision};
+use strongroom_store_proto::{
+    self as format,
+    store::{self, PlainName},
+};
+
+use crate::{
+    cluster::{Cluster, RecordError},
+    decision::{Basis, Reading, Writing},
+    rows::{field, read::ReadError, tables::RowTable},
+};
+
+/// What a schedule does between its backups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogOptions {
+    /// The leader copies the log.
+    pub continuous: bool,
+    /// New key material waits for that.
+    pub hold_new_material: bool,
+    /// For how long copied entries are kept; `None`: as long as the backups.
+    pub keep_log_hours: Option<u32>,
+}
+
+/// The newest backup that the cluster wrote to the present place.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BaseBackup {
+    /// Its last entry.
+    pub index: LogIndex,
+    /// Its name.
+    pub name: String,
+    /// Its length.
+    pub bytes: u64,
+}
+
+/// Why a backup is due outside of the schedule. The numbers are a stored format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExtraBackup {
+    /// Copying has just begun.
+    First = 1,
+    /// Entries are missing, or the backup before them.
+    Gap = 2,
+    /// A replay would take much longer than the restore of a backup.
+    LongLog = 3,
+}
+
+/// How much of the log is in backups.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BackupProgress {
+    /// As they were set. They are in force only if [`BackupProgress::copies`].
+    pub options: LogOptions,
+    /// The history in which they were set.
+    pub(super) history: Option<HistoryId>,
+    /// Whether that is the present one. Not stored.
+    pub(super) is_in_force: bool,
+    /// Copying began after this entry. It is new for each place.
+    pub log_start: LogIndex,
+    /// The last entry that was copied.
+    pub copied: LogIndex,
+    /// The backup that a restore begins with.
+    pub base: BaseBackup,
+    /// Why another one is due.
+    pub extra_backup: Option<ExtraBackup>,
+    /// The entry that it must have.
+    pub(super) needed: LogIndex,
+    /// The last entry of the newest backup in any place.
+    pub(super) saved: LogIndex,
+    /// The last entry to which copied entries lead from a backup.
+    pub(super) restorable: LogIndex,
+    /// Material up to this entry is not held. It never goes back, so a key in use stays usable.
+    pub released: LogIndex,
+    /// Whether copying fails.
+    pub failing: bool,
+}
+
+impl BackupProgress {
+    /// Whether the leader copies the log. It does not after a restore.
+    #[must_use]
+    pub fn copies(&self) -> bool {
+        self.is_in_force && self.options.continuous
+    }
+
+    /// Whether material after [`BackupProgress::released`] is held.
+    #[must_use]
+    pub fn holds(&self) -> bool {
+        self.copies() && self.options.hold_new_material
+    }
+
+    /// Whether an unbroken chain leads from a backup to the last copied entry.
+    #[must_use]
+    pub fn has_chain(&self) -> bool {
+        self.copies() && matches!(self.extra_backup, None | Some(ExtraBackup::LongLog))
+    }
+
+    /// The last entry that survives the loss of all nodes; zero if no backup is known.
+    #[must_use]
+    pub fn stored(&self) -> LogIndex {
+        self.saved.max(self.restorable)
+    }
+
+    /// Reads it without relying on it.
+    pub(crate) fn peek(basis: &Basis<'_>) -> Result<(Revision, Self), ReadError> {
+        let record = basis.rows.backup_progress()?;
+        let (revision, bytes) = record.unwrap_or((Revision::ABSENT, Vec::new()));
+        let progress = Self::decode(&bytes, basis.cluster)
+            .map_err(|error| ReadError::record(RowTable::BackupRuns, error))?;
+        Ok((revision, progress))
+    }
+
+    /// Reads it for [`BackupProgress::write`]; `None` while a member may not know the record.
+    pub(super) fn read(reading: &mut Reading<'_>) -> Result<Option<Self>, ReadError> {
+        if reading.basis.cluster.version < Cluster::VERSION_WITH_CONTINUOUS_BACKUP {
+            return Ok(None);
+        }
+        let (revision, progress) = Self::peek(reading.basis)?;
+        reading.expect_plain(PlainName::BackupProgress, revision);
+        Ok(Some(progress))
+    }
+
+    /// Writes it, with what follows from its changes. Only this ends a hold that stays turned on.
+    pub(super) fn write(mut self, writing: &mut Writing) {
+        if self.base.index >= self.needed {
+            self.extra_backup = None;
+        }
+        self.saved = self.saved.max(self.base.index);
+        if self.has_chain() {
+            self.restorable = self.copied.max(self.base.index);
+            self.released = self.released.max(self.restorable);
+        }
+        writing.put_plain(PlainName::BackupProgress, self.encode());
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        // A backup that somebody created by hand may be at the same site, and releases nothing.
+        let forget_through = if self.holds() { self.saved.min(self.released) } else { self.saved };
+        format::encode(&store::BackupProgressRecord {
+            history_id: self.history.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
+            continuous: self.options.continuous,
+            hold_new_material: self.options.hold_new_material,
+            keep_log_hours: self.options.keep_log_hours.unwrap_or(0),
+            log_start: self.log_start.0,
+            copied: self.copied.0,
+            needed: self.needed.0,
+            base_index: self.base.index.0,
+            base_name: self.base.name.clone(),
+            base_bytes: self.base.bytes,
+            saved: self.saved.0,
+            restorable: self.restorable.0,
+            released: self.released.0,
+            failing: self.failing,
+            extra_backup: self.extra_backup.map_or(0, |cause| cause as u32),
+            forget_through: forget_through.0,
+        })
+    }
+
+    /// Reads the record of `cluster`. No bytes stand for no record.
+    ///
+    /// # Errors
+    ///
+    /// [`RecordError`].
+    pub fn decode(bytes: &[u8], cluster: &Cluster) -> Result<Self, RecordError> {
+        const RECORD: &str = "BackupProgressRecord";
+        let record: store::BackupProgressRecord = match bytes {
+            [] => store::BackupProgressRecord::default(),
+            bytes => format::decode(RECORD, bytes)?,
+        };
+        let history = match &record.history_id[..] {
+            [] => None,
+            id => Some(format::history_id("history_id", id)?),
+        };
+        let extra_backup = match record.extra_backup {
+            0 => None,
+            1 => Some(ExtraBackup::First),
+            2 => Some(ExtraBackup::Gap),
+            3 => Some(ExtraBackup::LongLog),
+            _ => return Err(field(RECORD, "extra_backup")),
+        };
+        // What a restore brought back came from a backup.
+        let restored = cluster.earlier.last().map_or(0, |earlier| earlier.last_revision.0);
+
+        Ok(Self {
+            options: LogOptions {
+                continuous: record.continuous,
+                hold_new_material: record.hold_new_material,
+                keep_log_hours: Some(record.keep_log_hours).filter(|hours| *hours > 0),
+            },
+            history,
+            is_in_force: history == Some(cluster.history),
+            log_start: LogIndex(record.log_start),
+            copied: LogIndex(record.copied),
+            base: BaseBackup {
+                index: LogIndex(record.base_index),
+                name: record.base_name,
+                bytes: record.base_bytes,
+            },
+            extra_backup,
+            needed: LogIndex(record.needed),
+            saved: LogIndex(record.saved.max(restored)),
+            restorable: LogIndex(record.restorable),
+            released: LogIndex(record.released),
+            failing: record.failing,
+        })
+    }
+}
