@@ -226,6 +226,8 @@ reasons! {
     FeedNotFound = 390, "FEED_NOT_FOUND";
     /// A feed has this name.
     FeedExists = 391, "FEED_EXISTS";
+    /// The store for backups does not have the key material yet.
+    MaterialHeld = 392, "MATERIAL_HELD";
 }
 
 impl Reason {

@@ -145,8 +145,11 @@ pub struct Decision {
     pub further: Vec<EventDraft>,
     /// What becomes of old audit records.
     pub audit_step: Option<AuditStep>,
-    /// False only for the cursor of a feed: its record would have to be delivered, and so on without end.
+    /// False only for the progress of a feed or of backups: its record would have to be delivered, and so on
+    /// without end.
     pub is_recorded: bool,
+    /// Whether it writes key material. While that is held, a caller waits for the store for backups.
+    pub has_new_material: bool,
 }
 
 impl Decision {
@@ -503,6 +506,9 @@ impl Writing {
             None => event,
         };
         let decision = Decision {
+            has_new_material: writes
+                .iter()
+                .any(|change| change.row.is_some() && RowTable::HELD.contains(&change.table)),
             decided_at,
             reads,
             writes,

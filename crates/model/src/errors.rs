@@ -408,6 +408,15 @@ pub enum Refusal {
         /// The region.
         region: String,
     },
+    /// The store for backups lacks the material.
+    #[error(
+        "the material of {key} is new, and is held until the store for backups has it: see \
+         `strongroom backup schedule show`"
+    )]
+    MaterialHeld {
+        /// The key, or the KMIP object.
+        key: KeyId,
+    },
     /// Other regions lack the material of the last rotation.
     #[error("a rotation of the key {key} waits until all regions have its new material")]
     RotationInProgress {
@@ -561,6 +570,7 @@ impl Refusal {
             | Self::ReplicationInProgress { .. } => Reason::KeyStateInvalid,
             Self::ReplicaExists => Reason::ReplicaExists,
             Self::RotationInProgress { .. } => Reason::RotationInProgress,
+            Self::MaterialHeld { .. } => Reason::MaterialHeld,
             // One reason for both, as AWS KMS has it.
             Self::KeyUsageInvalid { .. } | Self::AlgorithmInvalid { .. } => Reason::InvalidKeyUsage,
             Self::UnsupportedOperation { .. } | Self::OfPrimaryRegion { .. } => Reason::Unsupported,
@@ -660,6 +670,7 @@ impl Refusal {
             | Self::KeyHasReplicas { .. }
             | Self::ReplicationInProgress { .. }
             | Self::RotationInProgress { .. }
+            | Self::MaterialHeld { .. }
             | Self::KeyUsageInvalid { .. }
             | Self::UnsupportedOperation { .. }
             | Self::OfPrimaryRegion { .. }
@@ -703,6 +714,7 @@ impl Refusal {
             | Self::KeyHasReplicas { key }
             | Self::ReplicationInProgress { key, .. }
             | Self::RotationInProgress { key }
+            | Self::MaterialHeld { key }
             | Self::NoNewMaterial { key } => vec![("key_id", key.to_string())],
             Self::UnsupportedOperation { key, operation }
             | Self::OfPrimaryRegion { key, operation, .. } => {
@@ -809,6 +821,7 @@ mod tests {
             Refusal::SharedCredentials,
             Refusal::ReplicaExists,
             Refusal::RotationInProgress { key },
+            Refusal::MaterialHeld { key },
         ]
     }
 

@@ -42,6 +42,7 @@ use crate::{
     errors::{Problem, Refusal},
     events::EventDraft,
     fresh::fresh_id,
+    hold,
     keys::{
         algorithms::algorithms,
         import::require_valid,
@@ -454,6 +455,9 @@ fn repeat(
     let Some(key) = reading.find::<Key>(RowId::key(earlier.created))? else {
         return Ok(reading.refuse(event.key(Some(earlier.created)), Refusal::KeyNotFound));
     };
+    if hold::usable_version(reading.basis, &key)?.is_none() {
+        return Ok(reading.refuse(event.key(Some(key.id)), Refusal::MaterialHeld { key: key.id }));
+    }
     let version = key.current_version;
     let material = reading.current_material(&key)?;
     let view = KeyView::new(reading.basis.cluster, &key, material);
@@ -554,6 +558,9 @@ pub fn get_public_key(
         let allowed = require_state(&key, Operation::GetPublicKey);
         if let Err(refusal) = allowed.and_then(|()| require_valid(&key, basis.cluster_time)) {
             return Ok(Err(refusal));
+        }
+        if hold::usable_version(basis, &key)?.is_none() {
+            return Ok(Err(Refusal::MaterialHeld { key: id }));
         }
         let row = RowId::material(id, key.current_version);
         let material = reading.must_find::<KeyMaterial>(row)?;

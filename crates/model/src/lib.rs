@@ -14,6 +14,7 @@ mod decision;
 mod errors;
 mod events;
 mod fresh;
+mod hold;
 mod keys;
 pub mod kmip;
 mod rows;

@@ -82,7 +82,7 @@ mod tests {
 
     impl Few {
         fn put<T: Row>(&mut self, id: RowId, row: T) {
-            let opened = Opened { revision: Revision(1), tag: [1; 16], row: row.into_typed() };
+            let opened = Opened::new(Revision(1), [1; 16], row.into_typed());
             self.0.insert((T::TABLE, id), Arc::new(opened));
         }
     }

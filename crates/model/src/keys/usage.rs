@@ -61,6 +61,7 @@ use crate::{
     },
     decision::Reading,
     errors::{Problem, Refusal},
+    hold,
     keys::{
         KeyReference,
         algorithms::{Algorithm, check},
@@ -176,8 +177,22 @@ struct Usable {
 }
 
 impl Usable {
-    fn current(reading: &mut Reading<'_>, key: Found<Key>) -> Result<Self, ReadError> {
-        let version = key.current_version;
+    /// For a use that makes something from the material.
+    fn current(
+        reading: &mut Reading<'_>,
+        key: Found<Key>,
+    ) -> Result<Result<Self, Refusal>, ReadError> {
+        match hold::usable_version(reading.basis, &key)? {
+            Some(version) => Self::of(reading, key, version).map(Ok),
+            None => Ok(Err(Refusal::MaterialHeld { key: key.id })),
+        }
+    }
+
+    fn of(
+        reading: &mut Reading<'_>,
+        key: Found<Key>,
+        version: KeyVersion,
+    ) -> Result<Self, ReadError> {
         let material = reading.must_find::<KeyMaterial>(RowId::material(key.id, version))?;
         let arn = reading.basis.cluster.arn(key.id);
         Ok(Self { key, version, material, arn })
@@ -224,19 +239,36 @@ impl Usable {
     }
 }
 
-/// The key that a request names, under its current version.
+/// The key that a request names, under the version that encrypts.
 fn usable(
     reading: &mut Reading<'_>,
     caller: &Authenticated,
     ask: Ask<'_>,
     reference: &KeyReference,
 ) -> Result<Result<Usable, Refusal>, ReadError> {
+    use Operation::{Decapsulate, Verify, VerifyBatch, VerifyMac};
+    if matches!(ask.operation, Decapsulate | Verify | VerifyBatch | VerifyMac) {
+        return usable_even_if_held(reading, caller, ask, reference);
+    }
     let key = permitted_key(reading, caller, ask, reference)?;
-    let key = match key.and_then(|key| may(reading, &key, ask).map(|()| key)) {
-        Ok(key) => key,
-        Err(refusal) => return Ok(Err(refusal)),
-    };
-    Usable::current(reading, key).map(Ok)
+    match key.and_then(|key| may(reading, &key, ask).map(|()| key)) {
+        Ok(key) => Usable::current(reading, key),
+        Err(refusal) => Ok(Err(refusal)),
+    }
+}
+
+/// The key that a request names, to decrypt or verify.
+fn usable_even_if_held(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    reference: &KeyReference,
+) -> Result<Result<Usable, Refusal>, ReadError> {
+    let key = permitted_key(reading, caller, ask, reference)?;
+    match key.and_then(|key| may(reading, &key, ask).map(|()| key)) {
+        Ok(key) => Usable::of(reading, key.clone(), key.current_version).map(Ok),
+        Err(refusal) => Ok(Err(refusal)),
+    }
 }
 
 /// The key that a blob names, for decryption.
@@ -277,7 +309,9 @@ fn usable_for_blob(
     }
     // Another region may encrypt with it already.
     let is_shared = key.multi_region.as_ref().is_some_and(|regions| regions.version_waits);
-    if version > key.current_version && !is_shared {
+    // The rotation to it may have been lost with the old cluster.
+    let was_restored = !reading.basis.cluster.earlier.is_empty();
+    if version > key.current_version && !is_shared && !was_restored {
         // Imported for a rotation that is still to come.
         return Ok(Err(Refusal::InvalidCiphertext));
     }

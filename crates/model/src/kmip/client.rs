@@ -15,8 +15,10 @@ use crate::{
         rights::{permit_call, view},
     },
     decision::{Basis, Decided, Reading, Viewed},
+    errors::Refusal,
     events::{EventDraft, facts},
     fresh::fresh_id,
+    hold,
     rows::{
         KmipName, KmipObject, KmipSecret,
         read::{Found, ReadError, ReadSet},
@@ -202,6 +204,10 @@ pub fn step(
         }
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
+    let makes_something = matches!(operation, Operation::KmipGet | Operation::KmipEncrypt);
+    if makes_something && hold::is_object_held(basis, &object)? {
+        return Ok(reading.refuse(event, Refusal::MaterialHeld { key: object.id }));
+    }
     let (content, now, id) = (&object.content, now(basis), identifier(object.id));
     let mut secret = || reading.must_find::<KmipSecret>(object.row());
     let done = match step {

@@ -4,7 +4,12 @@
 //! rows, becomes a guard of its transaction. Each row is read only once: a decision never sees two
 //! versions of it.
 
-use std::{error::Error, marker::PhantomData, ops::Deref, sync::Arc};
+use std::{
+    error::Error,
+    marker::PhantomData,
+    ops::Deref,
+    sync::{Arc, atomic::AtomicBool},
+};
 
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, LogIndex, Revision, UnixMillis};
 use strongroom_store_proto::store;
@@ -25,6 +30,16 @@ pub struct Opened {
     pub tag: [u8; 16],
     /// What it says.
     pub row: TypedRow,
+    /// Of a key or a KMIP object: set once none of its material was found to be held.
+    is_released: AtomicBool,
+}
+
+impl Opened {
+    /// A row that was just read.
+    #[must_use]
+    pub fn new(revision: Revision, tag: [u8; 16], row: TypedRow) -> Self {
+        Self { revision, tag, row, is_released: AtomicBool::new(false) }
+    }
 }
 
 /// Rows of this node's applied state, opened.
@@ -146,6 +161,10 @@ impl<T: Row> Found<T> {
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.opened.revision
+    }
+
+    pub(crate) fn is_released(&self) -> &AtomicBool {
+        &self.opened.is_released
     }
 }
 

@@ -150,6 +150,9 @@ impl RowTable {
     /// Tables whose rows are key material: deleted rows are also erased from the files.
     pub const SECRET: [Self; 3] = [Self::KeyMaterials, Self::ImportParameters, Self::KmipSecrets];
 
+    /// Tables whose new rows can be held. A rotation to imported material writes only its version.
+    pub const HELD: [Self; 3] = [Self::KeyMaterials, Self::KeyVersions, Self::KmipSecrets];
+
     /// The number by which guards, writes and seals name it.
     #[must_use]
     pub const fn number(self) -> u32 {

@@ -26,6 +26,7 @@ fn wanted(destination: &str) -> SetBackupSchedule {
         keep: Some(2),
         destination: destination.into(),
         store: Some(store),
+        log: <_>::default(),
     }
 }
 
@@ -40,7 +41,13 @@ fn scheduled(world: &World) -> ScheduledBackups {
 fn good(began: u64) -> BackupRun {
     let seal_epoch = Some(SealEpoch(1));
     let backup = LastBackup { began: UnixMillis(began), name: "a".into(), bytes: 5, seal_epoch };
-    BackupRun::Good { backup, index: LogIndex(3), deleted: 1, not_deleted: String::new() }
+    BackupRun::Good {
+        backup,
+        index: LogIndex(3),
+        is_extra: false,
+        deleted: 1,
+        not_deleted: String::new(),
+    }
 }
 
 fn failed(at: u64) -> BackupRun {

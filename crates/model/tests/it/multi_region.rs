@@ -133,6 +133,7 @@ impl Site {
                 self.note(key, &region, Answer::Knows(known));
                 return Ok(());
             }
+            Telling::Held => panic!("these regions hold no material"),
             Telling::Gone => {
                 let told = told_generation(&self.world.now.basis(), key).unwrap();
                 self.note(key, &region, Answer::Gone(told));

@@ -82,12 +82,20 @@ impl Rows for View {
             let plaintext =
                 open_row(&self.keyring.barrier, &address, stored.revision, &stored.value);
             let plaintext = plaintext.expect("a row opens where it stands");
-            Arc::new(Opened {
-                revision: stored.revision,
-                tag: row_tag(&stored.value).unwrap(),
-                row: TypedRow::decode(table, plaintext.expose()).unwrap(),
-            })
+            let row = TypedRow::decode(table, plaintext.expose()).unwrap();
+            Arc::new(Opened::new(stored.revision, row_tag(&stored.value).unwrap(), row))
         }))
+    }
+
+    fn backup_progress(&self) -> Result<Option<(Revision, Vec<u8>)>, ReadError> {
+        let record = strongroom_state::plain(&self.tables, PlainName::BackupProgress).unwrap();
+        Ok(record.map(|record| (record.revision, record.value)))
+    }
+
+    fn material_after(&self, index: LogIndex) -> Result<Vec<RowId>, ReadError> {
+        let order = strongroom_state::Order::Ascending;
+        let new = strongroom_state::new_material::after(&self.tables, index, order, usize::MAX);
+        Ok(new.unwrap().iter().map(|new| RowId::from_slice(&new.row_id).unwrap()).collect())
     }
 
     fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {

@@ -14,6 +14,7 @@ use crate::{
     decision::{Approval, Basis, Decided, Reading},
     errors::{Limit, Problem, Refusal},
     events::{EventDraft, facts},
+    hold,
     keys::{KeyReference, schedule::days_ms},
     rows::{
         ImportParameters, ImportedMaterial, Key, KeyImports,
@@ -216,10 +217,14 @@ pub fn import_key_material(
     imports.open.retain(|open| open.row != wrapping_key);
     let row = RowId::material(key.id, version);
     let is_there = reading.find::<KeyMaterial>(row)?.is_some();
+    if is_there && hold::held_rows(basis)?.contains(&row) {
+        return Ok(reading.refuse(event, Refusal::MaterialHeld { key: key.id }));
+    }
     let known = imports.material(version);
+    let is_new = known.is_none();
     // Whoever imports a further material knows what the key encrypts with after its next rotation. An earlier end
     // deletes a material, and a later one keeps it longer than was agreed.
-    let is_further = known.is_none() && !imports.materials.is_empty();
+    let is_further = is_new && !imports.materials.is_empty();
     if is_further || known.is_some_and(|known| is_there && known.valid_to != request.valid_to) {
         // Not the exact end: a repetition may count it from a later moment.
         let days = request
@@ -260,7 +265,10 @@ pub fn import_key_material(
         Some(end) => event.fact(facts::due(end)),
         None => event,
     };
-    Ok(writing.allow(event, ImportedKey { arn, material: id }))
+    let mut decided = writing.allow(event, ImportedKey { arn, material: id });
+    // Material that the key had before must decrypt again even while the store for backups is down.
+    decided.decision.has_new_material = is_new;
+    Ok(decided)
 }
 
 /// Finds the wrapping key by the token, and unwraps the material.

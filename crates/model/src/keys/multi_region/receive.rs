@@ -17,6 +17,7 @@ use crate::{
     decision::{Basis, Decided, Reading, Viewed, Writing},
     errors::{Problem, Refusal},
     events::EventDraft,
+    hold,
     keys::{
         Description, KeyReference, KeyView, algorithms::algorithms, schedule::KeyChange, tags::Tags,
     },
@@ -224,6 +225,10 @@ pub fn synchronize_multi_region_key(
     }
     let event = event.version(KeyVersion(received.told.current_version));
     match reading.find::<Key>(RowId::key(received.key))? {
+        // Success would tell the primary region that this one can't lose the version.
+        Some(key) if hold::has_held_version(basis, &key)? => {
+            Ok(reading.refuse(event, Refusal::MaterialHeld { key: key.id }))
+        }
         Some(key) => learn(reading, event, &key, received),
         None => create(reading, caller, event, received),
     }

@@ -9,6 +9,7 @@ use super::REGION;
 use crate::{
     decision::{Basis, Decision, Reading},
     events::EventDraft,
+    hold,
     keys::schedule::KeyChange,
     rows::{Key, KeyVersionOrigin, MultiRegion, OtherRegion, read::ReadError, tables::RowId},
 };
@@ -61,6 +62,8 @@ pub enum Telling {
     Behind,
     /// The region has other material. One of the clusters was put back to an old backup.
     Diverged,
+    /// Nothing yet: the store for backups lacks a version.
+    Held,
 }
 
 /// What this region says about a key at present; 0: nothing.
@@ -127,6 +130,9 @@ pub fn tell_region(
     }
     if !has_same_material(&mut reading, &key, known)? {
         return Ok(Some(Telling::Diverged));
+    }
+    if hold::has_held_version(basis, &key)? {
+        return Ok(Some(Telling::Held));
     }
     let (mut regions, mut change) = (regions.clone(), None);
     if known.generation >= regions.generation && known.generation > other.generation {

@@ -11,7 +11,7 @@ use strongroom_crypto::{
 use super::{
     Batch, KeyUsed, Usable,
     batch::{self, Told, bounded},
-    blob_field, encryption_algorithm, unless_dry, usable, usable_for_blob,
+    blob_field, encryption_algorithm, unless_dry, usable_even_if_held, usable_for_blob,
 };
 use crate::{
     access::{Authenticated, rights::Ask},
@@ -224,7 +224,7 @@ pub(super) fn find(
     let ask = Ask { algorithm, context: Some(&*request.context), ..ask };
     match &request.key {
         Some(key) if request.algorithm != EncryptionAlgorithm::SymmetricDefault => {
-            usable(reading, caller, ask, key)
+            usable_even_if_held(reading, caller, ask, key)
         }
         expected => {
             let header = request.header();

@@ -54,6 +54,10 @@ pub fn feed_data_key(
     let key = reading.find::<Key>(RowId::key(id))?.ok_or(Refusal::KeyNotFound);
     let usable = match key.and_then(|key| may(&mut reading, &key, ask()).map(|()| key)) {
         Ok(key) => Usable::current(&mut reading, key)?,
+        Err(refusal) => Err(refusal),
+    };
+    let usable = match usable {
+        Ok(usable) => usable,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let data_key = EnvelopeDataKey::init_with(|bytes| entropy.fill(bytes));
