@@ -64,11 +64,15 @@ pub enum Plant {
     CursorSkips,
     /// Unsealers act although the cluster is marked as sealed.
     MarkIgnored,
+    /// New material is released before its segment of the log is written.
+    HoldEndsEarly,
+    /// A new leader leaves out entries when it copies the log, and does not check the chain.
+    GapAtLeaderChange,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 27] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -94,6 +98,8 @@ impl Plant {
         Self::PrunedBeforeArchived,
         Self::CursorSkips,
         Self::MarkIgnored,
+        Self::HoldEndsEarly,
+        Self::GapAtLeaderChange,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -125,6 +131,8 @@ impl Plant {
             Self::PrunedBeforeArchived => "pruned-before-archived",
             Self::CursorSkips => "cursor-skips",
             Self::MarkIgnored => "mark-ignored",
+            Self::HoldEndsEarly => "hold-ends-early",
+            Self::GapAtLeaderChange => "gap-at-leader-change",
         }
     }
 }

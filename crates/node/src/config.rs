@@ -204,6 +204,8 @@ pub struct RaftConfig {
     pub snapshot_every: u64,
     /// Entries kept behind a snapshot for followers that lag.
     pub keep_after_snapshot: u64,
+    /// With continuous backup, entries that are not copied yet stay until the log has this size.
+    pub uncopied_bytes_max: u64,
     /// If a leader's own log sync takes longer, it hands over leadership, milliseconds.
     pub flush_lag_max_ms: u64,
 }
@@ -216,6 +218,7 @@ impl Default for RaftConfig {
             election_max_ms: 1000,
             snapshot_every: 10_000,
             keep_after_snapshot: 1000,
+            uncopied_bytes_max: 1 << 30,
             flush_lag_max_ms: 3000,
         }
     }

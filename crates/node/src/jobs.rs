@@ -24,4 +24,6 @@ pub struct JobParts {
     pub(crate) erasing: tokio::sync::Mutex<erasure::Seen>,
     /// The restore of a backup in progress.
     pub(crate) restores: Restores,
+    /// The place of the scheduled backups.
+    pub(crate) backup_store: backup::Store,
 }

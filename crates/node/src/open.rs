@@ -33,7 +33,8 @@ use crate::{
     jobs::JobParts,
     monitoring::{MonitoringParts, metrics::Metrics},
     replica::{
-        ReplicaParts, disk::Disk, observer::Observer, outcomes::Outcomes, read_index::ReadIndex,
+        ReplicaParts, backups::BackupWatch, disk::Disk, observer::Observer, outcomes::Outcomes,
+        read_index::ReadIndex,
     },
     seal::{SealParts, lifecycle::Lifecycle, verify::Quorum},
 };
@@ -213,6 +214,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         key_index: Arc::default(),
         outcomes: Arc::clone(&outcomes),
         hash_points: Arc::default(),
+        backups: BackupWatch::new(&state, &disk, &config),
         verification: Arc::clone(lifecycle.verification()),
         audit_size: audit_size.clone(),
         applied_time: Arc::new(strongroom_state::cluster_time(&state.latest())?.0.into()),
@@ -262,6 +264,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         hash_points: Arc::clone(&observed.hash_points),
         rows: Arc::clone(&observed.rows),
         key_index: Arc::clone(&observed.key_index),
+        backups: Arc::clone(&observed.backups),
         audit_size,
         applied_time: Arc::clone(&observed.applied_time),
     };

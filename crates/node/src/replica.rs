@@ -1,5 +1,6 @@
 //! This node's copy of the state: what it stores, and what it learns from its own `apply`.
 
+pub mod backups;
 pub(crate) mod disk;
 pub(crate) mod hash_points;
 pub mod key_index;
@@ -20,7 +21,8 @@ use strongroom_storage::{DataDir, RaftLog, StateDb};
 use tokio::sync::watch;
 
 use self::{
-    disk::Disk, hash_points::HashPoints, key_index::KeyIndex, read_index::ReadIndex, rows::RowCache,
+    backups::BackupWatch, disk::Disk, hash_points::HashPoints, key_index::KeyIndex,
+    read_index::ReadIndex, rows::RowCache,
 };
 
 /// What this node stores, and what it derives from that.
@@ -41,6 +43,8 @@ pub struct ReplicaParts {
     pub rows: Arc<RowCache>,
     /// Summaries of keys, for searches and metrics.
     pub key_index: Arc<KeyIndex>,
+    /// How much of the log is in backups.
+    pub backups: Arc<BackupWatch>,
     /// Records in the audit log, as applied here.
     pub audit_size: watch::Sender<u64>,
     /// Cluster time in milliseconds, as applied here.

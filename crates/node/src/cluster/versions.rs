@@ -112,6 +112,15 @@ pub fn require_retention(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_RETENTION, "retention of the audit log")
 }
 
+/// Whether the log can be copied to the place of the backups.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_continuous_backup(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_CONTINUOUS_BACKUP, "continuous backup")
+}
+
 /// Whether there can be objects of KMIP, and signatures and certificates of SSH.
 ///
 /// # Errors

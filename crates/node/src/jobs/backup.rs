@@ -5,13 +5,17 @@
 //! An unsealed node signs what it creates.
 //!
 //! The leader also creates backups by the cluster's own schedule, and deletes the oldest of them.
+//! With continuous backup it copies the Raft log, too, which a restore replays (ADR 0067).
 
+mod chain;
 mod contents;
+mod copier;
 mod create;
 mod place;
 mod restore;
 mod retention;
 mod scheduled;
+mod store;
 pub mod trial;
 
 use strongroom_base::SealEpoch;
@@ -21,10 +25,12 @@ use strongroom_store_proto::store::PlainName;
 use crate::{core::Core, seal::unseal};
 
 pub(crate) use contents::Contents;
+pub use copier::run as copy_log;
 pub use create::{Wanted, confirm, create};
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
 pub use scheduled::{run as run_schedule, sample as sample_schedule, stored};
+pub(crate) use store::Store;
 
 /// The seal epoch, if a rekey made it, so that earlier backups need other shares. `None` also while the state
 /// can't say which shares open a backup, and if the cluster was restored since: that took such a backup.

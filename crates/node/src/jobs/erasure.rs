@@ -34,6 +34,8 @@ const REST: Duration = Duration::from_secs(600);
 const AGAIN: Duration = Duration::from_secs(60);
 /// How long to wait for members that catch up by the log.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long to wait until continuous backup has the entries. After that, its log gets a gap.
+const COPY_PATIENCE: Duration = Duration::from_secs(60);
 /// An erasure fails after this time: old snapshots are not sent to others, and the log is not in
 /// use, for longer.
 const LONGEST: Duration = Duration::from_secs(900);
@@ -190,13 +192,26 @@ async fn erase_through(
     let covered =
         core.replica.state.newest_snapshot().map(|newest| newest.manifest().applied_index);
     step.send_replace(Step::Purge);
-    core.cluster.raft.purge_through(deleted.max(LogIndex(covered.unwrap_or(0))), PATIENCE).await?;
+    let through = once_copied(&core.replica, deleted.max(LogIndex(covered.unwrap_or(0)))).await;
+    core.cluster.raft.purge_through(through, PATIENCE).await?;
     step.send_replace(Step::Log);
     let log = core.replica.log.clone();
     tokio::task::spawn_blocking(move || log.rewrite()).await??;
     let state = core.replica.state.clone();
     tokio::task::spawn_blocking(move || state.note_erased(&erasure, deleted)).await??;
     Ok(())
+}
+
+/// Waits until continuous backup has the batches up to `index`. Returns how far to purge: the last
+/// entries of an idle cluster are never copied, and have no material.
+async fn once_copied(replica: &ReplicaParts, index: LogIndex) -> LogIndex {
+    let needed = index.min(replica.backups.last_batch());
+    let mut progress = replica.backups.progress.subscribe();
+    let copied = progress.wait_for(|now| !now.copies() || now.copied >= needed);
+    match tokio::time::timeout(COPY_PATIENCE, copied).await {
+        Ok(Ok(now)) if now.copies() => index.min(now.copied),
+        _ => index,
+    }
 }
 
 async fn rewrite_state(replica: &ReplicaParts) -> Result<Erasure, ErasureError> {

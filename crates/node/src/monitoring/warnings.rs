@@ -10,6 +10,7 @@ use std::{
 
 use parking_lot::Mutex;
 use strongroom_base::{UnixMillis, limits};
+use strongroom_model::{BackupProgress, ExtraBackup};
 use strongroom_net::notice;
 
 use crate::{cluster::clock, core::Core};
@@ -49,6 +50,8 @@ kinds! {
     AuditRetention = "audit_retention",
     /// Scheduled backups fail, or rest.
     BackupFailing = "backup_failing",
+    /// The log is not copied, or its copy has a gap.
+    BackupLog = "backup_log",
     /// No backup was made since the last rekey.
     BackupNeedsEarlierShares = "backup_needs_earlier_shares",
     /// Old backups are left.
@@ -116,6 +119,7 @@ const FAILURES: &[(Kind, u64, &str)] = &[
     (Kind::AuditFeed, QUICK, "it can't read the feeds of audit events"),
     (Kind::AuditRetention, QUICK, "it can't prune audit events, or give their space back"),
     (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),
+    (Kind::BackupLog, QUICK, "it can't record how far the log is copied"),
     (Kind::CertificateRenewal, 900, "it can't renew its certificate"),
     (Kind::ClusterVersion, QUICK, "it can't raise the cluster version"),
     (Kind::Erasure, 900, "it can't erase deleted key material from its files"),
@@ -246,6 +250,9 @@ pub fn of(core: &Core) -> Vec<Warning> {
         let message = format!("node {node} is running, but unreachable at {address}: {advice}");
         warn(Kind::MemberUnreachable, message);
     }
+    if let Some(message) = of_copied_log(&core.replica.backups.progress()) {
+        warn(Kind::BackupLog, message);
+    }
     for (kind, message) in crate::seal::custody::warnings(core) {
         warn(kind, message);
     }
@@ -254,6 +261,22 @@ pub fn of(core: &Core) -> Vec<Warning> {
     }
     warnings.sort_by_key(|warning| warning.kind);
     warnings
+}
+
+fn of_copied_log(progress: &BackupProgress) -> Option<String> {
+    if !progress.copies() {
+        let message = "since the restore, the log is not copied and new key material is not held: \
+                       set the schedule of backups again";
+        return progress.options.continuous.then(|| message.to_owned());
+    }
+    let problem = match progress.extra_backup {
+        _ if progress.failing => "the log can't be copied",
+        Some(ExtraBackup::Gap) => "the copied log has a gap until the next full backup",
+        Some(ExtraBackup::First) => "the copied log waits for its first backup",
+        Some(ExtraBackup::LongLog) | None => return None,
+    };
+    let effect = if progress.holds() { ", so new key material is refused" } else { "" };
+    Some(format!("{problem}{effect}: see `strongroom backup schedule show`"))
 }
 
 /// States that are warnings while they hold.

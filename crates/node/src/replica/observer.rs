@@ -24,6 +24,7 @@ use crate::{
     fatal::Fatal,
     monitoring::metrics::Metrics,
     replica::{
+        backups::BackupWatch,
         hash_points::HashPoints,
         key_index::{self, KeyIndex},
         outcomes::Outcomes,
@@ -54,6 +55,8 @@ pub(crate) struct Observer {
     pub(crate) outcomes: Arc<Outcomes>,
     /// Notified of hash points.
     pub(crate) hash_points: Arc<HashPoints>,
+    /// Notified of every entry.
+    pub(crate) backups: Arc<BackupWatch>,
     /// Notified of installed snapshots.
     pub(crate) verification: Arc<Verification>,
     /// Receives the size of the audit log.
@@ -156,6 +159,7 @@ impl ApplyObserver for Observer {
             let size = applied.first_sequence.0 + applied.records;
             self.audit_size.send_replace(size);
         }
+        self.backups.applied(&self.state, index, applied);
         match &applied.outcome {
             Outcome::Batch(outcome) => self.outcomes.applied(outcome, applied.proven),
             Outcome::HashPoint { hash, .. } => self.hash_points.remember(index, *hash),
@@ -174,6 +178,7 @@ impl ApplyObserver for Observer {
         self.rows.clear();
         self.key_index.forget();
         self.hash_points.clear();
+        self.backups.installed(&self.state);
         self.verification.installed();
         self.lifecycle.verify_again();
         match strongroom_state::plain(&self.state.latest(), PlainName::SealConfig) {
@@ -190,6 +195,10 @@ impl ApplyObserver for Observer {
             self.audit_size.send_replace(size);
         }
         self.renew_secrets();
+    }
+
+    fn needs_log_after(&self, log_bytes: u64) -> Option<LogIndex> {
+        self.backups.needs_log_after(log_bytes)
     }
 
     fn published(&self, took: Duration) {

@@ -11,10 +11,11 @@ use std::sync::{
 
 use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
-use strongroom_base::{AuditSequence, KeyId, UnixMillis, limits};
+use strongroom_barrier::Keyring;
+use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis, limits};
 use strongroom_crypto::{Nonces, RowAddress, SecretBytes, TokenSecret};
-use strongroom_model::{NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
-use strongroom_state::{StoredRow, TablesError};
+use strongroom_model::{Cluster, NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
+use strongroom_state::{Order, StoredRow, TablesError, new_material};
 use strongroom_storage::StateDb;
 use strongroom_store_proto::store::{self, guard::Expect};
 
@@ -150,21 +151,28 @@ pub fn open(
     row_id: &[u8],
     stored: &StoredRow,
 ) -> Result<Opened, ReadError> {
+    open_with(secrets.keyring(), &secrets.cluster, table, row_id, stored)
+}
+
+/// The same without a running node.
+pub(crate) fn open_with(
+    keyring: &Keyring,
+    cluster: &Cluster,
+    table: RowTable,
+    row_id: &[u8],
+    stored: &StoredRow,
+) -> Result<Opened, ReadError> {
     let failed = |source: Box<dyn std::error::Error + Send + Sync>| ReadError { table, source };
     let revision = stored.revision;
-    let address = RowAddress {
-        history: secrets.cluster.history_of_row(revision),
-        table: table.number(),
-        row_id,
-    };
-    let plain = secrets
-        .keyring()
+    let address =
+        RowAddress { history: cluster.history_of_row(revision), table: table.number(), row_id };
+    let plain = keyring
         .open_row(&address, revision, &stored.value)
         .map_err(|error| failed(Box::new(error)))?;
     let tag = strongroom_crypto::row_tag(&stored.value).map_err(|error| failed(Box::new(error)))?;
     let row =
         TypedRow::decode(table, plain.expose()).map_err(|error| ReadError::record(table, error))?;
-    Ok(Opened { revision, tag, row })
+    Ok(Opened::new(revision, tag, row))
 }
 
 impl Rows for RowView<'_> {
@@ -195,12 +203,27 @@ impl Rows for RowView<'_> {
 
     fn last_use(&self, key: KeyId) -> Result<Option<AuditSequence>, ReadError> {
         let last = strongroom_state::last_use(&self.state.latest().reader(), &key);
-        Ok(last.map_err(unreadable_use)?.map(|used| used.last))
+        Ok(last.map_err(unreadable)?.map(|used| used.last))
     }
 
     fn committed_at(&self, record: AuditSequence) -> Result<Option<UnixMillis>, ReadError> {
         let leaf = strongroom_state::leaf(&self.state.latest().reader(), record);
-        Ok(leaf.map_err(unreadable_use)?.map(|leaf| leaf.stamp))
+        Ok(leaf.map_err(unreadable)?.map(|leaf| leaf.stamp))
+    }
+
+    fn backup_progress(&self) -> Result<Option<(Revision, Vec<u8>)>, ReadError> {
+        let record =
+            strongroom_state::plain(&self.state.latest(), store::PlainName::BackupProgress);
+        Ok(record.map_err(unreadable)?.map(|record| (record.revision, record.value)))
+    }
+
+    fn material_after(&self, index: LogIndex) -> Result<Vec<RowId>, ReadError> {
+        let new = new_material::after(&self.state.latest(), index, Order::Ascending, usize::MAX);
+        Ok(new
+            .map_err(unreadable)?
+            .iter()
+            .filter_map(|new| RowId::from_slice(&new.row_id).ok())
+            .collect())
     }
 
     fn abandoned(&self) -> bool {
@@ -208,7 +231,7 @@ impl Rows for RowView<'_> {
     }
 }
 
-fn unreadable_use(error: TablesError) -> ReadError {
+fn unreadable(error: TablesError) -> ReadError {
     ReadError { table: RowTable::Keys, source: Box::new(error) }
 }
 
