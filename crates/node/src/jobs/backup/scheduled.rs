@@ -10,16 +10,17 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _};
-use strongroom_archive::{ArchiveError, PutError, Summary, name};
+use strongroom_archive::{Archive, ArchiveError, PutError, Summary, name};
 use strongroom_base::{LogIndex, SealEpoch, UnixMillis, limits};
 use strongroom_model::{self as model, BackupRun, LastBackup, ScheduledBackups};
 use strongroom_net::last_expiry;
 use strongroom_state::Verdict;
+use tokio::sync::MutexGuard;
 
 use super::{
     create::{Wanted, create},
     place, rekeyed,
-    retention::{self, Pruned},
+    retention::{self, Keep, Pruned},
 };
 use crate::{
     cluster::clock,
@@ -94,9 +95,10 @@ pub async fn stored(
     let entries = tokio::time::timeout(PATIENCE, archive.entries()).await;
     let entries = entries.map_err(|_| "the destination does not respond".to_owned())?;
     let mut entries = entries.map_err(|error| error.to_string())?;
-    entries.retain(|entry| retention::is_scheduled(&entry.name));
-    // Names sort by time.
-    entries.sort_by(|one, other| other.name.cmp(&one.name));
+    entries.retain(|entry| retention::is_own(&entry.name));
+    entries.sort_by_cached_key(|entry| {
+        std::cmp::Reverse((name::time_ms(&entry.name), entry.name.clone()))
+    });
     let newest = entries.into_iter().take(MOST);
     Ok(newest
         .map(|it| strongroom_wire::v1::StoredBackup { name: it.name, bytes: it.bytes })
@@ -108,15 +110,21 @@ pub async fn run(core: Arc<Core>) {
     let mut tick = tokio::time::interval(EVERY);
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut not_before = Instant::now();
+    let mut progress = core.replica.backups.progress.subscribe();
     loop {
-        tick.tick().await;
+        tokio::select! {
+            _ = tick.tick() => {}
+            _ = progress.changed() => {}
+        }
         if Instant::now() < not_before {
             continue;
         }
         let Some(scheduled) = due(&core) else { continue };
         let set = scheduled.schedule.set;
-        let Some(run) = attempt(&core, scheduled).await else { continue };
+        let mut pruning = None;
+        let Some(run) = attempt(&core, scheduled, &mut pruning).await else { continue };
         let recorded = record(&core, set, &run).await;
+        drop(pruning);
         if let Err(error) = &recorded {
             tracing::warn!(%error, "the result of a scheduled backup was not recorded");
         }
@@ -143,13 +151,35 @@ fn due(core: &Core) -> Option<ScheduledBackups> {
     }
 }
 
-/// Creates one backup; `None` if another node has to.
-async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<BackupRun> {
+/// Creates one backup; `None` if another node has to. The caller keeps `pruning` until it has
+/// recorded the result.
+async fn attempt<'a>(
+    core: &'a Arc<Core>,
+    scheduled: ScheduledBackups,
+    pruning: &mut Option<MutexGuard<'a, ()>>,
+) -> Option<BackupRun> {
     let began = core.commit.admission.cluster_time();
+    let is_extra = scheduled.due(rekeyed(core)) > began;
+    let keep = Keep {
+        backups: scheduled.schedule.keep,
+        log_hours: scheduled.progress.options.keep_log_hours,
+        now: began.min(clock::wall_now()),
+    };
+    let work = async {
+        let kind = if is_extra { name::EXTRA } else { name::SCHEDULED };
+        let (archive, name, summary) = back_up(core, scheduled, kind).await?;
+        *pruning = Some(core.jobs.backup_store.pruning.lock().await);
+        if schedule::working(core).is_none() {
+            return Err(RunError::Stopped);
+        }
+        let pruned = retention::prune(&archive, keep, (&name, &summary)).await;
+        Ok((name, summary, pruned))
+    };
+
     tracing::info!("a scheduled backup begins");
     let mut phases = core.seal.lifecycle.watch();
     let made = tokio::select! {
-        made = back_up(core, scheduled) => made,
+        made = work => made,
         // The keys of the store go, too.
         _ = phases.wait_for(|phase| !phase.has_secrets()) => Err(RunError::Stopped),
     };
@@ -164,7 +194,7 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
             core.monitoring.metrics.backup_ran(true);
             let backup = LastBackup { began, name, bytes, seal_epoch };
             let not_deleted = problem.unwrap_or_default();
-            return Some(BackupRun::Good { backup, index, deleted, not_deleted });
+            return Some(BackupRun::Good { backup, index, is_extra, deleted, not_deleted });
         }
         Err(RunError::Stopped) => {
             tracing::info!("a scheduled backup was given up: another node has to create it");
@@ -180,16 +210,14 @@ async fn attempt(core: &Arc<Core>, scheduled: ScheduledBackups) -> Option<Backup
 async fn back_up(
     core: &Arc<Core>,
     scheduled: ScheduledBackups,
-) -> Result<(String, Summary, Pruned), RunError> {
-    let (archive, keep) = {
-        let row = &scheduled.schedule;
-        let config = &core.config.backup;
-        (place::open_place(config, &row.destination, row.store.as_ref())?, row.keep)
-    };
+    kind: &str,
+) -> Result<(Archive, String, Summary), RunError> {
+    let row = &scheduled.schedule;
+    let archive = place::open_place(&core.config.backup, &row.destination, row.store.as_ref())?;
     drop(scheduled);
     let random = random_u64().to_be_bytes();
     let random = *random.first_chunk().expect("eight bytes have a first four");
-    let name = name::new(name::SCHEDULED, clock::wall_now().0, random);
+    let name = name::new(kind, clock::wall_now().0, random);
     let written = archive.put(&name, source(core)).await.map_err(|error| match error {
         PutError::Source(error) => error,
         PutError::Damaged(damage) => RunError::Source(damage.to_string()),
@@ -203,12 +231,7 @@ async fn back_up(
             return Err(error.into());
         }
     };
-    let Some(keep) = keep else { return Ok((name, summary, Pruned::default())) };
-    if schedule::working(core).is_none() {
-        return Err(RunError::Stopped);
-    }
-    let pruned = retention::prune(&archive, keep, (&name, &summary)).await;
-    Ok((name, summary, pruned))
+    Ok((archive, name, summary))
 }
 
 /// The bytes of a backup, as long as this node leads and serves.
