@@ -297,8 +297,14 @@ impl Operation {
             // Not repeated: it may have taken effect.
             "OUTCOME_UNKNOWN" | "ANSWER_LOST" => own("OutcomeUnknownException"),
             // Nothing was done, so clients may repeat even a change.
-            "SEALED" | "NO_QUORUM" | "SHUTTING_DOWN" | "CONTENTION" | "NO_SERVING_NODE"
-            | "DISK_RESERVE" => own("KMSInternalException"),
+            "SEALED"
+            | "NO_QUORUM"
+            | "SHUTTING_DOWN"
+            | "CONTENTION"
+            | "NO_SERVING_NODE"
+            | "DISK_RESERVE"
+            | "BACKUP_STORE_UNAVAILABLE"
+            | "MATERIAL_HELD" => own("KMSInternalException"),
             // A deadline, a fault of a node, a connection that broke.
             _ if self.changes() => own("OutcomeUnknownException"),
             _ => own("KMSInternalException"),

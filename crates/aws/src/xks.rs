@@ -200,7 +200,7 @@ impl XksFault {
             "ACCESS_DENIED" => "AccessDeniedException",
             "CALLER_LIMIT" | "DENIAL_LIMIT" | "OVERLOADED" => "ThrottlingException",
             "NO_QUORUM" | "DEADLINE_EXCEEDED" | "CONTENTION" | "SHUTTING_DOWN"
-            | "NO_SERVING_NODE" | "DISK_RESERVE" => "DependencyTimeoutException",
+            | "NO_SERVING_NODE" | "DISK_RESERVE" | "MATERIAL_HELD" => "DependencyTimeoutException",
             "INVALID_ARGUMENT" if about.field == "key_id" => "KeyNotFoundException",
             "INVALID_ARGUMENT" | "MESSAGE_TOO_LARGE" => "ValidationException",
             _ => "InternalException",

@@ -47,6 +47,7 @@ use crate::{
     },
     core::Core,
     entropy::{CallEntropy, pooled_id},
+    jobs::backup::hold,
     monitoring::{MonitoringParts, metrics::Bound, readiness::Room},
     replica::rows::RowView,
     seal::{SealParts, lifecycle::Secrets},
@@ -190,6 +191,7 @@ where
         Effect::Use | Effect::Change => UnixMillis::default(),
     };
     let mut unreadable = None;
+    let mut waits = hold::Waits::default();
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {
         let (context, outcome) = decide_next(confirmed).await?;
         let (authenticated, decided) = match outcome {
@@ -220,6 +222,11 @@ where
             confirmed = current_time(core, caller).await?;
             continue;
         }
+        if let Some(wait) = waits.next(core, decision.has_new_material, result.as_ref().err()) {
+            drop((context, decision, result));
+            Box::pin(wait.run(core, caller.deadline().0)).await?;
+            continue;
+        }
         if let Err(refusal) = &result {
             core.commit.denials.refused(authenticated.counted_as(), refusal, Instant::now());
         }
@@ -229,6 +236,10 @@ where
         drop(context);
         match settled {
             Settled::Verdict { verdict: Verdict::Admitted, index } => {
+                if decision.has_new_material {
+                    drop(decision);
+                    Box::pin(hold::require_stored(core, index, caller.deadline().0)).await?;
+                }
                 return release(core, generation, caller, effect, index, result).await;
             }
             Settled::Verdict { verdict: Verdict::Malformed, .. } => {

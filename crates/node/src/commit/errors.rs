@@ -67,6 +67,24 @@ pub(crate) fn outcome_unknown() -> Status {
     plain(Code::Unavailable, "OUTCOME_UNKNOWN", message, None)
 }
 
+/// New material would be held for long, because of `cause`.
+#[must_use]
+pub(crate) fn backup_store_unavailable(cause: &str) -> Status {
+    let message = format!(
+        "new key material must reach the store for backups, but {cause}. Nothing was created, and \
+         existing keys work: see `strongroom backup schedule show`"
+    );
+    precondition("BACKUP_STORE_UNAVAILABLE", message)
+}
+
+/// New material was committed, but the loss of the site would still lose it.
+#[must_use]
+pub(crate) fn not_stored_in_time() -> Status {
+    let message = "the key material was created, but the store for backups did not get it in time. It \
+                   is held until then: see `strongroom backup schedule show`";
+    plain(Code::Unavailable, "OUTCOME_UNKNOWN", message, None)
+}
+
 /// The call was carried out, but there was no room to keep its answer until the caller reads it.
 #[must_use]
 pub fn answer_lost() -> Status {

@@ -7,7 +7,7 @@
 mod pending;
 mod transfers;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use strongroom_base::{KeyId, MaterialId};
 use strongroom_client::{Client, Node, Token, proto as v1};
@@ -24,6 +24,7 @@ use crate::{
     config::RegionConfig,
     core::Core,
     entropy::OsEntropy,
+    jobs::backup::hold,
 };
 
 /// Largest file with a token or a CA.
@@ -65,6 +66,9 @@ pub enum RegionError {
          both, forget the region for this key, and replicate another key"
     )]
     Diverged,
+    /// The store for backups lacks a version.
+    #[error("new material of this key is held until the store for backups has it")]
+    Held,
     /// Nothing was committed here.
     #[error(transparent)]
     Commit(#[from] OwnActError),
@@ -82,9 +86,12 @@ impl RegionError {
         match self {
             Self::Other(error) => error.is_surely_not_executed(),
             Self::Unknown | Self::File { .. } | Self::Sealed => true,
-            Self::Useless | Self::Behind | Self::Diverged | Self::Commit(_) | Self::Contention => {
-                false
-            }
+            Self::Useless
+            | Self::Behind
+            | Self::Diverged
+            | Self::Held
+            | Self::Commit(_)
+            | Self::Contention => false,
         }
     }
 
@@ -254,11 +261,20 @@ async fn sealed(
                     other = Some(Err(RegionError::Diverged));
                     None
                 }
+                Some(Telling::Held) => {
+                    other = Some(Err(RegionError::Held));
+                    None
+                }
                 None => None,
             })
         })
         .await?;
         match (verdict, other) {
+            (None, Some(Err(RegionError::Held))) => {
+                if !hold::until_all_released(core, Instant::now() + own_acts::PATIENCE).await {
+                    return Err(RegionError::Held);
+                }
+            }
             (None, Some(other)) => return other,
             (None, None) => return Err(RegionError::Useless),
             (Some(Verdict::Admitted), Some(told))

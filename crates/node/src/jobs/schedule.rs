@@ -31,7 +31,10 @@ use crate::{
     },
     core::Core,
     entropy::OsEntropy,
-    jobs::pace::{self, Pace},
+    jobs::{
+        backup::hold,
+        pace::{self, Pace},
+    },
     monitoring::MonitoringParts,
     monitoring::warnings::Kind,
     replica::{ReplicaParts, rows},
@@ -77,7 +80,7 @@ pub async fn run(core: Arc<Core>) {
     tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tick.tick().await;
-        let mut pass = Pass { after: None, pace: Pace::new(TOGETHER) };
+        let mut pass = Pass { after: None, pace: Pace::new(TOGETHER), store_works: None };
         while let Some(secrets) = working(&core) {
             let began = Instant::now();
             match pass.next(&core, secrets).await {
@@ -141,6 +144,8 @@ struct Pass {
     /// Everything up to this row was done or skipped.
     after: Option<Vec<u8>>,
     pace: Pace,
+    /// Whether the store for backups would take the next rotations; `None`: it must be asked.
+    store_works: Option<bool>,
 }
 
 /// Tasks that are tried together, and the last row that was examined for them.
@@ -153,7 +158,21 @@ struct Lot {
 impl Pass {
     /// Carries out the next due tasks; false if there are none.
     async fn next(&mut self, core: &Core, secrets: Arc<Secrets>) -> Result<bool, ScheduleError> {
-        let Some(Lot { tasks, through }) = self.lot(core, &secrets)? else { return Ok(false) };
+        let Some(Lot { mut tasks, through }) = self.lot(core, &secrets)? else { return Ok(false) };
+        if hold::is_on(core) && tasks.iter().any(|(task, _)| *task == Task::RotateKey) {
+            match self.store_works {
+                Some(true) => self.store_works = None,
+                Some(false) => tasks.retain(|(task, _)| *task != Task::RotateKey),
+                None => {
+                    drop(secrets);
+                    let deadline = Instant::now() + own_acts::PATIENCE;
+                    let works = hold::until_all_released(core, deadline).await
+                        && hold::require_store(core, deadline).await.is_ok();
+                    self.store_works = Some(works);
+                    return Ok(true);
+                }
+            }
+        }
         if tasks.is_empty() {
             self.after = Some(through);
             return Ok(true);
