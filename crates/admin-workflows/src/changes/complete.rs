@@ -385,6 +385,9 @@ async fn of_cluster<C: Calls>(
                 keep,
                 destination: text("destination"),
                 object_store: None,
+                continuous: text("continuous").parse().ok(),
+                hold_new_material: text("hold_new_material").parse().ok(),
+                keep_log_hours: text("keep_log_hours").parse().ok(),
             };
             let schedule = (!back_up_now).then_some(schedule);
             calls.call(SetBackupScheduleRequest { schedule, back_up_now }).await?;

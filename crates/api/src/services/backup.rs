@@ -151,6 +151,9 @@ impl Backup for BackupService {
         require_right(&self.core, &caller, Operation::SetBackupSchedule).await?;
         schedule::require_place(&self.core, &wanted)?;
         self.require_version()?;
+        if wanted.log.continuous == Some(true) {
+            strongroom_node::cluster::versions::require_continuous_backup(&self.core.replica)?;
+        }
         commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {
             model::set_backup_schedule(basis, by, &wanted)
         })

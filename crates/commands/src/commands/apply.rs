@@ -69,7 +69,7 @@ struct Change<'a> {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     diff: Vec<String>,
     #[serde(skip)]
-    call: LocalBoxFuture<'a, Result<(), Error>>,
+    call: LocalBoxFuture<'a, anyhow::Result<()>>,
 }
 
 /// The calls, in an order in which each finds what it names.
@@ -124,7 +124,11 @@ impl<'a> Plan<'a> {
                 diff.iter().try_for_each(|line| output.say(format!("    {}", printable(line))))?;
             }
             match if acts { call.await } else { Ok(()) } {
-                Err(error) if error.reason() == "APPROVAL_REQUIRED" => waiting.push(error),
+                Err(error)
+                    if error.downcast_ref().map(Error::reason) == Some("APPROVAL_REQUIRED") =>
+                {
+                    waiting.push(error)
+                }
                 result => result.with_context(|| {
                     format!("stopped after {done} of {count} changes, at {subject}: {change}")
                 })?,
@@ -146,12 +150,12 @@ impl<'a> Plan<'a> {
         })
     }
 
-    fn add<T: 'a>(
+    fn add<T: 'a, E: Into<anyhow::Error> + 'a>(
         &mut self,
         change: impl Into<String>,
-        call: impl Future<Output = Result<T, Error>> + 'a,
+        call: impl Future<Output = Result<T, E>> + 'a,
     ) {
-        let (subject, call) = (self.subject.clone(), call.map_ok(drop).boxed_local());
+        let (subject, call) = (self.subject.clone(), call.map_ok(drop).err_into().boxed_local());
         self.changes.push(Change { subject, change: change.into(), diff: Vec::new(), call });
     }
 

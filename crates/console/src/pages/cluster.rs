@@ -108,6 +108,9 @@ fn schedule(form: &Form) -> Result<BackupSchedule, Problem> {
         keep: number("keep")?,
         destination,
         object_store,
+        continuous: Some(form.has("continuous")),
+        hold_new_material: Some(form.has("hold_new_material")),
+        keep_log_hours: None,
     })
 }
 

@@ -97,13 +97,7 @@ pub fn set_backup_schedule(
     let runs = runs.as_deref().cloned().unwrap_or_default();
     let runs = if continues {
         let not_deleted = if schedule.keep.is_some() { runs.not_deleted } else { String::new() };
-        BackupRuns {
-            last: runs.last,
-            saved: runs.saved,
-            not_deleted,
-            log_problem: runs.log_problem,
-            ..BackupRuns::default()
-        }
+        BackupRuns { last: runs.last, saved: runs.saved, not_deleted, ..BackupRuns::default() }
     } else {
         BackupRuns { saved: runs.saved, ..BackupRuns::default() }
     };

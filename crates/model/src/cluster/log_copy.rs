@@ -91,10 +91,10 @@ impl BackupProgress {
             self.log_start = now;
             self.copied = now;
             self.base = BaseBackup::default();
-            self.failing = false;
             self.require_backup(ExtraBackup::First, now);
         }
-        Self { options, history: Some(history), is_in_force: true, ..self }.write(writing);
+        Self { options, history: Some(history), is_in_force: true, failing: false, ..self }
+            .write(writing);
     }
 
     /// Makes a backup due that has an entry after `index`.

@@ -2,7 +2,9 @@
 
 use strongroom_base::SealEpoch;
 use strongroom_crypto::SecretBytes;
-use strongroom_model::{BackupSchedule, ScheduledBackups, SetBackupSchedule, StoreAccess};
+use strongroom_model::{
+    BackupSchedule, ExtraBackup, LogChange, ScheduledBackups, SetBackupSchedule, StoreAccess,
+};
 use strongroom_wire::v1;
 use tonic::Status;
 
@@ -25,7 +27,15 @@ const CA_BYTES_MAX: usize = 32 * 1_024;
 pub(super) fn wanted(request: v1::SetBackupScheduleRequest) -> Result<SetBackupSchedule, Status> {
     let invalid = errors::invalid_argument;
     let schedule = request.schedule.ok_or_else(|| invalid("schedule", "is required"))?;
-    let v1::BackupSchedule { every_hours, keep, destination, object_store } = schedule;
+    let v1::BackupSchedule {
+        every_hours,
+        keep,
+        destination,
+        object_store,
+        continuous,
+        hold_new_material,
+        keep_log_hours,
+    } = schedule;
     let store = place(&destination, object_store)?;
     if !(1..=HOURS_MAX).contains(&every_hours) {
         return Err(invalid("every_hours", "must be from 1 to 8760"));
@@ -38,6 +48,7 @@ pub(super) fn wanted(request: v1::SetBackupScheduleRequest) -> Result<SetBackupS
         keep: Some(keep).filter(|keep| *keep > 0),
         destination,
         store,
+        log: LogChange { continuous, hold_new_material, keep_log_hours },
     })
 }
 
@@ -64,12 +75,18 @@ pub(super) fn shown(
     let (schedule, runs): (&BackupSchedule, _) = (&scheduled.schedule, &scheduled.runs);
     let store = schedule.store.as_ref().map(without_secret);
     let last = runs.last.as_ref();
+    let progress = &scheduled.progress;
+    let has_problem =
+        progress.copies() && (progress.failing || progress.extra_backup == Some(ExtraBackup::Gap));
     v1::GetBackupScheduleResponse {
         schedule: Some(v1::BackupSchedule {
             every_hours: schedule.every_hours,
             keep: schedule.keep.unwrap_or(0),
             destination: schedule.destination.clone(),
             object_store: store,
+            continuous: Some(progress.options.continuous),
+            hold_new_material: Some(progress.options.hold_new_material),
+            keep_log_hours: Some(progress.options.keep_log_hours.unwrap_or(0)),
         }),
         backups: Some(v1::ScheduledBackups {
             last_ms: last.map_or(0, |last| last.began.0),
@@ -82,6 +99,12 @@ pub(super) fn shown(
             last_seal_epoch: last.and_then(|last| last.seal_epoch).map_or(0, |epoch| epoch.0),
             last_needs_earlier_shares: last.is_some_and(|last| last.seal_epoch < rekeyed),
             not_deleted: runs.not_deleted.clone(),
+            restorable_index: if progress.has_chain() {
+                progress.copied.max(progress.base.index).0
+            } else {
+                0
+            },
+            log_problem: if has_problem { runs.log_problem.clone() } else { String::new() },
         }),
         ..Default::default()
     }

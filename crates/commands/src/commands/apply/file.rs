@@ -172,6 +172,9 @@ pub(super) struct Backups {
     pub(super) store: StoreArgs,
     pub(super) every: Option<String>,
     pub(super) keep: Option<u32>,
+    pub(super) continuous: Option<bool>,
+    pub(super) hold_new_material: Option<bool>,
+    pub(super) keep_log: Option<String>,
 }
 
 #[derive(Deserialize)]

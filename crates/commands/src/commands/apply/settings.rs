@@ -5,7 +5,10 @@ use strongroom_client::proto::*;
 
 use super::{Plan, differing, file::Cluster};
 use crate::{
-    commands::{audit::retention::size, backup::schedule::hours},
+    commands::{
+        audit::retention::size,
+        backup::schedule::{self, hours, log_hours},
+    },
     connect::on_one,
     settings::Environment,
     times::span_seconds,
@@ -74,9 +77,22 @@ impl Plan<'_> {
             keep: backups.keep.or(present.map(|it| it.keep)).unwrap_or(30),
             destination: backups.destination.clone(),
             object_store: backups.store.of(&backups.destination, environment)?,
+            continuous: backups.continuous.or(present.and_then(|it| it.continuous)),
+            hold_new_material: backups
+                .hold_new_material
+                .or(present.and_then(|it| it.hold_new_material)),
+            keep_log_hours: parsed("keep_log", backups.keep_log.as_deref(), log_hours)?
+                .or(present.and_then(|it| it.keep_log_hours)),
         };
         let text = |it: &BackupSchedule| {
-            format!("{} every {}h, keep {}", it.destination, it.every_hours, it.keep)
+            let mut parts =
+                vec![format!("{} every {}h, keep {}", it.destination, it.every_hours, it.keep)];
+            parts.extend(it.continuous().then(|| "continuous".to_owned()));
+            parts.extend(it.hold_new_material().then(|| "hold new material".to_owned()));
+            parts.extend(
+                (it.keep_log_hours() > 0).then(|| format!("keep log {}h", it.keep_log_hours())),
+            );
+            parts.join(", ")
         };
         let is_same = |it: &BackupSchedule| {
             text(it) == text(&wanted)
@@ -84,19 +100,14 @@ impl Plan<'_> {
         };
         if !present.is_some_and(is_same) || answer.backups.is_some_and(|it| it.next_ms == 0) {
             let change = format!("{} → {}", present.map_or("none".to_owned(), text), text(&wanted));
-            self.add(
-                change,
-                on_one(client, move |node| {
-                    let schedule = Some(wanted.clone());
-                    async move {
-                        node.set_backup_schedule(SetBackupScheduleRequest {
-                            schedule,
-                            back_up_now: false,
-                        })
-                        .await
-                    }
-                }),
-            );
+            self.add(change, async move {
+                let is_continuous = wanted.continuous();
+                schedule::set(client, wanted).await?;
+                if is_continuous {
+                    schedule::until_restorable(client).await?;
+                }
+                anyhow::Ok(())
+            });
         }
         Ok(())
     }

@@ -1,9 +1,12 @@
 //! `strongroom backup schedule`.
 
-use anyhow::{Context as _, bail};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_archive::BucketUrl;
+use strongroom_client::Client;
 use strongroom_client::proto::{
     BackupSchedule, GetBackupScheduleRequest, GetBackupScheduleResponse,
     RemoveBackupScheduleRequest, ScheduledBackups, SetBackupScheduleRequest,
@@ -41,7 +44,11 @@ else.
 Nodes write to a directory only if their configuration allows it (backup.directory), and to a store
 without TLS only with backup.allow_http.
 
+Without --continuous and --hold-new-material, the loss of all nodes loses the keys and versions since
+the last backup. If you leave out one of these two or --keep-log, it stays as it is.
+
 Examples:
+  strongroom backup schedule set s3://backups/strongroom --continuous --hold-new-material
   strongroom backup schedule set s3://backups/strongroom --endpoint https://minio.example:9000
   strongroom backup schedule set /mnt/backup --every 6h --keep 40")]
 pub(crate) struct SetArgs {
@@ -54,6 +61,21 @@ pub(crate) struct SetArgs {
     /// Scheduled backups to keep; older ones are deleted. 0 keeps all
     #[arg(long, value_name = "NUMBER", default_value_t = 30)]
     keep: u32,
+    /// Also copy the Raft log, so that a restore loses only the last seconds
+    #[arg(long)]
+    continuous: bool,
+    /// Stop copying the log
+    #[arg(long, conflicts_with_all = ["continuous", "hold_new_material"])]
+    no_continuous: bool,
+    /// Use no new key material until DEST has it, and create none while DEST is down; needs --continuous
+    #[arg(long)]
+    hold_new_material: bool,
+    /// Stop holding new key material
+    #[arg(long, conflicts_with = "hold_new_material")]
+    no_hold_new_material: bool,
+    /// How far back any point in time can be restored: 2d; `all` is as far as the backups go
+    #[arg(long, value_name = "SPAN", value_parser = log_hours)]
+    keep_log: Option<u32>,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -66,6 +88,64 @@ pub(crate) fn hours(text: &str) -> Result<u32, String> {
     whole.filter(|hours| *hours > 0).ok_or_else(wrong)
 }
 
+/// The same, or 0 for `all`.
+pub(crate) fn log_hours(text: &str) -> Result<u32, String> {
+    if text == "all" { Ok(0) } else { hours(text).map_err(|advice| format!("{advice}, or `all`")) }
+}
+
+/// Sets a schedule. Older programs would ignore the options of the log, so they are not sent to one.
+pub(crate) async fn set(client: &Client, schedule: BackupSchedule) -> anyhow::Result<()> {
+    const KNOWS_OPTIONS: u32 = 15;
+    let has_options = schedule.continuous == Some(true)
+        || schedule.hold_new_material == Some(true)
+        || schedule.keep_log_hours > Some(0);
+    let request = SetBackupScheduleRequest { schedule: Some(schedule), back_up_now: false };
+    let is_set = on_one(client, |node| {
+        let request = request.clone();
+        async move {
+            if has_options && node.seal_status().await?.cluster_version_max < KNOWS_OPTIONS {
+                return Ok(false);
+            }
+            node.set_backup_schedule(request).await.map(|_| true)
+        }
+    });
+    ensure!(
+        is_set.await?,
+        "a node runs a program without continuous backup: upgrade all nodes first"
+    );
+    Ok(())
+}
+
+async fn get(client: &Client) -> Result<GetBackupScheduleResponse, strongroom_client::Error> {
+    on_one(client, |node| async move {
+        node.get_backup_schedule(GetBackupScheduleRequest::default()).await
+    })
+    .await
+}
+
+/// Waits until the copied log has a backup to begin with. False if the caller may not see that.
+pub(crate) async fn until_restorable(client: &Client) -> anyhow::Result<bool> {
+    loop {
+        let answer = match get(client).await {
+            Err(error) if error.reason() == "ACCESS_DENIED" => return Ok(false),
+            answer => answer.context("the schedule is set, but its state is not known")?,
+        };
+        let is_continuous = answer.schedule.is_some_and(|schedule| schedule.continuous());
+        ensure!(is_continuous, "somebody has changed the schedule meanwhile");
+        let backups = answer.backups.unwrap_or_default();
+        let problem = if backups.failures > 0 { backups.problem } else { backups.log_problem };
+        ensure!(
+            problem.is_empty(),
+            "the schedule is set, but does not work yet: {problem}. The cluster keeps trying: see \
+             `strongroom backup schedule show`"
+        );
+        if backups.restorable_index > 0 {
+            return Ok(true);
+        }
+        tokio::time::sleep(Duration::from_millis(250)).await;
+    }
+}
+
 pub(super) async fn run(
     command: &ScheduleCommand,
     session: &Session,
@@ -75,17 +155,12 @@ pub(super) async fn run(
     match command {
         ScheduleCommand::Set(args) => {
             let schedule = schedule(args, environment)?;
-            let set = on_one(&session.client, |node| {
-                let schedule = Some(schedule.clone());
-                async move {
-                    node.set_backup_schedule(SetBackupScheduleRequest {
-                        schedule,
-                        back_up_now: false,
-                    })
-                    .await
-                }
-            });
-            waiting(output, "setting the schedule", set).await?;
+            waiting(output, "setting the schedule", set(&session.client, schedule)).await?;
+            let first_backup = until_restorable(&session.client);
+            if args.continuous && waiting(output, "waiting for a full backup", first_backup).await?
+            {
+                return output.say("The destination has a backup, and gets the log from now on.");
+            }
             output.say("A backup that is due begins now. See: strongroom backup schedule show")
         }
         ScheduleCommand::Run => {
@@ -99,10 +174,7 @@ pub(super) async fn run(
             output.say("A backup begins now. See: strongroom backup schedule show")
         }
         ScheduleCommand::Show => {
-            let shown = on_one(&session.client, |node| async move {
-                node.get_backup_schedule(GetBackupScheduleRequest::default()).await
-            });
-            show(output, &waiting(output, "asking for the schedule", shown).await?)
+            show(output, &waiting(output, "asking for the schedule", get(&session.client)).await?)
         }
         ScheduleCommand::Remove => {
             let removed = on_one(&session.client, |node| async move {
@@ -125,7 +197,16 @@ fn schedule(args: &SetArgs, environment: &Environment) -> anyhow::Result<BackupS
         None
     };
     let destination = args.to.clone();
-    Ok(BackupSchedule { every_hours: args.every, keep: args.keep, destination, object_store })
+    let switch = |on: bool, off: bool| (on || off).then_some(on);
+    Ok(BackupSchedule {
+        every_hours: args.every,
+        keep: args.keep,
+        destination,
+        object_store,
+        continuous: switch(args.continuous, args.no_continuous),
+        hold_new_material: switch(args.hold_new_material, args.no_hold_new_material),
+        keep_log_hours: args.keep_log,
+    })
 }
 
 fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()> {
@@ -147,6 +228,11 @@ fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()
         last_seal_epoch: u64,
         last_needs_earlier_shares: bool,
         not_deleted: &'a str,
+        continuous: bool,
+        hold_new_material: bool,
+        keep_log_hours: u32,
+        restorable_index: u64,
+        log_problem: &'a str,
     }
     let Some(schedule) = &answer.schedule else {
         return if output.is_json() {
@@ -175,6 +261,11 @@ fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()
             last_seal_epoch: backups.last_seal_epoch,
             last_needs_earlier_shares: backups.last_needs_earlier_shares,
             not_deleted: &backups.not_deleted,
+            continuous: schedule.continuous(),
+            hold_new_material: schedule.hold_new_material(),
+            keep_log_hours: schedule.keep_log_hours(),
+            restorable_index: backups.restorable_index,
+            log_problem: &backups.log_problem,
         });
     }
     let cell = |text: String| output.cell(text, Tone::Plain);
@@ -197,7 +288,41 @@ fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()
         facts.push(("access key id", cell(store.access_key_id.clone())));
     }
     facts.extend(went(output, backups));
+    facts.extend(of_log(output, schedule, backups));
     output.show(&output.facts(facts))
+}
+
+/// What happens between the backups.
+fn of_log(
+    output: Output,
+    schedule: &BackupSchedule,
+    backups: &ScheduledBackups,
+) -> Vec<(&'static str, comfy_table::Cell)> {
+    if !schedule.continuous() {
+        let text = "no: what is newer than the last backup can be lost";
+        return vec![("continuous", output.cell(text, Tone::Warning))];
+    }
+    let rests = backups.next_ms == 0;
+    let state = match backups.restorable_index {
+        _ if rests => output.cell("paused since the restore", Tone::Bad),
+        _ if !backups.log_problem.is_empty() => output.cell(&backups.log_problem, Tone::Bad),
+        0 => output.cell("waits for a full backup", Tone::Warning),
+        index => output.cell(format!("yes, up to log index {index}"), Tone::Good),
+    };
+    let held = if schedule.hold_new_material() && !rests {
+        "held until it is stored"
+    } else {
+        "used at once"
+    };
+    let kept = match schedule.keep_log_hours() {
+        0 => "as long as the backups".to_owned(),
+        hours => format!("{hours}h"),
+    };
+    vec![
+        ("continuous", state),
+        ("new material", output.cell(held, Tone::Plain)),
+        ("keep log", output.cell(kept, Tone::Plain)),
+    ]
 }
 
 /// How the backups went.
