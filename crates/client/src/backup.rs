@@ -79,7 +79,17 @@ impl Node {
     ///
     /// [`Error`].
     pub async fn confirm_backup(&self, seal_epoch: u64) -> Result<(), Error> {
-        self.send(ConfirmBackupRequest { seal_epoch }, |connection, request| async move {
+        self.confirm_stored_backup(ConfirmBackupRequest { seal_epoch, ..<_>::default() }).await
+    }
+
+    /// Says that the backup with these values in its header is stored completely. Its key versions
+    /// then count as backed up.
+    ///
+    /// # Errors
+    ///
+    /// [`Error`].
+    pub async fn confirm_stored_backup(&self, request: ConfirmBackupRequest) -> Result<(), Error> {
+        self.send(request, |connection, request| async move {
             stub!(BackupClient, connection).confirm_backup(request).await
         })
         .await

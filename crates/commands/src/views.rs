@@ -368,6 +368,8 @@ pub(crate) struct NodeStatus<'a> {
     clock_ms: u64,
     cluster_time_ahead_ms: u64,
     warnings: Vec<Warning<'a>>,
+    key_versions_in_no_backup: Option<u64>,
+    oldest_in_no_backup_ms: Option<u64>,
 }
 
 #[derive(Serialize)]
@@ -411,6 +413,11 @@ impl<'a> From<&'a proto::NodeStatusResponse> for NodeStatus<'a> {
             clock_ms: status.clock_ms,
             cluster_time_ahead_ms: status.cluster_time_ahead_ms,
             warnings: status.warnings.iter().map(Into::into).collect(),
+            key_versions_in_no_backup: status
+                .backup_exposure
+                .as_ref()
+                .map(|known| known.key_versions),
+            oldest_in_no_backup_ms: status.backup_exposure.as_ref().map(|known| known.oldest_ms),
         }
     }
 }

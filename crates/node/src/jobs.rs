@@ -24,6 +24,8 @@ pub struct JobParts {
     pub(crate) erasing: tokio::sync::Mutex<erasure::Seen>,
     /// The restore of a backup in progress.
     pub(crate) restores: Restores,
+    /// The key material that is in no backup, if that is known.
+    pub(crate) exposure: parking_lot::Mutex<Option<backup::exposure::Exposure>>,
     /// The place of the scheduled backups.
     pub(crate) backup_store: backup::Store,
 }

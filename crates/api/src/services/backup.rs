@@ -5,7 +5,7 @@ pub(super) mod schedule;
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
-use strongroom_base::{SealEpoch, limits};
+use strongroom_base::limits;
 use strongroom_model::{self as model, Cluster, facts};
 use strongroom_wire::v1::{self, backup_server::Backup};
 use tokio::sync::Semaphore;
@@ -110,7 +110,7 @@ impl Backup for BackupService {
             })
             .await?;
         }
-        backup::confirm(&self.core, SealEpoch(request.get_ref().seal_epoch)).await?;
+        backup::confirm(&self.core, request.get_ref()).await?;
         Ok(Response::new(v1::ConfirmBackupResponse {}))
     }
 

@@ -249,6 +249,7 @@ impl Cluster for ClusterService {
             clock_ms: clock::wall_now().0,
             cluster_time_ahead_ms: core.cluster.ahead.ms(),
             warnings: status::own_warnings(core),
+            backup_exposure: strongroom_node::jobs::backup::exposure::of(core),
         }))
     }
 

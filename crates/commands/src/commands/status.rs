@@ -170,6 +170,7 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
         custody(&answered),
         troubles(&answered, unix_ms()),
         housekeeping(&answered),
+        Vec::from_iter(exposure(&answered)),
         warnings(&answered),
     ];
     lines.into_iter().flatten().try_for_each(|line| output.say(line))?;
@@ -190,6 +191,14 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+/// What is in no backup, by the node that has applied the most.
+fn exposure(answered: &[&NodeStatusResponse]) -> Option<String> {
+    let knowing = answered.iter().filter(|status| status.backup_exposure.is_some());
+    let exposure = knowing.max_by_key(|status| status.applied_index)?.backup_exposure.as_ref()?;
+    let line = format!("{}. See docs/disaster-recovery.md", printable(&exposure.message));
+    (!exposure.message.is_empty()).then_some(line)
 }
 
 /// A line for each program that the nodes run, and one for the cluster version in use.

@@ -147,6 +147,14 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
     let aliases =
         Aliases::of(api, overview.deletions.iter().map(|it| it.key_id.clone()).collect()).await;
     let mut needs = needs(&members, backups.as_ref(), pending, &overview, &unentered, &aliases);
+    let exposure = api.ask(NodeStatusRequest {}).await?.backup_exposure.unwrap_or_default();
+    if !exposure.message.is_empty() {
+        needs.push(Need {
+            text: format!("{}.", exposure.message),
+            link: "/console/cluster".to_owned(),
+            is_urgent: false,
+        });
+    }
     if changes
         .iter()
         .any(|it| !it.approved_by.is_empty() && it.requested_by == visitor.session.who.arn)

@@ -11,6 +11,7 @@ mod chain;
 mod contents;
 mod copier;
 mod create;
+pub mod exposure;
 pub(crate) mod hold;
 mod place;
 mod restore;

@@ -219,6 +219,16 @@ fn of_recovery(core: &Core) -> Vec<Finding> {
             )
         });
     }
+    if let Some(exposure) = crate::jobs::backup::exposure::of(core) {
+        let is_well = exposure.message.is_empty();
+        let message = if is_well { "every key version is in a backup" } else { &exposure.message };
+        let advice = if core.replica.backups.progress().copies() {
+            "see `strongroom backup schedule show`"
+        } else {
+            "set the schedule with --continuous and --hold-new-material: `strongroom backup schedule set --help`"
+        };
+        findings.push(finding("new keys", message, is_well, advice));
+    }
     let records = core.seal.watch.records();
     let status = custody::status(core, records.as_deref());
     if let Some(seal) = records.as_ref().map(|it| &it.seal).filter(|_| !status.holders.is_empty()) {

@@ -201,6 +201,11 @@ fn fill_storage(core: &Core, metrics: &Metrics, gauges: &Gauges) {
     gauges.disk_full_in.set(audit.full_in_ms.map_or(f64::INFINITY, |ms| seconds(whole(ms))));
     gauges.backup_failures.set(backups.failures.into());
     gauges.backup_due.set(seconds(whole(backups.due.0)));
+    let exposure = strongroom_node::jobs::backup::exposure::of(core);
+    gauges
+        .backup_missing_versions
+        .set(exposure.as_ref().map_or(-1, |known| whole(known.key_versions)));
+    gauges.backup_missing_since.set(seconds(whole(exposure.unwrap_or_default().oldest_ms)));
     gauges.rewrite_left.set(whole(core.monitoring.samples.rows_to_rewrite()));
     gauges.erasure_pending.set(core.monitoring.samples.is_erasure_pending().into());
     for (part, bytes) in samples::PARTS.iter().zip(core.monitoring.samples.bytes()) {

@@ -6,7 +6,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use futures::stream;
 use strongroom_archive::{Archive, Check, Summary, name};
-use strongroom_client::{BackupStream, Error, reason};
+use strongroom_client::{BackupStream, Error, proto::ConfirmBackupRequest, reason};
 use strongroom_files::is_standard_output;
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
 
@@ -167,10 +167,14 @@ async fn to_file(path: &Path, args: &CreateArgs, session: &Session) -> anyhow::R
 
 /// Tells the cluster that the backup is stored. If no node can record that, a warning about it stays.
 async fn confirm(session: &Session, summary: &Summary) {
-    let epoch = summary.opening.header.seal_epoch;
-    // The first shares need no confirmation.
-    for node in session.client.nodes().iter().filter(|_| epoch > 1) {
-        if node.confirm_backup(epoch).await.is_ok() {
+    let header = &summary.opening.header;
+    let request = ConfirmBackupRequest {
+        seal_epoch: header.seal_epoch,
+        history_id: header.history.clone(),
+        index: header.index,
+    };
+    for node in session.client.nodes() {
+        if node.confirm_stored_backup(request.clone()).await.is_ok() {
             return;
         }
     }

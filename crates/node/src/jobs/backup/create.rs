@@ -6,12 +6,12 @@ use std::{
 };
 
 use strongroom_backup::Encoder;
-use strongroom_base::{Plant, SealEpoch, planted};
-use strongroom_model::{Basis, record_first_backup};
+use strongroom_base::{LogIndex, Plant, SealEpoch, limits, planted};
+use strongroom_model::{Basis, Decision, ReadError, record_first_backup, record_saved};
 use strongroom_state::Verdict;
 use strongroom_storage::SnapshotDir;
 use strongroom_store_proto::check_files;
-use strongroom_wire::v1::CreateBackupResponse;
+use strongroom_wire::v1::{ConfirmBackupRequest, CreateBackupResponse};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -68,22 +68,48 @@ pub fn create(
     ReceiverStream::new(stream)
 }
 
-/// Somebody has kept a backup of `epoch`: ends the warning that none opens with the present shares.
+/// Somebody has kept a backup. Its material counts as backed up, and the warning ends that no backup
+/// opens with the present shares.
 ///
 /// # Errors
 ///
-/// If that is not recorded.
-pub async fn confirm(core: &Core, epoch: SealEpoch) -> Result<(), Status> {
-    if rekeyed(core) != Some(epoch) {
+/// If that is not recorded, or if the cluster never had such a backup.
+pub async fn confirm(core: &Core, backup: &ConfirmBackupRequest) -> Result<(), Status> {
+    let epoch = SealEpoch(backup.seal_epoch);
+    if rekeyed(core) == Some(epoch) {
+        record(core, |basis| record_first_backup(basis, core.node, epoch)).await?;
+    }
+    if backup.history_id.is_empty() && backup.index == 0 {
         return Ok(());
     }
-    let lifecycle = &core.seal.lifecycle;
-    let secrets = lifecycle.secrets().ok_or_else(|| errors::sealed(lifecycle.phase().name()))?;
-    let decide = |basis: &Basis<'_>| record_first_backup(basis, core.node, epoch);
-    match own_acts::commit(core, secrets, decide).await {
-        Ok(None | Some(Verdict::Admitted)) => Ok(()),
-        _ => Err(errors::no_quorum()),
+
+    let serving = core.seal.lifecycle.serving().map(|secrets| secrets.cluster.history);
+    let history = serving.map_err(|phase| errors::sealed(phase.name()))?;
+    core.replica.reads.wait(Instant::now() + CATCH_UP).await.map_err(|_| errors::no_quorum())?;
+    if backup.history_id != history.to_string() || backup.index > core.cluster.raft.applied().0 {
+        return Err(errors::invalid_argument(
+            "index",
+            "must be in the present history of this cluster, which history_id must name",
+        ));
     }
+    record(core, |basis| record_saved(basis, LogIndex(backup.index))).await
+}
+
+async fn record(
+    core: &Core,
+    decide: impl Fn(&Basis<'_>) -> Result<Option<Decision>, ReadError> + Sync,
+) -> Result<(), Status> {
+    let lifecycle = &core.seal.lifecycle;
+    for _ in 0..limits::DECISIONS_MAX {
+        let secrets =
+            lifecycle.secrets().ok_or_else(|| errors::sealed(lifecycle.phase().name()))?;
+        let verdict =
+            own_acts::commit(core, secrets, &decide).await.map_err(|_| errors::no_quorum())?;
+        if matches!(verdict, None | Some(Verdict::Admitted)) {
+            return Ok(());
+        }
+    }
+    Err(errors::contention())
 }
 
 /// A snapshot of everything that is applied by now.

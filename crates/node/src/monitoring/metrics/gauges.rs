@@ -61,6 +61,8 @@ pub struct Gauges {
     pub backup_last_bytes: IntGauge,
     pub backup_failures: IntGauge,
     pub backup_due: Gauge,
+    pub backup_missing_versions: IntGauge,
+    pub backup_missing_since: Gauge,
     pub rewrite_left: IntGauge,
     pub erasure_pending: IntGauge,
     pub storage_bytes: IntGaugeVec,
@@ -247,6 +249,14 @@ spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the rec
             backup_due: r.seconds(
                 "strongroom_backup_due_timestamp_seconds",
                 "When the next scheduled backup is or was due, Unix time; 0: no schedule is known",
+            ),
+            backup_missing_versions: r.gauge(
+                "strongroom_backup_missing_key_versions",
+                "Key versions and KMIP objects that are in no backup; -1: this node can't tell",
+            ),
+            backup_missing_since: r.seconds(
+                "strongroom_backup_missing_since_timestamp_seconds",
+                "When the oldest key version in no backup was created, Unix time; 0: none is known",
             ),
             rewrite_left: r.gauge(
                 "strongroom_rewrite_left_rows",
