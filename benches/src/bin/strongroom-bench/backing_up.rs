@@ -101,6 +101,7 @@ pub(crate) async fn restore(figures: &mut Figures, backup: Backup) -> anyhow::Re
             offset,
             data,
             allow_unsigned: false,
+            replay: None,
         };
         let answer = client.restore_backup(request).await.explain("RestoreBackup")?.into_inner();
         if answer.restored.is_some() {

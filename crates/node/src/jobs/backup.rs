@@ -13,12 +13,15 @@ mod copier;
 mod create;
 pub mod exposure;
 pub(crate) mod hold;
+mod losses;
 mod place;
+mod replay;
 mod restore;
 mod retention;
 mod scheduled;
 mod store;
 pub mod trial;
+mod unpack;
 
 use strongroom_base::SealEpoch;
 use strongroom_model::{Cluster, UnsealMark};

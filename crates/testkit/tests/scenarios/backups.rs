@@ -48,6 +48,7 @@ pub(crate) async fn restore(
             offset,
             data: rest[..rest.len().min(PIECE)].to_vec(),
             allow_unsigned,
+            replay: None,
         };
         // Each request twice, as after a lost answer.
         drop(client.restore_backup(request.clone()).await);

@@ -3,28 +3,33 @@
 //! Only empty nodes restore. The bytes go into a snapshot that is received, so nothing of them
 //! counts until all of them are there and fit their digests. A restore that is given up leaves
 //! nothing behind.
+//!
+//! A restore from several files forms the cluster only when it is told to, after a preview.
 
 use std::{sync::Arc, time::Duration};
 
 use strongroom_audit::{Fact, FactName, Operation};
-use strongroom_backup::{Damage, Decoder, Opening, Part};
+use strongroom_backup::Opening;
 use strongroom_base::{LogIndex, limits};
-use strongroom_crypto::verify_backup;
 use strongroom_model::{self as model, Circumstances, Cluster, facts};
 use strongroom_raft::RaftError;
 use strongroom_state::{Refounding, refound};
-use strongroom_storage::{SnapshotDir, SnapshotError, SnapshotWriter, StateBatch};
-use strongroom_wire::v1::{RestoreBackupRequest, RestoreBackupResponse, RestoredCluster};
+use strongroom_storage::StateBatch;
+use strongroom_wire::v1::{
+    ReplayAction, ReplayProgress, RestoreBackupRequest, RestoreBackupResponse, RestoredCluster,
+};
 use tokio::sync::watch;
 use tonic::Status;
 
-use super::contents::Contents;
+use super::{
+    replay::Replayer,
+    unpack::{Unpacked, Unpacker},
+};
 use crate::{
     cluster::{ClusterParts, form, versions},
     commit::{caller::Caller, errors, record},
     core::Core,
     entropy::random_id,
-    seal::unseal::RecordsError,
 };
 
 /// The new cluster has this long to elect its first leader before the restore is confirmed.
@@ -77,19 +82,20 @@ struct Forming {
 
 struct Receiving {
     id: Id,
-    allow_unsigned: bool,
-    decoder: Decoder,
-    opening: Option<Box<Opening>>,
-    writer: Option<SnapshotWriter>,
+    /// Bytes so far.
+    offset: u64,
+    source: Source,
 }
 
-/// What was received.
-type Received = (Box<Opening>, SnapshotDir);
+enum Source {
+    OneFile(Box<Unpacker>),
+    SeveralFiles(Box<Replayer>),
+}
 
 /// What became of some bytes.
 enum Taken {
-    /// More are needed, from this position on.
-    Part(u64),
+    /// More are needed.
+    Part(Box<RestoreBackupResponse>),
     /// They were the last ones.
     All(Forming),
 }
@@ -108,7 +114,7 @@ pub async fn restore(
     // It continues if the caller gives up: a repeat finds what was taken.
     let taken = tokio::spawn(take(Arc::clone(core), circumstances, request)).await;
     match taken.map_err(|error| errors::internal(&error))?? {
-        Taken::Part(next_offset) => Ok(RestoreBackupResponse { next_offset, restored: None }),
+        Taken::Part(response) => Ok(*response),
         Taken::All(forming) => forming.outcome(caller).await,
     }
 }
@@ -118,7 +124,7 @@ async fn take(
     circumstances: Circumstances,
     request: RestoreBackupRequest,
 ) -> Result<Taken, Status> {
-    let id = Id::try_from(request.restore_id)
+    let id = Id::try_from(&request.restore_id[..])
         .map_err(|_| errors::invalid_argument("restore_id", "must have 16 bytes"))?;
     if request.data.len() > limits::RESTORE_BYTES_MAX {
         return Err(errors::invalid_argument("data", "must have at most 1048576 bytes"));
@@ -141,29 +147,27 @@ async fn take(
     require_empty(&core)?;
     let receiving = match std::mem::take(&mut *progress) {
         Progress::Receiving(receiving) if receiving.id == id => receiving,
-        _ if request.offset == 0 => Box::new(Receiving::new(id, request.allow_unsigned)),
+        _ if request.offset == 0 => Box::new(Receiving::new(id, &request)),
         _ => {
             let message = "this node has no beginning of this backup, perhaps because it was \
                            restarted: start the restore again";
             return Err(errors::precondition("RESTORE_LOST", message));
         }
     };
-    let next_offset = receiving.decoder.position();
-    if request.offset != next_offset {
-        // The answer to these bytes was lost.
-        *progress = Progress::Receiving(receiving);
-        return Ok(Taken::Part(next_offset));
-    }
-    let (writing, data) = (Arc::clone(&core), request.data);
-    let taken = tokio::task::spawn_blocking(move || receiving.take(&writing, &data)).await;
+    let writing = Arc::clone(&core);
+    let taken = tokio::task::spawn_blocking(move || receiving.take(&writing, &request)).await;
     let taken = taken.map_err(|error| errors::internal(&error))?;
     let (receiving, received) =
         taken.inspect_err(|status| *progress = Progress::Refused(id, status.clone()))?;
-    let next_offset = receiving.decoder.position();
+    let next_offset = receiving.offset;
     let Some(received) = received else {
+        let response =
+            RestoreBackupResponse { next_offset, restored: None, replay: receiving.replayed() };
         *progress = Progress::Receiving(receiving);
-        return Ok(Taken::Part(next_offset));
+        return Ok(Taken::Part(Box::new(response)));
     };
+    drop(receiving);
+
     let (tell, outcome) = watch::channel(None);
     let forming = Forming { id, offset: next_offset, outcome };
     *progress = Progress::Forming(forming.clone());
@@ -188,7 +192,7 @@ impl Forming {
             Ok(Err(_)) => return Err(errors::fault("a restore ended without an outcome")),
             Err(_) => None,
         };
-        Ok(RestoreBackupResponse { next_offset: self.offset, restored })
+        Ok(RestoreBackupResponse { next_offset: self.offset, restored, replay: None })
     }
 }
 
@@ -215,115 +219,99 @@ fn require_empty(core: &Core) -> Result<(), Status> {
 }
 
 impl Receiving {
-    fn new(id: Id, allow_unsigned: bool) -> Self {
-        Self { id, allow_unsigned, decoder: Decoder::default(), opening: None, writer: None }
+    fn new(id: Id, request: &RestoreBackupRequest) -> Self {
+        let source = match request.replay {
+            Some(_) => Source::SeveralFiles(Box::default()),
+            None => Source::OneFile(Box::default()),
+        };
+        Self { id, offset: 0, source }
     }
 
-    /// Takes bytes in; returns the whole snapshot with the last ones.
+    /// Takes a request in; returns the state to form a cluster from, once that is to be done.
     fn take(
         mut self: Box<Self>,
         core: &Core,
-        data: &[u8],
-    ) -> Result<(Box<Self>, Option<Received>), Status> {
-        self.decoder.push(data);
-        let mut complete = None;
-        while let Some(part) = self.decoder.part().map_err(|damage| damaged(&damage))? {
-            match (part, &self.opening, &mut self.writer) {
-                (Part::Opening(opening), ..) => {
-                    self.admit(core, &opening)?;
-                    let writer = core.replica.state.receive(opening.manifest.clone());
-                    self.writer = Some(writer.map_err(refused)?);
-                    self.opening = Some(opening);
-                }
-                (Part::Data { file, offset, bytes }, Some(opening), Some(writer)) => {
-                    let name = &opening.manifest.files[file].name;
-                    writer.chunk(name, offset, &bytes).map_err(refused)?;
-                }
-                (Part::End, ..) => {
-                    let received = self.opening.take().zip(self.writer.take());
-                    let (opening, writer) =
-                        received.ok_or_else(|| errors::fault("a backup without a beginning"))?;
-                    complete = Some((opening, writer.finish().map_err(refused)?));
-                }
-                (Part::Data { .. }, ..) => return Err(errors::fault("data before a beginning")),
-            }
+        request: &RestoreBackupRequest,
+    ) -> Result<(Box<Self>, Option<Unpacked>), Status> {
+        if request.offset != self.offset {
+            // The answer to these bytes was lost.
+            return Ok((self, None));
         }
+        self.offset += request.data.len() as u64;
+        let mut admit = |opening: &Opening| {
+            admit(core, opening, request.allow_unsigned).map(|()| core.replica.state.clone())
+        };
+        let complete = match (&mut self.source, &request.replay) {
+            (Source::OneFile(unpacker), None) => unpacker.take(&request.data, &mut admit)?,
+            (Source::SeveralFiles(replayer), Some(step)) => {
+                replayer.take(step, &request.data, &mut admit)?;
+                (step.action() == ReplayAction::Form).then(|| replayer.finish()).transpose()?
+            }
+            _ => {
+                return Err(errors::invalid_argument(
+                    "replay",
+                    "must be in all requests of a restore, or in none",
+                ));
+            }
+        };
         Ok((self, complete))
     }
 
-    /// Checks what the header says, before anything is written.
-    fn admit(&self, core: &Core, opening: &Opening) -> Result<(), Status> {
-        let (header, configured) = (&opening.header, &core.config.cluster);
-        let pairs = [
-            ("id", configured.id.to_string(), &header.cluster),
-            ("account", configured.account.to_string(), &header.account),
-            ("region", configured.region.clone(), &header.region),
-            ("partition", configured.partition.clone(), &header.partition),
-        ];
-        if let Some((key, own, theirs)) = pairs.iter().find(|(_, own, theirs)| own != *theirs) {
-            return Err(errors::precondition(
-                "BACKUP_OF_ANOTHER_CLUSTER",
-                format!(
-                    "the backup has the cluster {key} {theirs}, but the configuration of this node \
-                     has {own}: set cluster.{key} on all nodes, and give them certificates of that \
-                     cluster"
-                ),
-            ));
+    fn replayed(&self) -> Option<ReplayProgress> {
+        match &self.source {
+            Source::OneFile(_) => None,
+            Source::SeveralFiles(replayer) => Some(replayer.progress()),
         }
-        if header.cluster_version > Cluster::VERSION_KNOWN {
-            return Err(errors::precondition(
-                "BACKUP_TOO_NEW",
-                format!(
-                    "the backup has the cluster version {}, but this program supports only \
-                     versions up to {}: use a newer program",
-                    header.cluster_version,
-                    Cluster::VERSION_KNOWN
-                ),
-            ));
-        }
-        if opening.signature.is_empty() && !self.allow_unsigned {
-            return Err(errors::precondition(
-                "BACKUP_NOT_SIGNED",
-                "a sealed node created this backup, so it has no signature, and nothing proves \
-                 that it was not replaced. If you trust the place where it was kept, allow \
-                 unsigned backups (--allow-unsigned)",
-            ));
-        }
-        Ok(())
     }
 }
 
-fn damaged(damage: &Damage) -> Status {
-    errors::invalid_message("BACKUP_DAMAGED", &damage.to_string())
-}
-
-fn refused(error: SnapshotError) -> Status {
-    match error {
-        SnapshotError::Storage(error) => errors::internal(&error),
-        error => errors::precondition("BACKUP_UNUSABLE", error.to_string()),
+/// Checks what the header says, before anything is written.
+fn admit(core: &Core, opening: &Opening, allow_unsigned: bool) -> Result<(), Status> {
+    let (header, configured) = (&opening.header, &core.config.cluster);
+    let pairs = [
+        ("id", configured.id.to_string(), &header.cluster),
+        ("account", configured.account.to_string(), &header.account),
+        ("region", configured.region.clone(), &header.region),
+        ("partition", configured.partition.clone(), &header.partition),
+    ];
+    if let Some((key, own, theirs)) = pairs.iter().find(|(_, own, theirs)| own != *theirs) {
+        return Err(errors::precondition(
+            "BACKUP_OF_ANOTHER_CLUSTER",
+            format!(
+                "the backup has the cluster {key} {theirs}, but the configuration of this node \
+                 has {own}: set cluster.{key} on all nodes, and give them certificates of that \
+                 cluster"
+            ),
+        ));
     }
+    if header.cluster_version > Cluster::VERSION_KNOWN {
+        return Err(errors::precondition(
+            "BACKUP_TOO_NEW",
+            format!(
+                "the backup has the cluster version {}, but this program supports only \
+                 versions up to {}: use a newer program",
+                header.cluster_version,
+                Cluster::VERSION_KNOWN
+            ),
+        ));
+    }
+    if opening.signature.is_empty() && !allow_unsigned {
+        return Err(errors::precondition(
+            "BACKUP_NOT_SIGNED",
+            "a sealed node created this backup, so it has no signature, and nothing proves \
+             that it was not replaced. If you trust the place where it was kept, allow \
+             unsigned backups (--allow-unsigned)",
+        ));
+    }
+    Ok(())
 }
 
 /// Forms the cluster from a complete backup.
 async fn form_cluster(
     core: &Arc<Core>,
     circumstances: Circumstances,
-    (opening, snapshot): Received,
+    Unpacked { snapshot, contents, state }: Unpacked,
 ) -> Result<RestoredCluster, Status> {
-    let (state, of) = (core.replica.state.clone(), snapshot.clone());
-    let check = move || {
-        let mut contents = Err(RecordsError::NotFormed);
-        let index = of.manifest().applied_index;
-        let opened = state.verify(&of, |state| {
-            contents = Contents::read(state, index);
-            true
-        });
-        opened.map_err(refused)?;
-        contents.map_err(|error| errors::internal(&error))
-    };
-    let checked = tokio::task::spawn_blocking(check).await;
-    let contents = checked.map_err(|error| errors::internal(&error))??;
-    require_authentic(&contents, &opening)?;
     let members = form::gather(core, false).await?;
     wait_for_recall(&core.cluster).await;
     if versions::supported_by_all(core).await < Cluster::VERSION_KNOWN {
@@ -352,8 +340,7 @@ async fn form_cluster(
         refound(batch, &Refounding { index, cluster: &record, membership, leaf: &leaf })
     };
     let alone = core.jobs.restores.forming.lock().await;
-    let formed =
-        core.cluster.raft.found(core.replica.state.clone(), snapshot, members, change).await;
+    let formed = core.cluster.raft.found(state, snapshot, members, change).await;
     drop(alone);
     formed.map_err(|error| match error {
         RaftError::Silent => errors::unavailable(
@@ -366,7 +353,6 @@ async fn form_cluster(
     tracing::warn!(
         history = %cluster.history,
         index = contents.index.0,
-        created = opening.header.created,
         "a cluster was formed from a backup; every node is sealed"
     );
     // The members elect a leader by themselves; a caller who is answered before would be told to
@@ -388,21 +374,4 @@ async fn form_cluster(
 async fn wait_for_recall(cluster: &ClusterParts) {
     // If it is still silent then, forming the cluster is refused with that reason.
     let _ = tokio::time::timeout(RECALL, cluster.raft.until_takes_part()).await;
-}
-
-/// Header and state agree, and an unsealed node signed them, if there is a signature.
-fn require_authentic(contents: &Contents, opening: &Opening) -> Result<(), Status> {
-    if let Some(field) = contents.contradicts(&opening.header) {
-        let message = format!("the header of the backup has another {field} than its state");
-        return Err(errors::precondition("BACKUP_UNUSABLE", message));
-    }
-    let key = &contents.cluster.batch_public_key;
-    if opening.signature.is_empty()
-        || verify_backup(key, &opening.digest, &opening.signature).is_ok()
-    {
-        return Ok(());
-    }
-    let message = "the backup's signature is not from an unsealed node of its cluster: the backup \
-                   was changed after its creation";
-    Err(errors::precondition("BACKUP_FORGED", message))
 }

@@ -1,29 +1,137 @@
-//! Proves that shares open a backup, without a cluster.
+//! Restores into a temporary directory, without a cluster: no listener, no Raft and no jobs.
 
 use std::{io::Read, path::Path, sync::Arc};
 
-use anyhow::{Context as _, bail, ensure};
-use strongroom_backup::{Decoder, Opening, Part};
-use strongroom_barrier::{Step, UnsealProgress};
-use strongroom_base::{NodeId, limits};
-use strongroom_storage::{DataDir, SnapshotDir, SnapshotWriter, StateDb, StateOptions};
+use anyhow::{Context as _, anyhow, bail, ensure};
+use strongroom_backup::Opening;
+use strongroom_barrier::{Step, UnsealProgress, Unsealed};
+use strongroom_base::{KeyVersion, NodeId, limits};
+use strongroom_model::{Cluster, Key, Origin, RowId, RowTable, TypedRow};
+use strongroom_state::TablesReader;
+use strongroom_storage::{DataDir, StateDb, StateOptions};
+use strongroom_wire::v1::{ReplayAction, ReplayProgress, ReplayStep};
+use tempfile::TempDir;
 
-use crate::{entropy::random_id, seal::unseal};
+use super::{losses::each_row, replay::Replayer};
+use crate::{
+    commit::errors, entropy::random_id, monitoring::status::hex, replica::rows, seal::unseal,
+};
 
-/// Unpacks the backup into a temporary directory, and opens its keyring as a restored node would.
+/// A restore that forms no cluster.
+pub struct Trial {
+    replayer: Replayer,
+    state: Option<StateDb>,
+    /// Dropped last.
+    folder: TempDir,
+}
+
+/// What the shares have opened.
+#[derive(Default)]
+pub struct Inventory {
+    /// Keys.
+    pub keys: u64,
+    /// Their versions.
+    pub key_versions: u64,
+    /// KMIP objects.
+    pub kmip_objects: u64,
+}
+
+impl Trial {
+    /// Has no file yet.
+    ///
+    /// # Errors
+    ///
+    /// If there is no temporary directory.
+    pub fn new() -> anyhow::Result<Self> {
+        let folder =
+            tempfile::tempdir().context("can't create a temporary directory: set TMPDIR")?;
+        Ok(Self { replayer: Replayer::default(), state: None, folder })
+    }
+
+    /// Takes a step, as a node that restores would.
+    ///
+    /// # Errors
+    ///
+    /// Why such a node would refuse it.
+    pub fn take(&mut self, step: &ReplayStep, data: &[u8]) -> anyhow::Result<ReplayProgress> {
+        let mut admit = |opening: &Opening| {
+            let state =
+                self.state.take().map_or_else(|| empty_state(self.folder.path(), opening), Ok);
+            let state = state
+                .map_err(|error| errors::precondition("BACKUP_UNUSABLE", format!("{error:#}")))?;
+            Ok(self.state.insert(state).clone())
+        };
+        self.replayer
+            .take(step, data, &mut admit)
+            .map_err(|status| anyhow!("{}", status.message()))?;
+        Ok(self.replayer.progress())
+    }
+
+    /// Checks the state as a node does after its start, and decrypts every row.
+    ///
+    /// # Errors
+    ///
+    /// The shares don't open it, or the first thing that is wrong with it.
+    pub fn open_everything(&self, shares: &[&str]) -> anyhow::Result<Inventory> {
+        let tables = self.replayer.tables()?;
+        let (unsealed, cluster) = open_keyring(&tables, shares)?;
+        if let Some(finding) = strongroom_state::scrub(&tables)?.findings.first() {
+            bail!("the restored state is damaged: {finding}");
+        }
+
+        let mut inventory = Inventory::default();
+        for table in RowTable::ALL {
+            each_row(&tables, table, |id, stored| {
+                let opened = rows::open_with(unsealed.keyring(), &cluster, table, id, stored);
+                match opened.with_context(|| format!("the row {} does not open", hex(id)))?.row {
+                    TypedRow::Key(key) => {
+                        require_versions(&tables, &key)?;
+                        inventory.keys += 1;
+                    }
+                    TypedRow::Material(_) => inventory.key_versions += 1,
+                    TypedRow::KmipSecret(_) => inventory.kmip_objects += 1,
+                    _ => {}
+                }
+                Ok(())
+            })?;
+        }
+        Ok(inventory)
+    }
+}
+
+/// Unpacks one backup, and opens its keyring as a restored node would.
 ///
 /// # Errors
 ///
 /// The backup is damaged or forged, a share is not one of it, or they are too few.
 pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Result<()> {
-    let folder = tempfile::tempdir().context("can't create a temporary directory: set TMPDIR")?;
-    let Unpacked { state, opening, snapshot, _data } = unpack(backup, folder.path())?;
-    let mut records = Err(unseal::RecordsError::NotFormed);
-    state.verify(&snapshot, |tables| {
-        records = unseal::records_in(tables);
-        true
-    })?;
-    let records = records?;
+    let mut trial = Trial::new()?;
+    let mut buffer = vec![0; limits::RESTORE_BYTES_MAX];
+    let mut step = ReplayStep {
+        action: ReplayAction::File.into(),
+        file: "the backup".to_owned(),
+        ..ReplayStep::default()
+    };
+    while !step.file_ends {
+        let length = backup.read(&mut buffer)?;
+        step.file_ends = length == 0;
+        trial.take(&step, &buffer[..length])?;
+    }
+    let tables = trial.replayer.tables()?;
+    open_keyring(&tables, shares).map(drop)
+}
+
+fn empty_state(folder: &Path, opening: &Opening) -> anyhow::Result<StateDb> {
+    let data =
+        DataDir::open(folder, opening.header.cluster.parse()?, NodeId::new(1)?, random_id())?;
+    Ok(StateDb::open(&data, StateOptions::default(), Arc::new(|_| ()))?)
+}
+
+fn open_keyring(
+    tables: &impl TablesReader,
+    shares: &[&str],
+) -> anyhow::Result<(Unsealed, Cluster)> {
+    let records = unseal::records_in(tables)?;
     let config = unseal::barrier_config(&records)?;
     let (mut progress, mut complete) = (UnsealProgress::new(config.clone()), None);
     for (share, number) in shares.iter().zip(1..) {
@@ -40,51 +148,22 @@ pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Resul
     let Some(shares) = complete else {
         bail!("the shares belong to this backup, but it needs {} of them", records.seal.threshold);
     };
-    let key =
-        strongroom_barrier::unseal(&shares, &config, records.revisions.keyring, &records.keyring)?
-            .keyring()
-            .batch_public_key();
-    let is_signed = opening.signature.is_empty()
-        || strongroom_crypto::verify_backup(&key, &opening.digest, &opening.signature).is_ok();
+    let unsealed =
+        strongroom_barrier::unseal(&shares, &config, records.revisions.keyring, &records.keyring)?;
+    // All signatures were checked with the key in the state. Only the keyring proves that key.
     ensure!(
-        key == records.cluster.batch_public_key && is_signed,
+        unsealed.keyring().batch_public_key() == records.cluster.batch_public_key,
         "the backup was changed after its creation"
     );
-    Ok(())
+    Ok((unsealed, records.cluster))
 }
 
-struct Unpacked {
-    snapshot: SnapshotDir,
-    opening: Box<Opening>,
-    state: StateDb,
-    _data: DataDir,
-}
-
-fn unpack(backup: &mut dyn Read, folder: &Path) -> anyhow::Result<Unpacked> {
-    let (mut decoder, mut buffer) = (Decoder::default(), vec![0; limits::RESTORE_BYTES_MAX]);
-    let mut begun: Option<(SnapshotWriter, Box<Opening>, StateDb, DataDir)> = None;
-    while let length @ 1.. = backup.read(&mut buffer)? {
-        decoder.push(&buffer[..length]);
-        while let Some(part) = decoder.part()? {
-            match (part, &mut begun) {
-                (Part::Opening(opening), _) => {
-                    let data = DataDir::open(
-                        folder,
-                        opening.header.cluster.parse()?,
-                        NodeId::new(1)?,
-                        random_id(),
-                    )?;
-                    let state = StateDb::open(&data, StateOptions::default(), Arc::new(|_| ()))?;
-                    begun = Some((state.receive(opening.manifest.clone())?, opening, state, data));
-                }
-                (Part::Data { file, offset, bytes }, Some((writer, opening, ..))) => {
-                    writer.chunk(&opening.manifest.files[file].name, offset, &bytes)?;
-                }
-                _ => {}
-            }
-        }
+/// Only imported material can be missing on purpose.
+fn require_versions(tables: &impl TablesReader, key: &Key) -> anyhow::Result<()> {
+    for version in (1..=key.last_version()).filter(|_| key.origin != Origin::External) {
+        let id = RowId::material(key.id, KeyVersion(version));
+        let row = strongroom_state::row(tables, RowTable::KeyMaterials.number(), id.as_bytes())?;
+        ensure!(row.is_some(), "version {version} of the key {} is missing", key.id);
     }
-    decoder.finish()?;
-    let (writer, opening, state, _data) = begun.context("the backup is empty")?;
-    Ok(Unpacked { snapshot: writer.finish()?, opening, state, _data })
+    Ok(())
 }

@@ -98,6 +98,7 @@ impl Scribe {
                     offset: offset as u64,
                     data: rest[..rest.len().min(PIECE)].to_vec(),
                     allow_unsigned: false,
+                    replay: None,
                 };
                 let answer = client.restore_backup(request).await?.into_inner();
                 if let Some(restored) = answer.restored {
