@@ -1,10 +1,14 @@
 //! `strongroom backup`.
 
+mod catalog;
 mod create;
 mod list;
 pub(super) mod place;
+mod preview;
+mod replay;
 mod restore;
 pub(crate) mod schedule;
+mod upload;
 mod verify;
 
 use clap::Subcommand;
@@ -23,7 +27,7 @@ pub(crate) enum BackupCommand {
     Verify(verify::VerifyArgs),
     /// List the backups in a directory or an object store, the newest first; needs no cluster
     List(list::ListArgs),
-    /// Form a new cluster of empty nodes from a backup
+    /// Form a new cluster of empty nodes from a backup, and the log after it
     Restore(restore::RestoreArgs),
     /// Have the cluster create backups automatically
     #[command(subcommand)]

@@ -3,9 +3,8 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, Read, Seek as _, SeekFrom},
+    io::{self, IsTerminal as _, Read, Seek as _, SeekFrom},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -14,13 +13,16 @@ use futures::TryStreamExt as _;
 use serde::Serialize;
 use strongroom_archive::{Archive, Check};
 use strongroom_client::{
-    Error, ErrorKind, Node,
     limits::RESTORE_BYTES_MAX,
-    proto::{RestoreBackupRequest, RestoredCluster},
+    proto::{ReplayAction, ReplayStep, RestoredCluster},
 };
 
 use super::{
-    place::{Place, StoreArgs, needs_name},
+    catalog::Catalog,
+    place::{Place, StoreArgs},
+    preview::CHECK_THE_END,
+    replay::{PointArgs, Replayer as _, replay},
+    upload::Upload,
     verify::{read, read_archived},
 };
 use crate::{
@@ -31,13 +33,6 @@ use crate::{
     settings::Environment,
 };
 
-/// A node that restores has this long for one call: the last one forms the cluster.
-const RESTORE_TIMEOUT: Duration = Duration::from_secs(60);
-/// A node that does not answer is tried again for this long.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two tries.
-const PAUSE: Duration = Duration::from_millis(500);
-
 #[derive(Args)]
 #[command(after_help = "\
 This needs an operator certificate (--cert, --key) of the backup's cluster id. All nodes in
@@ -46,15 +41,25 @@ the old cluster. Afterwards the nodes are sealed: unseal them with the shares of
 
 Make sure that no node of the old cluster is still running: it would go on as a cluster of its own.
 
-Example:
+From a place, this takes the newest backup and replays the log after it. A file that you name is
+restored alone.
+
+Examples:
+  strongroom --profile operator backup restore s3://backups/strongroom
+  strongroom --profile operator backup restore /mnt/backup --until 2026-11-23T18:00:00Z
   strongroom --profile operator backup restore s3://backups/strongroom/NAME.srb")]
 pub(crate) struct RestoreArgs {
-    /// File or pipe, or s3://BUCKET/PREFIX/NAME; - is standard input
+    /// A place: a directory or s3://BUCKET/PREFIX. Or one backup: a file, a pipe or s3://BUCKET/PREFIX/NAME; - is standard input
     #[arg(value_name = "BACKUP")]
     file: OsString,
-    /// Accept a backup without a signature, which a sealed node created
+    #[command(flatten)]
+    point: PointArgs,
+    /// If files are missing or damaged, restore what is before them
     #[arg(long)]
-    allow_unsigned: bool,
+    allow_incomplete: bool,
+    /// With --until: give up what came later without asking
+    #[arg(long)]
+    yes: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -109,15 +114,6 @@ impl Pipe {
 }
 
 impl Source {
-    fn find(args: &RestoreArgs, environment: &Environment) -> anyhow::Result<Self> {
-        match Place::find(&args.file, &args.store, environment)? {
-            Place::File(path) if path != Path::new("-") && path.is_file() => Ok(Self::File(path)),
-            Place::File(path) => Ok(Self::Pipe(Box::new(Pipe::open(&path)?))),
-            Place::Archive { archive, name: Some(name), .. } => Ok(Self::Archived(archive, name)),
-            Place::Archive { folder, .. } => Err(needs_name(&folder)),
-        }
-    }
-
     /// The bytes of one call.
     async fn piece(&mut self, from: u64) -> anyhow::Result<Vec<u8>> {
         let mut piece = Vec::new();
@@ -151,26 +147,18 @@ pub(super) async fn restore(
     if session.settings.identity.is_none() {
         bail!("a restore needs an operator certificate: give --cert and --key");
     }
-    let mut source = Source::find(args, environment)?;
-    let summary = match &source {
-        Source::File(path) => Some(read(path, session.output)?),
-        Source::Archived(archive, name) => {
-            Some(read_archived(archive, name, session.output).await?)
+    let restored = match Place::find(&args.file, &args.store, environment)? {
+        Place::Archive { archive, name: None, .. } => from_place(&archive, args, session).await?,
+        Place::Archive { archive, name: Some(name), .. } => {
+            from_file(Source::Archived(archive, name), args, session).await?
         }
-        Source::Pipe(_) => None,
+        Place::File(path) if path != Path::new("-") && path.is_file() => {
+            from_file(Source::File(path), args, session).await?
+        }
+        Place::File(path) => {
+            from_file(Source::Pipe(Box::new(Pipe::open(&path)?)), args, session).await?
+        }
     };
-    let length = summary.as_ref().map(|summary| summary.bytes);
-    if summary.is_some_and(|it| it.opening.signature.is_empty()) && !args.allow_unsigned {
-        bail!(
-            "the backup has no signature, because a sealed node created it. If you trust the place \
-             where it was kept, use --allow-unsigned"
-        );
-    }
-    let node = waiting(session.output, "asking the nodes", first_member(session)).await?;
-    let transfer = Transfer::new(session.output, "restoring", length);
-    let restored = send(&mut source, length, args.allow_unsigned, &node, &transfer).await;
-    transfer.end();
-    let restored = restored.context("no cluster was formed")?;
     show(session.output, &restored)?;
     eprintln!(
         "\nEvery node is sealed. Any {} of the {} shares of seal epoch {} unseal it.\n\
@@ -180,64 +168,104 @@ pub(super) async fn restore(
     Ok(())
 }
 
-/// The node with the lowest id among those that answer: it forms the cluster.
-async fn first_member(session: &Session) -> anyhow::Result<Node> {
-    let (mut first, mut refusal) = (None::<(u64, Node)>, None);
-    for node in session.client.nodes() {
-        match node.seal_status().await {
-            Ok(status) if first.as_ref().is_none_or(|(id, _)| status.node_id < *id) => {
-                first = Some((status.node_id, node.clone()));
-            }
-            Ok(_) => {}
-            Err(error) => refusal = refusal.or(Some(error)),
+async fn from_place(
+    place: &Archive,
+    args: &RestoreArgs,
+    session: &Session,
+) -> anyhow::Result<RestoredCluster> {
+    let output = session.output;
+    let catalog = waiting(output, "reading the backups", Catalog::read(place)).await?;
+    let mut upload = Upload::new(session, args.point.allow_unsigned).await?;
+    upload.take(ReplayStep::default(), &[]).await?;
+    let replayed = replay(place, &catalog, &args.point, &mut upload, output)
+        .await
+        .context("no cluster was formed")?;
+    eprintln!("{}\n\n{CHECK_THE_END}\n", replayed.lines().join("\n"));
+
+    if let Some(shortfall) = replayed.shortfall() {
+        let warning = format!("{shortfall}. Later keys and revocations are lost");
+        confirm(&warning, args.allow_incomplete, "--allow-incomplete")?;
+    }
+    if args.point.until.is_some() {
+        confirm(&format!("everything after {} is given up", replayed.end()), args.yes, "--yes")?;
+    }
+    let form = ReplayStep { action: ReplayAction::Form.into(), ..ReplayStep::default() };
+    loop {
+        let answer =
+            waiting(output, "forming the cluster", upload.send(Vec::new(), Some(form.clone())))
+                .await;
+        if let Some(restored) = answer.context("no cluster was formed")?.restored {
+            return Ok(restored);
         }
     }
-    match (first, refusal) {
-        (Some((_, node)), _) => Ok(node.with_timeout(RESTORE_TIMEOUT)),
-        (None, Some(error)) => Err(error.into()),
-        (None, None) => bail!("no node is configured"),
+}
+
+/// Has a person accept a loss, by `flag` or at the terminal.
+fn confirm(warning: &str, has_flag: bool, flag: &str) -> anyhow::Result<()> {
+    ensure!(
+        has_flag || io::stdin().is_terminal(),
+        "no cluster was formed: {warning}. To accept that, add {flag}"
+    );
+    eprintln!("warning: {warning}");
+    if !has_flag {
+        eprint!("Restore? [y/N] ");
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer).context("can't read the answer")?;
+        ensure!(
+            matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes"),
+            "no cluster was formed"
+        );
     }
+    Ok(())
+}
+
+async fn from_file(
+    mut source: Source,
+    args: &RestoreArgs,
+    session: &Session,
+) -> anyhow::Result<RestoredCluster> {
+    ensure!(
+        args.point.until.is_none() && args.point.history.is_none() && !args.allow_incomplete,
+        "a file is restored alone: for --until, --history or --allow-incomplete, name its directory or prefix"
+    );
+    let summary = match &source {
+        Source::File(path) => Some(read(path, session.output)?),
+        Source::Archived(archive, name) => {
+            Some(read_archived(archive, name, session.output).await?)
+        }
+        Source::Pipe(_) => None,
+    };
+    let length = summary.as_ref().map(|summary| summary.bytes);
+    if summary.is_some_and(|it| it.opening.signature.is_empty()) && !args.point.allow_unsigned {
+        bail!(
+            "the backup has no signature, because a sealed node created it. If you trust the place \
+             where it was kept, use --allow-unsigned"
+        );
+    }
+    let mut upload = Upload::new(session, args.point.allow_unsigned).await?;
+    let transfer = Transfer::new(session.output, "restoring", length);
+    let restored = send(&mut source, length, &mut upload, &transfer).await;
+    transfer.end();
+    restored.context("no cluster was formed")
 }
 
 /// Passes the backup to the node, piece by piece, until the cluster is formed.
 async fn send(
     source: &mut Source,
     length: Option<u64>,
-    allow_unsigned: bool,
-    node: &Node,
+    upload: &mut Upload,
     transfer: &Transfer,
 ) -> anyhow::Result<RestoredCluster> {
-    let mut restore_id = vec![0; 16];
-    getrandom::fill(&mut restore_id).context("the system gives no random bytes")?;
-    let (mut offset, mut until) = (0, Instant::now() + PATIENCE);
     loop {
+        let offset = upload.offset;
         // Beyond the end, a store has no range to return.
         let has_more = length.is_none_or(|length| offset < length);
         let data = if has_more { source.piece(offset).await? } else { Vec::new() };
-        let request =
-            RestoreBackupRequest { restore_id: restore_id.clone(), offset, data, allow_unsigned };
-        match node.restore_backup(request).await {
-            Ok(answer) => {
-                if let Some(restored) = answer.restored {
-                    return Ok(restored);
-                }
-                transfer.passed(answer.next_offset.saturating_sub(offset));
-                offset = answer.next_offset;
-                until = Instant::now() + PATIENCE;
-            }
-            // A repeat continues where the node is.
-            Err(error) if may_pass(&error) && Instant::now() < until => {
-                tokio::time::sleep(PAUSE).await;
-            }
-            Err(error) => return Err(error.into()),
+        if let Some(restored) = upload.send(data, None).await?.restored {
+            return Ok(restored);
         }
+        transfer.passed(upload.offset.saturating_sub(offset));
     }
-}
-
-/// Whether the same call can succeed later.
-fn may_pass(error: &Error) -> bool {
-    use ErrorKind::{Deadline, OutcomeUnknown, Overloaded, Unavailable};
-    matches!(error.kind(), Deadline | OutcomeUnknown | Overloaded | Unavailable)
 }
 
 fn show(output: Output, restored: &RestoredCluster) -> anyhow::Result<()> {
