@@ -10,6 +10,7 @@ mod restore;
 pub(crate) mod schedule;
 mod upload;
 mod verify;
+mod verify_place;
 
 use clap::Subcommand;
 use serde::Serialize;
@@ -23,7 +24,7 @@ use crate::{commands::DONE, connect::Session, output::Output, settings::Environm
 pub(crate) enum BackupCommand {
     /// Write a backup of the whole cluster to a file, a directory or an object store
     Create(create::CreateArgs),
-    /// Check every byte of a backup, and show what it is; needs no cluster. With shares, prove that they open it
+    /// Check every byte of a backup or of a whole place; needs no cluster. With shares, prove that they open a backup
     Verify(verify::VerifyArgs),
     /// List the backups in a directory or an object store, the newest first; needs no cluster
     List(list::ListArgs),

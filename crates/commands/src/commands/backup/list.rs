@@ -4,26 +4,27 @@ use std::ffi::OsString;
 
 use anyhow::bail;
 use clap::Args;
-use futures::{StreamExt as _, stream};
 use jiff::Timestamp;
 use serde::Serialize;
-use strongroom_archive::{ArchiveError, Entry, Head};
-use strongroom_backup::Damage;
+use strongroom_archive::{Archive, ArchiveError, SegmentError, Segments};
+use strongroom_backup::segment::Origin;
 
-use super::place::{Place, StoreArgs};
+use super::{
+    catalog::{Backup, Catalog, History},
+    place::{Place, StoreArgs},
+};
 use crate::{
     commands::DONE,
-    output::{Output, Tone, right},
+    output::{Output, Tone, printable, right},
     progress::waiting,
     settings::Environment,
+    times::time_text,
 };
-
-/// Beginnings of files that are read at a time.
-const TOGETHER: usize = 8;
 
 #[derive(Args)]
 #[command(after_help = "\
-This reads only the beginning of each file. `strongroom backup verify` checks all of one.
+This reads only the beginning of each backup, and the end of the log. `strongroom backup verify`
+checks every byte.
 
 Example:
   strongroom backup list s3://backups/strongroom --endpoint https://minio.example:9000")]
@@ -43,6 +44,13 @@ struct Shares {
     threshold: u32,
 }
 
+/// How far the copied log continues a backup.
+#[derive(Clone, Copy, Serialize)]
+struct LogEnd {
+    log_until_index: u64,
+    log_until_ms: u64,
+}
+
 /// A file, as it is shown.
 #[derive(Default, Serialize)]
 struct Listed {
@@ -53,7 +61,11 @@ struct Listed {
     #[serde(skip_serializing_if = "Option::is_none")]
     cluster: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    history: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     signed: Option<bool>,
+    #[serde(flatten)]
+    log: Option<LogEnd>,
     #[serde(flatten)]
     opened_by: Option<Shares>,
     /// Why it is no backup that can be restored.
@@ -62,25 +74,22 @@ struct Listed {
 }
 
 impl Listed {
-    fn new(entry: Entry, head: Result<Head, ArchiveError>) -> Self {
-        let none = Self { name: entry.name, file_bytes: entry.bytes, ..Self::default() };
-        match head {
-            Err(error) => Self { problem: Some(format!("can't be read: {error}")), ..none },
-            Ok(Head::Backup { header, signed }) => Self {
-                opened_by: Some(Shares {
-                    seal_epoch: header.seal_epoch,
-                    shares: header.shares,
-                    threshold: header.threshold,
-                }),
-                created: Some(header.created),
-                cluster: Some(header.cluster),
-                signed: Some(signed),
-                ..none
-            },
-            Ok(Head::Unusable(Damage::NotABackup)) => {
-                Self { problem: Some("not a backup".to_owned()), ..none }
-            }
-            Ok(Head::Unusable(damage)) => Self { problem: Some(damage.to_string()), ..none },
+    fn new(backup: &Backup, end: Option<LogEnd>) -> Self {
+        let header = &backup.header;
+        Self {
+            name: backup.entry.name.clone(),
+            file_bytes: backup.entry.bytes,
+            opened_by: Some(Shares {
+                seal_epoch: header.seal_epoch,
+                shares: header.shares,
+                threshold: header.threshold,
+            }),
+            created: Some(header.created.clone()),
+            cluster: Some(header.cluster.clone()),
+            history: Some(header.history.clone()),
+            signed: Some(backup.signed),
+            log: end,
+            problem: None,
         }
     }
 
@@ -98,21 +107,90 @@ pub(crate) async fn list(
         Place::Archive { archive, name: None, .. } => archive,
         _ => bail!("give a directory that exists, or s3://BUCKET/PREFIX"),
     };
-    let reading = async {
-        let entries = archive.entries().await?;
-        let heads = stream::iter(entries).map(|entry| async {
-            let head = archive.head(&entry).await;
-            Listed::new(entry, head)
-        });
-        Ok::<_, ArchiveError>(heads.buffer_unordered(TOGETHER).collect::<Vec<_>>().await)
-    };
-    let mut listed = waiting(output, "reading the backups", reading).await?;
+    let catalog = waiting(output, "reading the backups", Catalog::read(&archive)).await?;
+    let mut listed = Vec::new();
+    let mut ranges = Vec::new();
+    for (id, history) in &catalog.histories {
+        ranges.extend(list_history(&archive, id, history, &mut listed).await?);
+    }
+    listed.extend(catalog.others.into_iter().map(|(entry, problem)| Listed {
+        name: entry.name,
+        file_bytes: entry.bytes,
+        problem: Some(problem),
+        ..Listed::default()
+    }));
     // What has no time comes last.
     listed.sort_by(|one, other| {
         other.time().cmp(&one.time()).then_with(|| one.name.cmp(&other.name))
     });
     show(output, &listed)?;
+    let has_log = catalog.histories.values().any(|history| !history.log.files.is_empty());
+    if !output.is_json() && (has_log || catalog.histories.len() > 1) {
+        ranges.iter().try_for_each(|line| output.say(printable(line)))?;
+    }
     Ok(DONE)
+}
+
+/// Adds the backups of a history to `listed`, and says which times can be restored.
+async fn list_history(
+    place: &Archive,
+    id: &str,
+    history: &History,
+    listed: &mut Vec<Listed>,
+) -> Result<Vec<String>, ArchiveError> {
+    let mut lines = vec![String::new(), format!("History {id} can be restored to:")];
+    let mut end = None::<LogEnd>;
+    for backup in &history.backups {
+        if end.is_none_or(|end| end.log_until_index <= backup.header.index) {
+            end = log_end(place, history, backup).await?;
+            // Rounded up, so that `--until` takes these times as they are shown.
+            let from = time_text(backup.created_ms() + 999);
+            lines.push(match end {
+                Some(end) => format!(
+                    "  any time from {from} to {}",
+                    time_text(end.log_until_ms.max(backup.created_ms()) + 999)
+                ),
+                None => format!("  {from}"),
+            });
+        }
+        listed.push(Listed::new(backup, end));
+    }
+
+    let reached = end
+        .map(|end| end.log_until_index)
+        .or(history.backups.last().map(|newest| newest.header.index));
+    match reached {
+        None => lines.push("  nothing: its log has no backup".to_owned()),
+        Some(reached) if history.log.files.iter().any(|file| file.last > reached) => {
+            lines.push("  Then its log has a gap: see `strongroom backup verify`".to_owned());
+        }
+        Some(_) => {}
+    }
+    Ok(lines)
+}
+
+/// By the names of the segments, and the last one that is whole.
+async fn log_end(
+    place: &Archive,
+    history: &History,
+    backup: &Backup,
+) -> Result<Option<LogEnd>, ArchiveError> {
+    let header = &backup.header;
+    let origin =
+        Origin { cluster: &header.cluster, history: &header.history, is_its_key: &|_| true };
+    for file in history.log.chain_after(header.index).into_iter().rev() {
+        match Segments::new(place, origin.history).read(file, origin).await {
+            Ok(segment) => {
+                return Ok(Some(LogEnd {
+                    log_until_index: file.last,
+                    log_until_ms: segment.header.time_ms,
+                }));
+            }
+            Err(SegmentError::Place(error)) => return Err(error),
+            Err(_) => {}
+        }
+    }
+    Ok(None)
 }
 
 fn show(output: Output, listed: &[Listed]) -> anyhow::Result<()> {

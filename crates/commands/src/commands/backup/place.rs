@@ -175,14 +175,6 @@ impl Place {
     }
 }
 
-/// The refusal of a place where one backup is needed.
-pub(crate) fn needs_name(folder: &str) -> anyhow::Error {
-    anyhow::anyhow!(
-        "{folder} is a place with backups: name one of them, for example after `strongroom backup \
-         list {folder}`"
-    )
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

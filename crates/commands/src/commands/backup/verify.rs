@@ -14,7 +14,7 @@ use strongroom_archive::{Archive, Check, Summary};
 use strongroom_client::limits::RESTORE_BYTES_MAX;
 
 use super::{
-    place::{Place, StoreArgs, needs_name},
+    place::{Place, StoreArgs},
     show_tried,
 };
 use crate::{
@@ -27,7 +27,7 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct VerifyArgs {
-    /// File, or s3://BUCKET/PREFIX/NAME; - is standard input
+    /// A place: a directory or s3://BUCKET/PREFIX. Or one backup: a file or s3://BUCKET/PREFIX/NAME; - is standard input
     #[arg(value_name = "BACKUP")]
     file: OsString,
     #[command(flatten)]
@@ -68,7 +68,12 @@ pub(crate) async fn verify(
             }
             check.end()?
         }
-        (Place::Archive { folder, .. }, _) => return Err(needs_name(&folder)),
+        (Place::Archive { archive, .. }, None) => {
+            return super::verify_place::verify(&archive, output).await;
+        }
+        (Place::Archive { folder, .. }, Some(_)) => anyhow::bail!(
+            "to try shares on a whole place, run `strongroom backup drill {folder}` with them"
+        ),
     };
     if let Some((mut copy, shares)) = copy.zip(shares) {
         copy.rewind()?;
