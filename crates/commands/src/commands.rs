@@ -6,7 +6,7 @@ pub(crate) mod alias;
 pub mod apply;
 pub(crate) mod approval;
 pub(crate) mod audit;
-pub(crate) mod backup;
+pub mod backup;
 pub(crate) mod certificate_authority;
 pub(crate) mod chart;
 pub(crate) mod cluster;
@@ -76,6 +76,8 @@ pub enum ServerCommand {
     Recover(recover::RecoverArgs),
     /// `strongroom doctor --config`
     Doctor(std::path::PathBuf),
+    /// `strongroom backup drill`
+    Drill(backup::drill::DrillArgs),
     /// For `strongroom backup verify`: whether these shares open the backup in this file
     OpenBackup(fs::File, Vec<zeroize::Zeroizing<String>>),
 }
@@ -240,6 +242,7 @@ pub(crate) fn run(
             backup::BackupCommand::Verify(args) => {
                 without_session(backup::verify(&args, environment, local(), serve))
             }
+            backup::BackupCommand::Drill(args) => serve(ServerCommand::Drill(args)),
             backup::BackupCommand::List(args) => {
                 without_session(backup::list(&args, environment, local()))
             }

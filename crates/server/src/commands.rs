@@ -4,6 +4,7 @@
 
 mod descriptors;
 mod dev;
+mod drill;
 mod front;
 mod recover;
 mod s3;
@@ -37,6 +38,7 @@ pub fn run(
         ServerCommand::Dev(args) => dev::run(&args, environment, output),
         ServerCommand::Recover(args) => recover::run(&args, environment, output),
         ServerCommand::Doctor(path) => server::doctor(path, output),
+        ServerCommand::Drill(args) => drill::run(&args, environment, output),
         ServerCommand::OpenBackup(mut file, shares) => {
             let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
             strongroom_node::jobs::backup::trial::open_with_shares(&mut file, &shares)

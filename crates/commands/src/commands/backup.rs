@@ -2,6 +2,7 @@
 
 mod catalog;
 mod create;
+pub mod drill;
 mod list;
 pub(super) mod place;
 mod preview;
@@ -26,6 +27,8 @@ pub(crate) enum BackupCommand {
     Create(create::CreateArgs),
     /// Check every byte of a backup or of a whole place; needs no cluster. With shares, prove that they open a backup
     Verify(verify::VerifyArgs),
+    /// Restore into a temporary directory, and check that every key version opens; needs no cluster
+    Drill(drill::DrillArgs),
     /// List the backups in a directory or an object store, the newest first; needs no cluster
     List(list::ListArgs),
     /// Form a new cluster of empty nodes from a backup, and the log after it
@@ -42,7 +45,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         BackupCommand::Create(args) => create::create(&args, &session, environment).await?,
-        BackupCommand::Verify(_) => unreachable!("it needs no session"),
+        BackupCommand::Verify(_) | BackupCommand::Drill(_) => unreachable!("it needs no session"),
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => restore::restore(&args, &session, environment).await?,
         BackupCommand::Schedule(command) => schedule::run(&command, &session, environment).await?,
