@@ -70,6 +70,14 @@ impl Soak {
         figures.mib("feed", disk_bytes(feed.path())?);
 
         shell.run(&["audit", "feed", "delete", "trail"])?;
+        shell.run(&[
+            "audit",
+            "retention",
+            "set",
+            "--max-size",
+            &self.max_size,
+            "--if-archive-fails=discard",
+        ])?;
         shell.run(&["audit", "archive", "remove"])?;
         self.tenth(&mut figures, &cluster, "without archive and feed").await?;
         cluster.finish().await?;

@@ -7,6 +7,7 @@ use strongroom_base::{HistoryId, Plant, Revision, planted};
 use strongroom_store_proto::store::{AuditStep, AuditStepKind};
 
 use super::{
+    Cluster,
     backups::{shortened, with_store},
     feeds::{self, Feed},
 };
@@ -73,10 +74,18 @@ impl AuditPlan {
         self.row.as_ref().is_some_and(|row| row.forked == Some(self.history))
     }
 
+    /// Whether events stay beyond the retention, because their archive was removed.
+    #[must_use]
+    pub fn awaits_archive(&self) -> bool {
+        self.row.as_ref().is_some_and(|row| row.awaits_archive && row.retention.is_some())
+    }
+
     /// The retention by which events are pruned now, and whether those that are in no archive go, too.
     #[must_use]
     pub fn pruning(&self) -> Option<(Retention, bool)> {
-        let (retention, _) = self.retention().filter(|(_, rests)| !rests && !self.is_forked())?;
+        let (retention, _) = self
+            .retention()
+            .filter(|(_, rests)| !rests && !self.is_forked() && !self.awaits_archive())?;
         let gave_up = |(_, rests): (_, bool)| {
             !rests && retention.discard_unarchived && !self.problem().is_empty()
         };
@@ -149,7 +158,9 @@ pub fn set_audit_retention(
     }
     let mut writing = reading.settle();
     let retention = wanted.map(|retention| (retention, plan.history));
-    writing.put(RowId::only(), AuditSettings { retention, ..plan.settings() });
+    let mut settings = AuditSettings { retention, ..plan.settings() };
+    settings.awaits_archive &= !wanted.is_some_and(|retention| retention.discard_unarchived);
+    writing.put(RowId::only(), settings);
     Ok(writing.allow(event, ()))
 }
 
@@ -180,9 +191,16 @@ pub fn set_audit_archive(
         let since = plan.archive().map_or(wanted.since, |(earlier, _)| earlier.since);
         (AuditArchive { since, ..wanted.duplicate() }, plan.history)
     });
+    let before = plan.settings();
+    let awaits_archive = wanted.is_none()
+        && (before.awaits_archive || before.archive.is_some())
+        && !before.retention.is_some_and(|(retention, _)| retention.discard_unarchived)
+        && basis.cluster.version >= Cluster::VERSION_WITH_CONTINUOUS_BACKUP;
     let mut writing = reading.settle();
-    writing
-        .put(RowId::only(), AuditSettings { archive, problem: String::new(), ..plan.settings() });
+    writing.put(
+        RowId::only(),
+        AuditSettings { archive, problem: String::new(), awaits_archive, ..before },
+    );
     Ok(writing.allow(event, ()))
 }
 

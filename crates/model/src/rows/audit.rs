@@ -40,6 +40,8 @@ pub struct AuditSettings {
     pub problem: String,
     /// The history whose archive has a checkpoint that contradicts the audit log.
     pub forked: Option<HistoryId>,
+    /// The archive was removed, and nobody has chosen to discard events.
+    pub awaits_archive: bool,
 }
 
 impl AuditArchive {
@@ -58,6 +60,7 @@ impl AuditSettings {
     pub(super) fn encode(&self) -> SecretBytes {
         let mut row = store::AuditSettingsRow {
             problem: self.problem.clone(),
+            awaits_archive: self.awaits_archive,
             forked_history_id: self.forked.map(|it| it.as_bytes().to_vec()).unwrap_or_default(),
             ..store::AuditSettingsRow::default()
         };
@@ -108,6 +111,7 @@ impl AuditSettings {
             retention: history(&row.retention_history_id)?.map(|set| (retention, set)),
             archive: history(&row.archive_history_id)?.map(|set| (archive, set)),
             problem: row.problem,
+            awaits_archive: row.awaits_archive,
             forked: history(&row.forked_history_id)?,
         })
     }

@@ -61,6 +61,7 @@ pub(super) async fn show(
         archive_rests: plan.archive().is_some_and(|(_, rests)| rests),
         archive_problem: plan.problem().to_owned(),
         forked: plan.is_forked(),
+        awaits_archive: plan.awaits_archive(),
         first_sequence: window.start,
         first_committed_ms: first.map_or(0, |leaf| leaf.stamp.0),
         unarchived_sequence: window.unarchived,

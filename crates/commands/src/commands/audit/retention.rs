@@ -84,7 +84,7 @@ pub(crate) enum ArchiveCommand {
     Set(ArchiveArgs),
     /// Show the limits, the archive, and what the nodes have
     Show,
-    /// Stop using the archive; its files stay
+    /// Stop using the archive; its files stay. With --if-archive-fails keep, events then wait for a new one
     Remove,
 }
 
@@ -170,6 +170,11 @@ async fn show(session: &Session) -> anyhow::Result<()> {
     facts.extend(shown.retention_rests.then(|| ("retention", RESTS.to_owned(), Tone::Bad)));
     match (&shown.archive, shown.retention) {
         (None, None) => facts.push(("archive", "none".to_owned(), Tone::Plain)),
+        (None, Some(_)) if shown.awaits_archive => {
+            let text = "removed: events stay beyond the limits until you set one, or set the \
+                        retention with --if-archive-fails discard";
+            facts.push(("archive", text.to_owned(), Tone::Bad));
+        }
         (None, Some(_)) => {
             facts.push((
                 "archive",
@@ -218,7 +223,7 @@ fn as_json(shown: &GetAuditSettingsResponse) -> serde_json::Value {
     json!({ "retention": retention, "archive": archive, "forked": shown.forked,
         "first_sequence": shown.first_sequence, "first_committed_ms": shown.first_committed_ms,
         "unarchived_sequence": shown.unarchived_sequence, "next_sequence": shown.next_sequence,
-        "retained_bytes": shown.retained_bytes })
+        "retained_bytes": shown.retained_bytes, "awaits_archive": shown.awaits_archive })
 }
 
 #[cfg(test)]

@@ -113,7 +113,8 @@ pub fn sample(core: &Core) -> Option<AuditSample> {
             .filter(|_| grows)
             .map(|it| it.saturating_mul(1000)),
         has_archive: plan.archive().is_some(),
-        archive_fails: plan.archive().is_some() && !plan.problem().is_empty(),
+        archive_fails: plan.awaits_archive()
+            || (plan.archive().is_some() && !plan.problem().is_empty()),
         rests: plan.retention().is_some_and(|it| it.1) || plan.archive().is_some_and(|it| it.1),
         is_forked: plan.is_forked(),
         feed_lag: window.end.saturating_sub(next),
