@@ -90,6 +90,29 @@ impl<'a> Log<'a> {
         writes.buffer_unordered(TOGETHER).try_collect().await
     }
 
+    /// Reads files that the archive should have, and writes those again that are missing. Returns
+    /// how many were.
+    ///
+    /// # Errors
+    ///
+    /// As of [`Log::add`].
+    pub async fn repair(&self, files: Vec<File>) -> Result<usize, LogError> {
+        let checks =
+            stream::iter(files).map(|file| async move {
+                match self.read(&file.0, None).await {
+                    Ok(stored) if stored == file.1 => Ok(0),
+                    Ok(_) => Err(self
+                        .changed(&file.0, "it was changed. Move it away, and it is written again")),
+                    Err(LogError::Missing { .. }) => {
+                        self.write(file, Existing::Refuse).await.map(|()| 1)
+                    }
+                    Err(error) => Err(error),
+                }
+            });
+        let missing: Vec<usize> = checks.buffer_unordered(TOGETHER).try_collect().await?;
+        Ok(missing.into_iter().sum())
+    }
+
     /// Replaces the checkpoint.
     ///
     /// # Errors

@@ -7,8 +7,10 @@ mod archived;
 mod archiving;
 mod event;
 pub mod feeds;
+mod files;
 mod pruning;
 mod reclaim;
+mod repair;
 mod size;
 
 use std::{
@@ -16,6 +18,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use anyhow::Context as _;
+use strongroom_archive::{Archive, Log};
 use strongroom_audit::VerifierKey;
 use strongroom_base::{HistoryId, Plant, planted};
 use strongroom_model::{self as model, Basis, Decision, ReadError};
@@ -46,9 +50,19 @@ pub fn key(secrets: &Secrets, history: HistoryId) -> VerifierKey {
 
 /// Signs a text for the present log, whose origin `text` is given.
 pub fn sign(secrets: &Secrets, text: impl FnOnce(&str) -> String) -> String {
-    let key = key(secrets, secrets.cluster.history);
+    sign_for(secrets, secrets.cluster.history, text)
+}
+
+fn sign_for(secrets: &Secrets, history: HistoryId, text: impl FnOnce(&str) -> String) -> String {
+    let key = key(secrets, history);
     let text = text(&key.name);
     key.note(&text, &secrets.keyring().sign_note(&text).1)
+}
+
+/// The log of one history in the archive.
+fn open_log<'a>(core: &Core, place: &'a Archive, history: HistoryId) -> anyhow::Result<Log<'a>> {
+    let secrets = core.seal.lifecycle.secrets().context("the node is sealed")?;
+    Ok(Log::new(place, Some(&history.to_string()), key(&secrets, history)))
 }
 
 /// Archives and prunes while this node leads, for ever.
@@ -97,8 +111,9 @@ async fn step(core: &Arc<Core>, archiver: &mut Archiver) -> anyhow::Result<Progr
     };
     let due = pruning::due(core, &plan).await?;
     let archived = !planted(Plant::PrunedBeforeArchived) && archiver.step(core, &plan, due).await?;
-    let may_prune = !archiver.doubts() || plan.pruning().is_some_and(|(_, discards)| discards);
-    let pruned = may_prune && pruning::step(core, &plan, due).await?;
+    let discards = plan.pruning().is_some_and(|(_, discards)| discards);
+    let end = if discards { due } else { archiver.verified_end() };
+    let pruned = pruning::step(core, &plan, end).await?;
     let is_behind = strongroom_state::window::start(&core.replica.state.latest())? < due;
     Ok(match (archived || pruned, is_behind) {
         (false, _) => Progress::None,

@@ -116,6 +116,11 @@ pub struct Warning {
 /// How a job's failure is shown: for how many seconds after the last one, and in which words. A job that is
 /// tried again within seconds must fail for [`GRACE`] first, because every election interrupts it.
 const FAILURES: &[(Kind, u64, &str)] = &[
+    (
+        Kind::AuditArchive,
+        3600,
+        "the archive of the audit log had lost files, which were written again",
+    ),
     (Kind::AuditFeed, QUICK, "it can't read the feeds of audit events"),
     (Kind::AuditRetention, QUICK, "it can't prune audit events, or give their space back"),
     (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),

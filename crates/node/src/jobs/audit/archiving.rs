@@ -9,21 +9,21 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use strongroom_archive::{Archive, Log, LogError};
 use strongroom_audit::{
-    Checkpoint, Frontier, Nodes as _,
-    segment::{Builder, EVENTS_MAX, File, Manifest, digest},
-    tile::{self, HEIGHT, Tile, WIDTH},
+    Checkpoint, Frontier,
+    segment::{EVENTS_MAX, Manifest, digest},
+    tile::WIDTH,
 };
-use strongroom_base::{AuditSequence, HistoryId, Revision};
+use strongroom_base::{AuditSequence, Revision};
 use strongroom_model::{self as model, AuditArchive, AuditPlan};
 use strongroom_state::{
-    Order, StoredNodes, TablesError, TablesReader,
+    Order, StoredNodes, TablesReader,
     window::{self, Segment},
 };
 
-use super::{commit, key, reading, sign};
+use super::{commit, files, key, open_log, reading, repair, sign};
 use crate::{core::Core, jobs::backup::open_place};
 
 /// Between two checks of an archive that gets nothing.
@@ -35,8 +35,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// Fewer events than a segment can have wait this long, unless they are to be pruned. Each segment costs a search
 /// two reads.
 const WAIT_MS: u64 = 3_600_000;
-/// A segment ends with the block with which it exceeds this.
-const SEGMENT_BYTES: usize = 48 << 20;
+/// So many events are read back for one step of pruning.
+const VERIFIED_MAX: u64 = 64 * WIDTH;
 /// A file with the public key, for convenience. Writing it shows early whether the place works.
 const KEY: &str = "key";
 
@@ -63,12 +63,18 @@ pub(super) struct Archiver {
     place: Option<(Revision, Arc<Archive>)>,
     /// When it was last used, and whether that went well.
     last: Option<(Instant, bool)>,
+    /// Its name.
+    destination: Option<String>,
+    /// The last step has read the nodes' events before this one back.
+    verified_end: u64,
+    /// Events that are read back although they are not due, because files were missing or were moved.
+    doubted: Range<u64>,
 }
 
 impl Archiver {
-    /// Whether the last check has not found the last segment in the archive.
-    pub(super) fn doubts(&self) -> bool {
-        self.last.is_some_and(|(_, is_good)| !is_good)
+    /// The events before this one were just read back, and may be pruned.
+    pub(super) fn verified_end(&self) -> u64 {
+        self.verified_end
     }
 
     /// Archives a segment if one is due, and checks the archive now and then. Events before `due` are to be pruned.
@@ -83,6 +89,7 @@ impl Archiver {
             *self = Self::default();
             return Ok(false);
         };
+        self.verified_end = 0;
         let is_new = self.place.as_ref().is_none_or(|(revision, _)| *revision != plan.revision());
         // Recording a failure changes the revision, too.
         if self.last.is_some_and(|(at, is_good)| !is_good && at.elapsed() < PAUSE)
@@ -98,16 +105,23 @@ impl Archiver {
         let is_old =
             oldest.is_some_and(|it| it.stamp.plus_ms(WAIT_MS) < core.replica.cluster_time());
         let is_due = end > first && (is_new || is_old || end == most || due > first);
-        if !is_due
-            && !is_new
-            && self.last.is_some_and(|(at, is_good)| is_good && at.elapsed() < CHECK_EVERY)
+        if self
+            .destination
+            .replace(archive.destination.clone())
+            .is_some_and(|old| old != archive.destination)
+        {
+            self.doubted = 0..first;
+        }
+        let has_work =
+            is_due || is_new || due > window::start(&tables)? || !self.doubted.is_empty();
+        if !has_work && self.last.is_some_and(|(at, is_good)| is_good && at.elapsed() < CHECK_EVERY)
         {
             return Ok(false);
         }
         // A new leader may not have applied all that the last one has archived.
         let caught_up = core.replica.reads.wait(Instant::now() + PAUSE).await;
         caught_up.ok().context("no majority answers")?;
-        let written = self.write(core, plan, archive, is_due.then_some(end));
+        let written = self.write(core, plan, archive, is_due.then_some(end), due);
         let written = tokio::time::timeout(PATIENCE, written)
             .await
             .ok()
@@ -143,6 +157,7 @@ impl Archiver {
         plan: &AuditPlan,
         archive: &AuditArchive,
         end: Option<u64>,
+        due: u64,
     ) -> anyhow::Result<Written> {
         let place = match &self.place {
             Some((revision, place)) if *revision == plan.revision() => Arc::clone(place),
@@ -154,10 +169,7 @@ impl Archiver {
             }
         };
         let secrets = || core.seal.lifecycle.secrets().context("the node is sealed");
-        let log_of = |history: HistoryId| {
-            anyhow::Ok(Log::new(&place, Some(&history.to_string()), key(&*secrets()?, history)))
-        };
-        let log = log_of(plan.history)?;
+        let log = open_log(core, &place, plan.history)?;
         let published = absent_is_none(log.checkpoint().await)?;
         if reading(core, move |tables| require_continued(tables, published)).await.is_err() {
             // Another leader may have written it meanwhile.
@@ -173,18 +185,38 @@ impl Archiver {
         let (start, first) = (window::start(&tables)?, window::unarchived(&tables)?);
         let mut previous = window::segment(&tables, u64::MAX, Order::Descending)?;
         if let Some(Segment { events, manifest, history, .. }) = previous.clone() {
-            match log_of(history)?.manifest(events.start, Some(&manifest)).await {
+            match open_log(core, &place, history)?.manifest(events.start, Some(&manifest)).await {
                 Err(LogError::Missing { .. })
                     if events.start < archive.since && start < events.end =>
                 {
                     return Ok(Written::Lacks(events.start.max(start)..events.end));
                 }
                 Err(LogError::Missing { .. }) if events.start < archive.since => previous = None,
+                Err(LogError::Missing { .. })
+                    if start <= events.start
+                        && has_pruned_events(core, &place, archive).await? =>
+                {
+                    if self.doubted.is_empty() {
+                        self.doubted = start..first;
+                    }
+                }
                 found => drop(found.context("the archive lacks what was written to it last")?),
             }
         }
         let previous = previous.filter(|it| it.history == plan.history);
-        if previous.is_none() {
+        let is_outdated = previous.as_ref().is_some_and(|last| last.events.end == first)
+            && published.is_none_or(|checkpoint| checkpoint.size < first);
+        self.verify(core, &place, start..first, due).await?;
+        if is_outdated {
+            let root = reading(core, move |tables| {
+                Ok(Frontier::of(&StoredNodes::new(tables)?, first)?.root())
+            })
+            .await?;
+            let note = sign(&*secrets()?, |origin| Checkpoint { size: first, root }.text(origin));
+            log.publish(note).await?;
+            repair::report(core, 1);
+        }
+        if previous.is_none() || is_outdated {
             let key = key(&*secrets()?, plan.history);
             log.add(vec![(KEY.to_owned(), format!("{key}\n").into())]).await?;
         }
@@ -193,13 +225,62 @@ impl Archiver {
         let previous = begun.as_ref().map_or(previous.map(|it| it.events.start), |it| it.previous);
         let end = begun.map_or(end, |begun| begun.events().end);
         let (manifest, files, tree) =
-            reading(core, move |tables| build(tables, previous, first, end)).await?;
+            reading(core, move |tables| files::segment(tables, previous, first, end)).await?;
         log.add(files).await?;
         let note = sign(&*secrets()?, |origin| manifest.text(origin));
         log.add(vec![(Manifest::path(first), note.clone().into())]).await?;
         log.publish(sign(&*secrets()?, |origin| tree.text(origin))).await?;
         Ok(Written::Segment(manifest, note))
     }
+
+    /// Reads back the first of the `archived` events before `due`, and the next doubted segment.
+    async fn verify(
+        &mut self,
+        core: &Arc<Core>,
+        place: &Archive,
+        archived: Range<u64>,
+        due: u64,
+    ) -> anyhow::Result<()> {
+        let segment_with = |event| {
+            window::segment(&core.replica.state.latest(), event, Order::Ascending)?
+                .context("an archived event is in no segment")
+        };
+        self.doubted = self.doubted.start.max(archived.start)..self.doubted.end.min(archived.end);
+        if !self.doubted.is_empty() {
+            let segment = segment_with(self.doubted.start)?;
+            repair::check(core, place, &segment, u64::MAX).await?;
+            self.doubted.start = segment.events.end;
+        }
+
+        let end = due.min(archived.end).min(archived.start + VERIFIED_MAX);
+        let mut next = archived.start;
+        while next < end {
+            let segment = segment_with(next)?;
+            next = segment.events.end;
+            if repair::check(core, place, &segment, end).await? && self.doubted.is_empty() {
+                self.doubted = next..archived.end;
+            }
+        }
+        self.verified_end = end;
+        Ok(())
+    }
+}
+
+/// Whether the archive has the newest of the pruned events that went to it. Otherwise it is lost or
+/// the wrong place, which a repair must not hide.
+async fn has_pruned_events(
+    core: &Core,
+    place: &Archive,
+    archive: &AuditArchive,
+) -> anyhow::Result<bool> {
+    let tables = core.replica.state.latest();
+    let Some(last) = window::start(&tables)?.checked_sub(1) else { return Ok(true) };
+    let segment = window::segment(&tables, last, Order::Descending)?;
+    let Some(segment) = segment.filter(|segment| segment.events.start >= archive.since) else {
+        return Ok(true);
+    };
+    let log = open_log(core, place, segment.history)?;
+    Ok(absent_is_none(log.manifest(segment.events.start, Some(&segment.manifest)).await)?.is_some())
 }
 
 fn absent_is_none<T>(read: Result<T, LogError>) -> Result<Option<T>, LogError> {
@@ -221,42 +302,4 @@ fn require_continued(
     let is_continued = size <= strongroom_state::audit_size(tables)?
         && Frontier::of(&StoredNodes::new(tables)?, size)?.root() == root;
     if is_continued { Ok(()) } else { Err(Forked(size).into()) }
-}
-
-/// The segment from `first` on, the tiles above it, and the tree that ends with it.
-fn build(
-    tables: &impl TablesReader,
-    previous: Option<u64>,
-    first: u64,
-    end: u64,
-) -> anyhow::Result<(Manifest, Vec<File>, Checkpoint)> {
-    let nodes = StoredNodes::new(tables)?;
-    let mut builder = Builder::new(previous, Frontier::of(&nodes, first)?);
-    while builder.tree().size() < end && builder.bytes() < SEGMENT_BYTES {
-        let from = builder.tree().size();
-        builder.add(&window::records(tables, from..from + WIDTH)?);
-    }
-    let tree = builder.tree().clone();
-    let (size, (manifest, mut files)) = (tree.size(), builder.finish());
-    ensure!(tree == Frontier::of(&nodes, size)?, "this node's events are not those of its tree");
-    let is_completed = |level: &u8| size.trailing_zeros() >= u32::from(HEIGHT * (level + 1));
-    let completed =
-        (1..7).filter(is_completed).map(|it| Tile::full(it, (size >> (HEIGHT * (it + 1))) - 1));
-    // Nobody has checked the nodes of pruned events. Each tile must make up the peaks, or a node of the next.
-    let (mut edge, mut roots) = (Vec::new(), Vec::new());
-    for tile in Tile::partial(size).chain(completed) {
-        let hashes = tile.nodes().map(|(level, index)| nodes.node(level, index));
-        let hashes: Vec<_> = hashes.collect::<Result<_, TablesError>>()?;
-        for height in (0..=HEIGHT).rev().filter(|height| tile.width >> height & 1 == 1) {
-            let index = (tile.width >> height) - 1;
-            let place = (HEIGHT * tile.level + height, ((tile.index * WIDTH) >> height) + index);
-            let made = if tile.width < WIDTH { &mut edge } else { &mut roots };
-            made.push((place, tile::node(&hashes, height, index)));
-        }
-        files.push((tile.path(), hashes.into_flattened()));
-    }
-    let fits = edge.iter().all(|((level, index), hash)| tree.peak(*level, *index) == *hash)
-        && roots.iter().all(|((level, index), hash)| nodes.node(*level, *index).ok() == *hash);
-    ensure!(fits, "this node's tree is damaged");
-    Ok((manifest, files, Checkpoint { size, root: tree.root() }))
 }

@@ -1,0 +1,59 @@
+//! Makes the files of the archive from this node's events. Every node makes the same bytes.
+
+use anyhow::ensure;
+use strongroom_audit::{
+    Checkpoint, Frontier, Nodes as _,
+    segment::{Builder, File, Manifest},
+    tile::{self, HEIGHT, Tile, WIDTH},
+};
+use strongroom_state::{StoredNodes, TablesError, TablesReader, window};
+
+/// A segment ends with the block with which it exceeds this.
+const SEGMENT_BYTES: usize = 48 << 20;
+
+/// The segment from `first` on, the tiles above it, and the tree that ends with it.
+pub(super) fn segment(
+    tables: &impl TablesReader,
+    previous: Option<u64>,
+    first: u64,
+    end: u64,
+) -> anyhow::Result<(Manifest, Vec<File>, Checkpoint)> {
+    let nodes = StoredNodes::new(tables)?;
+    let mut builder = Builder::new(previous, Frontier::of(&nodes, first)?);
+    while builder.tree().size() < end && builder.bytes() < SEGMENT_BYTES {
+        let from = builder.tree().size();
+        builder.add(&window::records(tables, from..from + WIDTH)?);
+    }
+    let tree = builder.tree().clone();
+    let (size, (manifest, mut files)) = (tree.size(), builder.finish());
+    ensure!(tree == Frontier::of(&nodes, size)?, "this node's events are not those of its tree");
+    files.extend(upper_tiles(tables, &tree)?);
+    Ok((manifest, files, Checkpoint { size, root: tree.root() }))
+}
+
+/// The tiles above a tree of whole blocks that change with its last block.
+fn upper_tiles(tables: &impl TablesReader, tree: &Frontier) -> anyhow::Result<Vec<File>> {
+    let nodes = StoredNodes::new(tables)?;
+    let size = tree.size();
+    let mut files = Vec::new();
+    let is_completed = |level: &u8| size.trailing_zeros() >= u32::from(HEIGHT * (level + 1));
+    let completed =
+        (1..7).filter(is_completed).map(|it| Tile::full(it, (size >> (HEIGHT * (it + 1))) - 1));
+    // Nobody has checked the nodes of pruned events. Each tile must make up the peaks, or a node of the next.
+    let (mut edge, mut roots) = (Vec::new(), Vec::new());
+    for tile in Tile::partial(size).chain(completed) {
+        let hashes = tile.nodes().map(|(level, index)| nodes.node(level, index));
+        let hashes: Vec<_> = hashes.collect::<Result<_, TablesError>>()?;
+        for height in (0..=HEIGHT).rev().filter(|height| tile.width >> height & 1 == 1) {
+            let index = (tile.width >> height) - 1;
+            let place = (HEIGHT * tile.level + height, ((tile.index * WIDTH) >> height) + index);
+            let made = if tile.width < WIDTH { &mut edge } else { &mut roots };
+            made.push((place, tile::node(&hashes, height, index)));
+        }
+        files.push((tile.path(), hashes.into_flattened()));
+    }
+    let fits = edge.iter().all(|((level, index), hash)| tree.peak(*level, *index) == *hash)
+        && roots.iter().all(|((level, index), hash)| nodes.node(*level, *index).ok() == *hash);
+    ensure!(fits, "this node's tree is damaged");
+    Ok(files)
+}
