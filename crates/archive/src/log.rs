@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use strongroom_audit::{
     Checkpoint, Hash, VerifierKey,
-    segment::{self, CHECKPOINT, File, Manifest, Record, digest, pieces},
+    segment::{CHECKPOINT, File, Manifest, Record, digest, pieces},
+    tail::Tail,
     tile::{self, Tile, WIDTH},
 };
 use strongroom_files::Existing;
@@ -168,11 +169,16 @@ impl<'a> Log<'a> {
     ///
     /// [`LogError`].
     pub async fn index(&self, manifest: &Manifest) -> Result<Vec<u8>, LogError> {
-        let path = manifest.index_path();
-        let index = self.read(&path, None).await?;
-        (digest(&index) == manifest.index)
-            .then_some(index)
-            .ok_or_else(|| self.changed(&path, "it was changed"))
+        self.read_exactly(&manifest.index_path(), &manifest.index).await
+    }
+
+    async fn read_exactly(&self, path: &str, expected: &Hash) -> Result<Vec<u8>, LogError> {
+        let file = self.read(path, None).await?;
+        if digest(&file) == *expected {
+            Ok(file)
+        } else {
+            Err(self.changed(path, "it was changed"))
+        }
     }
 
     /// The events of the block at `place` in a segment.
@@ -205,10 +211,40 @@ impl<'a> Log<'a> {
                 self.changed(&of_bodies, format!("a body of the events {first} to {last} differs"))
             );
         }
-        let record = |(entry, body): (&[u8], &[u8])| {
-            Some(Record { body: body.to_vec(), ..segment::Record::from_entry(entry)? })
+        Ok(records(&entries, &bodies))
+    }
+
+    /// The events after the last whole block of a log of `size` events.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError`].
+    pub async fn tail(&self, size: u64) -> Result<(Tail, Vec<Record>), LogError> {
+        let path = Tail::path(size);
+        let tail = Tail::open(&self.read(&path, None).await?, &self.key)
+            .map_err(|error| self.changed(&path, error))?;
+        if tail.events().end != size {
+            return Err(self.changed(&path, "it is that of other events"));
+        }
+        let entries = self.read_exactly(&tail.entries_path(), &tail.entries).await?;
+        let bodies = self.read_exactly(&tail.bodies_path(), &tail.bodies).await?;
+        Ok((tail, records(&entries, &bodies)))
+    }
+
+    /// The numbers that the files in a folder have as names, ascending.
+    ///
+    /// # Errors
+    ///
+    /// [`LogError::Place`].
+    pub async fn numbers_in(&self, folder: &str) -> Result<Vec<u64>, LogError> {
+        let entries = match self.place.below(&format!("{}{folder}", self.folder)).entries().await {
+            Err(ArchiveError::NotFound { .. }) => Vec::new(),
+            entries => entries?,
         };
-        Ok(pieces::<2>(&entries).zip(pieces::<4>(&bodies)).filter_map(record).collect())
+        let mut numbers: Vec<_> =
+            entries.iter().filter_map(|entry| entry.name.parse().ok()).collect();
+        numbers.sort_unstable();
+        Ok(numbers)
     }
 
     /// The hashes of a tile. The caller must compare them with a root.
@@ -222,4 +258,11 @@ impl<'a> Log<'a> {
         let hashes = is_whole.then(|| file.as_chunks().0.to_vec());
         hashes.ok_or_else(|| self.changed(&tile.path(), "it has another length"))
     }
+}
+
+fn records(entries: &[u8], bodies: &[u8]) -> Vec<Record> {
+    let record = |(entry, body): (&[u8], &[u8])| {
+        Some(Record { body: body.to_vec(), ..Record::from_entry(entry)? })
+    };
+    pieces::<2>(entries).zip(pieces::<4>(bodies)).filter_map(record).collect()
 }

@@ -16,6 +16,7 @@ mod note;
 mod proof;
 mod reason;
 pub mod segment;
+pub mod tail;
 pub mod tile;
 mod tree;
 mod uses;

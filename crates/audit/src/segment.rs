@@ -54,6 +54,16 @@ impl Record {
         [&self.sequence.to_be_bytes()[..], &self.stamp.0.to_be_bytes(), &self.leaf].concat()
     }
 
+    /// Adds it to the files of entries and of bodies. Returns the hash of its entry.
+    pub(crate) fn append_to(&self, entries: &mut Vec<u8>, bodies: &mut Vec<u8>) -> Hash {
+        let entry = self.entry();
+        entries.extend(u16::try_from(entry.len()).expect("leaves are short").to_be_bytes());
+        entries.extend(&entry);
+        bodies.extend(u32::try_from(self.body.len()).expect("bodies are short").to_be_bytes());
+        bodies.extend(&self.body);
+        leaf_hash(&[&entry])
+    }
+
     /// Reads one, without a body.
     #[must_use]
     pub fn from_entry(entry: &[u8]) -> Option<Self> {
@@ -224,15 +234,9 @@ impl Builder {
         let place = u8::try_from(self.manifest.blocks.len()).expect("a segment has 256 blocks");
         let (mut entries, mut hashes, mut ids) = (Vec::new(), Vec::new(), Vec::new());
         for record in block {
-            let entry = record.entry();
-            entries.extend(u16::try_from(entry.len()).expect("leaves are short").to_be_bytes());
-            entries.extend(&entry);
-            let hash = leaf_hash(&[&entry]);
+            let hash = record.append_to(&mut entries, &mut self.bodies);
             hashes.extend(hash);
             self.tree.push(hash, |_, _, _| {});
-            self.bodies
-                .extend(u32::try_from(record.body.len()).expect("bodies are short").to_be_bytes());
-            self.bodies.extend(&record.body);
             if let Ok(leaf) = LeafIndexes::parse(&record.leaf) {
                 let keys = leaf.keys().map(|key| *key.as_bytes());
                 let all = keys.chain(leaf.principal.map(|id| *id.as_bytes()));

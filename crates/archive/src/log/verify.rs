@@ -10,7 +10,6 @@ use strongroom_audit::{
 };
 
 use super::{Log, LogError, TOGETHER};
-use crate::ArchiveError;
 
 /// What an archive has.
 #[derive(Debug, PartialEq, Eq)]
@@ -31,15 +30,9 @@ impl Log<'_> {
     /// [`LogError`] for the first file that is missing or differs.
     pub async fn verify(&self, mut passed: impl FnMut(u64)) -> Result<Verified, LogError> {
         let checkpoint = self.checkpoint().await?;
-        let entries = match self.place.below(&format!("{}{MANIFESTS}", self.folder)).entries().await
-        {
-            Err(ArchiveError::NotFound { .. }) => Vec::new(),
-            entries => entries?,
-        };
-        let firsts = entries.iter().filter_map(|entry| entry.name.parse().ok());
-        // Later ones are still being written.
-        let mut firsts: Vec<u64> = firsts.filter(|first| *first < checkpoint.size).collect();
-        firsts.sort_unstable();
+        let mut firsts = self.numbers_in(MANIFESTS).await?;
+        // Later ones were written meanwhile.
+        firsts.retain(|first| *first < checkpoint.size / WIDTH * WIDTH);
         let (mut tree, mut previous) = (Frontier::new(), None);
         let mut verified = Verified { checkpoint, events: 0, gaps: Vec::new() };
         for first in firsts {
@@ -58,6 +51,20 @@ impl Log<'_> {
             }
             self.verify_segment(&manifest, &mut tree, &mut passed).await?;
             (previous, verified.events) = (Some(first), verified.events + tree.size() - first);
+        }
+        if !checkpoint.size.is_multiple_of(WIDTH) {
+            let (tail, records) = self.tail(checkpoint.size).await?;
+            if tail.previous > previous {
+                return Err(self.missing(tree.size(), tail.previous));
+            }
+            if tail.before.size() > tree.size() {
+                verified.gaps.push(tree.size()..tail.before.size());
+                tree = tail.before;
+            }
+            records
+                .iter()
+                .for_each(|record| tree.push(leaf_hash(&[&record.entry()]), |_, _, _| {}));
+            verified.events += tail.width;
         }
         if tree.size() < checkpoint.size {
             return Err(self.missing(tree.size(), None));

@@ -14,6 +14,7 @@ use strongroom_archive::{Archive, Log, LogError};
 use strongroom_audit::{
     Checkpoint, Frontier,
     segment::{EVENTS_MAX, Manifest, digest},
+    tail::Tail,
     tile::WIDTH,
 };
 use strongroom_base::{AuditSequence, Revision};
@@ -33,8 +34,8 @@ const PATIENCE: Duration = Duration::from_secs(300);
 /// After a failure.
 const PAUSE: Duration = Duration::from_secs(5);
 /// Fewer events than a segment can have wait this long, unless they are to be pruned. Each segment costs a search
-/// two reads.
-const WAIT_MS: u64 = 3_600_000;
+/// two reads. So do events that don't fill a block.
+const WAIT_MS: u64 = 50 * 60_000;
 /// So many events are read back for one step of pruning.
 const VERIFIED_MAX: u64 = 64 * WIDTH;
 /// A file with the public key, for convenience. Writing it shows early whether the place works.
@@ -101,9 +102,7 @@ impl Archiver {
         let first = window::unarchived(&tables)?;
         let most = first + EVENTS_MAX - first % EVENTS_MAX;
         let end = most.min(strongroom_state::audit_size(&tables)? / WIDTH * WIDTH);
-        let oldest = strongroom_state::leaf(&tables, AuditSequence(first))?;
-        let is_old =
-            oldest.is_some_and(|it| it.stamp.plus_ms(WAIT_MS) < core.replica.cluster_time());
+        let is_old = has_waited(core, first)?;
         let is_due = end > first && (is_new || is_old || end == most || due > first);
         if self
             .destination
@@ -220,7 +219,12 @@ impl Archiver {
             let key = key(&*secrets()?, plan.history);
             log.add(vec![(KEY.to_owned(), format!("{key}\n").into())]).await?;
         }
-        let Some(end) = end.filter(|end| *end > first) else { return Ok(Written::Nothing) };
+        let Some(end) = end.filter(|end| *end > first) else {
+            if has_waited(core, published.map_or(first, |checkpoint| checkpoint.size.max(first)))? {
+                publish_tail(core, &log, previous.map(|it| it.events.start), first).await?;
+            }
+            return Ok(Written::Nothing);
+        };
         let begun = absent_is_none(log.manifest(first, None).await)?;
         let previous = begun.as_ref().map_or(previous.map(|it| it.events.start), |it| it.previous);
         let end = begun.map_or(end, |begun| begun.events().end);
@@ -264,6 +268,34 @@ impl Archiver {
         self.verified_end = end;
         Ok(())
     }
+}
+
+/// Whether an event has waited long enough for others.
+fn has_waited(core: &Core, event: u64) -> anyhow::Result<bool> {
+    let leaf = strongroom_state::leaf(&core.replica.state.latest(), AuditSequence(event))?;
+    // The time in the state stands still while the cluster is idle.
+    Ok(leaf.is_some_and(|leaf| leaf.stamp.plus_ms(WAIT_MS) < core.commit.admission.cluster_time()))
+}
+
+/// Publishes the events after the last whole block. That is not recorded: the record would be the next such event.
+async fn publish_tail(
+    core: &Arc<Core>,
+    log: &Log<'_>,
+    previous: Option<u64>,
+    first: u64,
+) -> anyhow::Result<()> {
+    let Some((tail, files, tree)) =
+        reading(core, move |tables| files::tail(tables, previous, first)).await?
+    else {
+        return Ok(());
+    };
+    let (note, checkpoint) = {
+        let secrets = core.seal.lifecycle.secrets().context("the node is sealed")?;
+        (sign(&secrets, |origin| tail.text(origin)), sign(&secrets, |origin| tree.text(origin)))
+    };
+    log.add(files).await?;
+    log.add(vec![(Tail::path(tree.size), note.into())]).await?;
+    Ok(log.publish(checkpoint).await?)
 }
 
 /// Whether the archive has the newest of the pruned events that went to it. Otherwise it is lost or

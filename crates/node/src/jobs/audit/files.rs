@@ -4,6 +4,7 @@ use anyhow::ensure;
 use strongroom_audit::{
     Checkpoint, Frontier, Nodes as _,
     segment::{Builder, File, Manifest},
+    tail::Tail,
     tile::{self, HEIGHT, Tile, WIDTH},
 };
 use strongroom_state::{StoredNodes, TablesError, TablesReader, window};
@@ -27,16 +28,38 @@ pub(super) fn segment(
     let tree = builder.tree().clone();
     let (size, (manifest, mut files)) = (tree.size(), builder.finish());
     ensure!(tree == Frontier::of(&nodes, size)?, "this node's events are not those of its tree");
-    files.extend(upper_tiles(tables, &tree)?);
+    files.extend(upper_tiles(tables, &tree, true)?);
     Ok((manifest, files, Checkpoint { size, root: tree.root() }))
 }
 
-/// The tiles above a tree of whole blocks that change with its last block.
-fn upper_tiles(tables: &impl TablesReader, tree: &Frontier) -> anyhow::Result<Vec<File>> {
+/// The same for the events from `first` on, if they are less than a block.
+pub(super) fn tail(
+    tables: &impl TablesReader,
+    previous: Option<u64>,
+    first: u64,
+) -> anyhow::Result<Option<(Tail, Vec<File>, Checkpoint)>> {
+    let size = strongroom_state::audit_size(tables)?;
+    if !(1..WIDTH).contains(&(size - first)) {
+        return Ok(None);
+    }
+    let before = Frontier::of(&StoredNodes::new(tables)?, first)?;
+    let (tail, mut files) = Tail::new(previous, before, &window::records(tables, first..size)?);
+    // After a restore or a gap, no segment has brought these.
+    files.extend(upper_tiles(tables, &tail.before, false)?);
+    Ok(Some((tail, files, Checkpoint { size, root: strongroom_state::tree_root(tables)? })))
+}
+
+/// The partial tiles above a tree of whole blocks, and perhaps those that its last block completes.
+fn upper_tiles(
+    tables: &impl TablesReader,
+    tree: &Frontier,
+    with_completed: bool,
+) -> anyhow::Result<Vec<File>> {
     let nodes = StoredNodes::new(tables)?;
     let size = tree.size();
     let mut files = Vec::new();
-    let is_completed = |level: &u8| size.trailing_zeros() >= u32::from(HEIGHT * (level + 1));
+    let is_completed =
+        |level: &u8| with_completed && size.trailing_zeros() >= u32::from(HEIGHT * (level + 1));
     let completed =
         (1..7).filter(is_completed).map(|it| Tile::full(it, (size >> (HEIGHT * (it + 1))) - 1));
     // Nobody has checked the nodes of pruned events. Each tile must make up the peaks, or a node of the next.
