@@ -1,15 +1,19 @@
 //! Checks all of an archive with nothing but its public key.
 
-use std::{ops::Range, pin::pin};
+use std::{ops::Range, pin::pin, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use strongroom_audit::{
     Checkpoint, Frontier, Hash, leaf_hash,
     segment::{CHECKPOINT, MANIFESTS, Manifest},
+    tail::{TAILS, Tail},
     tile::{self, HEIGHT, Tile, WIDTH},
 };
 
 use super::{Log, LogError, TOGETHER};
+
+/// A leader writes the checkpoint last. It has this many seconds for that.
+const CHECKPOINT_SECONDS: u32 = 5;
 
 /// What an archive has.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,7 +33,7 @@ impl Log<'_> {
     ///
     /// [`LogError`] for the first file that is missing or differs.
     pub async fn verify(&self, mut passed: impl FnMut(u64)) -> Result<Verified, LogError> {
-        let checkpoint = self.checkpoint().await?;
+        let checkpoint = self.newest_checkpoint().await?;
         let mut firsts = self.numbers_in(MANIFESTS).await?;
         // Later ones were written meanwhile.
         firsts.retain(|first| *first < checkpoint.size / WIDTH * WIDTH);
@@ -73,6 +77,32 @@ impl Log<'_> {
             return Err(self.changed(CHECKPOINT, "it is not that of these events"));
         }
         self.verify_edge(&tree).await.map(|()| verified)
+    }
+
+    /// The checkpoint, if it covers all files that the archive has by now.
+    async fn newest_checkpoint(&self) -> Result<Checkpoint, LogError> {
+        let segment = self
+            .numbers_in(MANIFESTS)
+            .await?
+            .pop()
+            .map(|first| (first.saturating_add(WIDTH), Manifest::path(first)));
+        let tail = self.numbers_in(TAILS).await?.pop().map(|end| (end, Tail::path(end)));
+        let (least, path) = segment.max(tail).unwrap_or_default();
+
+        let mut size = 0;
+        for _ in 0..CHECKPOINT_SECONDS {
+            let checkpoint = self.checkpoint().await?;
+            size = checkpoint.size;
+            if size >= least {
+                return Ok(checkpoint);
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+        let problem = format!(
+            "it covers only {size} events, but {path} has later ones. An older checkpoint was put back, \
+             or the cluster stopped before it wrote the next"
+        );
+        Err(self.changed(CHECKPOINT, problem))
     }
 
     /// The manifest of the events from `first` on is missing. With a gap before it, only `known` has its name.
