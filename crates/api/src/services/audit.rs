@@ -72,6 +72,8 @@ struct Page {
     size: AuditSequence,
     /// Whether it has passed over events that are gone.
     lacks_events: bool,
+    /// Histories whose archive has events of its time that a restore did not bring back.
+    lost_histories: Vec<String>,
 }
 
 /// The deadline for the archive: a caller is to hear that it does not answer.
@@ -100,6 +102,12 @@ async fn find(
         search::Resolved::new(basis, filter).map(|found| Ok((found, secrets.generation)))
     })
     .await?;
+    if filter.lost_history.is_some_and(|id| !found.earlier.iter().any(|it| it.history == id)) {
+        return Err(errors::invalid_argument(
+            "filter.lost_history",
+            "must be the history in an event RestoreBackup",
+        ));
+    }
     let (searching, filter) = (Arc::clone(core), Arc::clone(filter));
     let (deadline, runtime) = (caller.deadline().0, Handle::current());
     let page = turn
@@ -139,6 +147,7 @@ impl Audit for AuditService {
             next_page_token: found.next.map(|at| search::token(at, order)).unwrap_or_default(),
             events: found.events,
             lacks_events: found.lacks_events,
+            lost_histories: found.lost_histories,
         }))
     }
 
@@ -215,6 +224,9 @@ impl Audit for AuditService {
         let caller = Caller::of(&request)?;
         let request = request.into_inner();
         let mut filter = Filter::new(request.filter.unwrap_or_default())?;
+        if filter.lost_history.is_some() {
+            return Err(errors::invalid_argument("filter.lost_history", "is only for ListEvents"));
+        }
         filter.forget_times();
         let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
         // A caller without rights is refused at once, and takes no place.

@@ -92,6 +92,9 @@ struct FilterArgs {
     /// Only events whose encryption context has this entry. May be repeated: all must match
     #[arg(long, value_name = "KEY=VALUE", value_parser = entry)]
     context: Vec<(String, String)>,
+    /// Search the archived events of this history that a restore did not bring back
+    #[arg(long, value_name = "ID")]
+    lost_history: Option<String>,
 }
 
 fn entry(text: &str) -> Result<(String, String), &'static str> {
@@ -201,6 +204,7 @@ impl FilterArgs {
             source_address: self.source_address.map(|it| it.to_string()).unwrap_or_default(),
             encryption_context: self.context.into_iter().collect(),
             without_archive: false,
+            lost_history: self.lost_history.unwrap_or_default(),
         }
     }
 }
@@ -254,7 +258,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         let page = waiting(output, "reading events", session.client.list_events(request)).await?;
         let is_by_request = !filter.request_id.is_empty();
         require_filtered(&filter, &page.events)?;
-        warn_of_gap(page.lacks_events);
+        warn_of_gaps(&page);
         events.extend(page.events);
         page_token = page.next_page_token;
         // The events of a request lie close together, and the rest of the log may be long.
@@ -285,6 +289,18 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         eprintln!("There are more: use --all, or --page-token {}", printable(&page_token));
     }
     Ok(())
+}
+
+/// Says what a page could not search.
+fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
+    warn_of_gap(page.lacks_events);
+    for history in &page.lost_histories {
+        eprintln!(
+            "warning: the cluster was restored, and this search leaves out archived events that are newer \
+             than its backup. See them with `strongroom audit list --lost-history {}`",
+            printable(history)
+        );
+    }
 }
 
 fn warn_of_gap(lacks_events: bool) {

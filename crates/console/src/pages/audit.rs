@@ -183,6 +183,7 @@ async fn search(
             .await?;
         found.events.extend(page.events);
         found.lacks_events |= page.lacks_events;
+        found.lost_histories.extend(page.lost_histories);
         found.next_page_token = page.next_page_token;
         if found.next_page_token.is_empty()
             || found.events.len() >= limit as usize
@@ -223,6 +224,12 @@ impl Page {
             && let Some(warning) = names::misspelt(api, &filter).await
         {
             self.problem = format!("Check the spelling: {warning}.");
+        }
+        if let Some(history) = found.lost_histories.first() {
+            self.problem = format!(
+                "The cluster was restored. To see archived events that are newer than its backup, run: \
+                 strongroom audit list --lost-history {history}"
+            );
         }
         if found.lacks_events {
             "Some events of this time were pruned, and are in no archive."

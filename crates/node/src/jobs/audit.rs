@@ -31,7 +31,7 @@ pub use strongroom_storage::StateReader;
 
 pub use self::{
     archived::{Archived, PastError, Tree},
-    event::render,
+    event::{render, render_of},
     reclaim::run as reclaim,
     size::{AuditSample, Window, sample},
 };

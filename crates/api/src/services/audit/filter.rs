@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use strongroom_audit::{Kind, Leaf, LeafOutcome, Operation};
-use strongroom_base::{RequestId, UnixMillis};
+use strongroom_base::{HistoryId, RequestId, UnixMillis};
 use strongroom_model::{KeyReference, PrincipalReference};
 use strongroom_node::commit::errors;
 use strongroom_wire::v1;
@@ -23,6 +23,7 @@ pub(super) struct Filter {
     address: Option<IpAddr>,
     context: Vec<(String, String)>,
     pub(super) without_archive: bool,
+    pub(super) lost_history: Option<HistoryId>,
 }
 
 impl Filter {
@@ -59,7 +60,17 @@ impl Filter {
         let address = address.map_err(|_| {
             errors::invalid_argument("filter.source_address", "must be an IP address")
         })?;
+        let lost_history = match filter.lost_history.as_str() {
+            "" => None,
+            id => Some(id.parse().ok().filter(|_| !filter.without_archive).ok_or_else(|| {
+                errors::invalid_argument(
+                    "filter.lost_history",
+                    "must be the UUID of a history, and needs the archive",
+                )
+            })?),
+        };
         Ok(Self {
+            lost_history,
             address: address.map(|address| address.to_canonical()),
             context: filter.encryption_context.into_iter().collect(),
             without_archive: filter.without_archive,

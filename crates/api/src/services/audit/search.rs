@@ -1,19 +1,21 @@
 //! Finds events, on this node and in the archive; each page reads a bounded number of them.
 
+mod lost;
+
 use std::ops::Range;
 
 use prost::Message as _;
 use strongroom_audit::{
     Leaf,
-    segment::{Record, blocks_with},
+    segment::{Manifest, Record, blocks_with},
     tile::WIDTH,
 };
 use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
-use strongroom_model::{self as model, AuditPlan, Basis, ReadError};
+use strongroom_model::{self as model, AuditPlan, Basis, EarlierHistory, ReadError};
 use strongroom_node::{
     commit::turns::Patience,
     core::Core,
-    jobs::audit::{Archived, PastError, render},
+    jobs::audit::{Archived, PastError, render_of},
 };
 use strongroom_state::{Order, TablesError, TablesReader, window};
 
@@ -103,6 +105,7 @@ pub(super) struct Resolved {
     /// Compared with the leaves of `source`.
     principal: Option<PrincipalId>,
     pub(super) plan: AuditPlan,
+    pub(super) earlier: Vec<EarlierHistory>,
 }
 
 impl Resolved {
@@ -113,12 +116,15 @@ impl Resolved {
     /// What the rows' reader reports.
     pub(super) fn new(basis: &Basis<'_>, filter: &Filter) -> Result<Self, ReadError> {
         let (source, plan) = (Source::of(filter, basis)?, model::audit_plan(basis)?);
+        let earlier = basis.cluster.earlier.clone();
         let both = filter.principal.as_ref().filter(|_| filter.key.is_some());
-        let Some(principal) = both else { return Ok(Self { source, principal: None, plan }) };
+        let Some(principal) = both else {
+            return Ok(Self { source, principal: None, plan, earlier });
+        };
         // If the filter has both, the search reads the key's events and compares the principal.
         Ok(match model::resolve_principal(basis, principal)? {
-            Some(principal) => Self { source, principal: Some(principal), plan },
-            None => Self { source: Source::Nothing, principal: None, plan },
+            Some(principal) => Self { source, principal: Some(principal), plan, earlier },
+            None => Self { source: Source::Nothing, principal: None, plan, earlier },
         })
     }
 }
@@ -139,9 +145,18 @@ pub(super) fn run(
     let heard = *core.replica.audit_size.borrow();
     let size = AuditSequence(strongroom_state::audit_size(&reader)?.min(heard));
     let (range, start) = (bounds(&reader, size, filter, search)?, window::start(&reader)?);
-    let page = Page { events: Vec::new(), next: None, size, lacks_events: false };
+    let page = Page {
+        events: Vec::new(),
+        next: None,
+        size,
+        lacks_events: false,
+        lost_histories: Vec::new(),
+    };
     let mut walk =
         Walk { core, reader: &reader, found, filter, search, patience, page, scanned: 0, bytes: 0 };
+    if let Some(earlier) = found.earlier.iter().find(|it| Some(it.history) == filter.lost_history) {
+        return walk.in_lost_history(archive, earlier).map(|()| walk.page);
+    }
     let parts = [range.start..range.end.min(start), range.start.max(start)..range.end];
     for part in in_order(parts.into(), search.order) {
         if walk.page.next.is_some() || part.is_empty() || matches!(found.source, Source::Nothing) {
@@ -155,6 +170,7 @@ pub(super) fn run(
             walk.page.lacks_events = true;
         }
     }
+    walk.note_lost_histories(archive, range);
     Ok(walk.page)
 }
 
@@ -204,7 +220,7 @@ impl<T: TablesReader> Walk<'_, T> {
             && self.filter.fits(&leaf);
         if fits {
             record.body = body()?.unwrap_or(record.body);
-            let event = render(self.core, &record);
+            let event = render_of(self.core, self.filter.lost_history, &record);
             self.bytes += event.encoded_len();
             if self.filter.fits_private(&event) {
                 self.page.events.push(event);
@@ -283,10 +299,20 @@ impl<T: TablesReader> Walk<'_, T> {
         range: &mut Range<u64>,
     ) -> Result<(), PastError> {
         self.scanned += SEGMENT_COST;
-        let (manifest, order) = (archive.manifest(segment)?, self.search.order);
+        self.in_blocks(archive, segment, &archive.manifest(segment)?, range)
+    }
+
+    fn in_blocks(
+        &mut self,
+        archive: &Archived<'_>,
+        segment: &window::Segment,
+        manifest: &Manifest,
+        range: &mut Range<u64>,
+    ) -> Result<(), PastError> {
+        let order = self.search.order;
         let places: Vec<usize> = match self.found.source.id() {
             Some(id) => {
-                blocks_with(&archive.index(segment, &manifest)?, id).map(usize::from).collect()
+                blocks_with(&archive.index(segment, manifest)?, id).map(usize::from).collect()
             }
             None => (0..manifest.blocks.len()).collect(),
         };
@@ -303,7 +329,7 @@ impl<T: TablesReader> Walk<'_, T> {
             if self.ends_before(&events) {
                 return Ok(());
             }
-            for record in in_order(archive.block(segment, &manifest, place)?, order) {
+            for record in in_order(archive.block(segment, manifest, place)?, order) {
                 if events.contains(&record.sequence) {
                     if self.ends_before(&(record.sequence..record.sequence + 1)) {
                         return Ok(());

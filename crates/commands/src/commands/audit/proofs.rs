@@ -165,7 +165,7 @@ async fn event_of(session: &Session, request_id: String) -> anyhow::Result<u64> 
             waiting(session.output, "searching", session.client.list_events(request.clone()))
                 .await?;
         super::require_filtered(&filter, &page.events)?;
-        super::warn_of_gap(page.lacks_events);
+        super::warn_of_gaps(&page);
         if let Some(event) = page.events.first() {
             return Ok(event.sequence);
         }

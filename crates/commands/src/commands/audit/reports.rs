@@ -71,7 +71,7 @@ pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<
             ListEventsRequest { filter: Some(filter.clone()), limit, page_token, ascending: false };
         let page = waiting(output, "reading events", session.client.list_events(request)).await?;
         require_filtered(&filter, &page.events)?;
-        super::warn_of_gap(page.lacks_events);
+        super::warn_of_gaps(&page);
         for event in &page.events {
             for name in names(args.by, event) {
                 let count = counts.entry(name.to_owned()).or_default();

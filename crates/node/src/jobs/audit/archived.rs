@@ -3,17 +3,17 @@
 use std::{
     cell::{OnceCell, RefCell},
     collections::{BTreeMap, btree_map::Entry},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use strongroom_archive::{Archive, Log, LogError};
 use strongroom_audit::{
     Checkpoint, Frontier, Hash, Nodes, ProofError, consistency_proof, inclusion_proof,
-    segment::{Manifest, Record},
+    segment::{MANIFESTS, Manifest, Record},
     tile::{self, HEIGHT, Tile, WIDTH},
     verify_consistency, verify_inclusion,
 };
-use strongroom_base::AuditSequence;
+use strongroom_base::{AuditSequence, HistoryId};
 use strongroom_model::AuditPlan;
 use strongroom_state::{
     Order, StoredNodes, TablesError, TablesReader,
@@ -82,6 +82,16 @@ impl<'a> Archived<'a> {
         segment: &Segment,
         read: impl AsyncFnOnce(&Log<'_>) -> Result<T, LogError>,
     ) -> Result<T, PastError> {
+        self.read_of(segment.history, segment.events.start, read)
+    }
+
+    /// Reads in the log of `history`, for events from `first` on.
+    fn read_of<T>(
+        &self,
+        history: HistoryId,
+        first: u64,
+        read: impl AsyncFnOnce(&Log<'_>) -> Result<T, LogError>,
+    ) -> Result<T, PastError> {
         let (archive, _) = self.plan.archive().ok_or(PastError::Pruned)?;
         let open =
             || open_place(&self.core.config.audit, &archive.destination, archive.store.as_ref());
@@ -89,17 +99,14 @@ impl<'a> Archived<'a> {
         let place = place.as_ref().map_err(|problem| PastError::Unavailable(problem.clone()))?;
         let unavailable = |problem: &str| PastError::Unavailable(problem.to_owned());
         let secrets = self.core.seal.lifecycle.secrets();
-        let key = secrets
-            .map(|it| key(&it, segment.history))
-            .ok_or_else(|| unavailable("the node is sealed"))?;
-        let log = Log::new(place, Some(&segment.history.to_string()), key);
+        let key =
+            secrets.map(|it| key(&it, history)).ok_or_else(|| unavailable("the node is sealed"))?;
+        let log = Log::new(place, Some(&history.to_string()), key);
         let read = async { tokio::time::timeout_at(self.deadline.into(), read(&log)).await };
         match self.runtime.block_on(read).map_err(|_| unavailable("it does not answer in time"))? {
             Ok(read) => Ok(read),
             // It went to an archive that was removed.
-            Err(LogError::Missing { .. }) if segment.events.start < archive.since => {
-                Err(PastError::Pruned)
-            }
+            Err(LogError::Missing { .. }) if first < archive.since => Err(PastError::Pruned),
             Err(LogError::Place(error)) => Err(unavailable(&error.to_string())),
             Err(error) => Err(PastError::Damaged(error.to_string())),
         }
@@ -114,6 +121,52 @@ impl<'a> Archived<'a> {
         self.read(segment, async |log| {
             log.manifest(segment.events.start, Some(&segment.manifest)).await
         })
+    }
+
+    /// Whether the log of `history` has more than `size` events, or can't be read at once.
+    #[must_use]
+    pub fn may_have_more(&self, history: HistoryId, size: u64) -> bool {
+        /// A search on the nodes must not wait long for the archive.
+        const PATIENCE: Duration = Duration::from_secs(1);
+        let has_more = self.read_of(history, size, async |log| {
+            Ok(match tokio::time::timeout(PATIENCE, log.checkpoint()).await {
+                Ok(Ok(checkpoint)) => checkpoint.size > size,
+                Ok(Err(LogError::Missing { .. })) => false,
+                _ => true,
+            })
+        });
+        self.exists() && has_more.unwrap_or(true)
+    }
+
+    /// What the log of an earlier history has, by its own signed files: the first event of each
+    /// segment, the end of the last, and the events after that.
+    ///
+    /// # Errors
+    ///
+    /// [`PastError`].
+    pub fn unrecorded(
+        &self,
+        history: HistoryId,
+    ) -> Result<(Vec<u64>, u64, Vec<Record>), PastError> {
+        self.read_of(history, u64::MAX, async |log| {
+            let size = log.checkpoint().await?.size;
+            let tail =
+                if size.is_multiple_of(WIDTH) { Vec::new() } else { log.tail(size).await?.1 };
+            Ok((log.numbers_in(MANIFESTS).await?, size / WIDTH * WIDTH, tail))
+        })
+    }
+
+    /// The manifest of one of those segments.
+    ///
+    /// # Errors
+    ///
+    /// [`PastError`].
+    pub fn unrecorded_manifest(
+        &self,
+        history: HistoryId,
+        first: u64,
+    ) -> Result<Manifest, PastError> {
+        self.read_of(history, u64::MAX, async |log| log.manifest(first, None).await)
     }
 
     /// Its index.

@@ -1,7 +1,7 @@
 //! An event, as readers of the audit log see it.
 
 use strongroom_audit::{committed_leaf_hash, leaf_digest, segment::Record};
-use strongroom_base::AuditSequence;
+use strongroom_base::{AuditSequence, HistoryId};
 use strongroom_model::EventView;
 use strongroom_wire::v1;
 
@@ -10,10 +10,16 @@ use crate::{core::Core, monitoring::status::hex};
 /// Renders a leaf and, if it can be read, its body.
 #[must_use]
 pub fn render(core: &Core, stored: &Record) -> v1::Event {
+    render_of(core, None, stored)
+}
+
+/// The same for an event of `history`; `None`: of the history that the cluster has it from.
+#[must_use]
+pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1::Event {
     let sequence = AuditSequence(stored.sequence);
     let opened = core.seal.lifecycle.secrets().and_then(|secrets| {
         let digest = leaf_digest(&stored.leaf);
-        let history = secrets.cluster.history_of_record(sequence);
+        let history = history.unwrap_or_else(|| secrets.cluster.history_of_record(sequence));
         secrets.keyring().open_body(history, &digest, &stored.body).ok()
     });
     let mut event = v1::Event {

@@ -1,0 +1,84 @@
+//! Events that a cluster archived after the point to which it was restored.
+//!
+//! The restored cluster uses their sequence numbers again, so they are searched apart. Its state has
+//! no digests of them: they count by the signatures in the archive.
+
+use std::ops::Range;
+
+use strongroom_audit::segment::Record;
+use strongroom_base::UnixMillis;
+use strongroom_model::EarlierHistory;
+use strongroom_node::jobs::audit::{Archived, PastError};
+use strongroom_state::{Order, TablesReader, window::Segment};
+
+use super::{SEGMENT_COST, Walk, in_order};
+
+impl<T: TablesReader> Walk<'_, T> {
+    /// Names the histories with such events whose restore this page has passed, in `range`.
+    pub(super) fn note_lost_histories(&mut self, archive: &Archived<'_>, mut range: Range<u64>) {
+        match (self.page.next, self.search.order) {
+            _ if self.filter.without_archive => return,
+            (Some(next), Order::Ascending) => range.end = next.0,
+            (Some(next), Order::Descending) => range.start = next.0,
+            (None, _) => {}
+        }
+        for EarlierHistory { history, audit_size, .. } in &self.found.earlier {
+            // The event of a restore has the time of the restored point, so they lie right after it.
+            let is_passed = range.start <= audit_size + 1 && *audit_size <= range.end;
+            if is_passed && archive.may_have_more(*history, *audit_size) {
+                self.page.lost_histories.push(history.to_string());
+            }
+        }
+    }
+
+    pub(super) fn in_lost_history(
+        &mut self,
+        archive: &Archived<'_>,
+        earlier: &EarlierHistory,
+    ) -> Result<(), PastError> {
+        let order = self.search.order;
+        let history = earlier.history;
+        let (mut firsts, end, tail) = archive.unrecorded(history)?;
+        let mut range = match (self.search.at, order) {
+            (Some(at), Order::Ascending) => earlier.audit_size.max(at.0)..u64::MAX,
+            (Some(at), Order::Descending) => earlier.audit_size..at.0.saturating_add(1),
+            (None, _) => earlier.audit_size..u64::MAX,
+        };
+        firsts.retain(|first| *first < end);
+        firsts.extend([end, end + tail.len() as u64]);
+        self.page.lacks_events = firsts[0] > earlier.audit_size;
+
+        for part in in_order(firsts.windows(2).map(|pair| pair[0]..pair[1]).collect(), order) {
+            let rest = part.start.max(range.start)..part.end.min(range.end);
+            if rest.is_empty() || self.page.next.is_some() || self.ends_before(&rest) {
+                continue;
+            }
+            if part.start == end {
+                self.in_tail(tail.clone(), &rest)?;
+                continue;
+            }
+            self.scanned += SEGMENT_COST;
+            let manifest = archive.unrecorded_manifest(history, part.start)?;
+            self.page.lacks_events |= manifest.events().end < part.end;
+            let segment = Segment {
+                events: manifest.events(),
+                history,
+                last: UnixMillis(0),
+                manifest: [0; 32],
+            };
+            self.in_blocks(archive, &segment, &manifest, &mut range)?;
+        }
+        Ok(())
+    }
+
+    fn in_tail(&mut self, mut tail: Vec<Record>, range: &Range<u64>) -> Result<(), PastError> {
+        tail.retain(|record| range.contains(&record.sequence));
+        for record in in_order(tail, self.search.order) {
+            if self.ends_before(&(record.sequence..record.sequence + 1)) {
+                break;
+            }
+            self.offer(record, || Ok(None))?;
+        }
+        Ok(())
+    }
+}
