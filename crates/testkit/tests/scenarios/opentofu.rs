@@ -69,7 +69,7 @@ async fn keys_of_every_kind_are_applied_changed_and_destroyed_under_an_encrypted
     if skip_without("tofu") {
         return;
     }
-    let cluster = Cluster::builder("opentofu").nodes(1).serving().await.unwrap();
+    let cluster = Cluster::builder("opentofu").serving().await.unwrap();
     let client = client(&cluster, "local").await;
     let (project, state_key) =
         (Project::new(&cluster, &client), create_key(&client, json!({})).await);
