@@ -20,6 +20,7 @@ mod revoke;
 mod rotation;
 mod scheduled_work;
 mod seal;
+mod site_loss;
 mod terms;
 mod versions;
 
@@ -39,5 +40,6 @@ pub use revoke::Revoke;
 pub use rotation::Rotation;
 pub use scheduled_work::ScheduledWork;
 pub use seal::Seal;
+pub use site_loss::SiteLoss;
 pub use terms::Terms;
 pub use versions::Versions;

@@ -84,6 +84,8 @@ pub enum Fault {
     /// Answers of one node after another don't reach the front, and its connections break
     /// then.
     LostAnswers,
+    /// All nodes vanish with their disks. It ends the run; healed by a restore into new nodes.
+    SiteLost,
 }
 
 /// Whom a fault strikes. Roles are as of its installation.
@@ -124,7 +126,7 @@ pub struct Schedule {
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 30] = [
         Self::Kill,
         Self::Restart,
         Self::KillAll,
@@ -154,6 +156,7 @@ impl Fault {
         Self::ClockStrobe,
         Self::RotateBarrier,
         Self::LostAnswers,
+        Self::SiteLost,
     ];
 
     /// Its name in histories, schedules and arguments.
@@ -189,6 +192,7 @@ impl Fault {
             Self::ClockStrobe => "clock-strobe",
             Self::RotateBarrier => "rotate-barrier",
             Self::LostAnswers => "lost-answers",
+            Self::SiteLost => "site-lost",
         }
     }
 

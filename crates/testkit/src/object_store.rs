@@ -45,6 +45,8 @@ pub enum Mishap {
     RefusesParts,
     /// Writes wait.
     HoldsWrites,
+    /// Each write takes [`ObjectStore::SLOW_WRITE`].
+    Slow,
 }
 
 #[derive(Default)]
@@ -67,6 +69,11 @@ pub struct ObjectStore {
 impl ObjectStore {
     /// The access key that it knows.
     pub const ACCESS_KEY_ID: &'static str = "testkit";
+    /// How long a write takes while the store is slow.
+    pub const SLOW_WRITE: Duration = Duration::from_secs(1);
+    /// The variables with which the command line reaches it.
+    pub const KEYS: [(&'static str, &'static str); 2] =
+        [("AWS_ACCESS_KEY_ID", Self::ACCESS_KEY_ID), ("AWS_SECRET_ACCESS_KEY", "any")];
 
     /// Starts an empty store, in which every bucket exists.
     ///
@@ -84,6 +91,12 @@ impl ObjectStore {
     #[must_use]
     pub fn endpoint(&self) -> String {
         format!("http://{}", self.address)
+    }
+
+    /// The words by which the command line names a place in it.
+    #[must_use]
+    pub fn place(&self) -> String {
+        format!("s3://bucket/kms --endpoint {} --allow-http", self.endpoint())
     }
 
     /// Names of all objects, ascending.
@@ -136,6 +149,9 @@ async fn serve(listener: TcpListener, content: Arc<Mutex<Content>>) {
                 let (parts, body) = request.into_parts();
                 let body = body.collect().await.map(http_body_util::Collected::to_bytes);
                 let asked = Asked::new(&parts, body.unwrap_or_default());
+                if asked.method == Method::PUT && content.lock().mishap == Some(Mishap::Slow) {
+                    tokio::time::sleep(ObjectStore::SLOW_WRITE).await;
+                }
                 while asked.method == Method::PUT
                     && content.lock().mishap == Some(Mishap::HoldsWrites)
                 {

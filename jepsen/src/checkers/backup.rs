@@ -50,7 +50,7 @@ fn judge(history: &History) -> Result<Verdict, Malformed> {
     let before = |operation: &Operation<'_>| operation.is_ok() && operation.is_before(&backup);
     let blobs: Vec<_> =
         history.operations().filter(|it| MAKES.contains(&it.f()) && before(it)).collect();
-    let missing = decrypted(history, &blobs, &mut violations)?;
+    let missing = decrypted(history, &blobs, BLOBS, "the backup", &mut violations)?;
     let keys = history.operations().filter(|it| CREATIONS.contains(&it.f()) && before(it));
     let listed = listed(history, keys, &mut violations)?;
     let recorded = |it: &Operation<'_>| before(it) && !READS.contains(&it.f());
@@ -80,11 +80,13 @@ fn restored(history: &History) -> Result<Option<(Operation<'_>, Operation<'_>)>,
     Ok(None)
 }
 
-/// Compares what the restored cluster decrypted with what was encrypted. Returns how many blobs it
-/// gave no answer for.
-fn decrypted(
+/// Compares what the restored cluster decrypted with what was encrypted before `moment`. Returns how
+/// many blobs it gave no answer for.
+pub(super) fn decrypted(
     history: &History,
     blobs: &[Operation<'_>],
+    law: &'static str,
+    moment: &str,
     violations: &mut Vec<Violation>,
 ) -> Result<usize, Malformed> {
     let mut answers: BTreeMap<&str, Operation<'_>> = BTreeMap::new();
@@ -102,8 +104,8 @@ fn decrypted(
             other || (it.is_fail() && LOSSES.contains(&reason))
         };
         if let Some(answer) = answer.filter(is_lost) {
-            let explanation = format!("{made} came before the backup, but: {answer}");
-            violations.push(Violation::new(BLOBS, explanation, [made, answer]));
+            let explanation = format!("{made} came before {moment}, but: {answer}");
+            violations.push(Violation::new(law, explanation, [made, answer]));
         } else if !answer.is_some_and(Operation::is_ok) {
             missing += 1;
         }

@@ -102,7 +102,8 @@ impl Plan {
             | Fault::SealAll
             | Fault::LoseWrites
             | Fault::RotateBarrier
-            | Fault::LostAnswers => Target::All,
+            | Fault::LostAnswers
+            | Fault::SiteLost => Target::All,
             Fault::TransferLeader => Target::Leader,
             _ if random.random() => Target::Leader,
             _ => {

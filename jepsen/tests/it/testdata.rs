@@ -12,7 +12,7 @@ use std::{
 use strongroom_jepsen::{
     checkers::{
         Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
+        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms, Versions,
     },
     history::{read_edn, read_json_lines, write_edn, write_json_lines},
     verdict::Checker,
@@ -125,6 +125,11 @@ fn checkers() -> Vec<(&'static str, Box<dyn Checker>, Vec<&'static str>)> {
                 "after healing, the members are those that were asked for",
                 "no node id is a member twice",
             ],
+        ),
+        (
+            "site-loss",
+            Box::new(SiteLoss),
+            vec!["every ciphertext that a caller got decrypts after the loss of the site"],
         ),
         (
             "backup",

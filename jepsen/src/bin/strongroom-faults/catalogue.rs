@@ -155,5 +155,8 @@ fn about(fault: Fault) -> &'static str {
         Fault::ClockStrobe => "the wall clock of a node alternates between wrong and correct",
         Fault::RotateBarrier => "the barrier keys are rotated",
         Fault::LostAnswers => "the front does not get the answers of one node after the other",
+        Fault::SiteLost => {
+            "at the end, all nodes vanish with their disks, and new ones are restored"
+        }
     }
 }

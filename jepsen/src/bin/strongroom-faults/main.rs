@@ -39,6 +39,7 @@ mod prove;
 mod roster;
 mod run;
 mod scribe;
+mod site_loss;
 mod stand;
 mod workloads;
 

@@ -25,6 +25,9 @@ impl Network {
             Self::Namespaces if faults.contains(&Fault::Slow) => {
                 Some("only the network `proxy` supports slow links".to_owned())
             }
+            Self::Namespaces if faults.contains(&Fault::SiteLost) => {
+                Some("only on the network `proxy` do nodes reach the store for backups".to_owned())
+            }
             Self::Namespaces => Namespaces::missing(),
         }
     }

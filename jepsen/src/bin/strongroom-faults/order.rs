@@ -6,10 +6,10 @@ use anyhow::Context as _;
 use strongroom_jepsen::{
     checkers::{
         Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, Terms, Versions,
+        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms, Versions,
     },
     gate::Gate,
-    schedule::{Fault, Plan, Schedule, Target},
+    schedule::{Fault, Plan, Planned, Schedule, Target},
     verdict::Checker,
 };
 
@@ -17,6 +17,7 @@ use crate::{
     finale::SWEEPS,
     nemesis::breaks_links,
     network::Network,
+    site_loss,
     stand::Stand,
     workloads::{Rotations, Workload},
 };
@@ -85,7 +86,16 @@ impl Order {
             println!("  no workload `members`: new members have no proxies that break links");
             order.workloads.retain(|workload| *workload != Workload::Members);
         }
+        if self.loses_site() && !self.workloads.is_empty() {
+            println!("  no workloads: the fault `site-lost` has callers of its own");
+            order.workloads.clear();
+        }
         order
+    }
+
+    /// Whether the run ends with the loss of all nodes.
+    pub(crate) fn loses_site(&self) -> bool {
+        self.faults.contains(&Fault::SiteLost)
     }
 
     /// Number of nodes that can join the cluster.
@@ -104,6 +114,9 @@ impl Order {
     pub(crate) fn schedule(&self) -> anyhow::Result<Schedule> {
         if self.faults.is_empty() {
             return Ok(Schedule { seed: self.seed, faults: Vec::new() });
+        }
+        if self.loses_site() {
+            return self.schedule_with_site_loss();
         }
         let kinds = self.faults.len() as u64;
         let duration_ms = u64::try_from(self.time.as_millis())?;
@@ -129,12 +142,33 @@ impl Order {
         Ok(schedule)
     }
 
+    /// The other faults, or kills if there are none, and then the loss.
+    fn schedule_with_site_loss(&self) -> anyhow::Result<Schedule> {
+        let mut before = self.clone();
+        before.faults.retain(|fault| *fault != Fault::SiteLost);
+        if before.faults.is_empty() {
+            before.faults.push(Fault::Kill);
+        }
+        let mut schedule = before.schedule()?;
+        let at_ms = u64::try_from(self.time.as_millis())?;
+        let fault = schedule.faults.len() as u64;
+        schedule.faults.push(Planned {
+            fault,
+            kind: Fault::SiteLost,
+            target: Target::All,
+            at_ms,
+            until_ms: at_ms,
+        });
+        Ok(schedule)
+    }
+
     /// What must happen in the run for it to count.
     pub(crate) fn gate(&self, schedule: &Schedule) -> Gate {
         let mut ok_min = BTreeMap::new();
         let always = [("encrypt", 10), ("generate-data-key", 10), ("decrypt", 50)];
         let of_workloads = self.workloads.iter().flat_map(|workload| workload.ok_min());
-        for (f, least) in always.iter().chain(of_workloads) {
+        let of_loss = site_loss::OK_MIN.iter().filter(|_| self.loses_site());
+        for (f, least) in always.iter().chain(of_workloads).chain(of_loss) {
             let min = ok_min.entry((*f).to_owned()).or_insert(*least);
             *min = (*min).max(*least);
         }
@@ -151,6 +185,10 @@ impl Order {
 
     /// All checkers for which the run has something to check.
     pub(crate) fn checkers(&self, stand: &Stand) -> Vec<Box<dyn Checker>> {
+        if self.loses_site() {
+            // The others need the final checks, for which no node is left.
+            return vec![Box::new(SiteLoss), Box::new(Processes), Box::new(Terms)];
+        }
         let nodes = stand.ids();
         let sweeps = SWEEPS.map(str::to_owned).to_vec();
         let mut checkers: Vec<Box<dyn Checker>> = vec![

@@ -46,10 +46,12 @@ enum Course {
     Rotations,
     /// Leaders are killed while they archive, prune and deliver audit events. Most nodes have an unsealer.
     Retention,
+    /// A leader is killed, and later the site is lost right after a hold has ended.
+    SiteLoss,
 }
 
 impl Course {
-    const ALL: [Self; 10] = [
+    const ALL: [Self; 11] = [
         Self::Kills,
         Self::Links,
         Self::Latecomer,
@@ -60,6 +62,7 @@ impl Course {
         Self::Rights,
         Self::Rotations,
         Self::Retention,
+        Self::SiteLoss,
     ];
 
     /// The run. It does not depend on the planted bug.
@@ -85,6 +88,7 @@ impl Course {
             Self::Changes => (vec![KeySet, Members, Backup], vec![Fault::Kill], 40, CHANGES_SEED),
             Self::Rights => (vec![Workload::Rights], vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED),
             Self::Rotations => (vec![KeyState, Rotation], vec![Fault::Kill], 30, ROTATIONS_SEED),
+            Self::SiteLoss => (Vec::new(), vec![Fault::SiteLost], 45, SITE_LOSS_SEED),
             Self::Retention => {
                 let workloads = vec![Workload::Envelope, Workload::Retention, Workload::Unsealer];
                 (workloads, vec![Fault::Kill, Fault::KillAll], 36, KILLS_SEED)
@@ -100,7 +104,7 @@ impl Course {
             network: Network::Proxy,
             seed,
             // A snapshot must neither restore nor conflict with what a log lost.
-            snapshot_every: (self == Self::Kills).then_some(SELDOM),
+            snapshot_every: matches!(self, Self::Kills | Self::SiteLoss).then_some(SELDOM),
             rotations: if self == Self::Rotations { Rotations::Often } else { Rotations::Seldom },
         }
     }
@@ -117,6 +121,7 @@ impl Course {
             Self::Rights => "rights",
             Self::Rotations => "rotations",
             Self::Retention => "retention",
+            Self::SiteLoss => "site-loss",
         }
     }
 }
@@ -137,6 +142,8 @@ const ANSWERS_SEED: u64 = 1;
 const CHANGES_SEED: u64 = 1;
 /// Any seed works: the bug needs no fault.
 const ROTATIONS_SEED: u64 = 1;
+/// Any even seed works.
+const SITE_LOSS_SEED: u64 = 2;
 /// More entries than such a run has.
 const SELDOM: u32 = 1_000_000;
 
@@ -162,6 +169,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::BackupBehind => (Course::Changes, "backup"),
         Plant::PrunedBeforeArchived | Plant::CursorSkips => (Course::Retention, "retention"),
         Plant::MarkIgnored => (Course::Retention, "seal"),
+        Plant::HoldEndsEarly | Plant::GapAtLeaderChange => (Course::SiteLoss, "site loss"),
     }
 }
 

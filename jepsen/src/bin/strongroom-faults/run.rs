@@ -21,7 +21,7 @@ use crate::{
     monitor, nemesis,
     network::Network,
     order::Order,
-    origin,
+    origin, site_loss,
     stand::{Shape, Stand},
     workloads,
 };
@@ -157,6 +157,7 @@ impl Begun {
             answers_lost: order.faults.contains(&Fault::LostAnswers),
             prunes: order.workloads.contains(&workloads::Workload::Retention),
             has_unsealer: order.workloads.contains(&workloads::Workload::Unsealer),
+            has_store: order.loses_site(),
             plant,
         };
         let stand = Arc::new(Stand::start(shape).await?);
@@ -205,6 +206,11 @@ async fn work(
     schedule: &Schedule,
     stand: &Arc<Stand>,
 ) -> anyhow::Result<Vec<String>> {
+    if order.loses_site() {
+        let trouble = site_loss::run(stand, schedule).await.err();
+        stand.note_panics()?;
+        return Ok(Vec::from_iter(trouble.map(|error| format!("{error:#}"))));
+    }
     let began = Instant::now();
     let mut monitors = monitor::start(stand);
     let mut callers = workloads::start(&order.workloads, order.rotations, stand);

@@ -17,7 +17,7 @@ use rand::RngExt as _;
 use strongroom_base::Plant;
 use strongroom_testkit::{
     AwsClient, Builder, Caller, Ceremony, Cluster, Explain as _, Front, FrontOptions, Node,
-    create_access_key, fixture::Shell, kmip,
+    ObjectStore, create_access_key, fixture::Shell, kmip,
 };
 use tokio::sync::watch;
 
@@ -28,6 +28,7 @@ use crate::{
     prove,
     roster::Roster,
     scribe::{Book, Failed, Scribe},
+    site_loss,
     workloads::{self, deletion::Doomed, import::Imported, retention, unsealer},
 };
 
@@ -82,6 +83,8 @@ pub(crate) struct Stand {
     pub(crate) audit_folder: Option<tempfile::TempDir>,
     /// Has the key file of the unsealer, if the run has one.
     pub(crate) key_folder: Option<tempfile::TempDir>,
+    /// Has the continuous backup, if the run has one.
+    pub(crate) store: Option<ObjectStore>,
     /// Held while one node is dead, paused or sealed on purpose. Meanwhile the others must
     /// answer in time, so none of them may be stopped.
     pub(crate) one_node_away: tokio::sync::Mutex<()>,
@@ -113,6 +116,8 @@ pub(crate) struct Shape {
     pub(crate) prunes: bool,
     /// Whether nodes have an unsealer.
     pub(crate) has_unsealer: bool,
+    /// Whether the cluster copies its log to an object store.
+    pub(crate) has_store: bool,
     /// The bug planted in all servers and the front.
     pub(crate) plant: Option<Plant>,
 }
@@ -124,6 +129,7 @@ impl Shape {
             .nodes(self.nodes)
             .fixed_ports()
             .kmip()
+            .set("backup", "allow_http", self.has_store)
             .snapshot_every(self.snapshot_every, self.snapshot_every / 3);
         let all = self.nodes + self.spares;
         let (machines, mut builder) = Machines::prepare(all, self.failing, builder)?;
@@ -169,6 +175,12 @@ impl Stand {
         if shape.has_unsealer {
             unsealer::add(&cluster, &ceremony).await?;
         }
+        let store = match shape.has_store {
+            true => {
+                Some(site_loss::start_store(Shell::new(&cluster, &tenant.administrator)).await?)
+            }
+            false => None,
+        };
         let options = match shape.plant {
             Some(plant) => prove::front(plant)?,
             None => FrontOptions::default(),
@@ -212,6 +224,7 @@ impl Stand {
             backups: Mutex::default(),
             audit_folder,
             key_folder,
+            store,
             one_node_away: tokio::sync::Mutex::default(),
             machines,
             stopping: watch::Sender::new(false),

@@ -100,7 +100,7 @@ fn named(mut caller: Caller) -> Caller {
 }
 
 /// Decrypts every blob on one of the nodes, also those that are newer than the backup.
-async fn sweep(stand: &Stand, cluster: &Cluster, tenant: &Tenant) -> anyhow::Result<()> {
+pub(crate) async fn sweep(stand: &Stand, cluster: &Cluster, tenant: &Tenant) -> anyhow::Result<()> {
     let blobs = Arc::new(stand.blobs.lock().clone());
     let next = Arc::new(AtomicUsize::new(0));
     let mut callers = JoinSet::new();

@@ -77,7 +77,7 @@ async fn step(scribe: &mut Scribe, stand: &Stand, of: &Imported) -> Result<(), F
 
 /// Requests the wrapping key from one node, and may import the material on another one, because
 /// an import token is valid on all nodes.
-async fn import(
+pub(crate) async fn import(
     scribe: &mut Scribe,
     stand: &Stand,
     key: &str,
