@@ -44,6 +44,12 @@ backup:
   destination: ""
   every: 1d
   keep: 30
+  # Set both to true, so that no data is lost with the volumes (docs/disaster-recovery.md). Then no key can be created while the
+  # destination is down. What is not set stays as it is in the cluster.
+  # continuous: true
+  # holdNewMaterial: true
+  # How far back any point in time can be restored, such as 2d.
+  # keepLog: all
   # endpoint, region, allow_http
   store: {}
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, also for an archive in `apply`.

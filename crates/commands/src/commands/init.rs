@@ -516,7 +516,8 @@ fn advise(args: &InitArgs, shares: u32, token_path: &Path) {
         "\nAny {} of the {shares} shares unseal a node. Give each share to {}, and delete \
          the copies here. The shares are never shown again.\nAfter the first unseal, delete the \
          init token {}.\nThe audit log grows by about 350 bytes with each operation, and is kept for ever \
-         until you set a limit: see `strongroom audit retention set --help`.\n{next}",
+         until you set a limit: see `strongroom audit retention set --help`.\nKeys are lost with the \
+         nodes until you run `strongroom backup schedule set PLACE --continuous --hold-new-material`.\n{next}",
         args.threshold,
         if args.holder.is_empty() { "another operator" } else { "its holder" },
         token_path.display()

@@ -107,8 +107,12 @@ securityContext:
 {{- with .Values.backup -}}
   {{- if and (hasPrefix "/" .destination) (not .existingClaim) }}{{ fail "backups in a directory need backup.existingClaim" }}{{ end -}}
   {{- if and (hasPrefix "s3:" .destination) (not .credentialsSecret) }}{{ fail "backups in a bucket need backup.credentialsSecret" }}{{ end -}}
-  {{- if and (not .destination) (or .store .existingClaim) }}{{ fail "backup.destination is missing" }}{{ end -}}
-  {{- if .destination }}{{ $_ := set $cluster "backups" (pick . "destination" "every" "keep" "store") }}{{ end -}}
+  {{- if and (not .destination) (or .store .existingClaim .continuous .keepLog) }}{{ fail "backup.destination is missing" }}{{ end -}}
+  {{- if and .holdNewMaterial (not .continuous) }}{{ fail "backup.holdNewMaterial needs backup.continuous" }}{{ end -}}
+  {{- $backups := pick . "destination" "every" "keep" "store" "continuous" -}}
+  {{- if hasKey . "holdNewMaterial" }}{{ $_ := set $backups "hold_new_material" .holdNewMaterial }}{{ end -}}
+  {{- with .keepLog }}{{ $_ := set $backups "keep_log" . }}{{ end -}}
+  {{- if .destination }}{{ $_ := set $cluster "backups" $backups }}{{ end -}}
 {{- end -}}
 {{- with .Values.audit -}}
   {{- if or .maxAge .maxSize -}}
