@@ -57,6 +57,13 @@ backup:
   # A volume that all pods can write (ReadWriteMany), mounted at /backups.
   existingClaim: ""
 
+# After the loss of all volumes (docs/disaster-recovery.md).
+restore:
+  # The pods wait for a restore: the chart forms no cluster, and applies nothing.
+  enabled: false
+  # The history id that the restore printed. Until it is here, backups and the audit log's archive and retention stay paused.
+  resume: ""
+
 # Retention. Without a limit the audit log grows until the volumes are full.
 audit:
   maxAge: ""

@@ -5,6 +5,7 @@
 mod certificates;
 mod form;
 mod members;
+mod restore;
 mod settings;
 
 use std::{
@@ -68,6 +69,8 @@ struct Release {
     threshold: u32,
     token_holder: String,
     service_accounts: settings::ServiceAccounts,
+    #[serde(default)]
+    restore: restore::Restore,
 }
 
 #[derive(Deserialize)]

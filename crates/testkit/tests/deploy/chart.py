@@ -76,7 +76,7 @@ control_plane.etcd()
 control_plane.api_server()
 control_plane.machine()
 on_failure("kubectl get pods,jobs,pvc -A; kubectl get events | tail -30; for it in $(kubectl get pods -o name); do echo $it; kubectl logs --tail 40 $it; done")
-for number in range(12):
+for number in range(15):
     control_plane.volume(f"data-{number}")
 control_plane.volume("backups", "ReadWriteMany", "shared")
 sh("kubectl create namespace kms; kubectl label namespace kms pod-security.kubernetes.io/enforce=restricted; kubectl config set-context test --namespace kms")
@@ -161,6 +161,30 @@ sh(INSTALL)
 assert kept() == secrets
 assert Aws((service(), 7400), "ca.pem", session).call("Decrypt", CiphertextBlob=made["CiphertextBlob"])["Plaintext"] == made["Plaintext"]
 say("the cluster outlives helm uninstall")
+
+WAIT_FOR_RESTORE, RESUME = [it for it in commands("disaster-recovery.md") if it.startswith("helm")]
+cluster_id = json.loads(sh("strongroom backup list volumes/backups --output json"))[0]["cluster"]
+strongroom("key rotate alias/orders")
+made = Aws((service(), 7400), "ca.pem", session).call("GenerateDataKey", KeyId="alias/orders", NumberOfBytes=32)
+sh("helm uninstall strongroom --wait; kubectl delete $(kubectl get pvc -o name | grep /data-)")
+sh("kubectl delete $(kubectl get secrets -o name | grep /strongroom- | grep -v unsealer)")
+values()
+sh(f"CLUSTER_ID={cluster_id}; {WAIT_FOR_RESTORE}")
+for number in range(3):
+    until("the pods run", lambda: "uninitialised" in sh(f"kubectl exec strongroom-{number} -- strongroom status", check=False))
+fetch_ca, restore, *unseals = [line.replace(" -it ", " -i ") for line in notes("strongroom")]
+history_id = re.search(r"history id: +(\S+)", sh(f"{fetch_ca}; {restore}"))[1]
+for holder in "bob", "carol":
+    for unseal in unseals:
+        sh(f"age -d -i {holder}.key share-{holder}.age | {unseal}")
+has_members([1, 2, 3])
+sh("kubectl create secret generic strongroom-token --from-file=token")
+sh(UPGRADE)
+assert "paused since the restore" in strongroom("backup schedule show")
+sh(f"CLUSTER_ID={cluster_id}; HISTORY_ID={history_id}; {RESUME}")
+assert "held until it is stored" in strongroom("backup schedule show")
+assert Aws((service(), 7400), "ca.pem", session).call("Decrypt", CiphertextBlob=made["CiphertextBlob"])["Plaintext"] == made["Plaintext"]
+say("after the loss of volumes and Secrets, the newest key version is restored")
 sh("helm uninstall strongroom --wait; rm ca.pem")
 
 Path("values.yaml").write_text(ONE_MACHINE + "apply: { keys: { first: {} } }\n")

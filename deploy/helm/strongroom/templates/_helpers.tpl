@@ -91,7 +91,7 @@ securityContext:
 {{- range (include "strongroom.unsealers" . | fromJson).all }}{{ $unsealers = append $unsealers .name }}{{ end -}}
 {{- if and .Values.holders (gt (int .Values.threshold) (len .Values.holders)) }}{{ fail "threshold is higher than the number of holders" }}{{ end -}}
 {{- if and .Values.tokenHolder (not (hasKey .Values.holders .Values.tokenHolder)) }}{{ fail "tokenHolder is none of the holders" }}{{ end -}}
-{{- toJson (dict
+{{- $release := (dict
   "name" $name "pods" $pods "clusterId" .Values.clusterId
   "hosts" (concat (list $name (printf "%s.%s" $name .Release.Namespace) $service (print $service ".cluster.local") "localhost") .Values.certificates.hosts)
   "issuesCertificates" (empty .Values.certificates.issuerRef)
@@ -99,6 +99,11 @@ securityContext:
   "holders" .Values.holders "threshold" .Values.threshold
   "tokenHolder" (.Values.tokenHolder | default (keys .Values.holders | sortAlpha | first) | default "")
   "serviceAccounts" .Values.serviceAccounts) -}}
+{{- with .Values.restore -}}
+  {{- if and .enabled .resume }}{{ fail "set restore.enabled before the restore, and restore.resume in its place afterwards" }}{{ end -}}
+  {{- if or .enabled .resume }}{{ $_ := set $release "restore" . }}{{ end -}}
+{{- end -}}
+{{- toJson $release -}}
 {{- end }}
 
 {{/* The file for `strongroom apply`, as JSON. */}}

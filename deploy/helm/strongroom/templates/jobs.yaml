@@ -31,7 +31,7 @@ spec:
     spec:
       {{- include "strongroom.job" (list . "renew" "-jobs") | nindent 6 }}
 {{- $settings := include "strongroom.settings" . }}
-{{- if or (ne $settings "{}") .Values.serviceAccounts.roles }}
+{{- if and (or (ne $settings "{}") .Values.serviceAccounts.roles) (not (.Values.restore).enabled) }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -80,12 +80,18 @@ spec:
           # No liveness probe: a node ends by itself when it can't go on, and a restart may cost a ceremony.
           readinessProbe: { httpGet: { path: /readyz, port: monitor }, periodSeconds: 2, timeoutSeconds: 2 }
           resources: {{ toJson .Values.node.resources }}
+          {{- if and (.Values.restore).enabled .Values.backup.credentialsSecret }}
+          envFrom: [{ secretRef: { name: {{ quote .Values.backup.credentialsSecret }} } }]
+          {{- end }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/strongroom }
             - { name: config, mountPath: /config }
             - { name: tls, mountPath: /tls }
             {{- if or .Values.unsealer.generate .Values.unsealer.existingSecret }}
             - { name: unsealer, mountPath: /unsealer }
+            {{- end }}
+            {{- if (.Values.restore).enabled }}
+            - { name: operator, mountPath: /operator }
             {{- end }}
             {{- if .Values.backup.existingClaim }}
             - { name: backups, mountPath: /backups }
@@ -111,6 +117,9 @@ spec:
         {{- if or .Values.unsealer.generate .Values.unsealer.existingSecret }}
         # Optional, so that the shares open the cluster when it is gone.
         - { name: unsealer, secret: { secretName: {{ .Values.unsealer.existingSecret | default (print $name "-unsealer") }}, defaultMode: 0440, optional: true } }
+        {{- end }}
+        {{- if (.Values.restore).enabled }}
+        - { name: operator, secret: { secretName: {{ $name }}-operator, defaultMode: 0440 } }
         {{- end }}
         {{- with .Values.backup.existingClaim }}
         - { name: backups, persistentVolumeClaim: { claimName: {{ quote . }} } }

@@ -80,6 +80,10 @@ impl Chart {
                 !nodes.exists(),
                 "the Secret {name}-ca is gone, but {name}-nodes is from it: put it back"
             );
+            ensure!(
+                wanted.is_some() || !self.release.restore.enabled,
+                "a restore needs clusterId: `strongroom backup list` shows it"
+            );
             let mut random = [0; 16];
             getrandom::fill(&mut random).context("the system gives no random bytes")?;
             let cluster = wanted.unwrap_or_else(|| ClusterId::from_random(random));

@@ -47,6 +47,10 @@ impl Chart {
     }
 
     pub(super) async fn form(&self) -> anyhow::Result<()> {
+        if self.release.restore.enabled {
+            eprintln!("the pods wait for a restore: see `helm get notes`");
+            return Ok(());
+        }
         if !self.secret("token").await?.exists() {
             if self.release.holders.is_empty() {
                 eprintln!(
@@ -71,13 +75,7 @@ impl Chart {
             ["first-token", "init-token"].into_iter().for_each(|key| setup.remove(key));
             self.api.store(&mut setup).await?;
         }
-        let states = self.states().await?;
-        if states.len() == self.release.pods.len()
-            && states.iter().all(|it| it.state() == NodeState::Uninitialised)
-        {
-            eprintln!(
-                "all volumes are empty, but this cluster was formed before: restore a backup. No second cluster is formed"
-            );
+        if self.has_lost_all_volumes().await? {
             return Ok(());
         }
         patiently("the cluster to take its members", async || self.change_members().await.map(Some))

@@ -1,7 +1,9 @@
 //! Makes the members those of the release. The key `members` of the Secret `setup` has their ids, by ordinal.
 
 use anyhow::{Context as _, ensure};
-use strongroom_client::proto::{AddMemberRequest, ListMembersRequest, RemoveMemberRequest};
+use strongroom_client::proto::{
+    AddMemberRequest, ListMembersRequest, NodeState, RemoveMemberRequest,
+};
 
 use super::{Chart, FOUNDERS, patiently};
 
@@ -28,7 +30,20 @@ impl Chart {
     /// Fails the upgrade, before a pod is touched, if the cluster does not agree to it.
     pub(super) async fn prepare_members(&self) -> anyhow::Result<()> {
         let ids = self.ids();
-        let Some(recorded) = self.recorded().await? else {
+        let restore = &self.release.restore;
+        ensure!(
+            restore.resume.is_empty() || self.secret("token").await?.exists(),
+            "restore.resume: {}",
+            self.no_token()
+        );
+        let mut recorded = self.recorded().await?;
+        if restore.enabled && recorded.take().is_some_and(|before| before != ids[..FOUNDERS]) {
+            ensure!(
+                self.states().await?.iter().all(|node| node.state() == NodeState::Uninitialised),
+                "restore.enabled needs empty volumes, but a pod has the data of a cluster"
+            );
+        }
+        let Some(recorded) = recorded else {
             ensure!(
                 ids.iter().copied().take(FOUNDERS).eq(1..=FOUNDERS as u64),
                 "a new or restored cluster needs empty nodeIds"

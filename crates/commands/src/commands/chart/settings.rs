@@ -77,7 +77,7 @@ impl Chart {
             });
             settings["roles"][name] = json!({ "policies": policies, "trust": { "Version": "2012-10-17", "Statement": [statement] } });
         }
-        let file = checked(settings).context("in the value apply")?;
+        checked(settings.clone()).context("in the value apply")?;
         let (has_holders, has_unsealer) =
             (!self.release.holders.is_empty(), !self.release.unsealers.is_empty());
         let serves = self.states().await?.iter().any(|it| it.state() == NodeState::Unsealed);
@@ -90,6 +90,10 @@ impl Chart {
         ensure!(has_holders || self.administrator().await?.is_some(), self.no_token());
         patiently("the cluster", async || {
             let Some(client) = self.administrator().await? else { return Ok(None) };
+            if self.has_lost_all_volumes().await? {
+                return Ok(Some(()));
+            }
+            let file = checked(self.without_paused(settings.clone(), &client).await?)?;
             Plan::of(&file, &client, environment).await?.tell_and(output, true).await.map(Some)
         })
         .await
@@ -102,7 +106,7 @@ impl Chart {
         output: Output,
     ) -> anyhow::Result<()> {
         let mut settings = json!({});
-        if self.add_provider(&mut settings).await?.is_none() {
+        if self.release.restore.enabled || self.add_provider(&mut settings).await?.is_none() {
             return Ok(());
         }
         let (file, client) =
