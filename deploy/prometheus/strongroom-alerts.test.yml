@@ -439,6 +439,28 @@ tests:
               description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
               runbook_url: "docs/runbook.md#strongroombackuplate"
 
+  - name: StrongroomKeysInNoBackup
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_backup_missing_key_versions{job="strongroom", instance="a"}', values: '3x500' }
+      - { series: 'strongroom_backup_missing_since_timestamp_seconds{job="strongroom", instance="a"}', values: '600x500' }
+      - { series: 'strongroom_backup_missing_key_versions{job="strongroom", instance="b"}', values: '-1x500' }
+      - { series: 'strongroom_backup_missing_since_timestamp_seconds{job="strongroom", instance="b"}', values: '0x500' }
+      - { series: 'strongroom_backup_missing_key_versions{job="other", instance="c"}', values: '0x500' }
+      - { series: 'strongroom_backup_missing_since_timestamp_seconds{job="other", instance="c"}', values: '0x500' }
+    alert_rule_test:
+      - eval_time: 1h
+        alertname: StrongroomKeysInNoBackup
+        exp_alerts: []
+      - eval_time: 2h
+        alertname: StrongroomKeysInNoBackup
+        exp_alerts:
+          - exp_labels: { job: "strongroom", severity: "warning" }
+            exp_annotations:
+              summary: "3 key versions of strongroom are in no backup, the oldest for more than an hour"
+              description: "Data under them is lost with the nodes. Set the schedule of backups with --continuous and --hold-new-material."
+              runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
+
   - name: StrongroomFeedLags
     interval: 15s
     input_series:

@@ -226,6 +226,19 @@ groups:
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
           runbook_url: "docs/runbook.md#strongroombackuplate"
 
+      - alert: StrongroomKeysInNoBackup
+        # The node that is most up to date has the latest time. 0 means that there is no such key version.
+        expr: >-
+          max by (job) (strongroom_backup_missing_key_versions)
+          and
+          time() - max by (job) (strongroom_backup_missing_since_timestamp_seconds > 0) > 3600
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value }} key versions of {{ $labels.job }} are in no backup, the oldest for more than an hour"
+          description: "Data under them is lost with the nodes. Set the schedule of backups with --continuous and --hold-new-material."
+          runbook_url: "docs/runbook.md#strongroomkeysinnobackup"
+
       - alert: StrongroomFeedLags
         # Above the longest --every of your feeds.
         expr: min by (job) (strongroom_audit_feed_lag_seconds and on (job, instance) strongroom_uses_answered == 1) > 900

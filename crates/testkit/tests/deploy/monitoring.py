@@ -229,7 +229,7 @@ late.run(f"key schedule-deletion {key_of(late)} --days 7")
 late.run(f"backup schedule set {here}/gone/backups")
 late.run("audit feed create down http://127.0.0.1:1/")
 key_of(late)
-with cause("late", "ScheduleLate", "NodeSealed", "NoNodeUnsealed", "StateUnverified", "CertificateEnds", "CertificateEndsSoon"):
+with cause("late", "ScheduleLate", "KeysInNoBackup", "NodeSealed", "NoNodeUnsealed", "StateUnverified", "CertificateEnds", "CertificateEndsSoon"):
     late.kill(1)
     late.before = ""
     late.start(1)
