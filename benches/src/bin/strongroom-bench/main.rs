@@ -11,6 +11,7 @@
 mod aws;
 mod backing_up;
 mod client_load;
+mod continuous_backup;
 mod counts;
 mod curve;
 mod files;
@@ -77,6 +78,8 @@ enum What {
     Objects(objects::Objects),
     /// Make ten million audit events under a retention, with an archive and a feed
     Soak(soak::Soak),
+    /// Measure what continuous backup costs, how fast it is replayed, and the size of its store
+    Backup(continuous_backup::ContinuousBackup),
 }
 
 #[tokio::main(flavor = "multi_thread", worker_threads = 2)]
@@ -93,6 +96,7 @@ async fn main() -> anyhow::Result<()> {
         What::Aws(aws) => aws.run().await.map(listed)?,
         What::Peers(peers) => peers.run().await.map(listed)?,
         What::Spread(spread) => spread.run().await.map(listed)?,
+        What::Backup(backup) => backup.run().await.map(listed)?,
         What::Soak(soak) => soak.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };
