@@ -24,6 +24,7 @@ mod certificates;
 mod clock_ahead;
 mod command_line;
 mod console;
+mod continuous_backup;
 mod deleted_material;
 mod disk;
 mod disk_faults;

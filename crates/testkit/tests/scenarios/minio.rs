@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use strongroom_testkit::{AwsClient, Cluster, fixture::Shell, free_address, skip_without, wait};
 
-use crate::programs::serve;
+use crate::{continuous_backup::damage, programs::serve};
 
 /// A test vector.
 const KEY: (&str, &str) = ("tests", "secret-of-the-tests");
@@ -54,12 +54,7 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
         .unwrap();
     let rule = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
                 <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
-    let put = async |path: &str, body: &'static str| {
-        let mut sum = flate2::Crc::new();
-        sum.update(body.as_bytes());
-        let sum = [("x-amz-checksum-crc32".to_owned(), BASE64.encode(&sum.sum().to_be_bytes()))];
-        client.s3("PUT", path, &sum, body).await.unwrap();
-    };
+    let put = async |path: &str, body: &str| upload(&client, path, body.as_bytes()).await;
     put("/locked/kms/M%C3%A4rz.srb", "not a backup").await;
     let deeper = stream::iter(0..1100).map(|number| format!("/locked/kms/deeper/{number}"));
     deeper.for_each_concurrent(8, async |path| put(&path, "").await).await;
@@ -80,5 +75,39 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
         Ok(())
     });
     scheduled.await.unwrap();
+
+    damaged_segments_are_named(&cluster, &shell, &client, &place.replace("/kms/", "/continuous/"))
+        .await;
     cluster.finish().await.unwrap();
+}
+
+/// A bucket with Object Lock requires a checksum.
+async fn upload(client: &AwsClient, path: &str, body: &[u8]) {
+    let mut sum = flate2::Crc::new();
+    sum.update(body);
+    let sum = [("x-amz-checksum-crc32".to_owned(), BASE64.encode(&sum.sum().to_be_bytes()))];
+    client.s3("PUT", path, &sum, body.to_vec()).await.unwrap();
+}
+
+async fn damaged_segments_are_named(
+    cluster: &Cluster,
+    shell: &Shell<'_>,
+    client: &AwsClient,
+    place: &str,
+) {
+    damage::fill(shell, place);
+    // Otherwise it would mend the chain with a backup.
+    cluster.node(1).seal().await.unwrap();
+    let get =
+        async |path: &str| client.s3("GET", path, &[], "").await.unwrap().bytes().await.unwrap();
+    let listing = get("/locked?list-type=2&prefix=continuous%2Flog").await;
+    let listing = String::from_utf8_lossy(&listing);
+    let (key, _) = listing.rsplit("<Key>").nth(1).unwrap().split_once('<').unwrap();
+    let (_, name) = key.rsplit_once('/').unwrap();
+    let path = format!("/locked/{key}");
+    let replace = async |bytes: Option<&[u8]>| match bytes {
+        Some(bytes) => upload(client, &path, bytes).await,
+        None => drop(client.s3("DELETE", &path, &[], "").await.unwrap()),
+    };
+    damage::each_is_named(cluster, shell, place, (name, &get(&path).await), replace).await;
 }

@@ -73,7 +73,7 @@ pub(crate) async fn client(cluster: &Cluster, region: &str) -> AwsClient {
     AwsClient { region: region.to_owned(), ..AwsClient::new(&ca, address, key).unwrap() }
 }
 
-async fn ok(client: &AwsClient, operation: &str, request: Value) -> Value {
+pub(crate) async fn ok(client: &AwsClient, operation: &str, request: Value) -> Value {
     let answer = client.kms(operation, &request).await.unwrap();
     assert_eq!(answer.status, 200, "{operation}: {answer:?}");
     answer.body
@@ -84,7 +84,7 @@ async fn error(client: &AwsClient, operation: &str, request: Value) -> String {
 }
 
 /// Encrypts in one region and decrypts in the other one; returns the id of the material.
-async fn pass(from: &AwsClient, to: &AwsClient, key: &Value) -> Value {
+pub(crate) async fn pass(from: &AwsClient, to: &AwsClient, key: &Value) -> Value {
     let context = json!({ "tenant": "a" });
     let request = json!({ "KeyId": key, "Plaintext": "aGk=", "EncryptionContext": context });
     let blob = ok(from, "Encrypt", request).await["CiphertextBlob"].clone();

@@ -78,6 +78,17 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &["console::people"],
         needs: &[Program::NodeJs, Program::Chromium],
     },
+    LongTest {
+        name: "continuous-backup",
+        tests: &[
+            "continuous_backup::copying::",
+            "continuous_backup::damage::",
+            "continuous_backup::exposure::versions_from",
+            "continuous_backup::holding::a_version_for_two",
+            "continuous_backup::restoring::the_replayed",
+        ],
+        needs: &[],
+    },
     LongTest { name: "disks", tests: &["disk_faults::", "disk_reserve::", "damage::"], needs: &[] },
     LongTest {
         name: "failover",

@@ -1,0 +1,94 @@
+//! What the leader writes to the store, and what it does about gaps.
+
+use strongroom_wire::v1::Role;
+
+use super::*;
+
+/// Longer than key operations wait for their segment.
+const IDLE: Duration = Duration::from_secs(25);
+
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_and_operations_are_copied_and_then_an_idle_cluster_writes_nothing() {
+    let site = Site::new(Cluster::builder("copied").nodes(1)).await;
+    site.says("backup schedule set PLACE --continuous", 0, "");
+    site.encrypt(&site.create_key().await).await;
+    until("the key is stored", async || site.drill("PLACE").unwrap()["opened"]["keys"] == 2).await;
+    site.encrypt(&site.tenant.key_id).await;
+    let size = site.last_event().await + 1;
+    until("the operation is stored", async || site.drill("PLACE").unwrap()["audit_size"] == size)
+        .await;
+
+    let files = site.files("");
+    tokio::time::sleep(IDLE).await;
+    assert_eq!(site.files(""), files);
+    assert_eq!(site.last_event().await + 1, size);
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
+    let site = Site::new(Cluster::builder("gap").nodes(1)).await;
+    site.protect("PLACE --keep 1");
+    let scheduled = site.files("scheduled");
+    site.create_key().await;
+    site.files(".srl").iter().for_each(|file| fs::remove_file(file).unwrap());
+    until("an extra backup", async || site.files("extra").len() == 1).await;
+    site.cluster.node(1).wait_warning("backup_log", false).await.unwrap();
+    site.create_key().await;
+    assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 3);
+    assert_eq!(site.files("scheduled"), scheduled);
+
+    let old = site.files("");
+    site.says("backup schedule run", 0, "");
+    until("the old files are deleted", async || old.iter().all(|file| !file.exists())).await;
+    site.says("backup verify PLACE", 0, "");
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn followers_keep_uncopied_entries_through_snapshots_and_the_next_leader_copies_them() {
+    let store = ObjectStore::start().await.unwrap();
+    let site = Site::new(Cluster::builder("uncopied").snapshot_every(20, 5)).await;
+    site.says(&format!("backup schedule set {} --continuous", store.place()), 0, "");
+    store.misbehave(Some(Mishap::Refuses));
+    for _ in 0..100 {
+        site.create_key().await;
+    }
+    for node in site.cluster.nodes() {
+        node.wait_warning("backup_log", true).await.unwrap();
+    }
+    site.cluster.leader().await.unwrap().kill().unwrap();
+    store.misbehave(None);
+    site.cluster.leader().await.unwrap().wait_warning("backup_log", false).await.unwrap();
+    assert_eq!(site.drill(&store.place()).unwrap()["opened"]["keys"], 101);
+    assert!(store.names().iter().all(|name| !name.contains("extra")));
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn options_that_are_left_out_stay_and_turning_one_off_needs_the_second_person() {
+    let site = Site::new(Cluster::builder("options").nodes(1)).await;
+    site.says("backup schedule set PLACE --hold-new-material", 1, "continuous");
+    site.protect("PLACE");
+    site.says("backup schedule set PLACE --keep 40", 0, "");
+    assert_eq!(site.json("backup schedule show").unwrap()["hold_new_material"], true);
+
+    let second = site.administrator().create_token("second", Role::Administrator).await.unwrap();
+    let second = site.user().with_token(&second.token);
+    let own_token = strongroom_client::Token::generate();
+    second.call("Access/RenewToken", json!({ "new_token": own_token.expose() })).await.unwrap();
+    let second = second.with_token(own_token.expose());
+    let rule = json!({ "required": true });
+    let waiting =
+        site.administrator().call("Policies/SetApprovalRule", rule.clone()).await.unwrap_err();
+    let approval = json!({ "change_id": waiting.info("change_id") });
+    second.call("Policies/ApproveChange", approval).await.unwrap();
+    site.administrator().call("Policies/SetApprovalRule", rule).await.unwrap();
+    for less in
+        ["--no-hold-new-material", "--no-continuous --no-hold-new-material", "--keep-log 1h"]
+    {
+        site.says(&format!("backup schedule set PLACE --keep 50 {less}"), 1, "APPROVAL_REQUIRED");
+    }
+    site.says("backup schedule set PLACE --keep 50", 0, "");
+    site.cluster.finish().await.unwrap();
+}
