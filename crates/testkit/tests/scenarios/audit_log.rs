@@ -1,5 +1,6 @@
 //! The audit log stays within its limits, and what leaves the nodes can still be read and proven.
 
+mod accidents;
 mod archive;
 mod callers;
 mod counterparts;

@@ -34,6 +34,7 @@ pub(crate) const ALL: &[LongTest] = &[
     LongTest {
         name: "audit",
         tests: &[
+            "audit_log::accidents::",
             "audit_log::outages::",
             "audit_log::counterparts::",
             "audit_log::archive::a_restored",
