@@ -25,7 +25,7 @@ const CEPH: Programs = &[
 ];
 
 /// Each is a program in `crates/testkit/tests/deploy`.
-const TESTS: [(&str, Programs, &[Tool]); 9] = [
+const TESTS: [(&str, Programs, &[Tool]); 10] = [
     ("machines", SYSTEMD, &[]),
     ("image", DOCKER, &[]),
     ("compose", DOCKER, &[tools::COMPOSE]),
@@ -39,6 +39,7 @@ const TESTS: [(&str, Programs, &[Tool]); 9] = [
     ("services", SYSTEMD, &[]),
     ("kmip-clients", CEPH, &[]),
     ("archives", &[("rclone", "rclone")], &[]),
+    ("disaster-recovery", &[("script", "bsdutils")], &[]),
 ];
 
 pub(crate) fn names() -> [&'static str; TESTS.len()] {

@@ -1,0 +1,117 @@
+"""The commands of docs/disaster-recovery.md, each after the loss that it is for. chart.py runs those of the chart."""
+
+import json
+import os
+import re
+import shlex
+import time
+from pathlib import Path
+
+from common import commands, fails, isolate, say, sh, start, until
+
+SCRIPTS = [it for it in commands("disaster-recovery.md") if not it.startswith("helm")]
+PREPARE, REPLACE, COMPARE, CERTIFY, RESTORE, PROTECT, MOVE, STOP_HOLDING, REKEY, NEW_CA, CANCEL, RESTORE_EARLIER = SCRIPTS
+UNSEAL = "strongroom unseal --share-file share-1.txt --share-file share-2.txt"
+isolate()
+here = Path.cwd()
+nodes = {}
+blobs = []
+
+
+def start_node(folder, number):
+    """Each has an address of its own on the loopback."""
+    config = Path(folder, f"node-{number}.toml")
+    text = re.sub(r'"(0\.0\.0\.0|\[::\]|127\.0\.0\.1):', f'"127.0.1.{number}:', config.read_text())
+    config.write_text(re.sub(r"(?m)^data_dir = .*", f'data_dir = "{here}/data/{number}"', text))
+    nodes[number] = start(f"node-{number}", f"strongroom server --config {config} --set backup.directory={here}/stores")
+
+
+def start_site(folder):
+    sh("rm -rf data; mkdir data")
+    os.environ["STRONGROOM_CLIENT_CONFIG"] = str(here / folder / "client.toml")
+    for number in 1, 2, 3:
+        start_node(folder, number)
+    until("the nodes run", lambda: sh("strongroom status", check=False).count("uninitialised") >= 3)
+
+
+def kill(*numbers):
+    for number in numbers:
+        nodes[number].kill()
+        nodes.pop(number).wait()
+
+
+def encrypt_with_a_new_version():
+    blobs.append(f"blob-{len(blobs)}")
+    sh(f"strongroom key rotate $KEY; echo data | strongroom --token-file app.token encrypt --key-id $KEY --out {blobs[-1]}")
+
+
+def decrypt_all():
+    for blob in blobs:
+        assert sh(f"strongroom --token-file app.token decrypt --in {blob}") == "data\n"
+
+
+with open("hosts", "a") as hosts:
+    hosts.writelines(f"127.0.1.{number} kms-{number}.example.org\n" for number in range(1, 5))
+sh("mkdir -p stores/first stores/second")
+os.environ |= {"PLACE": f"{here}/stores/first", "NEW_PLACE": f"{here}/stores/second"}
+sh("strongroom tls init --dir pki --addresses kms-1.example.org,kms-2.example.org,kms-3.example.org --write-config")
+start_site("pki")
+sh(f"strongroom --profile operator init --shares 3 --threshold 2 --share-dir shares; cp shares/share-* .; {UNSEAL}")
+os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/shares/administrator-token.txt"
+sh("strongroom cluster ca adopt pki; strongroom token create --user app --role user --token-out app.token")
+os.environ["KEY"] = json.loads(sh("strongroom key create --output json"))["key_metadata"]["key_id"]
+assert "Everything opens" in sh(PREPARE)
+
+kill(2)
+sh(REPLACE)
+start_node("node-4", 4)
+until("the new node is unsealed", lambda: sh(f"{UNSEAL} --address kms-4.example.org:7400"))
+encrypt_with_a_new_version()
+say("a node is replaced")
+
+kill(1, 3, 4)
+assert "log index" in sh(COMPARE.replace("/etc/strongroom/strongroom.toml", "pki/node-1.toml"))
+os.environ["CLUSTER_ID"] = json.loads(sh("strongroom backup list $PLACE --output json"))[0]["cluster"]
+sh(f"rm -r pki; {CERTIFY}")
+start_site("new")
+sh(RESTORE + PROTECT)
+decrypt_all()
+say("the site is restored")
+
+sh("rm -r $PLACE")
+fails("BACKUP_STORE_UNAVAILABLE", sh, "strongroom key create")
+decrypt_all()
+sh(STOP_HOLDING)
+encrypt_with_a_new_version()
+sh(MOVE)
+os.environ["PLACE"] = os.environ["NEW_PLACE"]
+say("the store is replaced")
+
+rekey = start("rekey", REKEY.strip())
+enter = until("the command for holders", lambda: re.search(r"strongroom rekey share .*", Path("rekey.log").read_text()))[0]
+sh(f"{enter} --yes --share-file share-1.txt; {enter} --yes --share-file share-2.txt")
+for share in until("the new shares", lambda: len(found := list(Path("new-shares").rglob("share-*.txt"))) == 3 and found):
+    sh(f"{enter} --yes --share-file {share}; cp -f {share} .")
+assert rekey.wait(60) == 0
+encrypt_with_a_new_version()
+say("the shares are replaced")
+
+sh(f"rm new/ca-key.pem; {NEW_CA}")
+sh("cat new-ca/ca.pem >>new/ca.pem")
+until("the new CA is adopted", lambda: sh("strongroom cluster ca adopt new-ca"))
+sh("rm new-ca/ca-key.pem; cp new-ca/*.pem new/")
+until("every node has a certificate of the new CA", lambda: sh("strongroom status"))
+say("the CA is replaced")
+
+os.environ["TIME"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
+time.sleep(2)
+sh(f"strongroom key schedule-deletion $KEY --days 7; {CANCEL}")
+decrypt_all()
+sh("strongroom key schedule-deletion $KEY --days 7; strongroom key create")
+kill(1, 2, 3)
+start_site("new")
+asked = sh(f"script --quiet --return --command {shlex.quote(RESTORE_EARLIER)} /dev/null", input="y\n")
+assert "ScheduleKeyDeletion" in asked and "Restore? [y/N]" in asked, asked
+sh(UNSEAL)
+decrypt_all()
+say("a key is restored from before its deletion")
