@@ -17,6 +17,7 @@
 
 mod archive;
 mod call;
+pub mod copied_log;
 mod import;
 pub mod kmip_and_ssh;
 pub mod objects;

@@ -139,6 +139,17 @@ async fn the_unsealer_of_every_release_unseals() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_copied_log_of_every_release_and_of_this_program_is_replayed() {
+    use strongroom_testkit::fixture::copied_log;
+    let own = tempfile::tempdir().unwrap();
+    copied_log::write(own.path()).await.unwrap();
+    assert!(copied_log::open(own.path()).unwrap());
+    for folder in Fixture::folders().unwrap() {
+        copied_log::open(&folder).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_kmip_objects_and_the_ssh_ca_of_every_release_are_whole() {
     let mut opened = false;
     for folder in Fixture::folders().unwrap() {
