@@ -31,7 +31,11 @@ const TESTS: [(&str, Programs, &[Tool]); 10] = [
     ("compose", DOCKER, &[tools::COMPOSE]),
     (
         "chart",
-        &[("containerd", "containerd"), ("iptables", "iptables")],
+        &[
+            ("containerd", "containerd"),
+            ("iptables", "iptables"),
+            ("/usr/lib/cni/bridge", "containernetworking-plugins"),
+        ],
         &[tools::KUBERNETES, tools::AGE],
     ),
     ("k8s-kms", &[], &[tools::KUBERNETES]),
