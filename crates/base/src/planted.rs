@@ -68,11 +68,13 @@ pub enum Plant {
     HoldEndsEarly,
     /// A new leader leaves out entries when it copies the log, and does not check the chain.
     GapAtLeaderChange,
+    /// Nodes go on serving after the cluster was sealed.
+    ClusterSealIgnored,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -100,6 +102,7 @@ impl Plant {
         Self::MarkIgnored,
         Self::HoldEndsEarly,
         Self::GapAtLeaderChange,
+        Self::ClusterSealIgnored,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -133,6 +136,7 @@ impl Plant {
             Self::MarkIgnored => "mark-ignored",
             Self::HoldEndsEarly => "hold-ends-early",
             Self::GapAtLeaderChange => "gap-at-leader-change",
+            Self::ClusterSealIgnored => "cluster-seal-ignored",
         }
     }
 }

@@ -45,6 +45,8 @@ pub struct Cluster {
     pub version: u32,
     /// Verifies the proposals of unsealed members (Ed25519, RFC 8032).
     pub batch_public_key: [u8; 32],
+    /// When all nodes were last sealed, Unix milliseconds; 0: never.
+    pub sealed_ms: u64,
 }
 
 /// A history that ended when the cluster was restored from a backup. Two clusters that are restored
@@ -126,7 +128,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 15;
+    pub const VERSION_KNOWN: u32 = 16;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -162,6 +164,8 @@ impl Cluster {
     /// Version from which on the state knows which material is in backups, and the log can be
     /// copied (ADR 0067).
     pub const VERSION_WITH_CONTINUOUS_BACKUP: u32 = 15;
+    /// Version from which on one commit seals all nodes (ADR 0068), and ceremonies can be cancelled.
+    pub const VERSION_WITH_CLUSTER_SEAL: u32 = 16;
 
     /// The history to which the row with this revision is bound.
     #[must_use]
@@ -278,6 +282,7 @@ impl Cluster {
             batch_public_key: self.batch_public_key.to_vec(),
             partition: self.partition.stored(),
             earlier: self.earlier.iter().map(EarlierHistory::stored).collect(),
+            sealed_ms: self.sealed_ms,
         })
     }
 
@@ -293,6 +298,7 @@ impl Cluster {
         let field = |field| RecordError::Field { record: RECORD, field };
         let earlier = record.earlier.iter().map(EarlierHistory::from_stored);
         Ok(Self {
+            sealed_ms: record.sealed_ms,
             earlier: earlier.collect::<Result<_, _>>()?,
             id: format::cluster_id("cluster_id", &record.cluster_id)?,
             history: format::history_id("history_id", &record.history_id)?,
@@ -367,6 +373,7 @@ mod tests {
             id: ClusterId::from_bytes([1; 16]),
             history: HistoryId::from_bytes([2; 16]),
             earlier: Vec::new(),
+            sealed_ms: 0,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

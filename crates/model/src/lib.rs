@@ -93,7 +93,7 @@ pub use cluster::certificates::{
     InviteNode, NodeToCertify, certify_invited_node, certify_member, invite_node,
     remove_certificate_authority, set_certificate_authority, view_certificate_authority,
 };
-pub use cluster::custody::{change_custody, hand_over_root_key};
+pub use cluster::custody::{change_custody, hand_over_root_key, seal_cluster};
 pub use cluster::emergency::grant_emergency_access;
 pub use cluster::feeds::{
     FEEDS_MAX, Feed, audit_feeds, create_audit_feed, delete_audit_feed, record_feed,

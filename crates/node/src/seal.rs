@@ -1,6 +1,7 @@
 //! Whether this node is sealed, and how that changes.
 
 pub mod ceremony;
+pub mod cluster_seal;
 pub mod custody;
 pub mod emergency;
 pub mod handover;

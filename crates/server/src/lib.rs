@@ -33,7 +33,7 @@ use strongroom_node::{
     monitoring::{metrics, readiness, samples},
     open,
     replica::{key_index, recall},
-    seal::{ceremony, presence, unattended, unseal, unsealers, verify},
+    seal::{ceremony, cluster_seal, presence, unattended, unseal, unsealers, verify},
 };
 
 /// A running node.
@@ -211,6 +211,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(form::bind_absent(Arc::clone(core)));
     node.spawn(versions::run(Arc::clone(core)));
     node.spawn(unseal::watch(Arc::clone(core)));
+    node.spawn(cluster_seal::run(Arc::clone(core)));
     node.spawn(unattended::run(Arc::clone(core)));
     node.spawn(unsealers::watch(Arc::clone(core)));
     node.spawn(presence::run(Arc::clone(core)));

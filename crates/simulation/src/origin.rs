@@ -86,6 +86,7 @@ impl Origin {
     pub(crate) fn cluster_record(&self) -> Vec<u8> {
         let record = ClusterRecord {
             earlier: Vec::new(),
+            sealed_ms: 0,
             cluster_id: CLUSTER.as_bytes().to_vec(),
             history_id: self.history().as_bytes().to_vec(),
             account: "000000000000".to_owned(),

@@ -25,7 +25,7 @@ use strongroom_node::{
     monitoring::metrics::Bound,
     seal::{
         ceremony::NotAccepted,
-        custody, emergency, handover, init,
+        cluster_seal, custody, emergency, handover, init,
         lifecycle::{Phase, ShareRound, Way},
         marks, rekey, unattended, unseal, unsealers, window,
     },
@@ -546,12 +546,18 @@ impl Seal for SealService {
         &self,
         request: Request<v1::MarkClusterSealedRequest>,
     ) -> Result<Response<v1::MarkClusterSealedResponse>, Status> {
-        let (caller, marked) = (Caller::of(&request)?, marks::is_needed(&self.core));
+        let caller = Caller::of(&request)?;
+        let nodes_sealed = request.get_ref().seal_nodes && cluster_seal::is_possible(&self.core);
+        let marked = nodes_sealed || marks::is_needed(&self.core);
         if marked {
             self.require_operator(&caller, Operation::Seal).await?;
-            marks::mark_cluster(&self.core, &caller).await?;
+            if nodes_sealed {
+                cluster_seal::commit(&self.core, &caller).await?;
+            } else {
+                marks::mark_cluster(&self.core, &caller).await?;
+            }
         }
-        Ok(Response::new(v1::MarkClusterSealedResponse { marked }))
+        Ok(Response::new(v1::MarkClusterSealedResponse { marked, nodes_sealed }))
     }
 
     async fn seal_status(

@@ -106,6 +106,33 @@ pub fn change_custody(
     writing.finish(facts.iter().copied().fold(event, EventDraft::fact))
 }
 
+/// Seals every node that is unsealed (ADR 0068). `wrap` makes the same keyring for a new revision,
+/// which supersedes all that those nodes have decided or still decide.
+#[must_use]
+pub fn seal_cluster(
+    basis: &Basis<'_>,
+    (revision, seal): (Revision, &SealConfig),
+    wrap: impl FnOnce(Revision) -> Vec<u8>,
+) -> Decision {
+    let mut reading = Reading::by_itself(basis);
+    reading.expect_plain(PlainName::SealConfig, revision);
+    reading.expect_plain(PlainName::Cluster, basis.cluster_revision);
+    let keyring = wrap(reading.revision());
+    let sealed_ms = basis.node_time.0.max(basis.cluster.sealed_ms + 1);
+
+    let mut writing = reading.settle();
+    writing.put_plain(PlainName::Cluster, Cluster { sealed_ms, ..basis.cluster.clone() }.encode());
+    if seal.is_unattended() {
+        let mut marked = seal.clone();
+        marked.mark(basis.node_time);
+        writing.put_plain(PlainName::SealConfig, marked.encode());
+    }
+    writing.put_plain(PlainName::Keyring, keyring);
+    writing.finish(
+        EventDraft::ceremony(Operation::MarkClusterSealed).fact(facts::seal_epoch(seal.seal_epoch)),
+    )
+}
+
 /// Records that `node` gets the root key, if seal and members still have these revisions, and `window` is open.
 #[must_use]
 pub fn hand_over_root_key(

@@ -373,6 +373,7 @@ mod tests {
             id: ClusterId::from_bytes([1; 16]),
             history: HistoryId::from_bytes([2; 16]),
             earlier: Vec::new(),
+            sealed_ms: 0,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -239,6 +239,7 @@ impl World {
                 account: "000000000000".parse().unwrap(),
                 region: Region::new("local").unwrap(),
                 earlier: Vec::new(),
+                sealed_ms: 0,
                 partition: Partition::default(),
                 version: 1,
                 batch_public_key: [0xb1; 32],

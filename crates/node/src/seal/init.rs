@@ -171,6 +171,7 @@ fn make(
         id: core.config.cluster.id,
         history: HistoryId::from_random(random_id()),
         earlier: Vec::new(),
+        sealed_ms: 0,
         account: core.config.cluster.account.clone(),
         region: Region::new(core.config.cluster.region.clone())
             .map_err(|error| errors::internal(&error))?,

@@ -27,7 +27,7 @@ use strongroom_base::{Revision, SealEpoch};
 use strongroom_model::Cluster;
 use tokio::sync::watch;
 
-use crate::seal::verify::Verification;
+use crate::seal::{cluster_seal::ClusterSeals, verify::Verification};
 
 /// Rekeys that can be about to be complete at once, on different nodes; only one of them will be.
 const EXPECTED_ROOTS_MAX: usize = 4;
@@ -152,6 +152,7 @@ pub struct Lifecycle {
     /// Incremented by each unsealing and each sealing.
     generation: AtomicU64,
     verification: Arc<Verification>,
+    pub(super) cluster_seals: ClusterSeals,
 }
 
 impl Default for Lifecycle {
@@ -164,6 +165,7 @@ impl Default for Lifecycle {
             expected_roots: Mutex::default(),
             generation: AtomicU64::new(0),
             verification: Arc::default(),
+            cluster_seals: ClusterSeals::default(),
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::{
     },
     core::Core,
     seal::{
+        cluster_seal,
         lifecycle::{Lifecycle, Phase, Secrets, ShareRound, Way},
         marks, verify,
     },
@@ -162,7 +163,7 @@ pub(super) fn config_of(
 }
 
 /// Puts the keyring and the cluster's record of the applied state in force, under the root key that
-/// the node holds; does nothing on a sealed node.
+/// the node holds; does nothing on a sealed node. Seals the node if the cluster was sealed.
 ///
 /// # Errors
 ///
@@ -170,6 +171,9 @@ pub(super) fn config_of(
 pub fn reopen(lifecycle: &Lifecycle, state: &StateDb) -> Result<(), RecordsError> {
     let Some(present) = lifecycle.secrets() else { return Ok(()) };
     let records = records(state)?;
+    if cluster_seal::obey(lifecycle, &present.cluster, &records.cluster) {
+        return Ok(());
+    }
     let revision = records.revisions.keyring;
     let unsealed = if records.seal.seal_epoch != present.unsealed.config().seal_epoch() {
         let config = barrier_config(&records)?;
@@ -208,7 +212,10 @@ pub fn begin(
         return Err(RecordsError::Foreign);
     }
     let cluster_revision = records.revisions.cluster;
-    let secrets = |generation| Secrets { unsealed, cluster, cluster_revision, generation };
+    let secrets = |generation| {
+        lifecycle.cluster_seals.got_root_key(opened);
+        Secrets { unsealed, cluster, cluster_revision, generation }
+    };
     if !lifecycle.unsealed(round, way, secrets) {
         tracing::info!("the node was sealed or unsealed meanwhile");
     }
@@ -244,6 +251,7 @@ async fn drive(core: &Core, generation: u64) {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
+        core.seal.lifecycle.cluster_seals.caught_up();
         verify::compared(core).await;
         // If only the state had to be compared again, the record exists already.
         if core.seal.unseal_recorded.load(Ordering::Acquire) == generation {

@@ -38,6 +38,7 @@ fn opened(made: &Initialised, shares: &[Share], generation: u64) -> Secrets {
         id: made.config.cluster(),
         history: HistoryId::from_bytes([2; 16]),
         earlier: Vec::new(),
+        sealed_ms: 0,
         account: "000000000000".parse().unwrap(),
         region: Region::new("local").unwrap(),
         partition: Partition::default(),
