@@ -101,7 +101,7 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Maintenance(commands::unsealer::MaintenanceCommand),
     /// Seal nodes: wipe every secret from their memory
-    Seal(commands::unseal::SealArgs),
+    Seal(commands::seal::SealArgs),
     /// Show every node's state; exit code 0: all unsealed, 2: not all, 1: error
     Status(commands::status::StatusArgs),
     /// Check a machine before its first start, or a running cluster, and say what to do

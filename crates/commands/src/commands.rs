@@ -37,6 +37,7 @@ pub mod recover;
 pub(crate) mod rekey;
 pub(crate) mod role;
 pub mod s3;
+pub(crate) mod seal;
 pub mod server;
 pub(crate) mod share;
 pub(crate) mod sign;
@@ -111,7 +112,7 @@ pub(crate) fn run(
             with_session(global, environment, |session| unseal::unseal(args, session))
         }
         Command::Seal(args) => {
-            with_session(global, environment, |session| unseal::seal(args, session))
+            with_session(global, environment, |session| seal::seal(args, session))
         }
         Command::EmergencyAccess(command) => {
             with_session(global, environment, |session| emergency_access::run(command, session))

@@ -250,6 +250,14 @@ impl Cluster for ClusterService {
             cluster_time_ahead_ms: core.cluster.ahead.ms(),
             warnings: status::own_warnings(core),
             backup_exposure: strongroom_node::jobs::backup::exposure::of(core),
+            members: status::members(core)
+                .iter()
+                .filter(|member| member.change != v1::MemberChange::Awaited)
+                .map(|member| v1::MemberState {
+                    node_id: member.node.value(),
+                    state: member.phase.map_or(0, |phase| phase as i32),
+                })
+                .collect(),
         }))
     }
 

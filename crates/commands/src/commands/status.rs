@@ -1,6 +1,6 @@
 //! `strongroom status`.
 
-use std::iter;
+use std::{collections::BTreeMap, iter};
 
 use clap::Args;
 use futures::future::join_all;
@@ -73,7 +73,7 @@ fn serves(status: &NodeStatusResponse) -> bool {
 
 /// Each warning once, with the nodes that have it; first of all, whether no key can be used.
 fn warnings(answered: &[&NodeStatusResponse]) -> Vec<String> {
-    let mut nodes = std::collections::BTreeMap::<&str, Vec<&str>>::new();
+    let mut nodes = BTreeMap::<&str, Vec<&str>>::new();
     for status in answered {
         let name = status.seal.as_ref().map_or("", |seal| seal.node_name.as_str());
         status.warnings.iter().for_each(|it| nodes.entry(&it.message).or_default().push(name));
@@ -118,13 +118,17 @@ fn show_json(
         serving: bool,
         /// Of this machine's profiles.
         warnings: &'a [String],
+        /// Node ids of the members that no entry has a status of.
+        other_members: Vec<u64>,
     }
     let nodes = answers.iter().map(|(node, answer)| Entry {
         address: node.address().to_string(),
         status: answer.as_ref().ok().map(Into::into),
         error: answer.as_ref().err().map(Into::into),
     });
-    output.json(&All { nodes: nodes.collect(), serving, warnings })
+    let answered: Vec<_> = answers.iter().flat_map(|(_, answer)| answer).collect();
+    let other_members = unasked_members(&answered).into_keys().collect();
+    output.json(&All { nodes: nodes.collect(), serving, warnings, other_members })
 }
 
 fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
@@ -166,6 +170,7 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     output.show(&table)?;
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let lines = [
+        other_members(&answered),
         versions(&answered),
         custody(&answered),
         troubles(&answered, unix_ms()),
@@ -193,6 +198,32 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// The members that are not among these nodes, with the most advanced state that any has heard of.
+pub(super) fn unasked_members(answered: &[&NodeStatusResponse]) -> BTreeMap<u64, NodeState> {
+    let mut members = BTreeMap::new();
+    for member in answered.iter().flat_map(|status| &status.members) {
+        let state = members.entry(member.node_id).or_default();
+        *state = member.state().max(*state);
+    }
+    for seal in answered.iter().filter_map(|status| status.seal.as_ref()) {
+        members.remove(&seal.node_id);
+    }
+    members
+}
+
+fn other_members(answered: &[&NodeStatusResponse]) -> Vec<String> {
+    let line = |(id, state): (u64, NodeState)| {
+        let heard = match state {
+            NodeState::Unspecified => "silent",
+            state => names::node_state(state.into()),
+        };
+        format!(
+            "Node {id} is a member, but was not asked or not reached. The others find it {heard}"
+        )
+    };
+    unasked_members(answered).into_iter().map(line).collect()
+}
+
 /// What is in no backup, by the node that has applied the most.
 fn exposure(answered: &[&NodeStatusResponse]) -> Option<String> {
     let knowing = answered.iter().filter(|status| status.backup_exposure.is_some());
@@ -206,7 +237,7 @@ fn versions(answered: &[&NodeStatusResponse]) -> Vec<String> {
     // Programs before 0.9.0 report only their version, which is in the table.
     let seals = answered.iter().filter_map(|status| status.seal.as_ref());
     let seals = seals.filter(|seal| !seal.commit.is_empty());
-    let mut nodes = std::collections::BTreeMap::<_, Vec<&str>>::new();
+    let mut nodes = BTreeMap::<_, Vec<&str>>::new();
     for seal in seals.clone() {
         let program = (&seal.version, &seal.commit, seal.cluster_version_max);
         nodes.entry(program).or_default().push(&seal.node_name);

@@ -1,14 +1,13 @@
-//! `strongroom unseal` and `seal`: act on every given node.
+//! `strongroom unseal`: acts on every given node.
 
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures::future::join_all;
 use serde::Serialize;
 use strongroom_client::{
     Error, Node,
-    proto::{MarkClusterSealedRequest, NodeState, SealStatusResponse},
-    reason,
+    proto::{NodeState, SealStatusResponse},
 };
 
 use crate::{
@@ -22,13 +21,11 @@ use crate::{
 };
 
 /// At least one node did not do what was requested.
-const FAILED: u8 = 1;
+pub(super) const FAILED: u8 = 1;
 /// Between two checks of a node that compares its state with the others.
 const POLL: Duration = Duration::from_millis(200);
 /// Programs that know this cluster version check a share that they do not need.
 const CHECKS_UNNEEDED_SHARES: u32 = 11;
-/// Sealing waits at most this long for the cluster's mark.
-const MARKING: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -52,7 +49,7 @@ pub(crate) struct UnsealArgs {
 }
 
 /// A node and its state, or why that is unknown.
-type Standing<'a> = (&'a Node, Result<SealStatusResponse, Error>);
+pub(super) type Standing<'a> = (&'a Node, Result<SealStatusResponse, Error>);
 
 pub(crate) async fn unseal(args: UnsealArgs, session: Session) -> anyhow::Result<u8> {
     let nodes = session.client.nodes();
@@ -107,7 +104,7 @@ async fn settle(standing: Standing<'_>, until: Instant) -> Standing<'_> {
     (node, status)
 }
 
-fn show(output: Output, standings: &[Standing<'_>]) -> anyhow::Result<u8> {
+pub(super) fn show(output: Output, standings: &[Standing<'_>]) -> anyhow::Result<u8> {
     if output.is_json() {
         show_json(output, standings)?;
     } else {
@@ -182,71 +179,6 @@ fn progress(status: &SealStatusResponse) -> String {
             format!("{} of {threshold}, waiting for {}", status.progress, status.waiting_for)
         }
     }
-}
-
-#[derive(Args)]
-#[command(after_help = "\
-This needs an administrator's token or an operator certificate. A sealed node still votes and
-replicates, but refuses every use of a key until enough shares are entered again. It does not unseal
-itself, also after a restart. After --all, no other node does either, until shares have unsealed one.")]
-pub(crate) struct SealArgs {
-    /// Seal the node at every given address, not only at the first
-    #[arg(long)]
-    all: bool,
-}
-
-pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8> {
-    let nodes = session.client.nodes();
-    let chosen = if args.all { nodes } else { &nodes[..1] };
-    let mut is_marked = false;
-    if args.all {
-        let mark = |node: &Node| {
-            let node = node.with_timeout(MARKING);
-            async move { node.mark_cluster_sealed(MarkClusterSealedRequest {}).await }
-        };
-        let mut marks: FuturesUnordered<_> = nodes.iter().map(mark).collect();
-        while !is_marked && let Some(mark) = marks.next().await {
-            is_marked = mark.is_ok_and(|it| it.marked);
-        }
-    }
-    let seals = chosen.iter().map(|node| async move {
-        match node.seal().await {
-            Ok(()) => (node, node.seal_status().await),
-            // It can't check a token, and has nothing left to do.
-            Err(error) if error.reason() == reason::SEALED => (node, node.seal_status().await),
-            Err(error) => (node, Err(error)),
-        }
-    });
-    let standings = waiting(session.output, "sealing", join_all(seals)).await;
-    let code = show(session.output, &standings)?;
-    Ok(if stay_sealed(&standings, args.all, is_marked) { code } else { FAILED })
-}
-
-/// Says so if a node could unseal itself.
-fn stay_sealed(standings: &[Standing<'_>], all: bool, is_marked: bool) -> bool {
-    let known: Vec<_> =
-        standings.iter().filter_map(|(node, status)| Some((node, status.as_ref().ok()?))).collect();
-    let is_open = |it: &SealStatusResponse| {
-        !it.cluster_marked && (!it.unsealers.is_empty() || it.window_ends_ms != 0)
-    };
-    let unmarked: Vec<_> = known.iter().filter(|(_, it)| is_open(it) && !it.node_marked).collect();
-    let is_marked = is_marked || known.iter().any(|(_, it)| it.cluster_marked);
-    let lacks_mark = all && !is_marked && known.iter().any(|(_, it)| is_open(it));
-    if !all || lacks_mark {
-        for (node, _) in &unmarked {
-            eprintln!(
-                "{} can't check a token, and may unseal itself: repeat this with an operator's certificate",
-                node.address()
-            );
-        }
-    }
-    if lacks_mark {
-        eprintln!(
-            "The cluster's mark could not be committed: that needs a majority with an unsealed node. Nodes that were \
-             not reached, and new ones, can still unseal themselves: stop them, or switch their unsealers off."
-        );
-    }
-    !lacks_mark && (all || unmarked.is_empty())
 }
 
 #[cfg(test)]

@@ -142,6 +142,8 @@ pub(crate) const ALL: &[LongTest] = &[
     LongTest {
         name: "unsealing",
         tests: &[
+            "unsealing::cluster_seal::a_mark",
+            "unsealing::cluster_seal::before",
             "unsealing::counterparts::",
             "unsealing::kills::",
             "unsealing::unsealers::another_cluster",

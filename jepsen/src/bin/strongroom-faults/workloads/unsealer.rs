@@ -56,7 +56,7 @@ pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
         let question =
             Question { has_id: false, ..Question::new("mark-cluster", operator, Value::Nil) };
         let marked = |_| async move {
-            operator.seal().mark_cluster_sealed(MarkClusterSealedRequest {}).await?;
+            operator.seal().mark_cluster_sealed(MarkClusterSealedRequest::default()).await?;
             Ok((Value::Nil, ()))
         };
         scribe.ask(question, marked).await

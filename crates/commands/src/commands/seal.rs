@@ -1,0 +1,134 @@
+//! `strongroom seal`.
+
+use std::time::Duration;
+
+use clap::Args;
+use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use strongroom_client::{
+    Node,
+    proto::{MarkClusterSealedRequest, MarkClusterSealedResponse, NodeState, SealStatusResponse},
+    reason,
+};
+
+use super::{
+    status::unasked_members,
+    unseal::{FAILED, Standing, show},
+};
+use crate::{connect::Session, progress::waiting};
+
+/// Sealing waits at most this long for the cluster's mark.
+const MARKING: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+#[command(after_help = "\
+This needs an administrator's token or an operator certificate. A sealed node still votes and
+replicates, but refuses every use of a key until enough shares are entered again. It does not unseal
+itself, also after a restart. After --all, no other node does either, until shares have unsealed one.")]
+pub(crate) struct SealArgs {
+    /// Seal every member of the cluster, not only the node at the first address
+    #[arg(long)]
+    all: bool,
+}
+
+pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8> {
+    let nodes = session.client.nodes();
+    let (chosen, mark) = match args.all {
+        true => (nodes, mark_cluster(nodes).await),
+        false => (&nodes[..1], MarkClusterSealedResponse::default()),
+    };
+    let seals = chosen.iter().map(|node| seal_node(node, mark.nodes_sealed));
+    let standings = waiting(session.output, "sealing", join_all(seals)).await;
+    let code = show(session.output, &standings)?;
+    if mark.nodes_sealed {
+        eprintln!(
+            "No member can use a key. One that is cut off wipes its keys when it reaches the others."
+        );
+        return Ok(code);
+    }
+    let stay_sealed = stay_sealed(&standings, args.all, mark.marked);
+    let are_sealed = !args.all || are_all_members_sealed(&standings).await;
+    Ok(if stay_sealed && are_sealed { code } else { FAILED })
+}
+
+/// Asks all nodes at once, so that a dead one delays nothing.
+async fn mark_cluster(nodes: &[Node]) -> MarkClusterSealedResponse {
+    let request = MarkClusterSealedRequest { seal_nodes: true };
+    let mark = async |node: &Node| node.with_timeout(MARKING).mark_cluster_sealed(request).await;
+    let mut answers: FuturesUnordered<_> = nodes.iter().map(mark).collect();
+    while let Some(answer) = answers.next().await {
+        if let Ok(mark @ MarkClusterSealedResponse { marked: true, .. }) = answer {
+            return mark;
+        }
+    }
+    MarkClusterSealedResponse::default()
+}
+
+async fn seal_node(node: &Node, is_cluster_sealed: bool) -> Standing<'_> {
+    let status = match node.seal().await {
+        Ok(()) => node.seal_status().await,
+        // It can't check a token, and has nothing left to do.
+        Err(error) if error.reason() == reason::SEALED => node.seal_status().await,
+        // The mark may have sealed it while it checked the token.
+        Err(error) if is_cluster_sealed && error.reason() == reason::OUTCOME_UNKNOWN => {
+            node.seal_status().await.ok().filter(|status| lacks_keys(status.state())).ok_or(error)
+        }
+        Err(error) => Err(error),
+    };
+    (node, status)
+}
+
+fn lacks_keys(state: NodeState) -> bool {
+    matches!(state, NodeState::Sealed | NodeState::Uninitialised)
+}
+
+/// Without the mark, each member must say that it is sealed, to this command or to a node. Names the others.
+async fn are_all_members_sealed(standings: &[Standing<'_>]) -> bool {
+    let reached = standings.iter().filter(|(_, status)| status.is_ok());
+    let answers = join_all(reached.map(|(node, _)| node.status())).await;
+    let answered: Vec<_> = answers.iter().flatten().collect();
+    if answered.iter().all(|status| status.members.is_empty()) {
+        eprintln!(
+            "warning: these nodes don't name their members: check that you gave the address of each"
+        );
+    }
+    let asked = answered
+        .iter()
+        .filter_map(|status| status.seal.as_ref())
+        .map(|seal| (seal.node_id, seal.state()));
+    let mut are_sealed = answered.len() == answers.len();
+    for (id, _) in asked.chain(unasked_members(&answered)).filter(|(_, state)| !lacks_keys(*state))
+    {
+        eprintln!(
+            "Node {id} may still serve: repeat this with its address and an operator's certificate, or stop it."
+        );
+        are_sealed = false;
+    }
+    are_sealed
+}
+
+/// Says so if a node could unseal itself.
+fn stay_sealed(standings: &[Standing<'_>], all: bool, is_marked: bool) -> bool {
+    let known: Vec<_> =
+        standings.iter().filter_map(|(node, status)| Some((node, status.as_ref().ok()?))).collect();
+    let is_open = |it: &SealStatusResponse| {
+        !it.cluster_marked && (!it.unsealers.is_empty() || it.window_ends_ms != 0)
+    };
+    let unmarked: Vec<_> = known.iter().filter(|(_, it)| is_open(it) && !it.node_marked).collect();
+    let is_marked = is_marked || known.iter().any(|(_, it)| it.cluster_marked);
+    let lacks_mark = all && !is_marked && known.iter().any(|(_, it)| is_open(it));
+    if !all || lacks_mark {
+        for (node, _) in &unmarked {
+            eprintln!(
+                "{} can't check a token, and may unseal itself: repeat this with an operator's certificate",
+                node.address()
+            );
+        }
+    }
+    if lacks_mark {
+        eprintln!(
+            "The cluster's mark could not be committed: that needs a majority with an unsealed node. Nodes that were \
+             not reached, and new ones, can still unseal themselves: stop them, or switch their unsealers off."
+        );
+    }
+    !lacks_mark && (all || unmarked.is_empty())
+}
