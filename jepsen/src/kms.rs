@@ -49,7 +49,7 @@
 //! | `decrypt-restored` | `:key`, `:blob`, on the restored cluster | `:digest` |
 //! | `list-restored` | | `:keys`: ids on the restored cluster |
 //! | `audit-restored` | | `:events` of the restored cluster; `:restores`: which of them are restores |
-//! | `seal-node`, `reset-unseal`, `mark-cluster` | | |
+//! | `seal-node`, `reset-unseal`, `mark-cluster`, `seal-cluster` | | |
 //! | `unseal-itself` | | the driver has seen a node come to serve without its shares |
 //! | `submit-share` | `:share` (its index), `:kind`: `:right` or another word | `:state`, `:progress` |
 //! | `seal-status` | | `:state`, `:progress` |
@@ -89,10 +89,11 @@ pub const USES: [&str; 3] = ["encrypt", "generate-data-key", "decrypt"];
 pub const MAKES: [&str; 2] = ["encrypt", "generate-data-key"];
 /// Operations that a sealed node answers: the seal, and what it tells its peers
 /// and the monitoring network.
-pub const OF_A_SEALED_NODE: [&str; 8] = [
+pub const OF_A_SEALED_NODE: [&str; 9] = [
     "seal-node",
     "reset-unseal",
     "mark-cluster",
+    "seal-cluster",
     "unseal-itself",
     "submit-share",
     "seal-status",

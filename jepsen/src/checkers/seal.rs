@@ -164,9 +164,11 @@ impl<'h> Node<'h> {
 }
 
 /// From a cluster's mark to the next share, no node that was started meanwhile has the root key.
+/// If the mark seals the nodes, none uses a key either.
 fn stays_sealed(history: &History, violations: &mut Vec<Violation>) -> Result<usize, Malformed> {
     let mut checked = 0;
-    for mark in kms::named(history, "mark-cluster").filter(Operation::is_ok) {
+    let marks = kms::named(history, "mark-cluster").chain(kms::named(history, "seal-cluster"));
+    for mark in marks.filter(Operation::is_ok) {
         let shares = kms::named(history, "submit-share")
             .filter(|it| !it.is_fail() && it.ended > mark.invoked);
         // A share whose answer never came went to a process that has ended since.
@@ -174,6 +176,16 @@ fn stays_sealed(history: &History, violations: &mut Vec<Violation>) -> Result<us
             shares.filter(|it| it.is_ok() || it.invoked > mark.invoked).map(|it| it.invoked).min();
         let between =
             |it: &Operation<'_>| it.is_ok() && lifted.is_none_or(|lifted| it.ended < lifted);
+        let uses = history
+            .operations()
+            .filter(|call| kms::MAKES.contains(&call.f()) && mark.is_before(call));
+        for used in uses.filter(|call| mark.f() == "seal-cluster" && between(call)) {
+            violations.push(Violation::new(
+                STAYS,
+                format!("{used} follows {mark}"),
+                [&mark, &used],
+            ));
+        }
         for status in kms::named(history, "seal-status").filter(between) {
             let is_restarted = history.notes("cluster").any(|(at, note)| {
                 let node = note.value.field("node").and_then(Value::unsigned);
@@ -220,6 +232,11 @@ fn nodes<'h>(
             "seal-node" => {
                 let sealing = Sealing { from: operation.invoked, by: operation.ended };
                 entry(&mut nodes, &|node| node.sealings.push(sealing))?;
+            }
+            // Each node seals itself when it hears of it.
+            "seal-cluster" => {
+                let sealing = Sealing { from: operation.invoked, by: usize::MAX };
+                nodes.values_mut().for_each(|node| node.sealings.push(sealing));
             }
             "reset-unseal" => entry(&mut nodes, &|node| node.resets.push(operation))?,
             "submit-share" => {

@@ -168,7 +168,7 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::RemovedNodeHeard | Plant::MemberTwice => (Course::Changes, "members"),
         Plant::BackupBehind => (Course::Changes, "backup"),
         Plant::PrunedBeforeArchived | Plant::CursorSkips => (Course::Retention, "retention"),
-        Plant::MarkIgnored => (Course::Retention, "seal"),
+        Plant::MarkIgnored | Plant::ClusterSealIgnored => (Course::Retention, "seal"),
         Plant::HoldEndsEarly | Plant::GapAtLeaderChange => (Course::SiteLoss, "site loss"),
     }
 }

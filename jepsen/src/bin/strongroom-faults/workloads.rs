@@ -146,7 +146,7 @@ impl Workload {
             Self::Members => &[("add-member", 1), ("list-members", 3)],
             Self::Backup => &[("create-backup", 2), ("verify-backup", 2), ("restore-backup", 1)],
             Self::Retention => &[("verify-archive", 1), ("read-feed", 1)],
-            Self::Unsealer => &[("unseal-itself", 1), ("mark-cluster", 1)],
+            Self::Unsealer => &[("unseal-itself", 1), ("mark-cluster", 1), ("seal-cluster", 1)],
             Self::Kmip => &[("register-object", 3), ("fetch-object", 20), ("disable-object", 2)],
         }
     }

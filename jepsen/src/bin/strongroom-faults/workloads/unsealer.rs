@@ -1,5 +1,5 @@
 //! Most nodes have a key file, and unseal themselves after a restart. The others need shares. At the end, the cluster
-//! is marked as sealed, and all nodes are restarted.
+//! is marked as sealed, and all nodes are restarted. Then one node is asked to seal all.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -51,17 +51,7 @@ pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
         return Ok(());
     }
     let (mut scribe, members) = (stand.book.scribe(), stand.nodes());
-    let operator = &members[0].caller_as(Who::Operator)?;
-    let mark = async |scribe: &mut Scribe| {
-        let question =
-            Question { has_id: false, ..Question::new("mark-cluster", operator, Value::Nil) };
-        let marked = |_| async move {
-            operator.seal().mark_cluster_sealed(MarkClusterSealedRequest::default()).await?;
-            Ok((Value::Nil, ()))
-        };
-        scribe.ask(question, marked).await
-    };
-    repeated(&mut scribe, mark).await?;
+    mark(stand, &mut scribe, false).await?;
     stand.cluster.kill_all()?;
     try_join_all(members.iter().map(|node| stand.start_node(node))).await?;
     for _ in 0..LOOKS {
@@ -70,5 +60,27 @@ pub(crate) async fn look(stand: &Stand) -> anyhow::Result<()> {
             let _recorded = scribe.seal_status(node).await;
         }
     }
+    stand.revive_all().await?;
+
+    mark(stand, &mut scribe, true).await?;
+    for node in &members {
+        let _recorded =
+            scribe.make(&stand.place_of(node.id).user, &stand.steady_keys[0], None).await;
+    }
+    try_join_all(members.iter().map(|node| node.wait_seal("sealed"))).await?;
     stand.revive_all().await
+}
+
+async fn mark(stand: &Stand, scribe: &mut Scribe, seal_nodes: bool) -> anyhow::Result<()> {
+    let operator = &stand.nodes()[0].caller_as(Who::Operator)?;
+    let name = if seal_nodes { "seal-cluster" } else { "mark-cluster" };
+    let mark = async |scribe: &mut Scribe| {
+        let question = Question { has_id: false, ..Question::new(name, operator, Value::Nil) };
+        let marked = |_| async move {
+            operator.seal().mark_cluster_sealed(MarkClusterSealedRequest { seal_nodes }).await?;
+            Ok((Value::Nil, ()))
+        };
+        scribe.ask(question, marked).await
+    };
+    repeated(scribe, mark).await
 }
