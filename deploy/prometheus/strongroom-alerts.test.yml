@@ -158,6 +158,31 @@ tests:
               description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
               runbook_url: "docs/runbook.md#strongroomnodedown"
 
+  - name: StrongroomClusterDown
+    interval: 1m
+    input_series:
+      # One node is down, then both, and then the targets are gone.
+      - { series: 'up{job="strongroom", instance="a"}', values: '1x4 0x4 stale' }
+      - { series: 'up{job="strongroom", instance="b"}', values: '0x9 stale' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: StrongroomClusterDown, exp_alerts: [] }
+      - eval_time: 7m
+        alertname: StrongroomClusterDown
+        exp_alerts:
+          - exp_labels: { job: "strongroom", severity: "critical" }
+            exp_annotations:
+              summary: "Prometheus reaches no node of strongroom"
+              description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
+              runbook_url: "docs/runbook.md#strongroomclusterdown"
+      - eval_time: 30m
+        alertname: StrongroomClusterDown
+        exp_alerts:
+          - exp_labels: { job: "strongroom", severity: "critical" }
+            exp_annotations:
+              summary: "Prometheus reaches no node of strongroom"
+              description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
+              runbook_url: "docs/runbook.md#strongroomclusterdown"
+
   - name: StrongroomNodeSealed
     interval: 15s
     input_series:

@@ -19,6 +19,16 @@ groups:
           description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
           runbook_url: "docs/runbook.md#strongroomnodedown"
 
+      - alert: StrongroomClusterDown
+        # Every other critical alert needs a node that reports. This one also fires if the targets are gone.
+        expr: max by (job) (up{job="strongroom"}) == 0 or absent(up{job="strongroom"})
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus reaches no node of {{ $labels.job }}"
+          description: "No key can be used, or the monitoring is broken. Run `strongroom status`."
+          runbook_url: "docs/runbook.md#strongroomclusterdown"
+
       - alert: StrongroomNodeSealed
         # Longer than your operators need after a restart.
         expr: strongroom_seal_state{state="unsealed"} == 0

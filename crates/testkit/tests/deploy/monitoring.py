@@ -263,5 +263,8 @@ with cause("ahead", "Faults"):
     assert "INTERNAL" in (said := ahead.run("--profile operator backup restore whole.srb", check=False)), said
 with cause("impostor", "AuditSilent"):
     served["/impostor"] = lambda: f'strongroom_calls_total{{operation="Decrypt",code="OK"}} {time.time()}\nstrongroom_audit_records_total 7\n'
+with cause("strongroom", "ClusterDown"):
+    for node in 1, 2, 3:
+        main.kill(node)
 
 assert not unfired, unfired
