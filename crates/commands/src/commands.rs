@@ -146,6 +146,7 @@ pub(crate) fn run(
         Command::K8sKms(args) => {
             with_session(global, environment, |session| k8s_kms::run(args, session))
         }
+        Command::Ssh(ssh::SshCommand::Revoke(args)) => ssh::revoke::run(&args, local()),
         Command::Ssh(command) => {
             with_session(global, environment, |session| ssh::run(command, session))
         }

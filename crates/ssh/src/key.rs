@@ -44,6 +44,17 @@ impl Key {
         PublicKey::from_bytes(&blob).ok().map(Self)
     }
 
+    /// Reads what [`Key::line`] writes, with or without a comment.
+    #[must_use]
+    pub fn from_line(line: &str) -> Option<Self> {
+        PublicKey::from_openssh(line)
+            .ok()
+            .filter(|key| {
+                !line.contains("-cert-v01@") && !matches!(key.algorithm(), Algorithm::Other(_))
+            })
+            .map(Self)
+    }
+
     /// As agents list it.
     #[must_use]
     pub fn blob(&self) -> Vec<u8> {

@@ -8,6 +8,7 @@ mod certificate;
 #[cfg(test)]
 mod fuzz;
 mod key;
+pub mod krl;
 mod message;
 
 pub use certificate::{Certificate, Invalid, USUAL_EXTENSIONS};

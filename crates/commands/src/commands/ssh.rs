@@ -1,8 +1,9 @@
 //! `strongroom ssh`.
 
 pub(crate) mod agent;
+pub(crate) mod revoke;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
@@ -30,6 +31,8 @@ pub(crate) enum SshCommand {
     },
     /// Issue a certificate for the public key of a user or host
     Sign(SignArgs),
+    /// Add certificates to a key revocation list (KRL) for RevokedKeys
+    Revoke(revoke::RevokeArgs),
 }
 
 #[derive(Args)]
@@ -82,6 +85,7 @@ pub(crate) async fn run(command: SshCommand, session: Session) -> anyhow::Result
     let output = session.output;
     match command {
         SshCommand::Sign(args) => sign(args, &session).await?,
+        SshCommand::Revoke(args) => return revoke::run(&args, output),
         SshCommand::PublicKey { key_id } => {
             let (key, found) =
                 waiting(output, "asking for the key", public_key(&session.client, &key_id)).await?;
@@ -107,12 +111,16 @@ async fn public_key(
     Ok((key, found))
 }
 
+fn read_key_file(path: &Path) -> anyhow::Result<zeroize::Zeroizing<String>> {
+    let bytes = files::read_bounded(files::open(path)?, 32 * 1024);
+    bytes
+        .and_then(|bytes| files::secret_text(&bytes))
+        .with_context(|| format!("can't read {}", path.display()))
+}
+
 async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
     let (output, path) = (session.output, &args.public_key);
-    let bytes = files::read_bounded(files::open(path)?, 32 * 1024);
-    let text = bytes
-        .and_then(|bytes| files::secret_text(&bytes))
-        .with_context(|| format!("can't read {}", path.display()))?;
+    let text = read_key_file(path)?;
     // It must not be sent.
     ensure!(
         !text.contains("PRIVATE KEY") && !text.starts_with("PuTTY"),

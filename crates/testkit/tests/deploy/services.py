@@ -31,7 +31,7 @@ def events(operation):
 
 
 def ssh():
-    create, authorise, log_in, create_ca, trust, certify, create_host_ca, certify_host = commands("ssh.md")
+    create, authorise, log_in, create_ca, trust, certify, create_host_ca, certify_host, revoke, install_list = commands("ssh.md")
     administrator(create)
     fails("Permission denied", anybody, log_in)
     machine.run(authorise)
@@ -69,6 +69,16 @@ def ssh():
     assert anybody(f"{sign} --force-command 'echo forced'; ssh -i id_work deploy@db-1 whoami").endswith("\nforced\n")
     for limit in "8h --source-address 192.0.2.0/24", "1s":
         fails("Permission denied", anybody, f"{sign.replace('8h', limit)}; sleep 2; ssh -i id_work deploy@db-1 true")
+    anybody(sign)
+    machine.run(f"cp id_work-cert.pub first-cert.pub; {revoke}{install_list}")
+    fails("Permission denied", machine.run, "ssh -i id_work deploy@db-1 true")
+    serial = json.loads(anybody(f"{sign} --output json"))["serial"]
+    machine.run("ssh -i id_work deploy@db-1 true")
+    machine.run(f"strongroom ssh revoke --krl /etc/ssh/revoked.krl --ca-key user-ca.pub --serial {serial}")
+    fails("Permission denied", machine.run, "ssh -i id_work deploy@db-1 true")
+    fails("REVOKED", machine.run, "ssh-keygen -Q -f /etc/ssh/revoked.krl first-cert.pub")
+    fails("is no KRL", machine.run, revoke.replace("revoked.krl", "user-ca.pub"))
+    say("revoked certificates are refused, and others are not")
     anybody(sign)
     cluster.run("key disable user-ca")
     fails("KEY_DISABLED", anybody, sign)

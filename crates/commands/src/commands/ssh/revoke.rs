@@ -1,0 +1,94 @@
+//! `strongroom ssh revoke`. It needs no cluster, which may be sealed on such a day.
+
+use std::{
+    num::NonZeroU64,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use serde_json::json;
+use strongroom_ssh::{
+    Key,
+    krl::{self, Revocation},
+};
+
+use super::read_key_file;
+use crate::{
+    commands::DONE,
+    files::{self, Existing, Privacy},
+    output::Output,
+    times::unix_ms,
+};
+
+const LIST_BYTES_MAX: usize = 16 << 20;
+
+#[derive(Args)]
+#[command(after_help = "\
+This needs no cluster. It takes effect on each server that has the list as its RevokedKeys (docs/ssh.md).
+
+Examples:
+  strongroom ssh revoke --krl revoked.krl --in id_ed25519-cert.pub
+  strongroom ssh revoke --krl revoked.krl --ca-key user-ca.pub --serial 4242424242")]
+pub(crate) struct RevokeArgs {
+    /// The list. It is created if it is missing, and keeps what it has
+    #[arg(long, value_name = "FILE")]
+    krl: PathBuf,
+    /// A certificate. May be repeated
+    #[arg(long = "in", value_name = "FILE", required_unless_present = "serials")]
+    certificates: Vec<PathBuf>,
+    /// The serial number of one, from its audit event or the log of sshd. May be repeated
+    #[arg(long = "serial", value_name = "NUMBER", requires = "ca_key")]
+    serials: Vec<NonZeroU64>,
+    /// For --serial: the public key of the CA, from `strongroom ssh public-key`
+    #[arg(long, value_name = "FILE", requires = "serials")]
+    ca_key: Option<PathBuf>,
+}
+
+pub(crate) fn run(args: &RevokeArgs, output: Output) -> anyhow::Result<u8> {
+    let mut revocations = Vec::new();
+    for path in &args.certificates {
+        revocations.push(read_line(
+            path,
+            Revocation::of_certificate,
+            "certificate with a serial number",
+        )?);
+    }
+    if let Some(path) = &args.ca_key {
+        let ca = read_line(path, Key::from_line, "public key")?;
+        revocations
+            .extend(args.serials.iter().map(|&serial| Revocation { ca: ca.clone(), serial }));
+    }
+
+    let path = &args.krl;
+    ensure!(!strongroom_files::is_standard_output(path), "--krl must be a file");
+    let earlier = match path.try_exists()? {
+        true => files::read_bounded(files::open(path)?, LIST_BYTES_MAX)?.to_vec(),
+        false => Vec::new(),
+    };
+    let list = krl::extended(&earlier, &revocations, unix_ms() / 1000).with_context(|| {
+        format!(
+            "{} is no KRL, or is cut or signed, and was not changed. `ssh-keygen -k` makes one from a list of public keys",
+            path.display()
+        )
+    })?;
+    files::write(path, &list, Privacy::Usual, Existing::Replace)?;
+
+    let serials: Vec<_> = revocations.iter().map(|revoked| revoked.serial.to_string()).collect();
+    if output.is_json() {
+        output.json(&json!({ "krl": path.display().to_string(), "serials": serials }))?;
+    } else {
+        output.say(format!(
+            "{} now revokes serial {}. Copy it to every server.",
+            path.display(),
+            serials.join(", ")
+        ))?;
+    }
+    Ok(DONE)
+}
+
+fn read_line<T>(path: &Path, parse: fn(&str) -> Option<T>, what: &str) -> anyhow::Result<T> {
+    let text = read_key_file(path)?;
+    let line = Some(text.trim()).filter(|line| !line.contains('\n'));
+    line.and_then(parse).with_context(|| format!("{} must have one SSH {what}", path.display()))
+}
