@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, BufRead as _, BufReader, IsTerminal as _},
+    io::{self, BufRead as _, BufReader, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
 };
 
@@ -33,9 +33,13 @@ pub(crate) struct ShareFiles {
 }
 
 impl ShareFiles {
+    fn is_typed(&self) -> bool {
+        self.share_file.is_empty() && io::stdin().is_terminal()
+    }
+
     /// Reads the shares from files, otherwise from a prompt without echo, otherwise from standard input.
     pub(crate) fn read(&self) -> anyhow::Result<Vec<Zeroizing<String>>> {
-        if self.share_file.is_empty() && io::stdin().is_terminal() {
+        if self.is_typed() {
             ensure!(self.identity.is_empty(), "--identity needs --share-file");
             let typed = Zeroizing::new(
                 rpassword::prompt_password("Share (not shown): ")
@@ -106,6 +110,9 @@ pub(crate) struct Consent {
     /// On a terminal, don't ask again after showing it
     #[arg(long)]
     yes: bool,
+    /// Ask on the terminal before the share is sent, and fail if there is none
+    #[arg(long, conflicts_with = "yes")]
+    confirm: bool,
 }
 
 /// Shows the terms of a ceremony, after checking that its id is their digest.
@@ -135,30 +142,55 @@ impl Consent {
         (id, is_rekey): (&str, bool),
         files: &ShareFiles,
     ) -> anyhow::Result<Vec<Zeroizing<String>>> {
-        let needs_consent = match show_terms(node, id).await {
-            Err(error) if is_rekey && !self.show && has_no_terms(&error) => false,
-            shown => shown?.needs_consent,
-        };
+        match show_terms(node, id).await {
+            Err(error) if is_rekey && !self.show && has_no_terms(&error) => {
+                self.shares_for(&format!("The cluster gets new shares by the rekey {id}."), files)
+            }
+            shown => self.agreed(&shown?, files),
+        }
+    }
+
+    /// The same for a ceremony whose terms are all in the arguments.
+    pub(crate) fn shares_for(
+        &self,
+        term: &str,
+        files: &ShareFiles,
+    ) -> anyhow::Result<Vec<Zeroizing<String>>> {
+        eprintln!("A share agrees to this:\n  {}", printable(term));
+        self.agreed(&GetTermsResponse { terms: vec![term.to_owned()], ..<_>::default() }, files)
+    }
+
+    fn agreed(
+        &self,
+        shown: &GetTermsResponse,
+        files: &ShareFiles,
+    ) -> anyhow::Result<Vec<Zeroizing<String>>> {
         if self.show {
             return Ok(Vec::new());
         }
         let shares = files.read()?;
-        // Standard input may have been the share.
-        let terminal = (needs_consent && !self.yes && io::stderr().is_terminal())
-            .then(|| File::open("/dev/tty"));
-        if let Some(terminal) = terminal {
-            eprint!("Do you agree? [y/N] ");
-            let mut answer = String::new();
-            terminal
-                .and_then(|it| BufReader::new(it).read_line(&mut answer))
-                .context("can't ask: confirm with --yes")?;
-            ensure!(
-                ["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase()),
-                "the share was not sent"
-            );
+        let is_person = files.is_typed() || (shown.needs_consent && io::stderr().is_terminal());
+        if self.confirm || (is_person && !self.yes) {
+            let agrees = ask(&shown.terms, "Do you agree?").context(
+                "the share was not sent, because there is no terminal to ask on. A script gives --yes in place of --confirm",
+            )?;
+            ensure!(agrees, "the share was not sent");
         }
         Ok(shares)
     }
+}
+
+/// Asks on the terminal itself: standard input may have a share, and standard error may be a file.
+/// In that case the terminal gets the lines that were `said` there, too.
+pub(crate) fn ask(said: &[String], question: &str) -> io::Result<bool> {
+    let mut terminal = File::options().read(true).write(true).open("/dev/tty")?;
+    if !io::stderr().is_terminal() {
+        said.iter().try_for_each(|line| writeln!(terminal, "{}", printable(line)))?;
+    }
+    write!(terminal, "{question} [y/N] ")?;
+    let mut answer = String::new();
+    BufReader::new(terminal).read_line(&mut answer)?;
+    Ok(["y", "yes"].contains(&&*answer.trim().to_ascii_lowercase()))
 }
 
 /// A public key of age, or a file with one.

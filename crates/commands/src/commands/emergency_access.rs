@@ -13,7 +13,7 @@ use crate::{
     files::{self, Privacy},
     output::{Output, printable},
     progress::waiting,
-    shares::ShareFiles,
+    shares::{Consent, ShareFiles},
 };
 
 #[derive(Subcommand)]
@@ -46,7 +46,7 @@ Ask the new administrator for name and id, in person or by phone. The command as
 it. A share is never sent for another name or token than those.
 
 Example:
-  strongroom emergency-access share --name ann --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --address kms-1:7400")]
+  strongroom emergency-access share --name ann --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --address kms-1:7400 --confirm")]
 pub(crate) struct ShareArgs {
     /// Who becomes an administrator
     #[arg(long)]
@@ -56,6 +56,8 @@ pub(crate) struct ShareArgs {
     id: String,
     #[command(flatten)]
     files: ShareFiles,
+    #[command(flatten)]
+    consent: Consent,
 }
 
 pub(crate) async fn run(command: EmergencyAccessCommand, session: Session) -> anyhow::Result<u8> {
@@ -97,7 +99,7 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
     output.say(format!("threshold:  {}", answer.threshold))?;
     eprintln!(
         "The token is in {}. It works once enough holders of shares (threshold: {}) have run this, within an hour:\n  \
-         strongroom emergency-access share --name {} --id {} --address {address}",
+         strongroom emergency-access share --name {} --id {} --address {address} --confirm",
         path.display(),
         answer.threshold,
         printable(&args.name),
@@ -109,7 +111,8 @@ async fn begin(args: &BeginArgs, session: &Session) -> anyhow::Result<()> {
 async fn share(args: &ShareArgs, session: &Session) -> anyhow::Result<()> {
     let output = session.output;
     let node = &session.client.nodes()[0];
-    for share in &args.files.read()? {
+    let term = format!("{} becomes an administrator of the cluster.", args.name);
+    for share in &args.consent.shares_for(&term, &args.files)? {
         let call = node.submit_emergency_share(&args.id, &args.name, share);
         let answer = waiting(output, "entering the share", call).await?;
         show(output, answer.progress, answer.threshold, answer.granted)?;

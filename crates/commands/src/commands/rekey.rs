@@ -76,7 +76,7 @@ Ask the operator who began it for the id and both numbers, in person or by phone
 does not show it.
 
 Example:
-  strongroom rekey share --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --shares 5 --threshold 3 --address kms-1:7400")]
+  strongroom rekey share --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --shares 5 --threshold 3 --address kms-1:7400 --confirm")]
 pub(crate) struct ShareArgs {
     /// Id that `begin` printed
     #[arg(long)]
@@ -243,7 +243,7 @@ fn tell_holders(
     what: &str,
 ) {
     eprintln!(
-        "{what}, within a day:\n  strongroom rekey share --id {} --shares {shares} --threshold {threshold} --address {}",
+        "{what}, within a day:\n  strongroom rekey share --id {} --shares {shares} --threshold {threshold} --address {} --confirm",
         answer.rekey_id,
         node.address()
     );

@@ -168,7 +168,7 @@ async fn begin(
         node.address().to_string(),
     );
     eprintln!(
-        "Nothing has changed yet. Holders of shares (threshold: {}) run this, within an hour:\n  strongroom {command} share --id {id} --address {address}",
+        "Nothing has changed yet. Holders of shares (threshold: {}) run this, within an hour:\n  strongroom {command} share --id {id} --address {address} --confirm",
         answer.threshold
     );
     done(

@@ -34,6 +34,10 @@ def start_site(folder):
     until("the nodes run", lambda: sh("strongroom status", check=False).count("uninitialised") >= 3)
 
 
+def on_terminal(command, typed):
+    return sh(f"script --quiet --return --command {shlex.quote(command)} /dev/null", input=typed)
+
+
 def kill(*numbers):
     for number in numbers:
         nodes[number].kill()
@@ -89,9 +93,14 @@ say("the store is replaced")
 
 rekey = start("rekey", REKEY.strip())
 enter = until("the command for holders", lambda: re.search(r"strongroom rekey share .*", Path("rekey.log").read_text()))[0]
-sh(f"{enter} --yes --share-file share-1.txt; {enter} --yes --share-file share-2.txt")
+fails("no terminal", sh, f"setsid --wait {enter} --share-file share-1.txt")
+for command, typed in (f"{enter} --share-file share-1.txt", ""), (enter.replace("--confirm", ""), Path("share-1.txt").read_text()):
+    asked = on_terminal(f"{command} 2>&1 | tee transcript >/dev/null", f"{typed}n\n")
+    assert "new root key" in asked and "was not sent" in Path("transcript").read_text(), asked
+for share in "share-1.txt", "share-2.txt":
+    on_terminal(f"{enter} --share-file {share}", "y\n")
 for share in until("the new shares", lambda: len(found := list(Path("new-shares").rglob("share-*.txt"))) == 3 and found):
-    sh(f"{enter} --yes --share-file {share}; cp -f {share} .")
+    on_terminal(f"{enter} --share-file {share} && cp -f {share} .", "y\n")
 assert rekey.wait(60) == 0
 encrypt_with_a_new_version()
 say("the shares are replaced")
@@ -110,7 +119,7 @@ decrypt_all()
 sh("strongroom key schedule-deletion $KEY --days 7; strongroom key create")
 kill(1, 2, 3)
 start_site("new")
-asked = sh(f"script --quiet --return --command {shlex.quote(RESTORE_EARLIER)} /dev/null", input="y\n")
+asked = on_terminal(RESTORE_EARLIER, "y\n")
 assert "ScheduleKeyDeletion" in asked and "Restore? [y/N]" in asked, asked
 sh(UNSEAL)
 decrypt_all()

@@ -88,11 +88,14 @@ impl Site {
             .says(line, code, text)
     }
 
-    /// Runs a command that begins a ceremony, and returns the one that it prints for holders.
+    /// Runs a command that begins a ceremony, and returns the one that it prints for holders, as a script runs it.
     #[track_caller]
     fn begins(&self, line: &str, text: &str) -> String {
         let said = self.says(line, 0, text);
-        said.lines().find_map(|line| line.strip_prefix("  strongroom ")).unwrap().to_owned()
+        said.lines()
+            .find_map(|line| line.strip_prefix("  strongroom ")?.strip_suffix(" --confirm"))
+            .unwrap()
+            .to_owned()
     }
 
     /// The same, with enough shares.
