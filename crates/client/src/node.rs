@@ -12,28 +12,28 @@ use crate::{
     error::Error,
     proto::{
         BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, BeginHandoverRequest,
-        BeginHandoverResponse, BeginRekeyRequest, BeginRekeyResponse,
-        CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse, ConfirmInitRequest,
-        ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse, EraseDeletedRequest,
-        EraseDeletedResponse, GetBackupScheduleRequest, GetBackupScheduleResponse,
-        GetCertificateAuthorityRequest, GetCertificateAuthorityResponse, GetDebugFilesRequest,
-        GetDebugFilesResponse, GetTermsRequest, GetTermsResponse, InitRequest, InitResponse,
-        InviteNodeRequest, InviteNodeResponse, IssueNodeCertificateRequest,
-        IssueNodeCertificateResponse, MarkClusterSealedRequest, MarkClusterSealedResponse,
-        NodeStatusRequest, NodeStatusResponse, PrepareKeyTransferRequest,
-        PrepareKeyTransferResponse, RemoveBackupScheduleRequest, RemoveBackupScheduleResponse,
-        RemoveCertificateAuthorityRequest, RemoveCertificateAuthorityResponse,
-        RemoveUnsealerRequest, RemoveUnsealerResponse, ResetUnsealRequest, SealNodeRequest,
-        SealStatusRequest, SealStatusResponse, SetBackupScheduleRequest, SetBackupScheduleResponse,
-        SetCertificateAuthorityRequest, SetCertificateAuthorityResponse, SetLogLevelRequest,
-        SetLogLevelResponse, SubmitEmergencyShareRequest, SubmitEmergencyShareResponse,
-        SubmitHandoverShareRequest, SubmitHandoverShareResponse, SubmitRekeyShareRequest,
-        SubmitRekeyShareResponse, SubmitShareRequest, SynchronizeMultiRegionKeyRequest,
-        SynchronizeMultiRegionKeyResponse, TakeSnapshotRequest, TakeSnapshotResponse,
-        TestUnsealersRequest, TestUnsealersResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VerifyShareRequest, VerifyShareResponse, backup_client::BackupClient,
-        certificates_client::CertificatesClient, cluster_client::ClusterClient,
-        keys_client::KeysClient, seal_client::SealClient,
+        BeginHandoverResponse, BeginRekeyRequest, BeginRekeyResponse, CancelCeremonyRequest,
+        CancelCeremonyResponse, CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse,
+        ConfirmInitRequest, ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse,
+        EraseDeletedRequest, EraseDeletedResponse, GetBackupScheduleRequest,
+        GetBackupScheduleResponse, GetCertificateAuthorityRequest, GetCertificateAuthorityResponse,
+        GetDebugFilesRequest, GetDebugFilesResponse, GetTermsRequest, GetTermsResponse,
+        InitRequest, InitResponse, InviteNodeRequest, InviteNodeResponse,
+        IssueNodeCertificateRequest, IssueNodeCertificateResponse, MarkClusterSealedRequest,
+        MarkClusterSealedResponse, NodeStatusRequest, NodeStatusResponse,
+        PrepareKeyTransferRequest, PrepareKeyTransferResponse, RemoveBackupScheduleRequest,
+        RemoveBackupScheduleResponse, RemoveCertificateAuthorityRequest,
+        RemoveCertificateAuthorityResponse, RemoveUnsealerRequest, RemoveUnsealerResponse,
+        ResetUnsealRequest, SealNodeRequest, SealStatusRequest, SealStatusResponse,
+        SetBackupScheduleRequest, SetBackupScheduleResponse, SetCertificateAuthorityRequest,
+        SetCertificateAuthorityResponse, SetLogLevelRequest, SetLogLevelResponse,
+        SubmitEmergencyShareRequest, SubmitEmergencyShareResponse, SubmitHandoverShareRequest,
+        SubmitHandoverShareResponse, SubmitRekeyShareRequest, SubmitRekeyShareResponse,
+        SubmitShareRequest, SynchronizeMultiRegionKeyRequest, SynchronizeMultiRegionKeyResponse,
+        TakeSnapshotRequest, TakeSnapshotResponse, TestUnsealersRequest, TestUnsealersResponse,
+        TransferLeaderRequest, TransferLeaderResponse, VerifyShareRequest, VerifyShareResponse,
+        backup_client::BackupClient, certificates_client::CertificatesClient,
+        cluster_client::ClusterClient, keys_client::KeysClient, seal_client::SealClient,
     },
     token::Token,
 };
@@ -87,6 +87,8 @@ node_calls! {
     SealClient.close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
     /// Lets no node unseal itself until shares have unsealed one. Any unsealed node will do.
     SealClient.mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
+    /// Makes this node forget a ceremony that waits for shares.
+    SealClient.cancel_ceremony(CancelCeremonyRequest) -> CancelCeremonyResponse;
     /// Returns what this node finds about its machine and its cluster.
     ClusterClient.diagnose(DiagnoseRequest) -> DiagnoseResponse;
     /// Returns what a bug report needs of this node.

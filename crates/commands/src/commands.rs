@@ -7,6 +7,7 @@ pub mod apply;
 pub(crate) mod approval;
 pub(crate) mod audit;
 pub mod backup;
+mod cancel_ceremony;
 pub(crate) mod certificate_authority;
 pub(crate) mod chart;
 pub(crate) mod cluster;

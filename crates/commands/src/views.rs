@@ -312,6 +312,12 @@ pub(crate) struct SealStatus<'a> {
     node_marked: bool,
     cluster_marked: bool,
     waiting_for: &'a str,
+    ceremonies: Vec<serde_json::Value>,
+}
+
+fn ceremony(waiting: &proto::WaitingCeremony) -> serde_json::Value {
+    let proto::WaitingCeremony { kind, progress, needed } = waiting;
+    serde_json::json!({ "kind": kind, "progress": progress, "needed": needed })
 }
 
 impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
@@ -336,6 +342,7 @@ impl<'a> From<&'a proto::SealStatusResponse> for SealStatus<'a> {
             node_marked: status.node_marked,
             cluster_marked: status.cluster_marked,
             waiting_for: &status.waiting_for,
+            ceremonies: status.ceremonies.iter().map(ceremony).collect(),
         }
     }
 }

@@ -220,6 +220,7 @@ mod tests {
             "/strongroom.v1.Seal/RemoveUnsealer",
             "/strongroom.v1.Seal/CloseMaintenanceWindow",
             "/strongroom.v1.Seal/MarkClusterSealed",
+            "/strongroom.v1.Seal/CancelCeremony",
             "/strongroom.v1.Cluster/NodeStatus",
             "/strongroom.v1.Cluster/Diagnose",
             "/strongroom.v1.Cluster/GetDebugFiles",

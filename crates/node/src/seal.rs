@@ -15,6 +15,7 @@ pub mod unattended;
 pub mod unseal;
 pub mod unsealers;
 pub mod verify;
+pub mod waiting;
 pub mod window;
 
 use std::{

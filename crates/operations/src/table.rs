@@ -485,6 +485,8 @@ operations! {
     MarkClusterSealed = 339: Ceremony, SHARES, one_node("Seal/MarkClusterSealed");
     /// The shares of `Init` are stored, so unsealers may act.
     ConfirmInit = 340: Ceremony, SHARES, one_node("Seal/ConfirmInit");
+    /// Ends a ceremony that waits for shares.
+    CancelCeremony = 341: Ceremony, SHARES, one_node("Seal/CancelCeremony");
 }
 
 /// Calls that leave no event.

@@ -27,7 +27,7 @@ use strongroom_node::{
         ceremony::NotAccepted,
         cluster_seal, custody, emergency, handover, init,
         lifecycle::{Phase, ShareRound, Way},
-        marks, rekey, unattended, unseal, unsealers, window,
+        marks, rekey, unattended, unseal, unsealers, waiting, window,
     },
 };
 
@@ -346,6 +346,7 @@ pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
         version: strongroom_node::VERSION.to_owned(),
         commit: strongroom_node::version::commit().to_owned(),
         cluster_version_max: strongroom_model::Cluster::VERSION_KNOWN,
+        ceremonies: waiting::list(core),
         ..custody::status(core, records.as_ref())
     }
 }
@@ -558,6 +559,15 @@ impl Seal for SealService {
             }
         }
         Ok(Response::new(v1::MarkClusterSealedResponse { marked, nodes_sealed }))
+    }
+
+    async fn cancel_ceremony(
+        &self,
+        request: Request<v1::CancelCeremonyRequest>,
+    ) -> Result<Response<v1::CancelCeremonyResponse>, Status> {
+        let cancelled =
+            waiting::cancel(&self.core, &operator(&request)?, &request.get_ref().kind).await?;
+        Ok(Response::new(v1::CancelCeremonyResponse { cancelled }))
     }
 
     async fn seal_status(

@@ -22,6 +22,8 @@ pub(crate) enum EmergencyAccessCommand {
     Begin(BeginArgs),
     /// Enter one share on the same node
     Share(ShareArgs),
+    /// Cancel it while it waits for shares; needs an operator certificate
+    Cancel,
 }
 
 #[derive(Args)]
@@ -63,6 +65,9 @@ pub(crate) struct ShareArgs {
 pub(crate) async fn run(command: EmergencyAccessCommand, session: Session) -> anyhow::Result<u8> {
     match command {
         EmergencyAccessCommand::Begin(args) => begin(&args, &session).await?,
+        EmergencyAccessCommand::Cancel => {
+            return super::cancel_ceremony::run("emergency-access", &session).await;
+        }
         EmergencyAccessCommand::Share(args) => share(&args, &session).await?,
     }
     Ok(DONE)

@@ -33,6 +33,8 @@ pub(crate) enum RekeyCommand {
     Begin(BeginArgs),
     /// Enter one share on the same node: a present one to agree, later a new one to prove that you have it
     Share(ShareArgs),
+    /// Cancel it while it waits for shares; needs an operator certificate
+    Cancel,
 }
 
 #[derive(Args)]
@@ -96,6 +98,7 @@ pub(crate) struct ShareArgs {
 pub(crate) async fn run(command: RekeyCommand, session: Session) -> anyhow::Result<u8> {
     match command {
         RekeyCommand::Begin(args) => begin(&args, &session).await?,
+        RekeyCommand::Cancel => return super::cancel_ceremony::run("rekey", &session).await,
         RekeyCommand::Share(args) => share(&args, &session).await?,
     }
     Ok(DONE)

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use serde::Serialize;
 use strongroom_client::{
     Error, Node,
-    proto::{NodeState, NodeStatusResponse},
+    proto::{NodeState, NodeStatusResponse, WaitingCeremony},
 };
 
 use crate::{
@@ -173,6 +173,7 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
         other_members(&answered),
         versions(&answered),
         custody(&answered),
+        ceremonies(&answered),
         troubles(&answered, unix_ms()),
         housekeeping(&answered),
         Vec::from_iter(exposure(&answered)),
@@ -298,6 +299,19 @@ fn custody(answered: &[&NodeStatusResponse]) -> Vec<String> {
         );
     }
     lines.iter().map(|line| printable(line)).collect()
+}
+
+fn ceremonies(answered: &[&NodeStatusResponse]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for seal in answered.iter().filter_map(|status| status.seal.as_ref()) {
+        for WaitingCeremony { kind, progress, needed } in &seal.ceremonies {
+            lines.push(printable(&format!(
+                "A ceremony waits on {} with {progress} of {needed} shares. An operator ends it with `strongroom {kind} cancel`",
+                seal.node_name
+            )));
+        }
+    }
+    lines
 }
 
 /// A larger difference between clocks is reported.

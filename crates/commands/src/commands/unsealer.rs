@@ -35,6 +35,8 @@ Example:
     },
     /// Agree to that with one share, on the same node
     Share(ShareArgs),
+    /// Cancel it while it waits for shares; needs an operator certificate
+    Cancel,
     /// List the unsealers, and how each node last found them
     List,
     /// Have each node try its unsealers now, and show why one fails; needs an operator certificate
@@ -65,6 +67,8 @@ Example:
     },
     /// Agree to that with one share, on the same node
     Share(ShareArgs),
+    /// Cancel it while it waits for shares; needs an operator certificate
+    Cancel,
     /// Close the window; needs an operator certificate
     Close,
 }
@@ -90,6 +94,7 @@ pub(crate) async fn run(command: UnsealerCommand, session: Session) -> anyhow::R
             begin(&session, "unsealer", BeginHandoverRequest { unsealer: name, ..<_>::default() })
                 .await
         }
+        UnsealerCommand::Cancel => super::cancel_ceremony::run("unsealer", &session).await,
         UnsealerCommand::Share(args) => {
             share(&session, &args, "`strongroom unsealer test` shows whether each node can use it.")
                 .await
@@ -131,6 +136,7 @@ pub(crate) async fn maintenance(
             )
             .await
         }
+        MaintenanceCommand::Cancel => super::cancel_ceremony::run("maintenance", &session).await,
         MaintenanceCommand::Share(args) => share(
             &session,
             &args,

@@ -135,6 +135,11 @@ pub(crate) fn require_custody(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_CUSTODY, "holders, unsealers and maintenance windows")
 }
 
+/// Whether every member knows the event of a cancelled ceremony.
+pub(crate) fn require_cancelling(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_CLUSTER_SEAL, "a way to cancel ceremonies")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

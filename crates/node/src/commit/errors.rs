@@ -182,6 +182,13 @@ pub(crate) fn rekey_not_found() -> Status {
     plain(Code::NotFound, "REKEY_NOT_FOUND", message.to_owned(), None)
 }
 
+/// An operator has cancelled the rekey with this token.
+#[must_use]
+pub(crate) fn rekey_cancelled() -> Status {
+    let message = "an operator has cancelled this rekey, and the present shares stay valid. To begin it again, add --discard";
+    plain(Code::NotFound, "REKEY_NOT_FOUND", message.to_owned(), None)
+}
+
 /// Another rekey was put in force before this one.
 #[must_use]
 pub(crate) fn rekey_overtaken() -> Status {

@@ -24,7 +24,7 @@ use crate::{
     commit::{caller::Caller, errors, own_acts},
     core::Core,
     entropy::OsEntropy,
-    seal::{SealParts, ceremony::NotAccepted, unseal},
+    seal::{SealParts, ceremony::NotAccepted, unseal, waiting},
 };
 
 /// How long shares can be entered for it.
@@ -46,6 +46,14 @@ impl EmergencyAccess {
     /// Forgets it, with the shares entered so far.
     pub(crate) fn forget(&self) {
         drop(self.0.lock().take());
+    }
+
+    pub(super) fn waiting(&self) -> Option<v1::WaitingCeremony> {
+        self.0.lock().as_ref().map(|begun| waiting::shown(waiting::EMERGENCY_ACCESS, &begun.shares))
+    }
+
+    pub(super) fn cancel(&self) -> Option<ChangeId> {
+        self.0.lock().take().map(|begun| begun.id)
     }
 
     fn forget_if(&self, id: ChangeId) {

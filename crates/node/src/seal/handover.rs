@@ -30,6 +30,7 @@ use crate::{
         terms::{self, Terms},
         unseal,
         unsealers::Receiver,
+        waiting,
     },
 };
 
@@ -54,7 +55,24 @@ enum To {
     Window(WindowRecord),
 }
 
+impl To {
+    fn kind(&self) -> &'static str {
+        match self {
+            Self::Unsealer(..) => waiting::UNSEALER,
+            Self::Window(_) => waiting::MAINTENANCE,
+        }
+    }
+}
+
 impl Handover {
+    pub(super) fn waiting(&self) -> Option<v1::WaitingCeremony> {
+        self.0.lock().as_ref().map(|begun| waiting::shown(begun.to.kind(), &begun.shares))
+    }
+
+    pub(super) fn cancel(&self, kind: &str) -> Option<strongroom_base::ChangeId> {
+        self.0.lock().take_if(|begun| begun.to.kind() == kind).map(|begun| begun.terms.id)
+    }
+
     /// Forgets it, with the shares entered so far.
     pub(crate) fn forget(&self) {
         drop(self.0.lock().take());

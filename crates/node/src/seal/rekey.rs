@@ -42,7 +42,11 @@ const POLL_INTERVAL: Duration = Duration::from_secs(600);
 
 /// What was begun on this node, if anything. Sealing the node forgets it.
 #[derive(Default)]
-pub(crate) struct Rekeying(Mutex<Option<Begun>>);
+pub(crate) struct Rekeying {
+    begun: Mutex<Option<Begun>>,
+    /// The token of the last one that was cancelled. Its operator's next look must not begin it again.
+    cancelled: Mutex<Option<[u8; 32]>>,
+}
 
 struct Begun {
     id: ChangeId,
@@ -68,19 +72,40 @@ enum Stage {
 impl Rekeying {
     /// Forgets it, with all shares.
     pub(crate) fn forget(&self) {
-        drop(self.0.lock().take());
+        drop(self.begun.lock().take());
     }
 
     pub(super) fn terms(&self, id: ChangeId) -> Option<v1::GetTermsResponse> {
-        self.0
+        self.begun
             .lock()
             .as_ref()
             .filter(|begun| begun.id == id)
             .map(|begun| begun.receivers.terms.shown.clone())
     }
 
+    pub(super) fn waiting(&self, seal: &SealParts) -> Option<v1::WaitingCeremony> {
+        let (_, progress, needed) = self
+            .with(seal, |begun, _| {
+                begun.as_ref().filter(|begun| begun.lacks_shares()).map(Begun::progress)
+            })
+            .ok()??;
+        Some(v1::WaitingCeremony {
+            kind: super::waiting::REKEY.to_owned(),
+            progress: progress.into(),
+            needed: needed.into(),
+        })
+    }
+
+    /// One that has its last share may be committed at any moment, so it stays.
+    pub(super) fn cancel(&self) -> Option<ChangeId> {
+        let mut present = self.begun.lock();
+        let begun = present.take_if(|begun| begun.lacks_shares())?;
+        *self.cancelled.lock() = Some(begun.token);
+        Some(begun.id)
+    }
+
     fn forget_if(&self, id: ChangeId) {
-        drop(self.0.lock().take_if(|begun| begun.id == id));
+        drop(self.begun.lock().take_if(|begun| begun.id == id));
     }
 
     /// Does something with what was begun, as it is by now.
@@ -96,7 +121,7 @@ impl Rekeying {
         let secrets = seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         let present = secrets.unsealed.config().clone();
         drop(secrets);
-        let mut begun = self.0.lock();
+        let mut begun = self.begun.lock();
         if let Some(begun) = begun.as_mut() {
             begun.look_at(&present);
         }
@@ -144,6 +169,11 @@ impl Begun {
             }
             Stage::Done(_) => (v1::RekeyStage::Done, self.scheme.shares(), self.scheme.shares()),
         }
+    }
+
+    fn lacks_shares(&self) -> bool {
+        let (_, progress, needed) = self.progress();
+        progress < needed
     }
 
     fn response(&self, show_shares: bool) -> v1::BeginRekeyResponse {
@@ -198,6 +228,9 @@ pub async fn begin(
                 return Err(under_way(begun));
             }
         }
+        if *core.seal.rekeying.cancelled.lock() == Some(token) && !request.discard_other {
+            return Err(errors::rekey_cancelled());
+        }
         let receivers = Arc::new(Receivers::of(core, request, scheme)?);
         let begun = Begun {
             id: receivers.terms.id,
@@ -237,7 +270,7 @@ async fn forget_in_time(core: Weak<Core>, id: ChangeId) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let Some(core) = core.upgrade() else { return };
-        let mut begun = core.seal.rekeying.0.lock();
+        let mut begun = core.seal.rekeying.begun.lock();
         if begun.as_ref().is_none_or(|begun| begun.id != id) {
             return;
         }

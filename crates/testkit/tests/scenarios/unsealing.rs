@@ -1,5 +1,6 @@
 //! Shares that only their holders see, and nodes that start without them.
 
+mod cancelling;
 mod cluster_seal;
 mod counterparts;
 mod doctor;

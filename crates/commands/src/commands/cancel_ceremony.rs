@@ -1,0 +1,38 @@
+//! `cancel` of `strongroom rekey`, `emergency-access`, `unsealer` and `maintenance`.
+
+use anyhow::{Context as _, ensure};
+use futures::future::join_all;
+use serde_json::json;
+use strongroom_client::proto::CancelCeremonyRequest;
+
+use crate::{commands::DONE, connect::Session, progress::waiting};
+
+/// Cancels the ceremony of this kind at every address.
+pub(super) async fn run(kind: &str, session: &Session) -> anyhow::Result<u8> {
+    let output = session.output;
+    let nodes = session.client.nodes();
+    let calls = nodes
+        .iter()
+        .map(|node| node.cancel_ceremony(CancelCeremonyRequest { kind: kind.to_owned() }));
+    let mut cancelled = Vec::new();
+    let mut outcome = Ok(());
+    for (node, answer) in nodes.iter().zip(waiting(output, "cancelling", join_all(calls)).await) {
+        match answer {
+            Ok(answer) => cancelled.extend(answer.cancelled.then(|| node.address().to_string())),
+            Err(error) => {
+                outcome = Err(error).context(format!("one may still wait at {}", node.address()))
+            }
+        }
+    }
+    if output.is_json() {
+        output.json(&json!({ "cancelled": cancelled }))?;
+    } else {
+        cancelled.iter().try_for_each(|address| output.say(format!("Cancelled at {address}.")))?;
+    }
+    outcome?;
+    ensure!(
+        !cancelled.is_empty(),
+        "no such ceremony waits at these addresses. It may be done: see `strongroom status`"
+    );
+    Ok(DONE)
+}

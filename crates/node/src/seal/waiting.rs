@@ -1,0 +1,63 @@
+//! Shows and cancels the ceremonies that wait for shares on this node.
+
+use strongroom_audit::Operation;
+use strongroom_barrier::UnsealProgress;
+use strongroom_model::facts;
+use strongroom_wire::v1::WaitingCeremony;
+use tonic::Status;
+
+use crate::{
+    cluster::versions,
+    commit::{caller::Caller, errors},
+    core::Core,
+};
+
+pub(super) const REKEY: &str = "rekey";
+pub(super) const EMERGENCY_ACCESS: &str = "emergency-access";
+pub(super) const UNSEALER: &str = "unsealer";
+pub(super) const MAINTENANCE: &str = "maintenance";
+
+pub(super) fn shown(kind: &str, shares: &UnsealProgress) -> WaitingCeremony {
+    WaitingCeremony {
+        kind: kind.to_owned(),
+        progress: shares.gathered().into(),
+        needed: shares.config().scheme().threshold().into(),
+    }
+}
+
+/// All of them.
+#[must_use]
+pub fn list(core: &Core) -> Vec<WaitingCeremony> {
+    let seal = &core.seal;
+    [seal.rekeying.waiting(seal), seal.emergency.waiting(), seal.handover.waiting()]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+/// Forgets the one of this kind with its shares, and records that. False if there is none.
+///
+/// # Errors
+///
+/// There is no such kind, or a member is too old.
+pub async fn cancel(core: &Core, caller: &Caller, kind: &str) -> Result<bool, Status> {
+    versions::require_cancelling(&core.replica)?;
+    let cancelled = match kind {
+        REKEY => core.seal.rekeying.cancel(),
+        EMERGENCY_ACCESS => core.seal.emergency.cancel(),
+        UNSEALER | MAINTENANCE => core.seal.handover.cancel(kind),
+        _ => {
+            return Err(errors::invalid_argument(
+                "kind",
+                "must be rekey, emergency-access, unsealer or maintenance",
+            ));
+        }
+    };
+    let Some(id) = cancelled else { return Ok(false) };
+    tracing::warn!(kind, %id, "a ceremony was cancelled");
+    core.seal
+        .ceremony
+        .record_by(core, caller, Operation::CancelCeremony, &[facts::change(id)])
+        .await;
+    Ok(true)
+}
