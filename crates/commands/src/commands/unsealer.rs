@@ -1,11 +1,13 @@
 //! `strongroom unsealer` and `strongroom maintenance`: the two ways in which a node starts without shares.
 
+mod remove;
+
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use serde_json::json;
 use strongroom_client::proto::{
-    BeginHandoverRequest, CloseMaintenanceWindowRequest, RemoveUnsealerRequest,
-    SubmitHandoverShareRequest, TestUnsealersRequest, UnsealerStatus,
+    BeginHandoverRequest, CloseMaintenanceWindowRequest, SubmitHandoverShareRequest,
+    TestUnsealersRequest, UnsealerStatus,
 };
 
 use crate::{
@@ -45,6 +47,9 @@ Example:
     Remove {
         /// Its name
         name: String,
+        /// On a terminal, don't ask if too few shares were verified
+        #[arg(long)]
+        yes: bool,
     },
 }
 
@@ -101,24 +106,7 @@ pub(crate) async fn run(command: UnsealerCommand, session: Session) -> anyhow::R
         }
         UnsealerCommand::List => list(&session, false).await,
         UnsealerCommand::Test => list(&session, true).await,
-        UnsealerCommand::Remove { name } => {
-            let name = &name;
-            let removed = on_one(&session.client, |node| async move {
-                node.remove_unsealer(RemoveUnsealerRequest { name: name.clone() }).await
-            });
-            waiting(session.output, "removing the unsealer", removed).await?;
-            eprintln!(
-                "It unseals no node any more. But with a backup, a copy of a disk, or the older files of a node, it still \
-                 yields the root key, which also opens later data.\nTo end that, destroy its key. If you can't, or it has \
-                 leaked: run `strongroom rekey begin`, then `strongroom cluster rotate-barrier`, rotate your keys, and \
-                 delete older backups."
-            );
-            done(
-                &session,
-                &json!({ "removed": name }),
-                &format!("The unsealer {} is removed.", printable(name)),
-            )
-        }
+        UnsealerCommand::Remove { name, yes } => remove::run(&session, &name, yes).await,
     }
 }
 

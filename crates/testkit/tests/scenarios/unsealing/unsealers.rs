@@ -203,3 +203,14 @@ async fn shares_from_before_the_cluster_was_sealed_do_not_lift_its_mark() {
     site.cluster.unseal_all().await.unwrap();
     site.cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_the_last_unsealer_before_a_share_was_verified_warns_first_and_keeps_its_key() {
+    let keys = TempDir::new().unwrap();
+    let builder = with_key_file(Cluster::builder("last-unsealer"), &keys, "file");
+    let site = Site { cluster: builder.start().await.unwrap(), keys };
+    site.says("init --shares 3 --threshold 2 --unsealer file --share-dir out", 0, "");
+    let said = site.says("unsealer remove file", 0, "every key is lost");
+    assert!(said.contains("Keep its key") && !said.contains("destroy"), "{said}");
+    site.cluster.finish().await.unwrap();
+}

@@ -1,0 +1,71 @@
+//! `strongroom unsealer remove`.
+
+use std::io::{self, IsTerminal as _};
+
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+use strongroom_client::proto::{RemoveUnsealerRequest, SealStatusResponse};
+
+use super::done;
+use crate::{
+    connect::{Session, on_one},
+    output::printable,
+    progress::waiting,
+    shares,
+    times::unix_ms,
+};
+
+const YEAR_MS: u64 = 365 * 86_400_000;
+
+pub(super) async fn run(session: &Session, name: &str, yes: bool) -> anyhow::Result<u8> {
+    let status = on_one(&session.client, async |node| node.seal_status().await).await?;
+    let lack = lack_of_shares(&status);
+    if let Some(lack) = lack.as_ref().filter(|_| is_last(&status, name)) {
+        let danger = format!(
+            "warning: no other unsealer is known to work, and {lack}. If the shares are lost, every key \
+             is lost when the nodes restart. First let each holder run `strongroom share verify`."
+        );
+        eprintln!("{danger}");
+        if !yes && io::stdin().is_terminal() {
+            let agrees = shares::ask(&[danger], "Remove it anyway?")
+                .context("can't ask: confirm with --yes")?;
+            ensure!(agrees, "the unsealer was not removed");
+        }
+    }
+
+    let removed = on_one(&session.client, async |node| {
+        node.remove_unsealer(RemoveUnsealerRequest { name: name.to_owned() }).await
+    });
+    waiting(session.output, "removing the unsealer", removed).await?;
+    eprintln!(
+        "It unseals no node any more. But with a backup, a copy of a disk, or the older files of a node, it still \
+         yields the root key, which also opens later data."
+    );
+    match lack {
+        Some(lack) => eprintln!("Keep its key for now: {lack}."),
+        None => eprintln!(
+            "To end that, destroy its key. If you can't, or it has leaked: run `strongroom rekey begin`, then \
+             `strongroom cluster rotate-barrier`, rotate your keys, and delete older backups."
+        ),
+    }
+    done(
+        session,
+        &json!({ "removed": name }),
+        &format!("The unsealer {} is removed.", printable(name)),
+    )
+}
+
+fn is_last(status: &SealStatusResponse, name: &str) -> bool {
+    let (named, others): (Vec<_>, Vec<_>) =
+        status.unsealers.iter().partition(|unsealer| unsealer.name == name);
+    !named.is_empty() && others.iter().all(|unsealer| unsealer.state != "works")
+}
+
+/// Why nobody knows that the shares open the cluster, if that is so.
+fn lack_of_shares(status: &SealStatusResponse) -> Option<String> {
+    let since = unix_ms().saturating_sub(YEAR_MS);
+    let proved = status.holders.iter().filter(|holder| holder.proved_ms > since).count();
+    (proved < status.threshold as usize).then(|| {
+        format!("only {proved} of the {} needed shares were proved within a year", status.threshold)
+    })
+}
