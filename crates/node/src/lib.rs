@@ -37,4 +37,5 @@ pub mod version;
 
 pub use replica::recover;
 
+pub use strongroom_unsealer::run_if_pkcs11_helper;
 pub use version::VERSION;

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use strongroom_net::AcceptorStats;
-pub use strongroom_node::version;
+pub use strongroom_node::{run_if_pkcs11_helper, version};
 use strongroom_secmem::exit_now;
 use strongroom_server_common::{logging, process};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};

@@ -16,7 +16,10 @@ use anyhow::{Context as _, bail, ensure};
 use serde::Deserialize;
 use strongroom_crypto::{Nonces, UnsealerKey};
 
-pub use self::{kms::KmsConfig, pkcs11::Pkcs11Config};
+pub use self::{
+    kms::KmsConfig,
+    pkcs11::{Pkcs11Config, helper::run_if_pkcs11_helper},
+};
 
 /// One use takes at most this long.
 const PATIENCE: Duration = Duration::from_secs(4);
@@ -56,6 +59,10 @@ pub struct User<'a> {
     pub cluster: &'a str,
     /// No key file may be in it.
     pub data_dir: &'a Path,
+    /// The id of the node.
+    pub node: u64,
+    /// Whether the result is not needed, so that the use can wait.
+    pub only_tests: bool,
 }
 
 impl Config {
@@ -87,7 +94,10 @@ impl Config {
                 );
                 Ok(())
             }
-            (None, None, Some(token), None) => key_file::require_outside(&token.pin_file, data_dir),
+            (None, None, Some(token), None) => {
+                token.check()?;
+                key_file::require_outside(&token.pin_file, data_dir)
+            }
             (None, None, None, Some(kms)) => {
                 kms.credentials_file
                     .iter()
@@ -109,9 +119,9 @@ impl Config {
         key: &UnsealerKey,
         nonces: Nonces,
     ) -> anyhow::Result<Wrapped> {
-        let wrapped = in_time(async {
+        let wrapped = in_time(self, async {
             match (&self.pkcs11, &self.kms) {
-                (Some(token), _) => token.wrap(user.cluster, key, nonces.iv).await,
+                (Some(token), _) => token.wrap(user, key, nonces.iv).await,
                 (_, Some(kms)) => kms.wrap(user.cluster, key).await,
                 _ => {
                     let of_file = key_file::read(self, user.data_dir).await?;
@@ -133,15 +143,24 @@ impl Config {
         Ok(wrapped)
     }
 
+    /// Finds out whether it would unwrap a key.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Config::wrap`].
+    pub async fn test(&self, user: User<'_>, blob: &[u8]) -> anyhow::Result<()> {
+        self.unwrap(User { only_tests: true, ..user }, blob).await.map(drop)
+    }
+
     /// Unwraps a key.
     ///
     /// # Errors
     ///
     /// As for [`Config::wrap`].
     pub async fn unwrap(&self, user: User<'_>, blob: &[u8]) -> anyhow::Result<UnsealerKey> {
-        let key = in_time(async {
+        let key = in_time(self, async {
             match (&self.pkcs11, &self.kms) {
-                (Some(token), _) => token.unwrap(user.cluster, blob).await,
+                (Some(token), _) => token.unwrap(user, blob).await,
                 (_, Some(kms)) => kms.unwrap(user.cluster, blob).await,
                 _ => {
                     let of_file = key_file::read(self, user.data_dir).await?;
@@ -161,8 +180,12 @@ impl Config {
     }
 }
 
-async fn in_time<T>(work: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
-    tokio::time::timeout(PATIENCE, work).await.ok().context("it does not answer in time")?
+async fn in_time<T>(
+    config: &Config,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    let patience = config.pkcs11.as_ref().map_or(PATIENCE, Pkcs11Config::patience);
+    tokio::time::timeout(patience, work).await.ok().context("it does not answer in time")?
 }
 
 /// Does work that can hang on a thread. `turn` is held meanwhile, so that no further threads pile up behind it.

@@ -1,30 +1,36 @@
 //! An AES key in a token of PKCS #11. A blob is the IV (12 bytes), the ciphertext of AES-GCM, and its tag.
+//!
+//! The maker's library runs only in a child process, one for each use. So it can crash or hang, and
+//! can't read the node's memory (ADR 0069).
+
+pub(crate) mod helper;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    path::PathBuf,
+    collections::BTreeMap, os::fd::OwnedFd, path::PathBuf, process::Stdio, sync::Arc,
+    time::Duration,
 };
 
-use anyhow::{Context as _, bail};
-use cryptoki::{
-    context::{CInitializeArgs, CInitializeFlags, Pkcs11},
-    error::{Error, RvError},
-    mechanism::{Mechanism, aead::GcmParams},
-    object::{Attribute, ObjectClass, ObjectHandle},
-    session::{Session, UserType},
-    types::AuthPin,
-};
-use serde::Deserialize;
+use anyhow::{Context as _, bail, ensure};
+use serde::{Deserialize, Serialize};
 use strongroom_crypto::{IV_BYTES, SecretBytes, UnsealerKey};
 use strongroom_files::{read, text};
-use tokio::sync::Mutex;
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    net::UnixStream,
+    process::Command,
+    sync::Mutex,
+    time::timeout,
+};
+use zeroize::Zeroizing;
 
-use crate::{Wrapped, blocking};
+use self::helper::{MESSAGE_BYTES_MAX, Outcome, ROUND, Request};
+use crate::{PATIENCE, User, Wrapped, blocking};
 
-const TAG_BITS: u64 = 128;
+/// For a child that has answered, to close its library.
+const FAREWELL: Duration = Duration::from_millis(500);
 
 /// Where the key is.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pkcs11Config {
     /// The library of the token's maker.
@@ -35,126 +41,124 @@ pub struct Pkcs11Config {
     pub key: String,
     /// File with the user's PIN.
     pub pin_file: PathBuf,
+    /// How long the library may take for one use, milliseconds.
+    #[serde(default)]
+    pub timeout_ms: Option<u64>,
+    /// Try a PIN although the token reports that somebody else gave it a wrong one.
+    #[serde(default)]
+    pub login_after_failures: bool,
 }
 
-/// One thread at a time uses them: some libraries crash otherwise.
-struct Modules {
-    loaded: BTreeMap<PathBuf, Pkcs11>,
-    /// Tokens, with fingerprints of the PINs that they have refused. A few more tries would lock them.
-    refused: BTreeSet<(String, u64)>,
-}
+/// Whether a token has accepted a PIN from this node, by the PIN's fingerprint.
+type Logins = BTreeMap<u64, bool>;
 
-static MODULES: Mutex<Modules> =
-    Mutex::const_new(Modules { loaded: BTreeMap::new(), refused: BTreeSet::new() });
+/// By the label of the token. Each has one user at a time.
+static TOKENS: Mutex<BTreeMap<String, Arc<Mutex<Logins>>>> = Mutex::const_new(BTreeMap::new());
 
 impl Pkcs11Config {
+    pub(crate) fn check(&self) -> anyhow::Result<()> {
+        ensure!(
+            self.timeout_ms.is_none_or(|ms| (100..=60_000).contains(&ms)),
+            "pkcs11.timeout_ms must be from 100 to 60000"
+        );
+        Ok(())
+    }
+
+    /// For one use, with the wait for this node's turn.
+    pub(crate) fn patience(&self) -> Duration {
+        self.timeout_ms.map_or(PATIENCE, Duration::from_millis) + ROUND
+    }
+
     pub(crate) async fn wrap(
         &self,
-        cluster: &str,
+        user: User<'_>,
         key: &UnsealerKey,
-        mut iv: [u8; IV_BYTES],
+        iv: [u8; IV_BYTES],
     ) -> anyhow::Result<Wrapped> {
-        let (cluster, key) = (cluster.to_owned(), key.duplicate());
-        self.with_key(move |session, handle, description| {
-            let mechanism =
-                Mechanism::AesGcm(GcmParams::new(&mut iv, cluster.as_bytes(), TAG_BITS.into())?);
-            let sealed = session
-                .encrypt(&mechanism, handle, key.expose())
-                .context("it can't encrypt with AES-GCM")?;
-            // Some tokens have replaced the IV by their own.
-            Ok(Wrapped { description, blob: [&iv[..], &sealed].concat() })
-        })
-        .await
+        let input = Zeroizing::new([&iv[..], key.expose()].concat());
+        let (description, blob) = self.run(user, true, &input).await?;
+        Ok(Wrapped { description, blob: blob.expose().to_vec() })
     }
 
-    pub(crate) async fn unwrap(&self, cluster: &str, blob: &[u8]) -> anyhow::Result<SecretBytes> {
-        let (cluster, mut blob) = (cluster.to_owned(), blob.to_vec());
-        self.with_key(move |session, handle, _| {
-            let (iv, sealed) =
-                blob.split_at_mut_checked(IV_BYTES).context("it is another kind of unsealer")?;
-            let mechanism =
-                Mechanism::AesGcm(GcmParams::new(iv, cluster.as_bytes(), TAG_BITS.into())?);
-            let key = session
-                .decrypt(&mechanism, handle, sealed)
-                .context("its key is not the one that was added")?;
-            Ok(SecretBytes::take_from(key))
-        })
-        .await
+    pub(crate) async fn unwrap(&self, user: User<'_>, blob: &[u8]) -> anyhow::Result<SecretBytes> {
+        Ok(self.run(user, false, blob).await?.1)
     }
 
-    /// The library is initialised each time, so that it finds a token that was plugged in again.
-    async fn with_key<T: Send + 'static>(
+    /// Returns the description of the key, and what it has made of `input`.
+    async fn run(
         &self,
-        work: impl FnOnce(&Session, ObjectHandle, String) -> anyhow::Result<T> + Send + 'static,
-    ) -> anyhow::Result<T> {
-        let config = self.clone();
-        blocking(&MODULES, move |Modules { loaded, refused }| {
-            let unloadable = || format!("can't load {}", config.module.display());
-            let module = match loaded.entry(config.module.clone()) {
-                Entry::Occupied(module) => module.get().clone(),
-                Entry::Vacant(place) => {
-                    place.insert(Pkcs11::new(&config.module).with_context(unloadable)?).clone()
-                }
-            };
-            module
-                .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
-                .with_context(unloadable)?;
-            let done = config
-                .find(&module, refused)
-                .and_then(|(session, key, description)| work(&session, key, description));
-            // If this fails, the next use says so.
-            drop(module.finalize());
-            done
+        user: User<'_>,
+        encrypts: bool,
+        input: &[u8],
+    ) -> anyhow::Result<(String, SecretBytes)> {
+        static READING: Mutex<()> = Mutex::const_new(());
+        let path = self.pin_file.clone();
+        let pin = blocking(&READING, move |()| {
+            read::text(&path, 1024).with_context(|| format!("can't read {}", path.display()))
         })
-        .await
-    }
-
-    fn find(
-        &self,
-        module: &Pkcs11,
-        refused: &mut BTreeSet<(String, u64)>,
-    ) -> anyhow::Result<(Session, ObjectHandle, String)> {
-        let Self { token, key, pin_file, .. } = self;
-        let slots = module.get_slots_with_token()?.into_iter();
-        let slots = slots.filter_map(|slot| Some((slot, module.get_token_info(slot).ok()?)));
-        let slots: Vec<_> = slots.filter(|(_, info)| info.label() == token).collect();
-        let [(slot, info)] = &slots[..] else {
-            bail!("{} tokens have the label {token}", slots.len())
-        };
-        let pin = read::text(pin_file, 1024)
-            .with_context(|| format!("can't read {}", pin_file.display()))?;
-        let pin = text::trim(&pin);
-        let (tried, session) = (
-            (token.clone(), UnsealerKey::of_file(pin.as_bytes()).fingerprint()),
-            module.open_ro_session(*slot)?,
+        .await?;
+        let pin = text::trim(&pin).as_bytes();
+        let fingerprint = UnsealerKey::of_file(pin).fingerprint();
+        let refusal = format!(
+            "the token refuses the PIN. It is not tried again until {} has another one",
+            self.pin_file.display()
         );
-        let login = (!refused.contains(&tried))
-            .then(|| session.login(UserType::User, Some(&AuthPin::from(pin))));
-        match login {
-            None
-            | Some(Err(Error::Pkcs11(
-                RvError::PinIncorrect | RvError::PinLenRange | RvError::PinInvalid,
-                _,
-            ))) => {
-                refused.insert(tried);
-                bail!(
-                    "the token refuses the PIN. It is not tried again until {} has another one",
-                    pin_file.display()
-                );
-            }
-            Some(login) => login.context("can't log in to the token")?,
-        }
-        let keys = session.find_objects(&[
-            Attribute::Class(ObjectClass::SECRET_KEY),
-            Attribute::Label(key.clone().into()),
-        ])?;
-        let [handle] = keys[..] else {
-            bail!("{} secret keys of the token have the label {key}", keys.len())
+
+        let logins = Arc::clone(TOKENS.lock().await.entry(self.token.clone()).or_default());
+        let mut logins = logins.lock().await;
+        let was_accepted = logins.get(&fingerprint).copied();
+        ensure!(was_accepted != Some(false), refusal);
+        let request = Request {
+            config: self.clone(),
+            cluster: user.cluster.to_owned(),
+            encrypts,
+            turn: (was_accepted.is_none() || user.only_tests).then_some(user.node),
+            // The node that was refused is the one that tries the corrected PIN.
+            after_failures: self.login_after_failures
+                || was_accepted.is_some()
+                || logins.values().any(|accepted| !accepted),
+            pin_bytes: pin.len(),
         };
-        Ok((
-            session,
-            handle,
-            format!("the key {key} of the token {token}, serial number {}", info.serial_number()),
-        ))
+        match ask_child(&request, [pin, input]).await? {
+            (Outcome::Done { description }, output) => {
+                *logins = Logins::from([(fingerprint, true)]);
+                Ok((description, output))
+            }
+            (Outcome::PinRefused, _) => {
+                logins.insert(fingerprint, false);
+                bail!(refusal)
+            }
+            (Outcome::Failed { problem }, _) => bail!(problem),
+        }
+    }
+}
+
+/// The child is killed when this returns or is dropped.
+async fn ask_child(
+    request: &Request,
+    secrets: [&[u8]; 2],
+) -> anyhow::Result<(Outcome, SecretBytes)> {
+    let (mut socket, of_child) = UnixStream::pair()?;
+    let of_child = of_child.into_std()?;
+    of_child.set_nonblocking(false)?;
+    // This path works also after an upgrade has replaced the file. Libraries print what they like.
+    let mut child = Command::new("/proc/self/exe")
+        .arg0("strongroom")
+        .arg(helper::FLAG)
+        .stdin(OwnedFd::from(of_child))
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()
+        .context("can't start a process for its library")?;
+
+    socket.write_all(&helper::message(request, &secrets)?).await?;
+    socket.shutdown().await?;
+    let mut answer = Zeroizing::new(Vec::with_capacity(2 * MESSAGE_BYTES_MAX));
+    socket.take(MESSAGE_BYTES_MAX as u64).read_to_end(&mut answer).await?;
+    match (helper::parse(&answer), timeout(FAREWELL, child.wait()).await) {
+        (Some((outcome, output)), _) => Ok((outcome, SecretBytes::take_from(output.to_vec()))),
+        (None, Ok(Ok(status))) => bail!("its library has crashed: {status}"),
+        (None, _) => bail!("its library has crashed"),
     }
 }

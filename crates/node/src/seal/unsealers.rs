@@ -55,6 +55,10 @@ fn configured<'a>(
     found.context("this node's configuration has no [[unsealers]] with this name")
 }
 
+fn user<'a>(config: &'a Config, cluster: &'a str) -> User<'a> {
+    User { cluster, data_dir: &config.data_dir, node: config.node.id.value(), only_tests: false }
+}
+
 fn place(cluster: ClusterId, epoch: SealEpoch) -> String {
     format!("{cluster}/{}", epoch.0)
 }
@@ -62,7 +66,8 @@ fn place(cluster: ClusterId, epoch: SealEpoch) -> String {
 impl Receiver {
     /// Proves that the unsealer works, without a root key.
     pub(crate) async fn of(config: &Config, name: &str) -> anyhow::Result<Self> {
-        let user = User { cluster: &config.cluster.id.to_string(), data_dir: &config.data_dir };
+        let cluster = config.cluster.id.to_string();
+        let user = user(config, &cluster);
         let key = UnsealerKey::generate(&mut OsEntropy);
         let wrapped =
             configured(config, name)?.wrap(user, &key, Nonces::draw(&mut OsEntropy)).await?;
@@ -130,10 +135,8 @@ pub(super) async fn carry_over(
         unsealers.iter().map(|UnsealerRecord { name, description, wrapped_key, .. }| async move {
             let same = async {
                 // A description can't tell apart two keys of a token that have the same label.
-                let user = User {
-                    cluster: &core.config.cluster.id.to_string(),
-                    data_dir: &core.config.data_dir,
-                };
+                let cluster = core.config.cluster.id.to_string();
+                let user = user(&core.config, &cluster);
                 configured(&core.config, name)?.unwrap(user, wrapped_key).await.map(drop)
             };
             match futures::try_join!(Receiver::of(&core.config, name), same).map(|(it, ())| it) {
@@ -164,18 +167,32 @@ pub(super) async fn open(
     record: &UnsealerRecord,
 ) -> anyhow::Result<Unsealed> {
     let opened = async {
-        ensure!(
-            !record.wrapped_key.is_empty(),
-            "it did not work during the last rekey: add it again"
-        );
-        let user =
-            User { cluster: &records.cluster.id.to_string(), data_dir: &core.config.data_dir };
-        let key = configured(&core.config, &record.name)?.unwrap(user, &record.wrapped_key).await?;
+        let cluster = records.cluster.id.to_string();
+        let key =
+            added(core, record)?.unwrap(user(&core.config, &cluster), &record.wrapped_key).await?;
         let root =
             key.open(&place(records.cluster.id, records.seal.seal_epoch), &record.sealed_root_key)?;
         Ok(records.open(root.expose())?)
-    }
-    .await;
+    };
+    noted(core, record, opened.await)
+}
+
+/// Finds out whether that would work, and notes it.
+async fn try_out(core: &Core, record: &UnsealerRecord) -> anyhow::Result<()> {
+    let cluster = core.config.cluster.id.to_string();
+    let tested = async {
+        added(core, record)?.test(user(&core.config, &cluster), &record.wrapped_key).await
+    };
+    noted(core, record, tested.await)
+}
+
+/// The configuration of an unsealer that has the root key.
+fn added(core: &Core, record: &UnsealerRecord) -> anyhow::Result<strongroom_unsealer::Config> {
+    ensure!(!record.wrapped_key.is_empty(), "it did not work during the last rekey: add it again");
+    Ok(configured(&core.config, &record.name)?.clone())
+}
+
+fn noted<T>(core: &Core, record: &UnsealerRecord, opened: anyhow::Result<T>) -> anyhow::Result<T> {
     let problem = opened.as_ref().err().map(|error| format!("{error:#}"));
     let before = core.seal.watch.problems.lock().insert(record.name.clone(), problem.clone());
     if let Some(problem) = problem.filter(|problem| before.flatten().as_ref() != Some(problem)) {
@@ -203,14 +220,10 @@ pub async fn test(core: &Core) -> Vec<v1::UnsealerStatus> {
         .map(|it| &it.name)
         .chain(core.config.unsealers.iter().map(|it| &it.name))
         .collect();
-    let records = records.as_deref();
     let tested = names.into_iter().map(|name| async move {
         let record = added.iter().find(|it| it.name == *name);
-        let tested = match records.zip(record).filter(|_| core.seal.lifecycle.phase().has_secrets())
-        {
-            Some((records, record)) => {
-                open(core, records, record).await.map(|_| record.description.clone())
-            }
+        let tested = match record.filter(|_| core.seal.lifecycle.phase().has_secrets()) {
+            Some(record) => try_out(core, record).await.map(|()| record.description.clone()),
             None => Receiver::of(&core.config, name).await.map(|it| it.wrapped.description),
         };
         let state = match (record, &tested) {
@@ -245,10 +258,7 @@ pub async fn watch(core: Arc<Core>) {
             if core.seal.lifecycle.phase() == Phase::Unsealed
                 && (*added != tested || at.elapsed() > TEST_EVERY)
             {
-                join_all(
-                    added.iter().map(|record| async { drop(open(&core, &records, record).await) }),
-                )
-                .await;
+                join_all(added.iter().map(|record| try_out(&core, record))).await;
                 (tested, at) = (added.clone(), Instant::now());
             }
         }

@@ -93,14 +93,34 @@ async fn a_token_unseals_and_the_shares_outlive_it() {
         .replace("[[unsealers]]", "")
         .replace("/etc/strongroom/hsm.pin", &format!("{path}/pin"));
     assert!(config.contains(MODULE));
+    fs::write(folder.join("shim.c"), include_str!("shim.c")).unwrap();
+    sh(
+        &folder,
+        &format!(r#"cc -shared -fPIC -DMODULE='"{MODULE}"' -DFOLDER='"{path}"' -o shim.so shim.c"#),
+    );
+    let config = config.replace(MODULE, &format!("{path}/shim.so"));
     let builder = Cluster::builder("pkcs11").unsealer(NODES, &config);
     let builder = NODES
         .into_iter()
         .fold(builder, |it, node| it.environment(node, "SOFTHSM2_CONF", format!("{path}/conf")));
     let site = Site::of(builder, keys).await;
     fs::write(folder.join("pin"), "another PIN").unwrap();
-    site.says("unsealer add hsm", 1, "not tried again");
+    for _ in 0..2 {
+        site.says("unsealer test", 1, "not tried again");
+    }
+    let logins = fs::read(folder.join("logins")).unwrap().len();
+    assert!(logins < 3, "{logins} wrong PINs would lock a token");
     fs::write(folder.join("pin"), PIN).unwrap();
+    let operator = site.operator();
+    wait::until("all nodes log in", PATIENCE, || async { operator.run(&["unsealer", "test"]) })
+        .await
+        .unwrap();
+    for (fault, said) in [("crash", "library has crashed"), ("hang", "not answer in time")] {
+        fs::write(folder.join(fault), "").unwrap();
+        assert_eq!(site.says("unsealer test", 1, "").matches(said).count(), 3);
+        site.serves().await;
+        fs::remove_file(folder.join(fault)).unwrap();
+    }
     site.lives_with_and_without("hsm", async |site| {
         sh(&folder, "softhsm2-util --delete-token --token strongroom");
         assert!(

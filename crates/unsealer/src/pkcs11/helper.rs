@@ -1,0 +1,181 @@
+//! The child process that uses a library of PKCS #11 once.
+//!
+//! Its standard input is a socket. One message goes each way: a line of JSON, and then secret bytes.
+
+#![expect(
+    clippy::disallowed_methods,
+    reason = "a process without a runtime, which takes its turn by the clock"
+)]
+
+use std::{
+    io::{self, Read as _, Write as _},
+    net::Shutdown,
+    os::{fd::AsFd as _, unix::net::UnixStream},
+    process::{self, ExitCode},
+    thread,
+    time::{Duration, UNIX_EPOCH},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use cryptoki::{
+    context::{CInitializeArgs, CInitializeFlags, Pkcs11},
+    error::{Error, RvError},
+    mechanism::{Mechanism, aead::GcmParams},
+    object::{Attribute, ObjectClass},
+    session::{Session, UserType},
+    types::AuthPin,
+};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use strongroom_crypto::IV_BYTES;
+use zeroize::Zeroizing;
+
+use super::Pkcs11Config;
+
+pub(super) const FLAG: &str = "--pkcs11-helper";
+pub(super) const MESSAGE_BYTES_MAX: usize = 32 << 10;
+/// Nodes log in one after the other, so that each sees whether the one before has failed.
+const TURN_MS: u64 = 600;
+const TURNS: u64 = 5;
+pub(super) const ROUND: Duration = Duration::from_millis(TURNS * TURN_MS);
+const TAG_BITS: u64 = 128;
+
+/// The PIN follows it, then the IV and the bytes to encrypt or decrypt.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Request {
+    pub(super) config: Pkcs11Config,
+    pub(super) cluster: String,
+    pub(super) encrypts: bool,
+    /// The node whose turn the login waits for.
+    pub(super) turn: Option<u64>,
+    /// Whether to log in although the last login has failed.
+    pub(super) after_failures: bool,
+    pub(super) pin_bytes: usize,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(super) enum Outcome {
+    /// The blob or the key follows.
+    Done {
+        description: String,
+    },
+    PinRefused,
+    Failed {
+        problem: String,
+    },
+}
+
+type Bytes = Zeroizing<Vec<u8>>;
+
+pub(super) fn message(header: &impl Serialize, secrets: &[&[u8]]) -> anyhow::Result<Bytes> {
+    let line = serde_json::to_string(header)? + "\n";
+    Ok(Zeroizing::new([&[line.as_bytes()], secrets].concat().concat()))
+}
+
+pub(super) fn parse<T: DeserializeOwned>(message: &[u8]) -> Option<(T, &[u8])> {
+    let end = message.iter().position(|byte| *byte == b'\n')?;
+    Some((serde_json::from_slice(&message[..end]).ok()?, &message[end + 1..]))
+}
+
+/// Does the child's work, if a node has started this process for that.
+#[must_use]
+pub fn run_if_pkcs11_helper() -> Option<ExitCode> {
+    let is_helper = std::env::args_os().nth(1)? == FLAG;
+    is_helper.then(|| serve().map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS))
+}
+
+fn serve() -> anyhow::Result<()> {
+    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    let mut asked = Zeroizing::new(Vec::with_capacity(MESSAGE_BYTES_MAX));
+    socket.read_to_end(&mut asked)?;
+    let (request, secrets) = parse::<Request>(&asked).context("no request")?;
+    // A node that is killed can't end its child.
+    let limit = 2 * request.config.patience();
+    thread::spawn(move || {
+        thread::sleep(limit);
+        process::abort();
+    });
+
+    let mut module = None;
+    let answer = load(&request.config)
+        .and_then(|loaded| request.answer(module.insert(loaded), secrets))
+        .or_else(|error| message(&Outcome::Failed { problem: format!("{error:#}") }, &[]))?;
+    socket.write_all(&answer)?;
+    socket.shutdown(Shutdown::Both)?;
+    Ok(module.map_or(Ok(()), Pkcs11::finalize)?)
+}
+
+fn load(config: &Pkcs11Config) -> anyhow::Result<Pkcs11> {
+    let unloadable = || format!("can't load {}", config.module.display());
+    let module = Pkcs11::new(&config.module).with_context(unloadable)?;
+    module
+        .initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
+        .with_context(unloadable)?;
+    Ok(module)
+}
+
+impl Request {
+    fn answer(&self, module: &Pkcs11, secrets: &[u8]) -> anyhow::Result<Bytes> {
+        let Pkcs11Config { token, key, .. } = &self.config;
+        let (pin, input) = secrets.split_at_checked(self.pin_bytes).context("no PIN")?;
+        let mut slots = module.get_slots_with_token()?;
+        slots.retain(|slot| module.get_token_info(*slot).is_ok_and(|info| info.label() == token));
+        let [slot] = slots[..] else { bail!("{} tokens have the label {token}", slots.len()) };
+        let session = module.open_ro_session(slot)?;
+
+        if let Some(node) = self.turn {
+            wait_for_turn(node)?;
+        }
+        let info = module.get_token_info(slot)?;
+        ensure!(
+            !info.user_pin_final_try() && (self.after_failures || !info.user_pin_count_low()),
+            "the token was given a wrong PIN, and more tries could lock it. Check the PIN file of every \
+             node, then log in to the token once with its own tool"
+        );
+        match session.login(UserType::User, Some(&AuthPin::from(str::from_utf8(pin)?))) {
+            Err(Error::Pkcs11(
+                RvError::PinIncorrect | RvError::PinLenRange | RvError::PinInvalid,
+                _,
+            )) => {
+                return message(&Outcome::PinRefused, &[]);
+            }
+            login => login.context("can't log in to the token")?,
+        }
+        let description =
+            format!("the key {key} of the token {token}, serial number {}", info.serial_number());
+        message(&Outcome::Done { description }, &[&self.use_key(&session, input)?])
+    }
+
+    fn use_key(&self, session: &Session, input: &[u8]) -> anyhow::Result<Bytes> {
+        let label = &self.config.key;
+        let keys = session.find_objects(&[
+            Attribute::Class(ObjectClass::SECRET_KEY),
+            Attribute::Label(label.clone().into()),
+        ])?;
+        let [key] = keys[..] else {
+            bail!("{} secret keys of the token have the label {label}", keys.len())
+        };
+        let (iv, bytes) =
+            input.split_first_chunk::<IV_BYTES>().context("it is another kind of unsealer")?;
+        let mut iv = *iv;
+        let mechanism =
+            Mechanism::AesGcm(GcmParams::new(&mut iv, self.cluster.as_bytes(), TAG_BITS.into())?);
+        if !self.encrypts {
+            return session
+                .decrypt(&mechanism, key, bytes)
+                .map(Zeroizing::new)
+                .context("its key is not the one that was added");
+        }
+        let sealed =
+            session.encrypt(&mechanism, key, bytes).context("it can't encrypt with AES-GCM")?;
+        // Some tokens have replaced the IV by their own.
+        Ok(Zeroizing::new([&iv[..], &sealed].concat()))
+    }
+}
+
+fn wait_for_turn(node: u64) -> anyhow::Result<()> {
+    let round_ms = TURNS * TURN_MS;
+    let now_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())? % round_ms;
+    let turn_ms = node % TURNS * TURN_MS;
+    thread::sleep(Duration::from_millis((turn_ms + round_ms - now_ms) % round_ms));
+    Ok(())
+}
