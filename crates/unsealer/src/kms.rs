@@ -36,6 +36,9 @@ pub struct KmsConfig {
     /// File with an access key. Without it, that of the environment is used.
     #[serde(default)]
     pub credentials_file: Option<PathBuf>,
+    /// ARN of the key that the alias in `key_id` meant when the unsealer was added.
+    #[serde(skip)]
+    added_key: Option<String>,
 }
 
 /// The parts of an answer that we read. Its message is not one: it can repeat a session token.
@@ -76,8 +79,30 @@ impl KmsConfig {
             .context("kms.endpoint must be https://HOST or https://HOST:PORT")
     }
 
+    /// Takes the key from a description that [`Self::wrap`] has made.
+    pub(crate) fn pin(&mut self, description: &str) {
+        let key = description.strip_prefix("the key ").and_then(|rest| rest.split(' ').next());
+        self.added_key = key.filter(|_| self.key_id.contains("alias/")).map(str::to_owned);
+    }
+
+    /// A dry run returns no key, and the service's log shows it as one.
+    pub(crate) async fn test(&self, cluster: &str, blob: &[u8]) -> anyhow::Result<()> {
+        let request = json!({ "CiphertextBlob": BASE64.encode(blob), "DryRun": true });
+        match self.call("Decrypt", cluster, request).await {
+            Err(error) if is_refusal(&error, "DryRunOperationException") => Ok(()),
+            // A service that knows no dry runs has ignored the flag, or refused it.
+            Ok(_) => self.unwrap(cluster, blob).await.map(drop),
+            Err(error) if is_refusal(&error, "ValidationException") => {
+                self.unwrap(cluster, blob).await.map(drop)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
     pub(crate) async fn wrap(&self, cluster: &str, key: &UnsealerKey) -> anyhow::Result<Wrapped> {
-        let answer = self.call("Encrypt", cluster, ("Plaintext", key.expose())).await?;
+        let answer = self
+            .call("Encrypt", cluster, json!({ "Plaintext": BASE64.encode(key.expose()) }))
+            .await?;
         let Answer { key_id, ciphertext_blob, .. } =
             serde_json::from_slice(&answer).ok().context("it is no KMS")?;
         let description = format!("the key {} at {}", key_id.escape_default(), self.endpoint()?);
@@ -88,7 +113,8 @@ impl KmsConfig {
     }
 
     pub(crate) async fn unwrap(&self, cluster: &str, blob: &[u8]) -> anyhow::Result<SecretBytes> {
-        let answer = self.call("Decrypt", cluster, ("CiphertextBlob", blob)).await?;
+        let answer =
+            self.call("Decrypt", cluster, json!({ "CiphertextBlob": BASE64.encode(blob) })).await?;
         let answer: Answer<'_> = serde_json::from_slice(&answer).ok().context("it is no KMS")?;
         Ok(SecretBytes::take_from(
             BASE64.decode(answer.plaintext.as_bytes()).context("it is no KMS")?,
@@ -99,14 +125,26 @@ impl KmsConfig {
         &self,
         operation: &str,
         cluster: &str,
-        (name, bytes): (&str, &[u8]),
+        mut body: Value,
     ) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+        body["EncryptionContext"] = json!({ "strongroom:cluster": cluster });
+        if let Some(key) = &self.added_key {
+            body["KeyId"] = json!(key);
+            match self.send(operation, &body).await {
+                // A policy can allow the key only by its alias.
+                Err(error) if is_refusal(&error, "AccessDeniedException") => {}
+                answer => return answer,
+            }
+        }
+        body["KeyId"] = json!(self.key_id);
+        self.send(operation, &body).await
+    }
+
+    async fn send(&self, operation: &str, body: &Value) -> anyhow::Result<Zeroizing<Vec<u8>>> {
         static TURN: Mutex<()> = Mutex::const_new(());
         let config = self.clone();
         let (credential, client) =
             blocking(&TURN, move |()| Ok((config.credential()?, config.client()?))).await?;
-        let context = json!({ "strongroom:cluster": cluster });
-        let body: Value = json!({ "KeyId": self.key_id, "EncryptionContext": context, name: BASE64.encode(bytes) });
         let (url, body) = (self.endpoint()?, body.to_string());
         let request =
             http::Request::post(url.as_str()).header("content-type", "application/x-amz-json-1.1");
@@ -163,6 +201,11 @@ impl KmsConfig {
             )
         })
     }
+}
+
+/// The message of a refusal ends with its name.
+fn is_refusal(error: &anyhow::Error, name: &str) -> bool {
+    error.to_string().ends_with(name)
 }
 
 fn credential_of(value: impl Fn(&str) -> Option<String>) -> Option<AwsCredential> {

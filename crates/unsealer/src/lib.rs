@@ -108,6 +108,16 @@ impl Config {
         }
     }
 
+    /// The same unsealer for the key with this [description](Wrapped::description), wherever an alias points by now.
+    #[must_use]
+    pub fn pinned(&self, description: &str) -> Self {
+        let mut pinned = self.clone();
+        if let Some(kms) = &mut pinned.kms {
+            kms.pin(description);
+        }
+        pinned
+    }
+
     /// Wraps `key`, and proves that it comes back.
     ///
     /// # Errors
@@ -149,7 +159,10 @@ impl Config {
     ///
     /// As for [`Config::wrap`].
     pub async fn test(&self, user: User<'_>, blob: &[u8]) -> anyhow::Result<()> {
-        self.unwrap(User { only_tests: true, ..user }, blob).await.map(drop)
+        match &self.kms {
+            Some(kms) => in_time(self, kms.test(user.cluster, blob)).await,
+            None => self.unwrap(User { only_tests: true, ..user }, blob).await.map(drop),
+        }
     }
 
     /// Unwraps a key.

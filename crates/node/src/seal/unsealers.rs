@@ -66,12 +66,15 @@ fn place(cluster: ClusterId, epoch: SealEpoch) -> String {
 impl Receiver {
     /// Proves that the unsealer works, without a root key.
     pub(crate) async fn of(config: &Config, name: &str) -> anyhow::Result<Self> {
+        Self::by(config, configured(config, name)?).await
+    }
+
+    async fn by(config: &Config, unsealer: &strongroom_unsealer::Config) -> anyhow::Result<Self> {
         let cluster = config.cluster.id.to_string();
         let user = user(config, &cluster);
         let key = UnsealerKey::generate(&mut OsEntropy);
-        let wrapped =
-            configured(config, name)?.wrap(user, &key, Nonces::draw(&mut OsEntropy)).await?;
-        Ok(Self { name: name.to_owned(), key, wrapped })
+        let wrapped = unsealer.wrap(user, &key, Nonces::draw(&mut OsEntropy)).await?;
+        Ok(Self { name: unsealer.name.clone(), key, wrapped })
     }
 
     /// The same for a caller.
@@ -133,13 +136,17 @@ pub(super) async fn carry_over(
 ) -> Vec<UnsealerRecord> {
     let carried =
         unsealers.iter().map(|UnsealerRecord { name, description, wrapped_key, .. }| async move {
-            let same = async {
+            let receiver = async {
+                let unsealer = configured(&core.config, name)?.pinned(description);
                 // A description can't tell apart two keys of a token that have the same label.
                 let cluster = core.config.cluster.id.to_string();
                 let user = user(&core.config, &cluster);
-                configured(&core.config, name)?.unwrap(user, wrapped_key).await.map(drop)
+                futures::try_join!(
+                    Receiver::by(&core.config, &unsealer),
+                    unsealer.unwrap(user, wrapped_key)
+                )
             };
-            match futures::try_join!(Receiver::of(&core.config, name), same).map(|(it, ())| it) {
+            match receiver.await.map(|(receiver, _)| receiver) {
                 Ok(it) if it.wrapped.description == *description => {
                     it.give(core.config.cluster.id, epoch, root)
                 }
@@ -189,7 +196,7 @@ async fn try_out(core: &Core, record: &UnsealerRecord) -> anyhow::Result<()> {
 /// The configuration of an unsealer that has the root key.
 fn added(core: &Core, record: &UnsealerRecord) -> anyhow::Result<strongroom_unsealer::Config> {
     ensure!(!record.wrapped_key.is_empty(), "it did not work during the last rekey: add it again");
-    Ok(configured(&core.config, &record.name)?.clone())
+    Ok(configured(&core.config, &record.name)?.pinned(&record.description))
 }
 
 fn noted<T>(core: &Core, record: &UnsealerRecord, opened: anyhow::Result<T>) -> anyhow::Result<T> {

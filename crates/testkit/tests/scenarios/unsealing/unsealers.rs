@@ -43,15 +43,33 @@ async fn another_cluster_unseals_and_the_shares_outlive_it() {
         create_access_key(&other.administrator(node), "unsealer", POLICY).await.unwrap();
     fs::write(keys.path().join("access-key"), format!("{id}.{secret}\n")).unwrap();
     let config = format!(
-        "name = 'other'\n[kms]\nkey_id = '{}'\nregion = 'local'\nendpoint = 'https://{}'\nca = '{}'\ncredentials_file = '{}'",
-        tenant.key_id,
+        "name = 'other'\n[kms]\nkey_id = 'alias/unseal'\nregion = 'local'\nendpoint = 'https://{}'\nca = '{}'\ncredentials_file = '{}'",
         node.client_address().unwrap(),
         other.pki().ca_path().display(),
         keys.path().join("access-key").display()
     );
     let site =
         Site::of(Cluster::builder("unsealed").beside(&other).unsealer(NODES, &config), keys).await;
+    let administrator = other.administrator(node);
+    let alias =
+        |key: &str| serde_json::json!({ "alias_name": "alias/unseal", "target_key_id": key });
+    administrator.call("Keys/CreateAlias", alias(&tenant.key_id)).await.unwrap();
+    let decryptions = async || {
+        let events = evidence::all_events(&administrator).await.unwrap();
+        events
+            .iter()
+            .filter(|event| event.operation == "Decrypt" && event.outcome == "success")
+            .count()
+    };
     site.lives_with_and_without("other", async |site| {
+        let next = administrator.create_key("next").await.unwrap();
+        administrator.call("Keys/UpdateAlias", alias(&next)).await.unwrap();
+        site.restart_all().await;
+        site.serves().await;
+        let before = decryptions().await;
+        site.says("unsealer test", 0, "works");
+        assert_eq!(decryptions().await, before);
+
         Shell::new(&other, &tenant.administrator).says(
             &format!("key disable {}", tenant.key_id),
             0,
