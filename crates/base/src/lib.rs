@@ -4,12 +4,14 @@
 //! Decides nothing and does no I/O. A bare `u64` never crosses a crate border if one of these types
 //! fits.
 
+mod certificate;
 mod ids;
 pub mod limits;
 mod planted;
 mod raft;
 mod time;
 
+pub use certificate::CertificateId;
 pub use ids::{
     AccountId, AttemptId, AuditSequence, ChangeId, ClusterId, GrantId, HistoryId, IdError,
     Incarnation, KeyId, KeyVersion, MaterialId, NodeId, PrincipalId, RequestId, TokenId,

@@ -374,6 +374,9 @@ pub const EXPIRY_NOTICE_MS: u64 = 30 * 24 * 3_600_000;
 pub const EXPIRED_TOKEN_KEPT_MS: u64 = 30 * 24 * 3_600_000;
 /// Operators whose certificates a node remembers, to announce when these expire.
 pub const OPERATORS_SEEN_MAX: usize = 256;
+/// Certificates that are listed because they were used, and certificates that can be revoked. All of
+/// them fit one response.
+pub const CERTIFICATES_MAX: usize = 10_000;
 /// Longest life of a bearer token: ten years.
 pub const TOKEN_TTL_SECONDS_MAX: u64 = 10 * 366 * 86_400;
 /// Access keys of one user (AWS IAM, quotas): the new one and the old one during a change.

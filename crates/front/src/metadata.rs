@@ -10,10 +10,10 @@ use http::{
 };
 use rand::random;
 use strongroom_base::RequestId;
-use strongroom_net::{PeerIdentity, Role};
+use strongroom_net::{CertificateSummary, Role};
 pub(crate) use strongroom_server_common::metadata::time_given;
 use strongroom_server_common::metadata::{
-    self, FORWARDED_FOR, FORWARDED_IDENTITY, REQUEST_ID, TIMEOUT, timeout,
+    self, FORWARDED_CERTIFICATE, FORWARDED_FOR, FORWARDED_IDENTITY, REQUEST_ID, TIMEOUT, timeout,
 };
 use tonic::Status;
 
@@ -62,7 +62,7 @@ pub(crate) fn is_grpc(headers: &HeaderMap) -> bool {
 pub(crate) fn forwarded(
     headers: &HeaderMap,
     source: IpAddr,
-    identity: Option<&PeerIdentity>,
+    certificate: Option<&CertificateSummary>,
 ) -> HeaderMap {
     let mut forwarded = headers.clone();
     for name in OF_ONE_HOP {
@@ -73,8 +73,11 @@ pub(crate) fn forwarded(
     }
     forwarded.insert(TE, HeaderValue::from_static("trailers"));
     forwarded.insert(FORWARDED_FOR, ascii(&source.to_canonical().to_string()));
-    if let Some(identity) = identity.filter(|identity| matches!(identity.role, Role::Client(_))) {
-        forwarded.insert(FORWARDED_IDENTITY, ascii(&identity.to_string()));
+    if let Some(certificate) = certificate {
+        forwarded.insert(FORWARDED_CERTIFICATE, ascii(&certificate.to_string()));
+        if matches!(certificate.identity.role, Role::Client(_)) {
+            forwarded.insert(FORWARDED_IDENTITY, ascii(&certificate.identity.to_string()));
+        }
     }
     forwarded
 }
@@ -102,6 +105,7 @@ fn ascii(text: &str) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use strongroom_base::{ClusterId, NodeId};
+    use strongroom_net::PeerIdentity;
 
     use super::*;
 
@@ -138,7 +142,8 @@ mod tests {
         let source = "192.0.2.1".parse().unwrap();
         let said = |role| {
             let identity = PeerIdentity { cluster, role };
-            let out = forwarded(&HeaderMap::new(), source, Some(&identity));
+            let certificate = format!("00000000000000aa 1 {identity}").parse().unwrap();
+            let out = forwarded(&HeaderMap::new(), source, Some(&certificate));
             out.get(FORWARDED_IDENTITY).map(|uri| uri.to_str().unwrap().to_owned())
         };
         let uri = format!("strongroom://cluster/{cluster}/client/app");

@@ -258,9 +258,9 @@ impl Service {
                 return refusal.into_http();
             }
         };
-        let identity = connection.info.identity.as_deref();
+        let certificate = connection.info.certificate.as_ref();
         let mut headers =
-            metadata::forwarded(&parts.headers, connection.info.remote.ip(), identity);
+            metadata::forwarded(&parts.headers, connection.info.remote.ip(), certificate);
         if let Some(line) = line.and_then(|line| HeaderValue::try_from(line).ok()) {
             headers.insert(FORWARDED_LINE, line);
         }

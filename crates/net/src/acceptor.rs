@@ -14,7 +14,7 @@ use strongroom_base::limits::{
     CLIENT_CONNECTIONS_MAX, HANDSHAKE_TIMEOUT_MS, HANDSHAKES_MAX, MEMBERS_MAX,
     SILENT_CONNECTIONS_MAX,
 };
-use strongroom_cert_identity::PeerIdentity;
+use strongroom_cert_identity::CertificateSummary;
 use tokio::{
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
@@ -22,12 +22,11 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
-use tokio_util::sync::CancellationToken;
 use tonic::transport::server::TcpIncoming;
 
 use crate::{
     connection::{ConnectInfo, Gate, TlsConn},
-    credentials::{Credentials, validity},
+    credentials::Credentials,
     handshake::{self, HandshakeError},
     listen::canonical,
     stats::{AcceptorStats, OpenGuard},
@@ -322,16 +321,16 @@ pub(crate) async fn shake_hands(
     // The verifier read the same bytes; a listener that requires a certificate
     // does not get here without one.
     let certificate = session.peer_certificates().and_then(<[_]>::first);
-    let (identity, not_after, end) = match certificate.filter(|it| !listener.ignores(it)) {
-        Some(certificate) => {
-            let identity = PeerIdentity::from_certificate(certificate)?;
-            let (_, not_after) = validity(certificate)?;
-            open.saw(&identity.role, not_after);
-            (Some(Arc::new(identity)), Some(not_after), credentials.trust().child_token())
-        }
-        None => (None, None, CancellationToken::new()),
-    };
-    let mut info = ConnectInfo::new(remote, identity).ended_by(end);
+    let accepted = certificate.filter(|it| !listener.ignores(it));
+    let summary = accepted.map(|der| CertificateSummary::of(der)).transpose()?;
+    let not_after = summary.as_ref().map(|summary| summary.expires);
+    let mut info = ConnectInfo::new(remote, None);
+    if let Some(summary) = summary {
+        open.saw(&summary, remote.ip());
+        info = info.ended_by(credentials.trust().child_token());
+        info.identity = Some(Arc::clone(&summary.identity));
+        info.certificate = Some(summary);
+    }
     let of_peer = certificate.filter(|_| listener == Listener::Peer);
     info.public_key =
         of_peer.and_then(|it| strongroom_cert_identity::public_key(it)).map(Arc::from);

@@ -10,7 +10,7 @@ use std::{
 };
 
 use strongroom_base::UnixMillis;
-use strongroom_cert_identity::PeerIdentity;
+use strongroom_cert_identity::{CertificateSummary, PeerIdentity};
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
@@ -29,6 +29,8 @@ pub struct ConnectInfo {
     /// The verified identity. Always a node of the cluster on a peer listener;
     /// absent on a client listener when no certificate was presented.
     pub identity: Option<Arc<PeerIdentity>>,
+    /// The certificate with that identity.
+    pub certificate: Option<CertificateSummary>,
     /// On a peer listener: the `SubjectPublicKeyInfo` of the certificate.
     pub public_key: Option<Arc<[u8]>>,
     end: CancellationToken,
@@ -38,7 +40,13 @@ impl ConnectInfo {
     /// The data of a connection, but without one: [`ConnectInfo::end`] has no effect.
     #[must_use]
     pub fn new(remote: SocketAddr, identity: Option<Arc<PeerIdentity>>) -> Self {
-        Self { remote, identity, public_key: None, end: CancellationToken::new() }
+        Self {
+            remote,
+            identity,
+            certificate: None,
+            public_key: None,
+            end: CancellationToken::new(),
+        }
     }
 
     /// The same, for a connection that `end` ends.

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeMap,
+    net::IpAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -10,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use strongroom_base::{UnixMillis, limits::OPERATORS_SEEN_MAX};
-use strongroom_cert_identity::Role;
+use strongroom_cert_identity::{CertificateSummary, Role};
 
 /// Counters of one listener, shared with the code that exports them.
 #[derive(Debug, Default)]
@@ -57,13 +58,13 @@ impl AcceptorStats {
         }
     }
 
-    /// The operators that connected since the last call, and when their certificates expire.
+    /// When the operators' certificates expire that were presented since the last call, by `NAME ID`.
     #[must_use]
     pub fn take_operators(&self) -> BTreeMap<String, UnixMillis> {
         std::mem::take(&mut self.operators.lock())
     }
 
-    /// The same for the certificates of applications.
+    /// The same for the certificates of applications, by `NAME ID at ADDRESS`.
     #[must_use]
     pub fn take_clients(&self) -> BTreeMap<String, UnixMillis> {
         std::mem::take(&mut self.clients.lock())
@@ -89,16 +90,19 @@ impl OpenGuard {
             .map(|_| Self(Arc::clone(stats)))
     }
 
-    /// Notes whose certificate this connection has.
-    pub(crate) fn saw(&self, role: &Role, expires: UnixMillis) {
-        let (mut seen, name) = match role {
-            Role::Operator(name) => (self.0.operators.lock(), name),
-            Role::Client(name) => (self.0.clients.lock(), name),
+    /// Notes which certificate this connection has.
+    pub(crate) fn saw(&self, certificate: &CertificateSummary, from: IpAddr) {
+        let id = certificate.id;
+        let (mut seen, label) = match &certificate.identity.role {
+            Role::Operator(name) => (self.0.operators.lock(), format!("{name} {id}")),
+            // Replicas can share a key, and each needs the renewed certificate.
+            Role::Client(name) => {
+                (self.0.clients.lock(), format!("{name} {id} at {}", from.to_canonical()))
+            }
             Role::Node(_) | Role::Front(_) => return,
         };
         if seen.len() < OPERATORS_SEEN_MAX {
-            let known = seen.entry(name.clone()).or_default();
-            *known = expires.max(*known);
+            seen.insert(label, certificate.expires);
         }
     }
 }

@@ -17,6 +17,8 @@ use tokio::{
 };
 use tokio_stream::StreamExt as _;
 
+use strongroom_cert_identity::PeerIdentity;
+
 use super::*;
 use crate::{
     AcceptorCounts, IdentityError, Role,
