@@ -9,6 +9,7 @@
 mod answer;
 mod bounds;
 mod call;
+mod certificates;
 mod request;
 mod scan;
 mod shapes;

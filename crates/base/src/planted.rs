@@ -70,11 +70,13 @@ pub enum Plant {
     GapAtLeaderChange,
     /// Nodes go on serving after the cluster was sealed.
     ClusterSealIgnored,
+    /// Decisions do not depend on the list of revoked certificates.
+    CertificatesNotCompared,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 29] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -103,6 +105,7 @@ impl Plant {
         Self::HoldEndsEarly,
         Self::GapAtLeaderChange,
         Self::ClusterSealIgnored,
+        Self::CertificatesNotCompared,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -137,6 +140,7 @@ impl Plant {
             Self::HoldEndsEarly => "hold-ends-early",
             Self::GapAtLeaderChange => "gap-at-leader-change",
             Self::ClusterSealIgnored => "cluster-seal-ignored",
+            Self::CertificatesNotCompared => "certificates-not-compared",
         }
     }
 }

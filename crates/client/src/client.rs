@@ -44,19 +44,22 @@ use crate::{
         GetParametersForImportResponse, GetPublicKeyRequest, GetPublicKeyResponse,
         GetServiceKeyRequest, GetServiceKeyResponse, ImportKeyMaterialRequest,
         ImportKeyMaterialResponse, ListAliasesRequest, ListAliasesResponse, ListAuditFeedsRequest,
-        ListAuditFeedsResponse, ListEpochsRequest, ListEpochsResponse, ListEventsRequest,
-        ListEventsResponse, ListKeyRotationsRequest, ListKeyRotationsResponse, ListKeysRequest,
-        ListKeysResponse, ListMembersRequest, ListMembersResponse, ListResourceTagsRequest,
-        ListResourceTagsResponse, ListTokensRequest, ListTokensResponse, ReEncryptRequest,
-        ReEncryptResponse, RemoveMemberRequest, RemoveMemberResponse, RevokeTokenRequest,
-        RevokeTokenResponse, RotateBarrierRequest, RotateBarrierResponse, RotateKeyOnDemandRequest,
-        RotateKeyOnDemandResponse, ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse,
-        SetAuditRetentionRequest, SetAuditRetentionResponse, SignBatchRequest, SignBatchResponse,
-        SignRequest, SignResponse, TagResourceRequest, TagResourceResponse, UntagResourceRequest,
-        UntagResourceResponse, UpdateAliasRequest, UpdateAliasResponse,
-        UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse, VerifyBatchRequest,
-        VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse, VerifyRequest, VerifyResponse,
-        WhoAmIRequest, WhoAmIResponse, access_client::AccessClient, audit_client::AuditClient,
+        ListAuditFeedsResponse, ListCertificatesRequest, ListCertificatesResponse,
+        ListEpochsRequest, ListEpochsResponse, ListEventsRequest, ListEventsResponse,
+        ListKeyRotationsRequest, ListKeyRotationsResponse, ListKeysRequest, ListKeysResponse,
+        ListMembersRequest, ListMembersResponse, ListResourceTagsRequest, ListResourceTagsResponse,
+        ListTokensRequest, ListTokensResponse, ReEncryptRequest, ReEncryptResponse,
+        ReinstateCertificateRequest, ReinstateCertificateResponse, RemoveMemberRequest,
+        RemoveMemberResponse, RevokeCertificateRequest, RevokeCertificateResponse,
+        RevokeTokenRequest, RevokeTokenResponse, RotateBarrierRequest, RotateBarrierResponse,
+        RotateKeyOnDemandRequest, RotateKeyOnDemandResponse, ScheduleKeyDeletionRequest,
+        ScheduleKeyDeletionResponse, SetAuditRetentionRequest, SetAuditRetentionResponse,
+        SignBatchRequest, SignBatchResponse, SignRequest, SignResponse, TagResourceRequest,
+        TagResourceResponse, UntagResourceRequest, UntagResourceResponse, UpdateAliasRequest,
+        UpdateAliasResponse, UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse,
+        VerifyBatchRequest, VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse,
+        VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse, access_client::AccessClient,
+        audit_client::AuditClient, certificates_client::CertificatesClient,
         cluster_client::ClusterClient, crypto_client::CryptoClient, keys_client::KeysClient,
     },
     repeats::Call,
@@ -364,6 +367,13 @@ calls! {
     AuditClient.list_audit_feeds(ListAuditFeedsRequest) -> ListAuditFeedsResponse;
     /// Deletes a feed of audit events.
     AuditClient.delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
+    /// Lists the certificates of callers that were used or revoked.
+    CertificatesClient.list_certificates(ListCertificatesRequest) -> ListCertificatesResponse;
+    /// Revokes all certificates with one public key.
+    CertificatesClient.revoke_certificate(RevokeCertificateRequest) -> RevokeCertificateResponse;
+    /// Undoes that.
+    CertificatesClient.reinstate_certificate(ReinstateCertificateRequest)
+        -> ReinstateCertificateResponse;
 
     /// Creates a token. Not repeated: a token whose answer was lost stays valid until it is
     /// revoked.

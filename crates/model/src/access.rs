@@ -6,6 +6,7 @@
 
 pub(crate) mod access_keys;
 pub(crate) mod approvals;
+pub(crate) mod certificates;
 pub(crate) mod grants;
 pub(crate) mod groups;
 pub(crate) mod identity_providers;

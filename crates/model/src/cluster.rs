@@ -166,6 +166,8 @@ impl Cluster {
     pub const VERSION_WITH_CONTINUOUS_BACKUP: u32 = 15;
     /// Version from which on one commit seals all nodes (ADR 0068), and ceremonies can be cancelled.
     pub const VERSION_WITH_CLUSTER_SEAL: u32 = 16;
+    /// Version from which on certificates and the sessions of one user can be revoked (ADR 0070).
+    pub const VERSION_WITH_REVOCATIONS: u32 = 16;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

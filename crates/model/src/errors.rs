@@ -446,6 +446,9 @@ pub enum Limit {
     /// Feeds of audit events.
     #[error("a cluster can have at most {max} feeds", max = crate::FEEDS_MAX)]
     Feeds,
+    /// Revoked certificates.
+    #[error("at most {max} certificates can be revoked: reinstate those that have expired", max = limits::CERTIFICATES_MAX)]
+    RevokedCertificates,
     /// Members of the cluster.
     #[error("a cluster can have at most {max} members", max = limits::MEMBERS_MAX)]
     Members,

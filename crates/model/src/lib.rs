@@ -27,6 +27,10 @@ pub use access::access_keys::{
 pub use access::approvals::{
     Approvals, approval_rule, approve_change, pending_changes, reject_change, set_approval_rule,
 };
+pub use access::certificates::{
+    RevocationChange, RevokedCertificates, change_revocation, find_certificate,
+    update_certificate_list,
+};
 pub use access::grants::{
     CreateGrant, CreatedGrant, GrantView, create_grant, list_grants, parse_grant_token,
     retirable_grants, retire_grant, revoke_grant,
@@ -160,13 +164,13 @@ pub use rows::read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Ver
 pub use rows::tables::{RowId, RowIdError, RowTable};
 pub use rows::{
     AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, AuditArchive, AuditFeed,
-    AuditSettings, BackupRuns, BackupSchedule, CertificateAuthority, ClientToken, Deletion,
-    FeedProgress, FeedTarget, Grant, Grantee, Group, IdentityProvider, ImportParameters,
-    ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports, KeyManager, KeyPolicy,
-    KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin, PendingChange,
-    PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, Retention, RoleState,
-    RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
-    StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
+    AuditSettings, BackupRuns, BackupSchedule, CallerCertificate, CertificateAuthority,
+    ClientToken, Deletion, FeedProgress, FeedTarget, Grant, Grantee, Group, IdentityProvider,
+    ImportParameters, ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports,
+    KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
+    PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, Retention,
+    RoleState, RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys,
+    StoreAccess, StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
 };
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;

@@ -30,7 +30,7 @@ pub use access::{
 pub use approvals::{ApprovalRule, Approver, PendingChange, PendingChanges};
 pub use audit::{AuditArchive, AuditSettings, Retention};
 pub use backups::{BackupRuns, BackupSchedule, LastBackup, StoreAccess};
-pub use certificates::{CertificateAuthority, Invitation};
+pub use certificates::{CallerCertificate, CertificateAuthority, Invitation};
 pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, Grantee, KeyGrants};
 pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
@@ -138,6 +138,8 @@ pub enum TypedRow {
     KmipName(KmipName),
     /// Of [`RowTable::KmipCounts`].
     KmipCount(KmipCount),
+    /// Of [`RowTable::Certificates`].
+    CallerCertificate(CallerCertificate),
 }
 
 /// A type that is the row of one table.
@@ -225,6 +227,7 @@ rows! {
     KmipSecret => KmipSecret of KmipSecrets,
     KmipName => KmipName of KmipNames,
     KmipCount => KmipCount of KmipCounts,
+    CallerCertificate => CallerCertificate of Certificates,
 }
 
 impl TypedRow {
@@ -283,6 +286,9 @@ impl TypedRow {
             RowTable::KmipObjects => Self::KmipObject(KmipObject::decode(plaintext)?),
             RowTable::KmipSecrets => Self::KmipSecret(KmipSecret::decode(plaintext)?),
             RowTable::KmipNames => Self::KmipName(KmipName::decode(plaintext)?),
+            RowTable::Certificates => {
+                Self::CallerCertificate(CallerCertificate::decode(plaintext)?)
+            }
             RowTable::KmipCounts => Self::KmipCount(KmipCount::decode(plaintext)?),
             RowTable::AuditSettings => Self::AuditSettings(AuditSettings::decode(plaintext)?),
             RowTable::StrictPermissions => {
@@ -319,6 +325,7 @@ impl TypedRow {
             Self::KmipObject(row) => SecretBytes::take_from(row.encode()),
             Self::KmipSecret(row) => row.encode(),
             Self::KmipName(row) => SecretBytes::take_from(row.encode()),
+            Self::CallerCertificate(row) => SecretBytes::take_from(row.encode()),
             Self::KmipCount(row) => SecretBytes::take_from(row.encode()),
             Self::BackupRuns(row) => SecretBytes::take_from(row.encode()),
             Self::CertificateAuthority(row) => row.encode(),

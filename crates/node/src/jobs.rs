@@ -3,6 +3,7 @@
 pub mod access_key_uses;
 pub mod audit;
 pub mod backup;
+pub mod certificate_list;
 pub mod erasure;
 pub mod expired_tokens;
 pub mod merge;

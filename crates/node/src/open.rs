@@ -214,6 +214,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         key_index: Arc::default(),
         outcomes: Arc::clone(&outcomes),
         hash_points: Arc::default(),
+        certificates: Arc::default(),
         backups: BackupWatch::new(&state, &disk, &config),
         verification: Arc::clone(lifecycle.verification()),
         audit_size: audit_size.clone(),
@@ -221,6 +222,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         metrics: Arc::clone(&metrics),
     });
     observer.cluster_changed();
+    observer.certificates.reload(&state);
     let observed = Arc::clone(&observer);
     let raft = RaftNode::start(
         raft_config(&config, &data),
@@ -264,6 +266,7 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
         hash_points: Arc::clone(&observed.hash_points),
         rows: Arc::clone(&observed.rows),
         key_index: Arc::clone(&observed.key_index),
+        certificates: Arc::clone(&observed.certificates),
         backups: Arc::clone(&observed.backups),
         audit_size,
         applied_time: Arc::clone(&observed.applied_time),

@@ -1,6 +1,7 @@
 //! This node's copy of the state: what it stores, and what it learns from its own `apply`.
 
 pub mod backups;
+pub mod certificates;
 pub(crate) mod disk;
 pub(crate) mod hash_points;
 pub mod key_index;
@@ -21,8 +22,8 @@ use strongroom_storage::{DataDir, RaftLog, StateDb};
 use tokio::sync::watch;
 
 use self::{
-    backups::BackupWatch, disk::Disk, hash_points::HashPoints, key_index::KeyIndex,
-    read_index::ReadIndex, rows::RowCache,
+    backups::BackupWatch, certificates::CertificateWatch, disk::Disk, hash_points::HashPoints,
+    key_index::KeyIndex, read_index::ReadIndex, rows::RowCache,
 };
 
 /// What this node stores, and what it derives from that.
@@ -45,6 +46,8 @@ pub struct ReplicaParts {
     pub key_index: Arc<KeyIndex>,
     /// How much of the log is in backups.
     pub backups: Arc<BackupWatch>,
+    /// The certificates of callers.
+    pub certificates: Arc<CertificateWatch>,
     /// Records in the audit log, as applied here.
     pub audit_size: watch::Sender<u64>,
     /// Cluster time in milliseconds, as applied here.

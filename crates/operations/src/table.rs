@@ -334,6 +334,12 @@ operations! {
     RemoveBackupSchedule = 218: Administration, second_person(ADMINISTRATOR), one_node("Backup/RemoveBackupSchedule");
     /// The cluster creates a backup by its schedule, or fails to.
     RunBackupSchedule = 219: Administration, CLUSTER, NO_CALL;
+    /// Lists the certificates of callers.
+    ListCertificates = 224: Administration, roles(READERS), any_node("Certificates/ListCertificates", Reads);
+    /// Revokes a caller's certificate.
+    RevokeCertificate = 225: Administration, roles(ADMINISTRATOR), any_node("Certificates/RevokeCertificate", Changes);
+    /// Undoes that.
+    ReinstateCertificate = 226: Administration, second_person(ADMINISTRATOR), any_node("Certificates/ReinstateCertificate", Changes);
 
     /// Creates a token.
     CreateToken = 256: Administration, second_person(ADMINISTRATOR), any_node("Access/CreateToken", Changes);

@@ -28,7 +28,8 @@ use strongroom_node::{
     core::Core,
     fatal::{EXIT_CLEAN, EXIT_START},
     jobs::{
-        access_key_uses, audit, backup, erasure, expired_tokens, merge, regions, rewrite, schedule,
+        access_key_uses, audit, backup, certificate_list, erasure, expired_tokens, merge, regions,
+        rewrite, schedule,
     },
     monitoring::{metrics, readiness, samples},
     open,
@@ -144,7 +145,12 @@ pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
     let core = parts.core;
     let (metrics, callers) =
         (Arc::clone(&core.monitoring.metrics), Arc::clone(&core.commit.callers));
-    let calls = CallLayer::new(metrics, callers, Arc::clone(&core.seal.lifecycle));
+    let calls = CallLayer::new(
+        metrics,
+        callers,
+        Arc::clone(&core.seal.lifecycle),
+        Arc::clone(&core.replica.certificates),
+    );
     let node = Arc::new(Running {
         core: Arc::clone(&core),
         calls,
@@ -242,6 +248,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(members::run(Arc::clone(core)));
     node.spawn(certificates::renew(Arc::clone(core)));
     node.spawn(access_key_uses::run(Arc::clone(core)));
+    node.spawn(certificate_list::run(Arc::clone(core)));
     node.spawn(regions::run(Arc::clone(core)));
     let core = Arc::clone(core);
     node.spawn(async move {

@@ -340,6 +340,11 @@ async fn of_cluster<C: Calls>(
                 })
                 .await?;
         }
+        Operation::ReinstateCertificate => {
+            calls
+                .call(ReinstateCertificateRequest { certificate_id: text("certificate_id") })
+                .await?;
+        }
         Operation::RemoveBackupSchedule => _ = calls.call(RemoveBackupScheduleRequest {}).await?,
         Operation::RemoveMember => {
             let request = RemoveMemberRequest {

@@ -17,12 +17,13 @@ use strongroom_base::{RequestId, limits};
 use strongroom_net::{ConnectInfo, Role, hold_headers, read_rest};
 use strongroom_node::{
     commit::{
-        caller::{CallInfo, Caller, Deadline},
+        caller::{CallCertificates, CallInfo, Caller, Deadline},
         callers::{Callers, CredentialTag, Share, TooMuch},
         errors,
     },
     entropy,
     monitoring::metrics::{Bound, Metrics, is_use, operation_of},
+    replica::certificates::CertificateWatch,
     seal::lifecycle::Lifecycle,
 };
 use strongroom_operations::{Place, find_call};
@@ -35,6 +36,7 @@ use tracing::Instrument as _;
 use super::{
     answer::{AnswerBody, AnswerStream, AnswersHeld},
     bounds::{CallBounds, Class, Counted, Held},
+    certificates,
     request::{Received, RequestBody, Terms},
     status,
 };
@@ -47,15 +49,21 @@ pub struct CallLayer {
     metrics: Arc<Metrics>,
     callers: Arc<Callers>,
     lifecycle: Arc<Lifecycle>,
+    certificates: Arc<CertificateWatch>,
     leader_share: LeaderShare,
 }
 
 impl CallLayer {
     /// A layer whose calls count against one node's bounds.
     #[must_use]
-    pub fn new(metrics: Arc<Metrics>, callers: Arc<Callers>, lifecycle: Arc<Lifecycle>) -> Self {
+    pub fn new(
+        metrics: Arc<Metrics>,
+        callers: Arc<Callers>,
+        lifecycle: Arc<Lifecycle>,
+        certificates: Arc<CertificateWatch>,
+    ) -> Self {
         let leader_share = LeaderShare::default();
-        Self { bounds: Arc::default(), metrics, callers, lifecycle, leader_share }
+        Self { bounds: Arc::default(), metrics, callers, lifecycle, certificates, leader_share }
     }
 
     /// The share of the uses that answers ask for.
@@ -131,6 +139,7 @@ impl CallLayer {
                 deadline,
                 credentials,
                 is_use: false,
+                certificates: admitted.certificates,
             });
             let caller = Caller::of(&tonic::Request::from_http(request))?;
             self.lifecycle.wait_for_scrub(times.answer).await;
@@ -155,6 +164,7 @@ impl CallLayer {
         if metadata::is_forwarded(headers) && acts_on_one_node(path) {
             return Err(errors::denied("a front can't make this call for another caller"));
         }
+        let certificates = certificates::check(&self.certificates, request, now)?;
         let class = Class::of(path);
         let connection = request.extensions().get::<ConnectInfo>();
         let counted = self.bounds.begin(class, connection, now);
@@ -168,7 +178,7 @@ impl CallLayer {
             Class::Ordinary => Some(self.share(credentials, address, operation_of(path), now)?),
             Class::Stream | Class::Open | Class::Reserved => None,
         };
-        Ok(Admitted { request_id, class, counted, credentials, share })
+        Ok(Admitted { request_id, class, counted, credentials, certificates, share })
     }
 
     /// Counts a call for its caller.
@@ -202,6 +212,7 @@ struct Admitted {
     class: Class,
     counted: Counted,
     credentials: Option<CredentialTag>,
+    certificates: CallCertificates,
     share: Option<Share>,
 }
 
@@ -304,12 +315,18 @@ where
                 return Box::pin(std::future::ready(Ok(response)));
             }
         };
-        let Admitted { request_id, class, mut counted, credentials, share } = admitted;
+        let Admitted { request_id, class, mut counted, credentials, certificates, share } =
+            admitted;
         ending.span.iter_mut().for_each(|span| span.is_known_as(request_id.to_string()));
         let deadline = deadline_of(request.headers(), start);
         let is_use = is_use(operation);
-        let info =
-            CallInfo { request_id, deadline: Deadline(deadline.answer), credentials, is_use };
+        let info = CallInfo {
+            request_id,
+            deadline: Deadline(deadline.answer),
+            credentials,
+            is_use,
+            certificates,
+        };
         let needs_scrub = !is_use && matches!(class, Class::Ordinary | Class::Stream);
         let lifecycle = needs_scrub.then(|| Arc::clone(&self.layer.lifecycle));
         request.extensions_mut().insert(info);
@@ -441,7 +458,7 @@ mod tests {
 
     fn layer() -> CallLayer {
         let callers = Arc::new(Callers::new(Rates::default()));
-        CallLayer::new(Arc::new(Metrics::new("0")), callers, Arc::default())
+        CallLayer::new(Arc::new(Metrics::new("0")), callers, Arc::default(), Arc::default())
     }
 
     fn request(path: &str, message: &[u8]) -> Request<Body> {

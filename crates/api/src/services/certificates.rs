@@ -1,4 +1,6 @@
-//! Service `strongroom.v1.Certificates`: the cluster's own CA, and certificates of new nodes.
+//! Service `strongroom.v1.Certificates`: the cluster's own CA, and certificates of new nodes and of callers.
+
+mod callers;
 
 use std::sync::Arc;
 
@@ -71,6 +73,30 @@ fn node_id(id: u64) -> Result<NodeId, Status> {
 
 #[tonic::async_trait]
 impl Certificates for CertificatesService {
+    async fn list_certificates(
+        &self,
+        request: Request<v1::ListCertificatesRequest>,
+    ) -> Result<Response<v1::ListCertificatesResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        callers::list(&self.core, &caller).await.map(Response::new)
+    }
+
+    async fn revoke_certificate(
+        &self,
+        request: Request<v1::RevokeCertificateRequest>,
+    ) -> Result<Response<v1::RevokeCertificateResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        callers::revoke(&self.core, &caller, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn reinstate_certificate(
+        &self,
+        request: Request<v1::ReinstateCertificateRequest>,
+    ) -> Result<Response<v1::ReinstateCertificateResponse>, Status> {
+        let caller = Caller::of(&request)?;
+        callers::reinstate(&self.core, &caller, request.get_ref()).await.map(Response::new)
+    }
+
     async fn set_certificate_authority(
         &self,
         request: Request<v1::SetCertificateAuthorityRequest>,

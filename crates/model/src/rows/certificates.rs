@@ -1,4 +1,4 @@
-//! Rows of the cluster's own CA, and of the invitations with which nodes get certificates from it.
+//! Rows of the cluster's own CA, of the invitations of nodes, and of the certificates of callers.
 
 use strongroom_base::UnixMillis;
 use strongroom_crypto::SecretBytes;
@@ -72,6 +72,36 @@ impl Invitation {
             secret_sha256: row.secret_sha256.try_into().map_err(|_| field(ROW, "secret_sha256"))?,
             expires: UnixMillis(row.expires_ms),
             public_key: Some(row.public_key).filter(|key| !key.is_empty()),
+        })
+    }
+}
+
+/// A caller's certificate that was used or revoked.
+#[derive(Clone, PartialEq, Eq)]
+pub struct CallerCertificate {
+    /// Such as `operator/ann`.
+    pub holder: String,
+    /// The end of the certificate that was last presented with this key.
+    pub expires: UnixMillis,
+    /// By a node's clock; 0: never.
+    pub last_used: UnixMillis,
+}
+
+impl CallerCertificate {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        format::encode(&store::CertificateRow {
+            holder: self.holder.clone(),
+            expires_ms: self.expires.0,
+            last_used_ms: self.last_used.0,
+        })
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
+        let row: store::CertificateRow = format::decode("CertificateRow", bytes)?;
+        Ok(Self {
+            holder: row.holder,
+            expires: UnixMillis(row.expires_ms),
+            last_used: UnixMillis(row.last_used_ms),
         })
     }
 }

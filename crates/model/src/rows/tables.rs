@@ -98,11 +98,13 @@ pub enum RowTable {
     KmipNames = 50,
     /// Their number; row id: the owner's UUID.
     KmipCounts = 51,
+    /// Certificates of callers; row id: their id.
+    Certificates = 52,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 42] = [
+    pub const ALL: [Self; 43] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -145,6 +147,7 @@ impl RowTable {
         Self::KmipSecrets,
         Self::KmipNames,
         Self::KmipCounts,
+        Self::Certificates,
     ];
 
     /// Tables whose rows are key material: deleted rows are also erased from the files.
@@ -211,6 +214,7 @@ impl RowTable {
             Self::KmipSecrets => "bytes of KMIP objects",
             Self::KmipNames => "names of KMIP objects",
             Self::KmipCounts => "numbers of KMIP objects",
+            Self::Certificates => "certificates",
         }
     }
 }

@@ -140,6 +140,19 @@ pub(crate) fn require_cancelling(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_CLUSTER_SEAL, "a way to cancel ceremonies")
 }
 
+/// Whether every member obeys revocations of certificates, and of the sessions of one user.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_revocations(replica: &ReplicaParts) -> Result<(), Status> {
+    require(
+        replica,
+        Cluster::VERSION_WITH_REVOCATIONS,
+        "revocations of certificates and of a user's sessions",
+    )
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

@@ -371,7 +371,7 @@ fn read_once<R>(
     let context = DecisionContext::new(core, caller, stamp)?;
     let rows = context.rows();
     let basis = context.basis(&rows);
-    let viewed = match authenticate(&basis, &rows, caller) {
+    let viewed = match authenticate(context.core, &basis, &rows, caller) {
         Ok(Ok(authenticated)) => {
             count_for_principal(core, caller, &authenticated);
             view(&basis, &authenticated)
@@ -436,7 +436,7 @@ fn decide_once<R>(
     let basis = context.basis(&rows);
     let unreadable =
         |error: ReadError| Ok(DecisionOutcome::Unreadable(UnreadableRow::new(&basis, error)));
-    let authenticated = match authenticate(&basis, &rows, caller) {
+    let authenticated = match authenticate(context.core, &basis, &rows, caller) {
         Ok(Ok(authenticated)) => authenticated,
         Ok(Err(_)) => return Ok(DecisionOutcome::Unknown),
         Err(error) => return unreadable(error),

@@ -7,7 +7,7 @@
 
 use std::{net::IpAddr, sync::Arc, time::Instant};
 
-use strongroom_base::{ClusterId, RequestId};
+use strongroom_base::{CertificateId, ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
 use strongroom_model::{AccessKeyProof, WebIdentity};
 use strongroom_net::{ConnectInfo, PeerIdentity, Role};
@@ -37,6 +37,24 @@ pub struct CallInfo {
     pub credentials: Option<CredentialTag>,
     /// Whether it uses a key.
     pub is_use: bool,
+    /// The certificates that it came with.
+    pub certificates: CallCertificates,
+}
+
+/// The certificates on which a call depends.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CallCertificates {
+    /// That of the caller.
+    pub caller: Option<CertificateId>,
+    /// That of the front which forwards the call.
+    pub front: Option<CertificateId>,
+}
+
+impl CallCertificates {
+    /// Those that there are.
+    pub fn ids(self) -> impl Iterator<Item = CertificateId> {
+        self.caller.into_iter().chain(self.front)
+    }
 }
 
 /// Credentials in a call's metadata.
@@ -241,6 +259,7 @@ mod tests {
             deadline: Deadline(Instant::now()),
             credentials: None,
             is_use: false,
+            certificates: CallCertificates::default(),
         };
         request.extensions_mut().insert(info);
         let identity = role.map(|role| Arc::new(PeerIdentity { cluster: CLUSTER, role }));

@@ -209,6 +209,13 @@ pub fn denied(message: &'static str) -> Status {
     plain(Code::PermissionDenied, "ACCESS_DENIED", message, None)
 }
 
+/// The certificate of the caller, or of its front, is revoked.
+#[must_use]
+pub fn certificate_revoked(id: strongroom_base::CertificateId) -> Status {
+    let message = format!("the certificate {id} is revoked: use one with a new private key");
+    plain(Code::Unauthenticated, "UNAUTHENTICATED", message, None)
+}
+
 /// Something that can't be reached at the moment.
 #[must_use]
 pub fn unavailable(reason: &'static str, message: impl Into<String>) -> Status {

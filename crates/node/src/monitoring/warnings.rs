@@ -60,6 +60,8 @@ kinds! {
     CertificateExpiry = "certificate_expiry",
     /// New certificate files can't be used.
     CertificateFilesRefused = "certificate_files_refused",
+    /// Certificates that callers present are not listed.
+    CertificateList = "certificate_list",
     /// The cluster's CA does not renew this node's certificate.
     CertificateRenewal = "certificate_renewal",
     /// The cluster version is not raised.
@@ -125,6 +127,7 @@ const FAILURES: &[(Kind, u64, &str)] = &[
     (Kind::AuditRetention, QUICK, "it can't prune audit events, or give their space back"),
     (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),
     (Kind::BackupLog, QUICK, "it can't record how far the log is copied"),
+    (Kind::CertificateList, QUICK, "it can't add to the list of certificates"),
     (Kind::CertificateRenewal, 900, "it can't renew its certificate"),
     (Kind::ClusterVersion, QUICK, "it can't raise the cluster version"),
     (Kind::Erasure, 900, "it can't erase deleted key material from its files"),

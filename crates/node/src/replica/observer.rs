@@ -25,6 +25,7 @@ use crate::{
     monitoring::metrics::Metrics,
     replica::{
         backups::BackupWatch,
+        certificates::CertificateWatch,
         hash_points::HashPoints,
         key_index::{self, KeyIndex},
         outcomes::Outcomes,
@@ -57,6 +58,8 @@ pub(crate) struct Observer {
     pub(crate) hash_points: Arc<HashPoints>,
     /// Notified of every entry.
     pub(crate) backups: Arc<BackupWatch>,
+    /// Notified of revocations.
+    pub(crate) certificates: Arc<CertificateWatch>,
     /// Notified of installed snapshots.
     pub(crate) verification: Arc<Verification>,
     /// Receives the size of the audit log.
@@ -155,6 +158,9 @@ impl ApplyObserver for Observer {
         if applied.plain_changed.contains(&PlainName::Members) {
             self.members_changed();
         }
+        if applied.plain_changed.contains(&PlainName::RevokedCertificates) {
+            self.certificates.reload(&self.state);
+        }
         if applied.records > 0 {
             let size = applied.first_sequence.0 + applied.records;
             self.audit_size.send_replace(size);
@@ -179,6 +185,7 @@ impl ApplyObserver for Observer {
         self.key_index.forget();
         self.hash_points.clear();
         self.backups.installed(&self.state);
+        self.certificates.reload(&self.state);
         self.verification.installed();
         self.lifecycle.verify_again();
         match strongroom_state::plain(&self.state.latest(), PlainName::SealConfig) {

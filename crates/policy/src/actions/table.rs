@@ -237,6 +237,7 @@ actions! {
     GetUser = "strongroom:GetUser": Read, Any [];
     InviteNode = "strongroom:InviteNode": Write, Any [];
     ListAccessKeys = "strongroom:ListAccessKeys": List, Any [];
+    ListCertificates = "strongroom:ListCertificates": List, Any [];
     ListEpochs = "strongroom:ListEpochs": List, Any [];
     ListEvents = "strongroom:ListEvents": List, Any [];
     ListGroups = "strongroom:ListGroups": List, Any [];
@@ -250,6 +251,7 @@ actions! {
     ListUsers = "strongroom:ListUsers": List, Any [];
     PutIdentityProvider = "strongroom:PutIdentityProvider": PermissionsManagement, Any [];
     PutPolicy = "strongroom:PutPolicy": PermissionsManagement, Any [];
+    ReinstateCertificate = "strongroom:ReinstateCertificate": Write, Any [];
     RejectChange = "strongroom:RejectChange": PermissionsManagement, Any [];
     RemoveBackupSchedule = "strongroom:RemoveBackupSchedule": Write, Any [];
     RemoveCertificateAuthority = "strongroom:RemoveCertificateAuthority": Write, Any [];
@@ -258,6 +260,7 @@ actions! {
     RenewToken = "strongroom:RenewToken": Write, Any [];
     ReplaceMember = "strongroom:ReplaceMember": Write, Any [];
     ResetUnseal = "strongroom:ResetUnseal": Write, Any [];
+    RevokeCertificate = "strongroom:RevokeCertificate": Write, Any [];
     RevokeSessions = "strongroom:RevokeSessions": PermissionsManagement, Any [];
     RevokeToken = "strongroom:RevokeToken": PermissionsManagement, Any [];
     RotateBarrier = "strongroom:RotateBarrier": Write, Any [];

@@ -155,7 +155,9 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::VoteNotPersisted => (Course::Kills, "terms"),
         Plant::UnsealedAfterSeal => (Course::Kills, "seal"),
         Plant::CreatedTwice => (Course::Kills, "key set"),
-        Plant::ReleasedOnLocalState | Plant::KeysNotCompared => (Course::Links, "revoke"),
+        Plant::ReleasedOnLocalState | Plant::KeysNotCompared | Plant::CertificatesNotCompared => {
+            (Course::Links, "revoke")
+        }
         Plant::RightsNotCompared => (Course::Rights, "revoke"),
         Plant::ReleasedBeforeCommit => (Course::Links, "audit"),
         Plant::StaleKeyringAccepted => (Course::Rotations, "rotation"),

@@ -121,7 +121,7 @@ async fn compute<T: Send + 'static>(
 fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
     let context = DecisionContext::new(core, caller, UnixMillis::default())?;
     let rows = context.rows();
-    let by = authenticate(&context.basis(&rows), &rows, caller);
+    let by = authenticate(context.core, &context.basis(&rows), &rows, caller);
     Ok(by.ok().and_then(Result::ok).map(|by| by.principal_id()))
 }
 

@@ -18,6 +18,7 @@ use crate::{
 
 /// Finds out who calls, in this node's state.
 pub(super) fn authenticate(
+    core: &Core,
     basis: &Basis<'_>,
     rows: &RowView<'_>,
     caller: &Caller,
@@ -31,7 +32,15 @@ pub(super) fn authenticate(
         (None, Some(name)) => Presented::Certificate(name),
         (None, None) => return Ok(Err(Rejection::Unknown)),
     };
-    let found = model::authenticate(basis, presented, caller.source_address)?;
+    let mut found = model::authenticate(basis, presented, caller.source_address)?;
+    for id in caller.info.certificates.ids() {
+        let revoked = core.replica.certificates.revoked();
+        if revoked.contains(id) {
+            found = Err(Rejection::Disabled);
+        } else if let Ok(by) = &mut found {
+            revoked.guard(basis.cluster, by);
+        }
+    }
     if let Err(rejection) = &found {
         tracing::debug!(%rejection, "credentials authenticate nobody");
     }
@@ -73,6 +82,6 @@ fn find_principal(core: &Core, caller: &Caller, stamp: UnixMillis) -> Result<Kno
     let context = DecisionContext::new(core, caller, stamp)?;
     let rows = context.rows();
     // Rows that can't be read yet are left to the decision.
-    let found = authenticate(&context.basis(&rows), &rows, caller);
+    let found = authenticate(core, &context.basis(&rows), &rows, caller);
     Ok(found.map_or(Ok(None), |found| found.map(|by| Some(by.counted_as()))))
 }

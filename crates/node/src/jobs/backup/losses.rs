@@ -55,6 +55,7 @@ const REVOCATIONS: &[Operation] = &[
     Operation::DeleteAuditFeed,
     Operation::SetCertificateAuthority,
     Operation::RemoveCertificateAuthority,
+    Operation::RevokeCertificate,
     Operation::Rekey,
     Operation::RemoveUnsealer,
 ];

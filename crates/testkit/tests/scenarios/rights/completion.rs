@@ -78,7 +78,13 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
 async fn requests(site: &Site, place: &str) -> String {
     let database = kmip::Client::create(&site.cluster, "db").await.unwrap();
     let access_key = site.administer("Access/CreateAccessKey", json!({ "principal": "db" })).await;
+    let certificate =
+        std::fs::read_to_string(site.cluster.pki().issue_client("leaver").unwrap().cert).unwrap();
+    let revoked = site
+        .administer("Certificates/RevokeCertificate", json!({ "certificate": certificate }))
+        .await;
     let variables = [
+        ("$CERTIFICATE", text(&revoked["certificate"]["certificate_id"])),
         ("$ACCESS_KEY", text(&access_key["access_key_id"])),
         ("$FIRST_KEY", site.key(json!({ "multi_region": true })).await),
         ("$SECOND_KEY", site.key(json!({ "multi_region": true })).await),

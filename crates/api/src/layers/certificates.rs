@@ -1,0 +1,58 @@
+//! Refuses calls with a revoked certificate, also on a sealed node and on an open connection.
+
+use std::time::Instant;
+
+use http::Request;
+use strongroom_net::{CertificateSummary, ConnectInfo, Role};
+use strongroom_node::{
+    commit::{caller::CallCertificates, errors},
+    replica::certificates::CertificateWatch,
+};
+use strongroom_server_common::metadata::FORWARDED_CERTIFICATE;
+use tonic::Status;
+
+/// An intruder may have revoked every operator. These calls do nothing without shares, and lead to a
+/// new administrator.
+const FOR_SHARES: [&str; 4] = [
+    "/strongroom.v1.Seal/SealStatus",
+    "/strongroom.v1.Seal/SubmitShare",
+    "/strongroom.v1.Seal/BeginEmergencyAccess",
+    "/strongroom.v1.Seal/SubmitEmergencyShare",
+];
+
+/// Notes the certificates of a call, and returns them unless one is revoked.
+pub(super) fn check<B>(
+    watch: &CertificateWatch,
+    request: &Request<B>,
+    now: Instant,
+) -> Result<CallCertificates, Status> {
+    let connection = request.extensions().get::<ConnectInfo>();
+    let Some(own) = connection.and_then(|connection| connection.certificate.as_ref()) else {
+        return Ok(CallCertificates::default());
+    };
+    let is_front = matches!(own.identity.role, Role::Front(_));
+    let forwarded = request.headers().get(FORWARDED_CERTIFICATE).filter(|_| is_front);
+    let forwarded = forwarded
+        .map(|value| value.to_str().unwrap_or_default().parse::<CertificateSummary>())
+        .transpose();
+    let forwarded = forwarded.map_err(|_| {
+        errors::invalid_argument(FORWARDED_CERTIFICATE, "must be an id, a time and an identity")
+    })?;
+
+    let revoked = watch.revoked();
+    for certificate in [own].into_iter().chain(&forwarded) {
+        if !revoked.contains(certificate.id) {
+            watch.note(certificate, now);
+        } else if !FOR_SHARES.contains(&request.uri().path()) {
+            return Err(errors::certificate_revoked(certificate.id));
+        }
+    }
+    Ok(if is_front {
+        CallCertificates {
+            caller: forwarded.map(|certificate| certificate.id),
+            front: Some(own.id),
+        }
+    } else {
+        CallCertificates { caller: Some(own.id), front: None }
+    })
+}

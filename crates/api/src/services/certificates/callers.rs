@@ -1,0 +1,134 @@
+//! Lists and revokes the certificates of callers.
+
+use strongroom_audit::Operation;
+use strongroom_base::{CertificateId, UnixMillis};
+use strongroom_files::pem;
+use strongroom_model::{self as model, CallerCertificate, ReadError, RevocationChange, RowTable};
+use strongroom_net::{CertificateSummary, Role};
+use strongroom_node::{
+    cluster::versions::require_revocations,
+    commit::{
+        attempt::{Effect, commit, read},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+    jobs::certificate_list::listed_ids,
+};
+use strongroom_wire::v1;
+use tonic::Status;
+
+pub(super) async fn list(
+    core: &Core,
+    caller: &Caller,
+) -> Result<v1::ListCertificatesResponse, Status> {
+    require_revocations(&core.replica)?;
+    // Taken first: what leaves this map meanwhile is in the state after the ReadIndex.
+    let unlisted = core.replica.certificates.unlisted();
+    let known = read(core, caller, Operation::ListCertificates, None, |basis, by| {
+        if let Err(refusal) = model::allows(basis, by, Operation::ListCertificates, None)? {
+            return Ok(Err(refusal));
+        }
+        let mut known = unlisted.clone();
+        let ids = listed_ids(core).map_err(|error| ReadError {
+            table: RowTable::Certificates,
+            source: Box::new(error),
+        })?;
+        for id in ids.into_iter().filter(|id| !unlisted.contains_key(id)) {
+            known.extend(model::find_certificate(basis, id)?.map(|certificate| (id, certificate)));
+        }
+        Ok(Ok(known))
+    })
+    .await?;
+    let revoked = core.replica.certificates.revoked();
+    let mut certificates: Vec<_> = known
+        .into_iter()
+        .map(|(id, certificate)| shown(id, certificate, revoked.contains(id)))
+        .collect();
+    certificates.sort_by(|one, other| one.holder.cmp(&other.holder));
+    Ok(v1::ListCertificatesResponse { certificates })
+}
+
+pub(super) async fn revoke(
+    core: &Core,
+    caller: &Caller,
+    request: &v1::RevokeCertificateRequest,
+) -> Result<v1::RevokeCertificateResponse, Status> {
+    let change = if request.certificate.is_empty() {
+        by_id(core, &request.certificate_id, true)?
+    } else if request.certificate_id.is_empty() {
+        by_pem(core, &request.certificate)
+            .map_err(|problem| errors::invalid_argument("certificate", &problem))?
+    } else {
+        return Err(errors::invalid_argument("certificate", "can't be given with certificate_id"));
+    };
+    Ok(v1::RevokeCertificateResponse {
+        certificate: Some(commit_change(core, caller, &change).await?),
+    })
+}
+
+pub(super) async fn reinstate(
+    core: &Core,
+    caller: &Caller,
+    request: &v1::ReinstateCertificateRequest,
+) -> Result<v1::ReinstateCertificateResponse, Status> {
+    let change = by_id(core, &request.certificate_id, false)?;
+    Ok(v1::ReinstateCertificateResponse {
+        certificate: Some(commit_change(core, caller, &change).await?),
+    })
+}
+
+fn by_id(core: &Core, id: &str, revokes: bool) -> Result<RevocationChange, Status> {
+    let id = id.parse().map_err(|problem| errors::invalid_argument("certificate_id", problem))?;
+    Ok(RevocationChange {
+        id,
+        described: core.replica.certificates.unlisted().remove(&id),
+        revokes,
+    })
+}
+
+fn by_pem(core: &Core, text: &str) -> Result<RevocationChange, String> {
+    let chain = pem::certificates(text.as_bytes()).map_err(|error| error.to_string())?;
+    let summary = CertificateSummary::of(&chain[0])
+        .map_err(|error| format!("is not that of a caller: {error}"))?;
+    if summary.identity.cluster != core.config.cluster.id {
+        return Err("belongs to another cluster".to_owned());
+    }
+    if let Role::Node(node) = summary.identity.role {
+        return Err(format!(
+            "belongs to node {node}: remove or replace that member instead (docs/members.md)"
+        ));
+    }
+    let described = CallerCertificate {
+        holder: summary.holder(),
+        expires: summary.expires,
+        last_used: UnixMillis(0),
+    };
+    Ok(RevocationChange { id: summary.id, described: Some(described), revokes: true })
+}
+
+async fn commit_change(
+    core: &Core,
+    caller: &Caller,
+    change: &RevocationChange,
+) -> Result<v1::CallerCertificate, Status> {
+    require_revocations(&core.replica)?;
+    let certificate = commit(core, caller, Effect::Change, |basis, by, _| {
+        model::change_revocation(basis, by, &core.replica.certificates.revoked(), change)
+    });
+    Ok(shown(change.id, certificate.await?, change.revokes))
+}
+
+fn shown(
+    id: CertificateId,
+    certificate: CallerCertificate,
+    revoked: bool,
+) -> v1::CallerCertificate {
+    v1::CallerCertificate {
+        certificate_id: id.to_string(),
+        holder: certificate.holder,
+        expires_ms: certificate.expires.0,
+        last_used_ms: certificate.last_used.0,
+        revoked,
+    }
+}

@@ -1,0 +1,86 @@
+//! The revoked certificates as this node has applied them, and those that callers present to it.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+use strongroom_base::{CertificateId, UnixMillis, limits};
+use strongroom_model::{CallerCertificate, RevokedCertificates};
+use strongroom_net::{CertificateSummary, Role};
+use strongroom_storage::StateDb;
+use strongroom_store_proto::store::PlainName;
+
+use crate::{cluster::clock, fatal::Fatal};
+
+/// Between two notes of the same certificate.
+const NOTE_EVERY: Duration = Duration::from_secs(3600);
+
+/// What this node knows of the certificates of callers, sealed or not.
+#[derive(Default)]
+pub struct CertificateWatch {
+    revoked: ArcSwap<RevokedCertificates>,
+    /// When each certificate, by id and expiry, was last noted.
+    noted: Mutex<HashMap<(CertificateId, UnixMillis), Instant>>,
+    /// Uses that the cluster's list may lack.
+    pub(crate) unlisted: Mutex<BTreeMap<CertificateId, CallerCertificate>>,
+}
+
+impl CertificateWatch {
+    /// The revoked ones.
+    #[must_use]
+    pub fn revoked(&self) -> Arc<RevokedCertificates> {
+        self.revoked.load_full()
+    }
+
+    /// Reads them anew. A node that can't must not go on: it would accept a revoked operator.
+    pub(crate) fn reload(&self, state: &StateDb) {
+        let read = || {
+            anyhow::Ok(
+                match strongroom_state::plain(&state.latest(), PlainName::RevokedCertificates)? {
+                    Some(record) => RevokedCertificates::decode(record.revision, &record.value)?,
+                    None => RevokedCertificates::default(),
+                },
+            )
+        };
+        match read() {
+            Ok(revoked) => self.revoked.store(Arc::new(revoked)),
+            Err(error) => Fatal.diverged(&format!(
+                "the revoked certificates can't be read: {error:#}. Remedy: replace this node"
+            )),
+        }
+    }
+
+    /// Notes that a caller presents this one.
+    pub fn note(&self, certificate: &CertificateSummary, now: Instant) {
+        let mut noted = self.noted.lock();
+        let key = (certificate.id, certificate.expires);
+        let is_recent =
+            noted.get(&key).is_some_and(|at| now.saturating_duration_since(*at) < NOTE_EVERY);
+        if is_recent || matches!(certificate.identity.role, Role::Node(_)) {
+            return;
+        }
+        if noted.len() >= limits::CERTIFICATES_MAX {
+            noted.clear();
+        }
+        let mut unlisted = self.unlisted.lock();
+        if unlisted.len() < limits::CERTIFICATES_MAX {
+            noted.insert(key, now);
+            let used = CallerCertificate {
+                holder: certificate.holder(),
+                expires: certificate.expires,
+                last_used: clock::wall_now(),
+            };
+            unlisted.insert(certificate.id, used);
+        }
+    }
+
+    /// Uses on this node that the cluster's list may lack.
+    #[must_use]
+    pub fn unlisted(&self) -> BTreeMap<CertificateId, CallerCertificate> {
+        self.unlisted.lock().clone()
+    }
+}
