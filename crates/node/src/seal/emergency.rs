@@ -12,7 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use strongroom_audit::Operation;
 use strongroom_barrier::{self as barrier, Share, Step, UnsealProgress};
-use strongroom_base::{ChangeId, SealEpoch, limits};
+use strongroom_base::{CertificateId, ChangeId, SealEpoch, limits};
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{self as model, PrincipalName, facts};
 use strongroom_state::Verdict;
@@ -32,10 +32,12 @@ const VALID: Duration = Duration::from_secs(3600);
 
 /// What was begun on this node, if anything. Sealing the node forgets it.
 #[derive(Default)]
-pub(crate) struct EmergencyAccess(Mutex<Option<Begun>>);
+pub(crate) struct EmergencyAccess(Mutex<Vec<Begun>>);
 
 struct Begun {
     id: ChangeId,
+    /// That of the operator who began it.
+    certificate: Option<CertificateId>,
     name: PrincipalName,
     token: TokenSecret,
     until: Instant,
@@ -45,23 +47,24 @@ struct Begun {
 impl EmergencyAccess {
     /// Forgets it, with the shares entered so far.
     pub(crate) fn forget(&self) {
-        drop(self.0.lock().take());
+        self.0.lock().clear();
     }
 
     pub(super) fn waiting(&self) -> Option<v1::WaitingCeremony> {
-        self.0.lock().as_ref().map(|begun| waiting::shown(waiting::EMERGENCY_ACCESS, &begun.shares))
+        self.0.lock().first().map(|begun| waiting::shown(waiting::EMERGENCY_ACCESS, &begun.shares))
     }
 
     pub(super) fn cancel(&self) -> Option<ChangeId> {
-        self.0.lock().take().map(|begun| begun.id)
+        self.0.lock().drain(..).next().map(|begun| begun.id)
     }
 
     fn forget_if(&self, id: ChangeId) {
-        drop(self.0.lock().take_if(|begun| begun.id == id));
+        self.0.lock().retain(|begun| begun.id != id);
     }
 }
 
-/// Begins it; what was begun on this node before is forgotten.
+/// Begins it; what was begun on this node before is forgotten. A revoked certificate, which may be a
+/// thief's, displaces only what it has begun itself.
 pub async fn begin(
     core: &Arc<Core>,
     caller: &Caller,
@@ -95,7 +98,11 @@ pub async fn begin(
         .record_by(core, caller, Operation::BeginEmergencyAccess, &[facts::seal_epoch(epoch)])
         .await;
     tracing::warn!(%id, "emergency access was begun: shares make somebody an administrator");
-    *core.seal.emergency.0.lock() = Some(Begun { id, name, token, until, shares });
+    let certificate = caller.info.certificates.caller;
+    let is_revoked = certificate.is_some_and(|id| core.replica.certificates.revoked().contains(id));
+    let mut waiting = core.seal.emergency.0.lock();
+    waiting.retain(|begun| is_revoked && begun.certificate != certificate);
+    waiting.push(Begun { id, certificate, name, token, until, shares });
     let forgetful = Arc::downgrade(core);
     tokio::spawn(async move {
         tokio::time::sleep(VALID).await;
@@ -153,22 +160,21 @@ fn take(
     request: &v1::SubmitEmergencyShareRequest,
 ) -> Result<(u8, u8, Complete), NotAccepted> {
     let mut present = seal.emergency.0.lock();
-    let is_meant = |begun: &&mut Begun| {
+    let is_meant = |begun: &Begun| {
         begun.id.to_string() == request.access_id
             && begun.name.as_str() == request.administrator_name
             && Instant::now() < begun.until
             // Not of shares that a rekey has replaced.
             && begun.shares.config().seal_epoch() == epoch
     };
-    let Some(begun) = present.as_mut().filter(is_meant) else {
+    let Some(place) = present.iter().position(is_meant) else {
         return Err(errors::emergency_access_not_found().into());
     };
+    let begun = &mut present[place];
     let threshold = begun.shares.config().scheme().threshold();
     match begun.shares.submit_text(&request.share).map_err(NotAccepted::Share)? {
         Step::NeedShares { missing } => Ok((threshold - missing, threshold, None)),
-        Step::Combine(shares) => {
-            Ok((threshold, threshold, present.take().map(|begun| (begun, shares))))
-        }
+        Step::Combine(shares) => Ok((threshold, threshold, Some((present.remove(place), shares)))),
     }
 }
 
@@ -191,7 +197,7 @@ async fn grant(
         && let Ok(last) = Share::parse(last)
     {
         begun.shares.put_back(shares, last.index());
-        core.seal.emergency.0.lock().get_or_insert(begun);
+        core.seal.emergency.0.lock().push(begun);
     }
     granted
 }
