@@ -17,7 +17,7 @@ use crate::{cluster::clock, core::Core, monitoring::warnings::Kind, replica::row
 const OPERATORS: &str = "operators.json";
 /// The same for KMIP clients.
 const KMIP_CLIENTS: &str = "kmip-clients.json";
-const OPERATORS_BYTES_MAX: usize = 128 * OPERATORS_SEEN_MAX;
+const OPERATORS_BYTES_MAX: usize = 256 * OPERATORS_SEEN_MAX;
 /// Scheduled tasks that are read with one sample.
 const TASKS: usize = 1000;
 
@@ -58,12 +58,16 @@ impl Expiries {
         let known =
             self.certificates.entry(file).or_insert_with(|| saved(&path).unwrap_or_default());
         let before = known.clone();
-        for (name, expires) in seen {
-            if known.len() < OPERATORS_SEEN_MAX || known.contains_key(&name) {
-                let latest = known.entry(name).or_default();
-                *latest = expires.0.max(*latest);
+        for (label, expires) in seen {
+            // Version 0.9.0 saved only the name.
+            known.remove(label.split(' ').next().unwrap_or_default());
+            if known.len() < OPERATORS_SEEN_MAX || known.contains_key(&label) {
+                known.insert(label, expires.0);
             }
         }
+        let revoked = core.replica.certificates.revoked();
+        let id_in = |label: &str| label.split(' ').nth(1)?.parse().ok();
+        known.retain(|label, _| id_in(label).is_none_or(|id| !revoked.contains(id)));
         // Whoever has left is forgotten. The last operator is not: then nobody can seal without a token.
         let (now, last) =
             (clock::wall_now(), known.values().max().copied().filter(|_| file == OPERATORS));

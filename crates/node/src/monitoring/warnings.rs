@@ -213,7 +213,7 @@ const EXPIRIES: [(Kind, &str, &str); 4] = [
         Kind::OperatorCertificateExpiry,
         "an operator's certificate",
         "renew it (`strongroom --profile operator tls operator --renew --dir DIR-OF-THE-CA`), then run \
-         `strongroom --profile operator status`",
+         `strongroom --profile operator status`. If nobody needs it, revoke it: see `strongroom certificate list`",
     ),
     (
         Kind::TokenExpiry,

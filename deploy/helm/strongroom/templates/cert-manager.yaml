@@ -23,6 +23,7 @@ spec:
   duration: 8760h
   renewBefore: 2160h
   usages: [digital signature, client auth{{ if .hosts }}, server auth{{ end }}]
-  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8 }
+  # With a new key, nodes would go on warning about the operator's old certificate.
+  privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8{{ if not .hosts }}, rotationPolicy: Never{{ end }} }
 {{- end }}
 {{- end }}
