@@ -167,6 +167,9 @@ pub(crate) enum Command {
     Chart(commands::chart::ChartArgs),
     /// Get random bytes from the cluster
     Random(commands::crypto::RandomArgs),
+    /// List and revoke the certificates of callers
+    #[command(subcommand)]
+    Certificate(commands::certificate::CertificateCommand),
     /// Manage bearer tokens
     #[command(subcommand)]
     Token(commands::token::TokenCommand),

@@ -8,6 +8,7 @@ pub(crate) mod approval;
 pub(crate) mod audit;
 pub mod backup;
 mod cancel_ceremony;
+pub(crate) mod certificate;
 pub(crate) mod certificate_authority;
 pub(crate) mod chart;
 pub(crate) mod cluster;
@@ -153,6 +154,9 @@ pub(crate) fn run(
         }
         Command::SshAgent(args) => {
             with_session(global, environment, |session| ssh::agent::run(args, session))
+        }
+        Command::Certificate(command) => {
+            with_session(global, environment, |session| certificate::run(command, session))
         }
         Command::Kmip(command) => {
             with_session(global, environment, |session| kmip::run(command, session))

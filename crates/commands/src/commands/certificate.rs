@@ -1,0 +1,189 @@
+//! `strongroom certificate`.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::Context as _;
+use clap::Subcommand;
+use serde_json::{Value, json};
+use strongroom_base::CertificateId;
+use strongroom_client::proto::{
+    CallerCertificate, ListCertificatesRequest, ReinstateCertificateRequest,
+    RevokeCertificateRequest,
+};
+use strongroom_files::pem;
+use strongroom_net::{CertificateSummary, Role};
+
+use crate::{
+    commands::DONE,
+    connect::{Session, read_pem},
+    output::{Output, Tone},
+    progress::waiting,
+    times::{time_text, unix_ms},
+};
+
+#[derive(Subcommand)]
+pub(crate) enum CertificateCommand {
+    /// List the certificates of operators, fronts, applications and KMIP clients that were used or revoked
+    List {
+        /// Also list those in this directory, such as that of the CA: they may never have been used
+        #[arg(long, value_name = "DIR")]
+        dir: Option<PathBuf>,
+    },
+    /// Revoke a certificate, and all others with its public key
+    Revoke {
+        /// Its id, or its file
+        certificate: String,
+    },
+    /// Undo a revocation
+    Reinstate {
+        /// Its id, or its file
+        certificate: String,
+    },
+}
+
+pub(crate) async fn run(command: CertificateCommand, session: Session) -> anyhow::Result<u8> {
+    let Session { client, output, .. } = &session;
+    let changed = match command {
+        CertificateCommand::List { dir } => {
+            return list(dir.as_deref(), &session).await.map(|()| DONE);
+        }
+        CertificateCommand::Revoke { certificate } => {
+            let mut request = RevokeCertificateRequest::default();
+            match certificate.parse::<CertificateId>() {
+                Ok(id) => request.certificate_id = id.to_string(),
+                // Only the certificate: the file may have its private key, too.
+                Err(_) => {
+                    request.certificate =
+                        pem::certificate_text(&read(certificate.as_ref()).context(NEITHER)?)
+                }
+            }
+            waiting(*output, "revoking", client.revoke_certificate(request)).await?.certificate
+        }
+        CertificateCommand::Reinstate { certificate } => {
+            let request = ReinstateCertificateRequest { certificate_id: id_of(&certificate)? };
+            waiting(*output, "reinstating", client.reinstate_certificate(request))
+                .await?
+                .certificate
+        }
+    };
+    let changed = changed.context("the server sent no certificate")?;
+    if output.is_json() {
+        output.json(&as_json(&changed, ""))?;
+    } else {
+        show(*output, &[(changed, String::new())])?;
+    }
+    Ok(DONE)
+}
+
+const NEITHER: &str = "give an id from `strongroom certificate list`, or the file of a certificate";
+
+/// The id of a certificate that is given by its id or its file.
+pub(crate) fn id_of(given: &str) -> anyhow::Result<String> {
+    let id = match given.parse::<CertificateId>() {
+        Ok(id) => id,
+        Err(_) => summary(given.as_ref()).context(NEITHER)?.id,
+    };
+    Ok(id.to_string())
+}
+
+/// Of the first certificate in a file.
+pub(crate) fn summary(path: &Path) -> anyhow::Result<CertificateSummary> {
+    Ok(CertificateSummary::of(&read(path)?)?)
+}
+
+fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
+    Ok(pem::certificates(&read_pem(path)?)?.swap_remove(0))
+}
+
+/// A certificate with the name of its file, which can be empty.
+type Listed = (CallerCertificate, String);
+
+async fn list(dir: Option<&Path>, session: &Session) -> anyhow::Result<()> {
+    let output = session.output;
+    let known =
+        waiting(output, "asking", session.client.list_certificates(ListCertificatesRequest {}))
+            .await?;
+    let mut all: Vec<_> =
+        known.certificates.into_iter().map(|certificate| (certificate, String::new())).collect();
+    if let Some(dir) = dir {
+        add_files(&mut all, dir).with_context(|| format!("can't read {}", dir.display()))?;
+    }
+    if output.is_json() {
+        let shown: Value =
+            all.iter().map(|(certificate, file)| as_json(certificate, file)).collect();
+        return output.json(&json!({ "certificates": shown }));
+    }
+    show(output, &all)?;
+    if dir.is_none() {
+        eprintln!(
+            "The cluster does not know certificates that were never used. --dir adds those of the CA's directory."
+        );
+    }
+    Ok(())
+}
+
+fn add_files(all: &mut Vec<Listed>, dir: &Path) -> anyhow::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let path = entry?.path();
+        // The directory has keys and configurations, too.
+        let found = path.is_file().then(|| summary(&path).ok()).flatten();
+        let Some(found) = found.filter(|found| !matches!(found.identity.role, Role::Node(_)))
+        else {
+            continue;
+        };
+        let certificate_id = found.id.to_string();
+        let file = path.display().to_string();
+        match all.iter_mut().find(|(known, _)| known.certificate_id == certificate_id) {
+            Some(known) => known.1 = file,
+            None => {
+                let unused = CallerCertificate {
+                    certificate_id,
+                    holder: found.holder(),
+                    expires_ms: found.expires.0,
+                    ..Default::default()
+                };
+                all.push((unused, file));
+            }
+        }
+    }
+    all.sort_by(|one, other| one.0.holder.cmp(&other.0.holder));
+    Ok(())
+}
+
+fn as_json(certificate: &CallerCertificate, file: &str) -> Value {
+    json!({
+        "certificate_id": certificate.certificate_id,
+        "holder": certificate.holder,
+        "expires_ms": certificate.expires_ms,
+        "last_used_ms": certificate.last_used_ms,
+        "revoked": certificate.revoked,
+        "file": file,
+    })
+}
+
+fn show(output: Output, all: &[Listed]) -> anyhow::Result<()> {
+    let mut table = output.table(["ID", "HOLDER", "STATE", "EXPIRES", "LAST USED", "FILE"]);
+    for (certificate, file) in all {
+        let state = match certificate {
+            CallerCertificate { revoked: true, .. } => output.cell("revoked", Tone::Bad),
+            _ if certificate.expires_ms < unix_ms() => output.cell("expired", Tone::Faint),
+            _ => output.cell("valid", Tone::Good),
+        };
+        let last_used = match certificate.last_used_ms {
+            0 => "-".to_owned(),
+            time => time_text(time),
+        };
+        table.add_row([
+            output.cell(&certificate.certificate_id, Tone::Plain),
+            output.cell(&certificate.holder, Tone::Plain),
+            state,
+            output.cell(time_text(certificate.expires_ms), Tone::Plain),
+            output.cell(last_used, Tone::Plain),
+            output.cell(file, Tone::Faint),
+        ]);
+    }
+    output.show(&table)
+}
