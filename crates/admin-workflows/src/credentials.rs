@@ -116,6 +116,23 @@ pub async fn sessions<C: Calls>(
     Ok(sessions)
 }
 
+/// Whether the cluster is too old for a call, or the person may not make it.
+pub(crate) fn is_unavailable<C: Calls>(error: &C::Error) -> bool {
+    matches!(C::reason(error), "ACCESS_DENIED" | "MEMBER_TOO_OLD" | "UNIMPLEMENTED")
+}
+
+/// The certificates that the cluster lists; none if it is too old, or the person may not see them.
+///
+/// # Errors
+///
+/// Other errors of the call.
+pub async fn certificates<C: Calls>(calls: &C) -> Result<Vec<CallerCertificate>, C::Error> {
+    match calls.call(ListCertificatesRequest {}).await {
+        Err(error) if is_unavailable::<C>(&error) => Ok(Vec::new()),
+        response => response.map(|response| response.certificates),
+    }
+}
+
 /// Revokes the tokens of a user, deactivates its access keys and turns off its login by certificate. Returns how many
 /// of these there were.
 ///
@@ -127,9 +144,11 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Er
     let keys = calls.call(ListAccessKeysRequest { principal: principal.clone() }).await?;
     // People who revoke their own credentials lose the right to go on. So everything is listed first.
     let tokens = tokens(calls, user).await?;
+    let known = if user.certificate_login { certificates(calls).await? } else { Vec::new() };
     let mut done = Vec::new();
     if user.certificate_login {
-        let request = SetCertificateLoginRequest { principal, allowed: false };
+        let request =
+            SetCertificateLoginRequest { principal, allowed: false, ..Default::default() };
         done.push(calls.call(request).await.map(drop));
     }
     for token in tokens.into_iter().filter(|it| it.valid) {
@@ -140,5 +159,20 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Er
         let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
         done.push(calls.call(request).await.map(drop));
     }
-    done.into_iter().try_fold(0, |count, done| done.map(|()| count + 1))
+    let count = done.len();
+    // They must stay out if the login is turned on again.
+    let holder = format!("client/{}", user.principal_name);
+    for certificate in known.into_iter().filter(|known| known.holder == holder && !known.revoked) {
+        let request = RevokeCertificateRequest {
+            certificate_id: certificate.certificate_id,
+            ..<_>::default()
+        };
+        match calls.call(request).await {
+            // The login is off all the same.
+            Err(error) if is_unavailable::<C>(&error) || C::reason(&error) == "UNAUTHENTICATED" => {
+            }
+            response => done.push(response.map(drop)),
+        }
+    }
+    done.into_iter().collect::<Result<(), _>>().map(|()| count)
 }

@@ -25,7 +25,7 @@ pub(crate) mod users;
 
 use std::{net::IpAddr, sync::Arc};
 
-use strongroom_base::{PrincipalId, Revision, TokenId, UnixMillis};
+use strongroom_base::{CertificateId, PrincipalId, Revision, TokenId, UnixMillis};
 use strongroom_crypto::{AccessKey, AccessKeyId, AccessKeySecret};
 
 use crate::{
@@ -78,8 +78,8 @@ pub enum Presented<'a> {
     Token(RowId),
     /// An access key, of a user or of a session, or a signature with its secret.
     AccessKey(&'a dyn AccessKeyProof),
-    /// A client certificate with this name, issued by the cluster's CA.
-    Certificate(&'a str),
+    /// A client certificate with this name and id, issued by the cluster's CA.
+    Certificate(&'a str, Option<CertificateId>),
     /// A token of an identity provider. It is enough only to assume a role.
     WebIdentity(&'a Arc<WebIdentity>),
 }
@@ -290,7 +290,7 @@ pub(crate) fn authenticate_after(
             Some(sealed) => sessions::by_session(&mut reads, basis, key, sealed)?,
             None => by_access_key(&mut reads, basis, key)?,
         },
-        Presented::Certificate(name) => by_certificate(&mut reads, basis, name)?,
+        Presented::Certificate(name, id) => by_certificate(&mut reads, basis, name, id)?,
         Presented::WebIdentity(identity) => by_web_identity(&mut reads, basis, identity)?,
     };
     let Known { login, role, expires, issued, sole_holder, principal, attachments } = match known {
@@ -390,14 +390,23 @@ pub(crate) fn access_key_row(basis: &Basis<'_>, id: AccessKeyId) -> RowId {
     basis.index.name(RowTable::AccessKeys, id.as_str().as_bytes())
 }
 
-fn by_certificate(reads: &mut ReadSet, basis: &Basis<'_>, name: &str) -> Judged {
+fn by_certificate(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    name: &str,
+    id: Option<CertificateId>,
+) -> Judged {
     let Ok(name) = PrincipalName::new("certificate", name) else {
         return Ok(Err(Rejection::Unknown));
     };
     let Some(principal) = by_name(reads, basis, PrincipalKind::User, &name)? else {
         return Ok(Err(Rejection::Unknown));
     };
-    if !principal.certificate_login {
+    let is_admitted = principal
+        .only_certificates
+        .as_ref()
+        .is_none_or(|only| id.is_some_and(|id| only.contains(&id)));
+    if !principal.certificate_login || !is_admitted {
         return Ok(Err(Rejection::Disabled));
     }
     Known::by_policies(reads, basis, Login::Certificate, principal.id)

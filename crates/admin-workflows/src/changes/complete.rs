@@ -258,7 +258,11 @@ async fn of_access<C: Calls>(
         }
         Operation::SetCertificateLogin => {
             calls
-                .call(SetCertificateLoginRequest { principal: text("user"), allowed: true })
+                .call(SetCertificateLoginRequest {
+                    principal: text("user"),
+                    allowed: true,
+                    certificate_id: text("certificate_id"),
+                })
                 .await?;
         }
         Operation::TagUser => {

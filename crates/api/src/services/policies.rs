@@ -107,6 +107,7 @@ fn user(view: UserView) -> v1::User {
         permissions_boundary: view.rules.boundary.unwrap_or_default(),
         tags: view.tags.into_iter().map(tag).collect(),
         certificate_login: view.certificate_login,
+        limits_certificates: view.limits_certificates,
     }
 }
 
@@ -421,10 +422,22 @@ impl Policies for PoliciesService {
         request: Request<v1::SetCertificateLoginRequest>,
     ) -> Result<Response<v1::SetCertificateLoginResponse>, Status> {
         let caller = self.changes_roles(&request)?;
-        let v1::SetCertificateLoginRequest { principal: user, allowed } = request.into_inner();
+        let v1::SetCertificateLoginRequest { principal: user, allowed, certificate_id } =
+            request.into_inner();
+        let invalid = |problem| errors::invalid_argument("certificate_id", problem);
+        let only = match certificate_id.as_str() {
+            "" => None,
+            _ if !allowed => {
+                return Err(invalid("needs allowed; RevokeCertificate ends one certificate"));
+            }
+            id => {
+                versions::require_revocations(&self.core.replica)?;
+                Some(id.parse().map_err(invalid)?)
+            }
+        };
         let user = principal(&user)?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
-            model::set_certificate_login(basis, by, &user, allowed)
+            model::set_certificate_login(basis, by, &user, allowed, only)
         })
         .await?;
         Ok(Response::new(v1::SetCertificateLoginResponse {}))

@@ -158,7 +158,11 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
         }
         UserCommand::CertificateLogin { user, state } => {
             let allowed = state == Switch::On;
-            let request = SetCertificateLoginRequest { principal: user.clone(), allowed };
+            let request = SetCertificateLoginRequest {
+                principal: user.clone(),
+                allowed,
+                ..Default::default()
+            };
             waiting(output, "changing the user", client.set_certificate_login(request)).await?;
             let text = if allowed { "can call" } else { "can't call" };
             finished(output, format!("{user} {text} with a client certificate alone"))?;

@@ -266,6 +266,7 @@ pub(crate) fn put_principal(
             kind,
             access_keys: BTreeSet::new(),
             certificate_login: false,
+            only_certificates: None,
             deleted: false,
         },
     );

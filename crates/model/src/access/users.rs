@@ -1,9 +1,9 @@
 //! Principals, as those who manage access see them: roles, policies, groups, tags.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, UnixMillis};
+use strongroom_base::{CertificateId, PrincipalId, UnixMillis};
 use strongroom_crypto::Entropy;
 
 use crate::{
@@ -17,8 +17,9 @@ use crate::{
         },
         rights::{permit_call, view},
     },
+    cluster::Cluster,
     decision::{Approval, Basis, Decided, Reading, Viewed},
-    errors::{Limit, Refusal},
+    errors::{Limit, Problem, Refusal},
     events::{EventDraft, facts},
     keys::tags::{TagKeys, Tags, fit},
     rows::{
@@ -27,6 +28,9 @@ use crate::{
         tables::RowId,
     },
 };
+
+/// Certificates that can be let in one by one for a user.
+const CERTIFICATES_OF_USER_MAX: usize = 256;
 
 /// A principal. No `Debug`.
 #[derive(Clone, PartialEq, Eq)]
@@ -47,6 +51,8 @@ pub struct UserView {
     pub tags: BTreeMap<String, String>,
     /// Whether a client certificate with its name is enough for a call.
     pub certificate_login: bool,
+    /// Whether it was locked out, so that only named certificates log in.
+    pub limits_certificates: bool,
 }
 
 impl UserView {
@@ -60,6 +66,7 @@ impl UserView {
             rules: attachments.rules.clone(),
             tags: principal.tags.clone(),
             certificate_login: principal.certificate_login,
+            limits_certificates: principal.only_certificates.is_some(),
         }
     }
 }
@@ -148,7 +155,7 @@ pub fn delete_user(
 }
 
 /// Says whether a client certificate with a user's name is enough for its calls. Then policies alone decide
-/// what they may do.
+/// what they may do. With `only`, no other certificate gains by it.
 ///
 /// # Errors
 ///
@@ -158,6 +165,7 @@ pub fn set_certificate_login(
     caller: &Authenticated,
     user: &PrincipalReference,
     allowed: bool,
+    only: Option<CertificateId>,
 ) -> Result<Decided<()>, ReadError> {
     const OPERATION: Operation = Operation::SetCertificateLogin;
     let event = EventDraft::by(caller, OPERATION);
@@ -170,18 +178,39 @@ pub fn set_certificate_login(
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let event = event.fact(facts::principal(user.id));
-    if user.certificate_login == allowed {
+    let mut only_certificates = user.only_certificates.clone();
+    match (allowed, only) {
+        (true, None) => only_certificates = None,
+        // All certificates log in already.
+        (true, Some(_)) if user.certificate_login && only_certificates.is_none() => {}
+        (true, Some(id)) => _ = only_certificates.get_or_insert_default().insert(id),
+        (false, _)
+            if user.certificate_login
+                && basis.cluster.version >= Cluster::VERSION_WITH_REVOCATIONS =>
+        {
+            only_certificates = Some(BTreeSet::new())
+        }
+        (false, _) => {}
+    }
+    if only_certificates.as_ref().is_some_and(|ids| ids.len() > CERTIFICATES_OF_USER_MAX) {
+        let problem =
+            Problem::TooLong { max: CERTIFICATES_OF_USER_MAX, unit: "certificates for one user" };
+        return Ok(reading.refuse(event, Refusal::invalid("certificate_id", problem)));
+    }
+    if user.certificate_login == allowed && user.only_certificates == only_certificates {
         return Ok(reading.allow(event, ()));
     }
     if allowed {
         let request = ChangeRequest::new(OPERATION).with("user", &user.name);
+        let request = only.iter().fold(request, |request, id| request.with("certificate_id", id));
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
             return Ok(reading.refuse(event, refusal));
         }
     } else {
         reading.approval(Approval::Unneeded);
     }
-    let changed = Principal { certificate_login: allowed, ..Principal::clone(&user) };
+    let changed =
+        Principal { certificate_login: allowed, only_certificates, ..Principal::clone(&user) };
     let mut writing = reading.settle();
     writing.put(RowId::principal(user.id), changed);
     Ok(writing.allow(event, ()))

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_base::{AccountId, PrincipalId, Revision, TokenId, UnixMillis};
+use strongroom_base::{AccountId, CertificateId, PrincipalId, Revision, TokenId, UnixMillis};
 use strongroom_crypto::AccessKeyId;
 use strongroom_store_proto::{self as format, store};
 
@@ -39,6 +39,8 @@ pub struct Principal {
     pub access_keys: BTreeSet<AccessKeyId>,
     /// Whether a client certificate with its name is enough for a call.
     pub certificate_login: bool,
+    /// The only certificates that can log in, since it was locked out. `None`: all with its name.
+    pub only_certificates: Option<BTreeSet<CertificateId>>,
     /// Whether it was deleted. Nobody else gets its name.
     pub deleted: bool,
 }
@@ -69,6 +71,8 @@ impl Principal {
             kind: self.kind as u32,
             access_key_ids: self.access_keys.iter().map(ToString::to_string).collect(),
             certificate_login: self.certificate_login,
+            limits_certificates: self.only_certificates.is_some(),
+            certificate_ids: self.only_certificates.iter().flatten().map(|id| id.0).collect(),
             deleted: self.deleted,
         })
     }
@@ -89,6 +93,9 @@ impl Principal {
             kind: kind.ok_or(field(ROW, "kind"))?,
             access_keys: keys.map_err(|_| field(ROW, "access_key_ids"))?,
             certificate_login: row.certificate_login,
+            only_certificates: row
+                .limits_certificates
+                .then(|| row.certificate_ids.into_iter().map(CertificateId).collect()),
             deleted: row.deleted,
         })
     }

@@ -377,7 +377,7 @@ fn whatever_gives_access_needs_a_second_person() {
         ),
         (
             Operation::SetCertificateLogin,
-            Box::new(|basis, by, _| refused(set_certificate_login(basis, by, &eve, true))),
+            Box::new(|basis, by, _| refused(set_certificate_login(basis, by, &eve, true, None))),
         ),
         (
             Operation::AttachRole,

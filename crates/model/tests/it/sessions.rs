@@ -248,18 +248,18 @@ fn a_certificate_is_enough_only_for_users_who_may_use_it_so() {
     let created =
         world.administer(&root, |basis, by, entropy| create_user(basis, by, &name("app"), entropy));
     created.unwrap();
-    let enter = |world: &World, name| world.enter(Presented::Certificate(name)).err();
+    let enter = |world: &World, name| world.enter(Presented::Certificate(name, None)).err();
     assert_eq!(enter(&world, "app"), Some(Rejection::Disabled));
     assert_eq!(enter(&world, "other"), Some(Rejection::Unknown));
     assert_eq!(enter(&world, "role/app"), Some(Rejection::Unknown));
     let allow = |world: &mut World, allowed| {
         let set = world.administer(&root, |basis, by, _| {
-            set_certificate_login(basis, by, &user("app"), allowed)
+            set_certificate_login(basis, by, &user("app"), allowed, None)
         });
         set.unwrap();
     };
     allow(&mut world, true);
-    let caller = world.enter(Presented::Certificate("app")).unwrap();
+    let caller = world.enter(Presented::Certificate("app", None)).unwrap();
     assert_eq!(caller.role, Role::Policy);
     allow(&mut world, false);
     assert_eq!(enter(&world, "app"), Some(Rejection::Disabled));
@@ -312,7 +312,7 @@ fn roles_are_no_users() {
         attach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),
         detach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),
         delete_user(&basis, &by, &id).unwrap().result.unwrap_err(),
-        set_certificate_login(&basis, &by, &id, true).unwrap().result.unwrap_err(),
+        set_certificate_login(&basis, &by, &id, true, None).unwrap().result.unwrap_err(),
     ];
     for refusal in refused {
         assert_eq!(refusal.to_string(), "principal must be a user, not a role");

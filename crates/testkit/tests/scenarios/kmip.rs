@@ -172,7 +172,8 @@ async fn only_the_certificate_of_a_user_whose_policy_names_kmip_gets_in() {
     let token = cluster.ceremony().administrator_token;
     let shell = Shell::new(&cluster, &token);
     root.call("Policies/SetCertificateLogin", json!({ "principal": "tests" })).await.unwrap();
-    shell.says("kmip create-client tests --dir pki", 1, "was locked out");
+    shell.says("kmip create-client tests --dir pki", 0, "");
+    assert!(client.locate("a").await.is_err());
     shell.says("kmip create-client old --dir pki", 1, "has other rights");
     cluster.node(1).seal().await.unwrap();
     refused(client.call(code::QUERY, Vec::new()).await, 256, "SEALED");

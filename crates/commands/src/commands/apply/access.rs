@@ -279,7 +279,11 @@ impl<'a> Plan<'a> {
         if let Some(&allowed) =
             differing(user.certificate_login.as_ref(), &present.certificate_login)
         {
-            let request = SetCertificateLoginRequest { principal: principal(), allowed };
+            let request = SetCertificateLoginRequest {
+                principal: principal(),
+                allowed,
+                ..Default::default()
+            };
             self.add(
                 format!("certificate_login → {allowed}"),
                 client.set_certificate_login(request),

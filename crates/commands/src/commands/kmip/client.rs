@@ -5,15 +5,17 @@ use std::{fs, path::PathBuf, time::SystemTime};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use strongroom_admin_workflows::names::find_principal;
+use strongroom_admin_workflows::{credentials, names::find_principal};
+use strongroom_base::CertificateId;
 use strongroom_client::proto::{
-    AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListKmipObjectsRequest,
-    SetCertificateLoginRequest, User, attach_policy_request::Holder,
+    AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListCertificatesRequest,
+    ListKmipObjectsRequest, SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
 use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
 use zeroize::Zeroizing;
 
 use crate::{
+    commands::certificate,
     connect::{Session, read_pem},
     files::{self, Existing, Privacy},
 };
@@ -88,8 +90,7 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
         out.display()
     );
     files::private_directory(&out)?;
-    prepare_user(args, session).await?;
-
+    let user = find_user(args, session).await?;
     let validity = Validity::days(SystemTime::now(), args.days);
     if issued.cert.exists() {
         let present = strongroom_files::pem::certificates(&read_pem(&issued.cert)?)?;
@@ -99,10 +100,25 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
             "{} is the certificate of somebody else",
             issued.cert.display()
         );
+        require_not_revoked(&issued, session).await?;
         ca.renew(&issued, None, validity)?;
     } else {
-        ca.issue_to(&issued, &identity, &Names::default(), validity)?;
+        // An approval is for one key, so a second run must find the same.
+        let pending = IssuedFiles::named(&out, "pending");
+        if !pending.cert.exists() {
+            ca.issue_to(&pending, &identity, &Names::default(), validity)?;
+        }
+        let new = certificate::summary(&pending.cert)?;
+        ensure!(
+            *new.identity == identity,
+            "{} is the certificate of somebody else",
+            pending.cert.display()
+        );
+        let_in(args, &user, new.id, session).await?;
+        fs::rename(&pending.key, &issued.key)?;
+        fs::rename(&pending.cert, &issued.cert)?;
     }
+    keep_copy(args, &issued);
     let key = Zeroizing::new(fs::read(&issued.key)?);
     files::write(
         &both,
@@ -125,47 +141,92 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
     session.output.say(settings)
 }
 
-/// Can be repeated after a failure or an approval.
-async fn prepare_user(args: &ClientArgs, session: &Session) -> anyhow::Result<()> {
-    let (client, name) = (&session.client, &args.name);
-    let found = find_principal(session, name).await?;
-    if let Some(user) = found.as_ref().filter(|_| !args.renew) {
-        require_unused(user, session).await?;
+/// Lets `certificate list --dir` find it. The CA's directory may be read-only.
+fn keep_copy(args: &ClientArgs, issued: &IssuedFiles) {
+    let copied = certificate::summary(&issued.cert).and_then(|summary| {
+        Ok(fs::copy(&issued.cert, args.dir.join(format!("kmip-{}-{}.pem", args.name, summary.id)))?)
+    });
+    if let Err(error) = copied {
+        eprintln!("note: {} has no copy of the certificate: {error:#}", args.dir.display());
     }
-    let user = match found {
+}
+
+async fn require_not_revoked(issued: &IssuedFiles, session: &Session) -> anyhow::Result<()> {
+    let id = certificate::summary(&issued.cert)?.id.to_string();
+    let known = credentials::certificates(session).await?;
+    ensure!(
+        !known.iter().any(|known| known.revoked && known.certificate_id == id),
+        "the key of {} is revoked: leave out --renew, and give an empty --out",
+        issued.cert.display()
+    );
+    Ok(())
+}
+
+/// The client's user, which is created if there is none.
+async fn find_user(args: &ClientArgs, session: &Session) -> anyhow::Result<User> {
+    let name = &args.name;
+    match find_principal(session, name).await? {
+        Some(user) if args.renew => Ok(user),
+        Some(user) => require_unused(&user, session).await.map(|()| user),
         None if args.renew => bail!("there is no user {name}: see `strongroom user list`"),
         None => {
-            client
-                .create_user(CreateUserRequest { principal_name: name.clone(), ..<_>::default() })
-                .await?;
-            <_>::default()
+            let request = CreateUserRequest { principal_name: name.clone(), ..<_>::default() };
+            session.client.create_user(request).await?;
+            Ok(User::default())
         }
-        Some(user) => user,
-    };
+    }
+}
+
+/// Lets a new certificate in, but none from before a lockout. Can be repeated after a failure or an approval.
+async fn let_in(
+    args: &ClientArgs,
+    user: &User,
+    id: CertificateId,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let client = &session.client;
+    let name = &args.name;
     // Somebody may have taken its rights away on purpose.
-    if args.renew {
+    if args.renew && !user.certificate_login {
+        eprintln!(
+            "warning: {name} is locked out. To let only a new certificate in, leave out --renew."
+        );
         return Ok(());
     }
+    let mut login =
+        SetCertificateLoginRequest { principal: name.clone(), allowed: true, ..<_>::default() };
+    let is_limited = was_locked_out(user, session).await?;
+    if is_limited {
+        // An older node would ignore the id, and it can't answer this call.
+        client.list_certificates(ListCertificatesRequest {}).await.with_context(|| {
+            format!("{name} was locked out, and its old certificates would work again")
+        })?;
+        login.certificate_id = id.to_string();
+    }
+    // Both are sent, so that one round of approvals is enough.
     let mut results = Vec::new();
-    if user.policy_names.is_empty() {
+    if user.policy_names.is_empty() && !args.renew {
         let request = AttachPolicyRequest {
             policy_name: POLICY.to_owned(),
             holder: Some(Holder::Principal(name.clone())),
         };
         results.push(client.attach_policy(request).await.map(drop));
     }
-    if !user.certificate_login {
-        results.push(
-            client
-                .set_certificate_login(SetCertificateLoginRequest {
-                    principal: name.clone(),
-                    allowed: true,
-                })
-                .await
-                .map(drop),
-        );
+    if is_limited || !user.certificate_login {
+        results.push(client.set_certificate_login(login).await.map(drop));
     }
     Ok(results.into_iter().collect::<Result<(), _>>()?)
+}
+
+async fn was_locked_out(user: &User, session: &Session) -> anyhow::Result<bool> {
+    if user.limits_certificates || user.certificate_login || user.principal_id.is_empty() {
+        return Ok(user.limits_certificates);
+    }
+    // Before cluster version 16, a lockout left only these traces.
+    let request =
+        ListKmipObjectsRequest { user: user.principal_name.clone(), limit: 1, ..<_>::default() };
+    Ok(!user.policy_names.is_empty()
+        || !session.client.list_kmip_objects(request).await?.objects.is_empty())
 }
 
 /// An existing user can become a client only if no certificate gains anything else by that.
@@ -180,11 +241,6 @@ async fn require_unused(user: &User, session: &Session) -> anyhow::Result<()> {
     ensure!(
         is_bare,
         "the user {name} exists, and has other rights: choose another name, or use --renew"
-    );
-    let request = ListKmipObjectsRequest { user: name.clone(), limit: 1, ..<_>::default() };
-    ensure!(
-        user.certificate_login || client.list_kmip_objects(request).await?.objects.is_empty(),
-        "{name} was locked out, and its old certificates would work again: see Certificates in docs/kmip.md"
     );
     Ok(())
 }

@@ -29,7 +29,7 @@ pub(super) fn authenticate(
         (Some(Credentials::AccessKey(key)), _) => Presented::AccessKey(key),
         (Some(Credentials::Signed(request)), _) => Presented::AccessKey(&**request),
         (Some(Credentials::WebIdentity(identity)), _) => Presented::WebIdentity(identity),
-        (None, Some(name)) => Presented::Certificate(name),
+        (None, Some(name)) => Presented::Certificate(name, caller.info.certificates.caller),
         (None, None) => return Ok(Err(Rejection::Unknown)),
     };
     let mut found = model::authenticate(basis, presented, caller.source_address)?;

@@ -83,7 +83,7 @@ async fn set_trust(by: &Caller, user: &str) -> Result<(), Status> {
 
 async fn set_certificate(by: &Caller, allowed: bool) -> Result<(), Status> {
     let principal = CERTIFIED.to_owned();
-    let request = SetCertificateLoginRequest { principal, allowed };
+    let request = SetCertificateLoginRequest { principal, allowed, ..Default::default() };
     by.policies().set_certificate_login(request).await.map(drop)
 }
 
