@@ -133,13 +133,36 @@ pub async fn certificates<C: Calls>(calls: &C) -> Result<Vec<CallerCertificate>,
     }
 }
 
-/// Revokes the tokens of a user, deactivates its access keys and turns off its login by certificate. Returns how many
-/// of these there were.
+/// Ends the sessions that a user began. False if this cluster or this person can't.
+async fn revoke_sessions<C: Calls>(calls: &C, user: &User) -> bool {
+    let request = RevokeSessionsRequest { user: user.principal_id.clone(), ..<_>::default() };
+    calls.call(request).await.is_ok()
+}
+
+/// What [`revoke_all`] has done.
+pub struct Revoked {
+    /// Tokens, access keys, and the login by certificate.
+    pub credentials: usize,
+    /// False: sessions that the user began may go on.
+    has_ended_sessions: bool,
+}
+
+impl Revoked {
+    /// What to tell the person if sessions are left.
+    #[must_use]
+    pub fn warning(&self) -> Option<&'static str> {
+        (!self.has_ended_sessions).then_some(
+            "The user's sessions were not ended: run `strongroom user revoke-sessions USER`, or `strongroom role revoke-sessions ROLE`.",
+        )
+    }
+}
+
+/// Revokes the tokens of a user, deactivates its access keys, turns off its login by certificate, and ends its sessions.
 ///
 /// # Errors
 ///
 /// The first refusal, after everything else was tried.
-pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Error> {
+pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<Revoked, C::Error> {
     let principal = user.principal_id.clone();
     let keys = calls.call(ListAccessKeysRequest { principal: principal.clone() }).await?;
     // People who revoke their own credentials lose the right to go on. So everything is listed first.
@@ -159,7 +182,9 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Er
         let request = UpdateAccessKeyRequest { access_key_id: key.access_key_id, active: false };
         done.push(calls.call(request).await.map(drop));
     }
-    let count = done.len();
+    let credentials = done.len();
+    // Only now: until here, the credentials could begin new ones.
+    let has_ended_sessions = revoke_sessions(calls, user).await;
     // They must stay out if the login is turned on again.
     let holder = format!("client/{}", user.principal_name);
     for certificate in known.into_iter().filter(|known| known.holder == holder && !known.revoked) {
@@ -174,5 +199,7 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<usize, C::Er
             response => done.push(response.map(drop)),
         }
     }
-    done.into_iter().collect::<Result<(), _>>().map(|()| count)
+    done.into_iter()
+        .collect::<Result<(), _>>()
+        .map(|()| Revoked { credentials, has_ended_sessions })
 }

@@ -71,8 +71,8 @@ pub use access::trust::{
 };
 pub use access::unrecorded_detach::find_unrecorded_detach;
 pub use access::users::{
-    UserView, create_user, delete_user, get_user, set_certificate_login, tag_user, untag_user,
-    view_user,
+    UserView, create_user, delete_user, get_user, revoke_user_sessions, set_certificate_login,
+    tag_user, untag_user, view_user,
 };
 pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
 pub use cluster::audit::{

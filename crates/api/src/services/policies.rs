@@ -527,9 +527,21 @@ impl Policies for PoliciesService {
         request: Request<v1::RevokeSessionsRequest>,
     ) -> Result<Response<v1::RevokeSessionsResponse>, Status> {
         let caller = self.changes_roles(&request)?;
-        let of = role_named(&request.into_inner().role)?;
+        let v1::RevokeSessionsRequest { role, user } = request.into_inner();
+        let of = if user.is_empty() {
+            role_named(&role)?
+        } else if role.is_empty() {
+            versions::require_revocations(&self.core.replica)?;
+            principal(&user)?
+        } else {
+            return Err(errors::invalid_argument("user", "can't be given with role"));
+        };
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
-            model::revoke_sessions(basis, by, &of)
+            if user.is_empty() {
+                model::revoke_sessions(basis, by, &of)
+            } else {
+                model::revoke_user_sessions(basis, by, &of)
+            }
         })
         .await?;
         Ok(Response::new(v1::RevokeSessionsResponse {}))

@@ -196,7 +196,7 @@ pub(crate) async fn run(command: RoleCommand, session: Session) -> anyhow::Resul
             format!("{name} is deleted")
         }
         RoleCommand::RevokeSessions { name } => {
-            let request = RevokeSessionsRequest { role: name.clone() };
+            let request = RevokeSessionsRequest { role: name.clone(), ..Default::default() };
             waiting(output, "ending the sessions", client.revoke_sessions(request)).await?;
             format!("all sessions of {name} have ended")
         }

@@ -9,7 +9,7 @@ use serde_json::json;
 use strongroom_admin_workflows::credentials;
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
-    SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
+    RevokeSessionsRequest, SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
 };
 
 use crate::{
@@ -31,6 +31,11 @@ pub(crate) enum UserCommand {
     },
     /// Revoke every token of a user, deactivate its access keys, and stop its login by certificate
     Revoke {
+        /// Name or id of the user
+        user: String,
+    },
+    /// End the sessions that a user began; those of others go on
+    RevokeSessions {
         /// Name or id of the user
         user: String,
     },
@@ -144,12 +149,20 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
         UserCommand::Credentials { user } => credentials(&session, &user).await?,
         UserCommand::Revoke { user } => {
             let found = tasks::principal(&session, &user).await?;
-            let count =
+            let revoked =
                 waiting(output, "revoking", credentials::revoke_all(&session, &found)).await?;
+            if let Some(warning) = revoked.warning() {
+                eprintln!("warning: {warning}");
+            }
             finished(
                 output,
-                format!("credentials of {user} that were revoked: {count}\n{SESSIONS}"),
+                format!("credentials of {user} that were revoked: {}", revoked.credentials),
             )?;
+        }
+        UserCommand::RevokeSessions { user } => {
+            let request = RevokeSessionsRequest { user: user.clone(), ..Default::default() };
+            waiting(output, "revoking", client.revoke_sessions(request)).await?;
+            finished(output, format!("the sessions that {user} began have ended"))?;
         }
         UserCommand::Delete { user } => {
             let request = DeleteUserRequest { principal: user.clone() };
@@ -189,8 +202,6 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
     Ok(DONE)
 }
 
-const SESSIONS: &str = "Sessions end by role: `strongroom role revoke-sessions ROLE`.";
-
 async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
     let (output, user) = (session.output, tasks::principal(session, name).await?);
     let tokens = credentials::tokens(session, &user).await?;
@@ -229,7 +240,7 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
     if user.certificate_login {
         output.say("\nA client certificate with the user's name is accepted, too.")?;
     }
-    eprintln!("\n`strongroom user revoke {}` revokes them all.\n{SESSIONS}", user.principal_name);
+    eprintln!("\n`strongroom user revoke {}` revokes them all.", user.principal_name);
     Ok(())
 }
 

@@ -165,7 +165,7 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
             visitor.report(api.ask(request).await, "The role no longer has the policy.");
         }
         "revoke-sessions" => {
-            let done = api.ask(RevokeSessionsRequest { role }).await;
+            let done = api.ask(RevokeSessionsRequest { role, ..Default::default() }).await;
             visitor.report(done, "All sessions of the role have ended.");
         }
         "delete" => {

@@ -149,8 +149,10 @@ async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> Answer 
             );
         }
         ("revoke-all", _) => {
-            let text = "The tokens are revoked, and the access keys are inactive. Sessions end on the page of their role.";
-            visitor.report(credentials::revoke_all(api, &user).await, text);
+            let text = "The tokens are revoked, the access keys are inactive, and the sessions have ended.";
+            let revoked = credentials::revoke_all(api, &user).await;
+            let warning = revoked.as_ref().ok().and_then(credentials::Revoked::warning);
+            visitor.report(revoked, warning.unwrap_or(text));
         }
         (_, None) => visitor.warn("Enter for how many days the token is valid."),
         (_, Some(days)) => {

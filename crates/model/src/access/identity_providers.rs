@@ -53,7 +53,7 @@ pub fn provider_name(field: &'static str, issuer: &str) -> Result<String, Refusa
     Err(Refusal::invalid(field, problem))
 }
 
-fn row(basis: &Basis<'_>, name: &str) -> RowId {
+pub(super) fn row(basis: &Basis<'_>, name: &str) -> RowId {
     basis.index.name(RowTable::IdentityProviders, name.as_bytes())
 }
 
@@ -97,7 +97,7 @@ pub fn put_identity_provider(
     Ok(writing.allow(event, ()))
 }
 
-/// Deletes a provider: its tokens let nobody in any more. Sessions that they began go on.
+/// Deletes a provider: its tokens let nobody in any more, and the sessions that they began end.
 ///
 /// # Errors
 ///

@@ -267,6 +267,7 @@ pub(crate) fn put_principal(
             access_keys: BTreeSet::new(),
             certificate_login: false,
             only_certificates: None,
+            session_revocations: 0,
             deleted: false,
         },
     );

@@ -68,6 +68,8 @@ pub struct Session {
     pub(crate) provider: Option<String>,
     /// Fixed role of the token that began it, or an earlier session of its chain.
     pub(crate) token_role: Option<Role>,
+    /// How often the sessions of `person` had been revoked when its chain began.
+    pub(crate) user_revocations: u64,
 }
 
 impl Session {
@@ -86,6 +88,7 @@ impl Session {
             labels: SessionLabels::default(),
             provider: None,
             token_role,
+            user_revocations: 0,
         })
     }
 }
@@ -415,6 +418,9 @@ fn begin(
         person: person.map(|person| person.as_bytes().to_vec()).unwrap_or_default(),
         sole_holder: tells_person && caller.sole_holder,
         user_access_key_id: String::new(),
+        user_revocations: caller
+            .session()
+            .map_or(caller.principal.session_revocations, |session| session.user_revocations),
         policy_names,
         tags: stored_tags(&labels.tags),
         transitive_tag_keys: labels.transitive_keys.into_iter().collect(),

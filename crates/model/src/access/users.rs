@@ -216,6 +216,33 @@ pub fn set_certificate_login(
     Ok(writing.allow(event, ()))
 }
 
+/// Ends the sessions that a user began, and those that they began. Other sessions of their roles go on.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn revoke_user_sessions(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    user: &PrincipalReference,
+) -> Result<Decided<()>, ReadError> {
+    let event = EventDraft::by(caller, Operation::RevokeSessions);
+    let mut reading = Reading::by(basis, caller);
+    let user = match permit_call(&mut reading, caller, Operation::RevokeSessions)? {
+        Ok(()) => find_user(&mut reading, user)?,
+        Err(refusal) => Err(refusal),
+    };
+    let user = match user {
+        Ok(user) => user,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
+    let changed =
+        Principal { session_revocations: user.session_revocations + 1, ..Principal::clone(&user) };
+    let mut writing = reading.settle();
+    writing.put(RowId::principal(user.id), changed);
+    Ok(writing.allow(event.fact(facts::principal(user.id)), ()))
+}
+
 /// Adds tags to a principal; policies can refer to them.
 ///
 /// # Errors

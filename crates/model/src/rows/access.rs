@@ -41,6 +41,8 @@ pub struct Principal {
     pub certificate_login: bool,
     /// The only certificates that can log in, since it was locked out. `None`: all with its name.
     pub only_certificates: Option<BTreeSet<CertificateId>>,
+    /// How often the sessions that it began were revoked.
+    pub session_revocations: u64,
     /// Whether it was deleted. Nobody else gets its name.
     pub deleted: bool,
 }
@@ -73,6 +75,7 @@ impl Principal {
             certificate_login: self.certificate_login,
             limits_certificates: self.only_certificates.is_some(),
             certificate_ids: self.only_certificates.iter().flatten().map(|id| id.0).collect(),
+            session_revocations: self.session_revocations,
             deleted: self.deleted,
         })
     }
@@ -96,6 +99,7 @@ impl Principal {
             only_certificates: row
                 .limits_certificates
                 .then(|| row.certificate_ids.into_iter().map(CertificateId).collect()),
+            session_revocations: row.session_revocations,
             deleted: row.deleted,
         })
     }

@@ -85,6 +85,7 @@ pub fn get_session_token(
         expires_ms: expires.0,
         sole_holder: caller.passes_on_sole_holding(basis.cluster),
         user_access_key_id: access_key.to_string(),
+        user_revocations: caller.principal.session_revocations,
         ..store::SessionRecord::default()
     };
     key.session = Some(sealed(basis, record, &mut entropy));

@@ -10,11 +10,11 @@ use strongroom_store_proto::{self as format, store};
 use super::{Session, SessionLabels, of_user};
 use crate::{
     Role,
-    access::{AccessKeyProof, Known, Login, Rejection, policies::PolicyName},
-    cluster::RecordError,
+    access::{AccessKeyProof, Known, Login, Rejection, identity_providers, policies::PolicyName},
+    cluster::{Cluster, RecordError},
     decision::Basis,
     rows::{
-        RoleTrust,
+        IdentityProvider, Principal, RoleTrust,
         read::{ReadError, ReadSet},
         tables::RowId,
     },
@@ -78,6 +78,7 @@ impl Record {
                 issued: UnixMillis(record.issued_ms),
                 policy,
                 person,
+                user_revocations: record.user_revocations,
                 policy_names: record.policy_names,
                 labels: SessionLabels {
                     tags: record.tags.into_iter().map(|tag| (tag.key, tag.value)).collect(),
@@ -114,6 +115,11 @@ pub(crate) fn by_session(
     if basis.cluster_time > record.expires {
         return Ok(Err(Rejection::Expired));
     }
+    if basis.cluster.version >= Cluster::VERSION_WITH_REVOCATIONS
+        && has_lost_origin(reads, basis, &record)?
+    {
+        return Ok(Err(Rejection::RevokedByRole));
+    }
     if let Some(began) = record.access_key_of_user {
         return of_user::holder(reads, basis, &record, began);
     }
@@ -134,4 +140,23 @@ pub(crate) fn by_session(
     let login = Login::Session(Arc::new(record.session));
     let known = Known::by_policies(reads, basis, login, record.role)?;
     Ok(known.map(|known| Known { expires: Some(record.expires), issued, sole_holder, ..known }))
+}
+
+/// Whether the provider or user that began a session is gone, or the user's sessions were revoked.
+fn has_lost_origin(
+    reads: &mut ReadSet,
+    basis: &Basis<'_>,
+    record: &Record,
+) -> Result<bool, ReadError> {
+    let session = &record.session;
+    if let Some(provider) = &session.provider {
+        let row = identity_providers::row(basis, provider);
+        return Ok(reads.find::<IdentityProvider>(basis.rows, row)?.is_none());
+    }
+    let person = record.access_key_of_user.map(|_| record.role).or(session.person);
+    let Some(person) = person else { return Ok(false) };
+    // The holder of a provider's token has no row.
+    let user = reads.find::<Principal>(basis.rows, RowId::principal(person))?;
+    Ok(user
+        .is_some_and(|user| user.deleted || user.session_revocations != session.user_revocations))
 }

@@ -150,7 +150,10 @@ impl Site {
             Way::Certificate => set_certificate(by, false).await,
             Way::Session => {
                 let role = ROLE.to_owned();
-                by.policies().revoke_sessions(RevokeSessionsRequest { role }).await.map(drop)
+                by.policies()
+                    .revoke_sessions(RevokeSessionsRequest { role, ..Default::default() })
+                    .await
+                    .map(drop)
             }
             Way::Trust => set_trust(by, CERTIFIED).await,
         }
