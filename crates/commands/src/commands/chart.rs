@@ -5,6 +5,7 @@
 mod certificates;
 mod form;
 mod members;
+mod removals;
 mod restore;
 mod settings;
 

@@ -156,8 +156,12 @@ pub async fn verify_share(
 }
 
 fn shown(seal: &SealConfig) -> Vec<v1::HolderStatus> {
-    let shown =
-        |(HolderRecord { name, proved_ms, .. }, index)| v1::HolderStatus { index, name, proved_ms };
+    let shown = |(HolderRecord { name, proved_ms, fingerprint }, index)| v1::HolderStatus {
+        index,
+        name,
+        proved_ms,
+        fingerprint,
+    };
     seal.holders().into_iter().zip(1..).map(shown).collect()
 }
 

@@ -31,7 +31,8 @@ spec:
     spec:
       {{- include "strongroom.job" (list . "renew" "-jobs") | nindent 6 }}
 {{- $settings := include "strongroom.settings" . }}
-{{- if and (or (ne $settings "{}") .Values.serviceAccounts.roles) (not (.Values.restore).enabled) }}
+{{- /* An upgrade may have removed the last service account. */}}
+{{- if and (or (ne $settings "{}") .Values.serviceAccounts.roles .Release.IsUpgrade) (not (.Values.restore).enabled) }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -28,7 +28,7 @@ impl Chart {
             return Ok(());
         }
         let pairs = release.holders.iter().map(|(name, key)| (&**name, key.trim()));
-        strongroom_share_encryption::holders(pairs)
+        let wanted = strongroom_share_encryption::holders(pairs)
             .map_err(|(at, error)| anyhow::anyhow!("holders, number {}: {error}", at + 1))?;
         init::check_threshold(release.holders.len().try_into()?, release.threshold)?;
         if !self.secret("operator").await?.exists() {
@@ -42,6 +42,15 @@ impl Chart {
                     && state.threshold == release.threshold,
                 "holders or threshold are not those of the cluster: change them with `strongroom rekey`, then in the values"
             );
+            // Nodes before version 0.10.0 don't say.
+            for holder in state.holders.iter().filter(|holder| !holder.fingerprint.is_empty()) {
+                ensure!(
+                    wanted.iter().any(|it| it.name == holder.name
+                        && it.recipient.fingerprint() == holder.fingerprint),
+                    "the share of {} is for another public key than the values have: run `strongroom rekey` with the new key first",
+                    holder.name
+                );
+            }
         }
         Ok(())
     }

@@ -78,6 +78,9 @@ impl Chart {
             settings["roles"][name] = json!({ "policies": policies, "trust": { "Version": "2012-10-17", "Statement": [statement] } });
         }
         checked(settings.clone()).context("in the value apply")?;
+        if settings == json!({}) && self.stored_accounts().await?.is_empty() {
+            return Ok(());
+        }
         let (has_holders, has_unsealer) =
             (!self.release.holders.is_empty(), !self.release.unsealers.is_empty());
         let serves = self.states().await?.iter().any(|it| it.state() == NodeState::Unsealed);
@@ -93,8 +96,17 @@ impl Chart {
             if self.has_lost_all_volumes().await? {
                 return Ok(Some(()));
             }
-            let file = checked(self.without_paused(settings.clone(), &client).await?)?;
-            Plan::of(&file, &client, environment).await?.tell_and(output, true).await.map(Some)
+            // Again, because the nodes may have been too old to say before the upgrade.
+            self.require_same_holders().await?;
+            let mut settings = self.without_paused(settings.clone(), &client).await?;
+            let subjects = accounts.roles.iter().map(|(name, role)| {
+                (name.clone(), format!("{}:{}", role.namespace, role.service_account))
+            });
+            let removals =
+                self.close_removed_roles(subjects.collect(), &mut settings, &client).await?;
+            let file = checked(settings)?;
+            Plan::of(&file, &client, environment).await?.tell_and(output, true).await?;
+            self.finish_removals(removals, &client).await.map(Some)
         })
         .await
     }

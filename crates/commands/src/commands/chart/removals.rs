@@ -1,0 +1,95 @@
+//! Takes access away from service accounts that the values no longer name.
+//!
+//! Their roles are closed, not deleted, because the name of a deleted role could not be used again.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+use strongroom_client::{
+    Client,
+    proto::{ListRolesRequest, RevokeSessionsRequest},
+};
+
+use super::Chart;
+
+/// In the Secret `setup`: the roles that the chart has made, as [`Accounts`] in JSON.
+const KEY: &str = "service-accounts";
+
+/// `NAMESPACE:NAME` of a service account, by the name of its role.
+type Accounts = BTreeMap<String, String>;
+
+/// What is left to do once the settings are applied.
+pub(super) struct Removals {
+    wanted: Accounts,
+    /// Roles whose service account was removed or replaced.
+    roles: Vec<String>,
+}
+
+impl Chart {
+    /// Adds to `settings` what closes the roles that are not `wanted` any more.
+    pub(super) async fn close_removed_roles(
+        &self,
+        wanted: Accounts,
+        settings: &mut Value,
+        client: &Client,
+    ) -> anyhow::Result<Removals> {
+        let stored = self.stored_accounts().await?;
+        // Stored first, so that a role is known even if this run stops after it has created it.
+        let known: Accounts = wanted.clone().into_iter().chain(stored).collect();
+        self.store_accounts(&known).await?;
+
+        let mut roles = Vec::new();
+        let mut request = ListRolesRequest::default();
+        loop {
+            let page = client.list_roles(request.clone()).await?;
+            for role in page.roles {
+                let name = role.principal.unwrap_or_default().principal_name;
+                let is_in_values =
+                    settings.get("roles").and_then(|roles| roles.get(&name)).is_some();
+                if known.get(&name) != wanted.get(&name) {
+                    if !is_in_values {
+                        settings["roles"][&name] = closed_role();
+                    }
+                    roles.push(name);
+                } else if !is_in_values && role.trust_policy.contains("system:serviceaccount:") {
+                    eprintln!(
+                        "warning: the role {name} trusts a service account, but is not in the values"
+                    );
+                }
+            }
+            if page.next_marker.is_empty() {
+                return Ok(Removals { wanted, roles });
+            }
+            request.marker = page.next_marker;
+        }
+    }
+
+    pub(super) async fn finish_removals(
+        &self,
+        removals: Removals,
+        client: &Client,
+    ) -> anyhow::Result<()> {
+        for role in removals.roles {
+            eprintln!("role {role}: end its sessions");
+            client.revoke_sessions(RevokeSessionsRequest { role, ..Default::default() }).await?;
+        }
+        self.store_accounts(&removals.wanted).await
+    }
+
+    pub(super) async fn stored_accounts(&self) -> anyhow::Result<Accounts> {
+        let stored = self.secret("setup").await?.text(KEY);
+        Ok(stored.map(|text| serde_json::from_str(&text)).transpose()?.unwrap_or_default())
+    }
+
+    async fn store_accounts(&self, accounts: &Accounts) -> anyhow::Result<()> {
+        let mut setup = self.secret("setup").await?;
+        setup.set(KEY, &serde_json::to_string(accounts)?);
+        self.api.store(&mut setup).await
+    }
+}
+
+fn closed_role() -> Value {
+    let nobody =
+        json!({ "Effect": "Deny", "Principal": { "AWS": "*" }, "Action": "sts:AssumeRole" });
+    json!({ "policies": [], "trust": { "Version": "2012-10-17", "Statement": [nobody] } })
+}
