@@ -1,6 +1,7 @@
 //! Compiles `proto/strongroom/v1` and `proto/strongroom/peer/v1` without `protoc`.
 
 use std::{
+    collections::BTreeSet,
     env,
     error::Error,
     fmt::{self, Write as _},
@@ -80,6 +81,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Before the peers' protocol is there: callers are told of theirs only.
     fs::write(out.join("descriptors.bin"), compiler.encode_file_descriptor_set())?;
     fs::write(out.join("rpcs.rs"), list_rpcs(&compiler)?)?;
+    fs::write(out.join("audited.rs"), list_audited(&compiler)?)?;
     compiler.open_files(protos(&root.join("strongroom/peer/v1"))?)?;
     tonic_prost_build::configure()
         // Borrowed from the received buffer instead of copied.
@@ -130,6 +132,62 @@ fn list_rpcs(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
         #[macro_export]
         macro_rules! with_rpcs {{ {rules} }}"
     ))
+}
+
+/// Source code of `impl Audited` for each request, and for the messages in it.
+fn list_audited(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
+    let is_listed = |class: &str, field: &str| {
+        let mut lines = include_str!("audited-fields.txt").lines().map(|line| line.split(' '));
+        lines.any(|mut words| words.next() == Some(class) && words.any(|word| word == field))
+    };
+    let mut waiting = Vec::new();
+    for service in compiler.descriptor_pool().services() {
+        waiting.extend(service.methods().map(|method| method.input()));
+    }
+    let mut done = BTreeSet::new();
+    let mut code = String::new();
+    while let Some(message) = waiting.pop() {
+        let name = message.name();
+        if !done.insert(name.to_owned()) {
+            continue;
+        }
+        let is_use = ["crypto.proto", "objects.proto", "ssh.proto"]
+            .iter()
+            .any(|file| message.parent_file().name().ends_with(file));
+        let is_recorded = |field: &str| {
+            is_listed("recorded", field) || (!is_use && is_listed("recorded-for-changes", field))
+        };
+        let mut fields = BTreeSet::new();
+        for field in message.fields().filter(|field| is_recorded(field.name())) {
+            let is_optional = field.field_descriptor_proto().proto3_optional();
+            match field.containing_oneof().filter(|_| !is_optional) {
+                Some(oneof) => {
+                    let is_copied = oneof.fields().all(|other| {
+                        is_recorded(other.name()) && other.kind().as_message().is_none()
+                    });
+                    assert!(is_copied, "{} has a field that can't be recorded", oneof.full_name());
+                    fields.insert(format!("{0}: self.{0}.clone(),", oneof.name()));
+                }
+                None => {
+                    waiting.extend(field.kind().as_message().filter(|_| !field.is_map()).cloned());
+                    fields.insert(format!("r#{0}: self.r#{0}.audited(text),", field.name()));
+                }
+            }
+        }
+        let fields = String::from_iter(fields);
+        writeln!(
+            code,
+            "impl Audited for v1::{name} {{ fn audited(&self, text: TextRule) -> Self {{"
+        )?;
+        writeln!(code, "Self {{ {fields} ..Self::default() }} }} }}")?;
+        if let Some(method) = name.strip_suffix("Request") {
+            writeln!(
+                code,
+                "impl AuditedRequest for v1::{name} {{ const METHOD: &str = {method:?}; }}"
+            )?;
+        }
+    }
+    Ok(code)
 }
 
 fn snake_case(name: &str) -> String {

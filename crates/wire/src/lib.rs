@@ -4,10 +4,12 @@
 //! nothing is decided here. What carries plaintext, shares, tokens or an
 //! encryption context prints as its name alone (`Debug`).
 
+mod audited;
 mod codec;
 mod redacted;
 mod rpc;
 
+pub use audited::{Audited, AuditedRequest, TextRule};
 pub use rpc::{Rpc, unary};
 
 /// The public interface, `strongroom.v1`.
