@@ -31,6 +31,9 @@ pub struct Json<'a> {
     complete: bool,
     parameters: &'a BTreeMap<String, String>,
     certificate_name: &'a str,
+    certificate_id: &'a str,
+    token_id: &'a str,
+    request: serde_json::Value,
 }
 
 #[derive(Serialize)]
@@ -71,6 +74,9 @@ impl<'a> From<&'a Event> for Json<'a> {
             complete: event.complete,
             parameters: &event.parameters,
             certificate_name: &event.certificate_name,
+            certificate_id: &event.certificate_id,
+            token_id: &event.token_id,
+            request: crate::request(event),
         }
     }
 }
@@ -83,7 +89,7 @@ mod tests {
     fn an_event_shows_all_its_fields() {
         let event = Event { items: vec![<_>::default()], ..Event::default() };
         let value = serde_json::to_value(Json::from(&event)).unwrap();
-        assert_eq!(value.as_object().unwrap().len(), 23);
+        assert_eq!(value.as_object().unwrap().len(), 26);
         assert_eq!(value["items"][0]["key_version"], 0);
     }
 }

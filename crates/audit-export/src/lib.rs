@@ -75,6 +75,11 @@ fn time(event: &Event) -> Timestamp {
     ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
 }
 
+/// What was asked, as an object.
+fn request(event: &Event) -> serde_json::Value {
+    serde_json::Value::Object(serde_json::from_str(&event.request).unwrap_or_default())
+}
+
 /// `None` for an empty text.
 fn given(text: &str) -> Option<&str> {
     Some(text).filter(|text| !text.is_empty())

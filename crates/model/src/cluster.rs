@@ -168,6 +168,8 @@ impl Cluster {
     pub const VERSION_WITH_CLUSTER_SEAL: u32 = 16;
     /// Version from which on certificates and the sessions of one user can be revoked (ADR 0070).
     pub const VERSION_WITH_REVOCATIONS: u32 = 16;
+    /// Version from which on events have their request, token and certificate (ADR 0071).
+    pub const VERSION_WITH_REQUESTS: u32 = 16;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

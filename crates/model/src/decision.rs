@@ -490,6 +490,10 @@ impl Writing {
     ///
     /// Panics if nobody asked whether the change needs a second person, although it can.
     pub(crate) fn finish(self, event: EventDraft) -> Decision {
+        let event = match self.target_name(&event) {
+            Some(name) => event.parameter("target", &name),
+            None => event,
+        };
         let Self { decided_at, reads, not_after, writes, plain_writes, asked, approved, tolerated } =
             self;
         let changes = !writes.is_empty() || !plain_writes.is_empty();
@@ -522,6 +526,20 @@ impl Writing {
         };
         decision.assert_invariants();
         decision
+    }
+
+    /// `user/NAME` or `role/NAME` of whom an event is about. Its request may have only an id.
+    fn target_name(&self, event: &EventDraft) -> Option<String> {
+        let row = RowId::principal(event.target()?);
+        let written = self
+            .writes
+            .iter()
+            .filter(|change| change.id == row)
+            .filter_map(|change| change.row.as_ref());
+        let principal =
+            written.chain(self.reads.seen(RowTable::Principals, &row)).find_map(Principal::of)?;
+        let kind = if principal.kind == PrincipalKind::Role { "role" } else { "user" };
+        Some(format!("{kind}/{}", principal.name))
     }
 
     /// The decision, with a result.

@@ -7,13 +7,22 @@
 pub mod facts;
 pub(crate) mod view;
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::Arc,
+};
 
 use prost::Message;
+use sha2::{Digest as _, Sha256};
 use strongroom_audit::{
-    Commitments, Detail, FURTHER_KEYS_MAX, Fact, KeyUse, Kind, Leaf, LeafOutcome, Operation, Reason,
+    Commitments, Detail, FURTHER_KEYS_MAX, Fact, FactName, KeyUse, Kind, Leaf, LeafOutcome,
+    Operation, Reason,
 };
-use strongroom_base::{AttemptId, KeyId, KeyVersion, NodeId, RequestId, UnixMillis, limits};
+use strongroom_base::{
+    AttemptId, CertificateId, KeyId, KeyVersion, NodeId, PrincipalId, RequestId, TokenId,
+    UnixMillis, limits,
+};
 use strongroom_crypto::{Context, SEALED_OVERHEAD_BYTES, commit};
 use strongroom_store_proto::store;
 
@@ -56,6 +65,29 @@ pub struct Circumstances {
     pub boot_count: u64,
     /// The recording node's clock.
     pub node_time: UnixMillis,
+    /// `None` if a member could not read them.
+    pub details: Option<CallDetails>,
+}
+
+/// What events record of a call from cluster version 16 on.
+#[derive(Clone, Default)]
+pub struct CallDetails {
+    /// The caller's certificate.
+    pub certificate: Option<CertificateId>,
+    /// Name of the call.
+    pub method: &'static str,
+    /// Its request, encoded, with only the fields that are recorded.
+    pub request: Vec<u8>,
+    /// Further parameters of the event.
+    pub notes: Vec<(&'static str, String)>,
+}
+
+/// The call whose request the events of an operation have.
+#[must_use]
+pub fn method_of(operation: Operation) -> Option<&'static str> {
+    let called =
+        if operation == Operation::ReplaceMember { Operation::AddMember } else { operation };
+    called.call().map(|call| call.method())
 }
 
 /// The data of a decision for its record.
@@ -65,6 +97,7 @@ pub struct EventDraft {
     operation: Operation,
     outcome: LeafOutcome,
     principal: Option<Found<Principal>>,
+    token: Option<TokenId>,
     key: Option<KeyId>,
     version: Option<KeyVersion>,
     context: Option<Arc<Context>>,
@@ -104,7 +137,7 @@ impl EventDraft {
             ..Self::new(operation.kind(), operation)
         };
         match &caller.login {
-            Login::Token { .. } => draft,
+            Login::Token { id, .. } => Self { token: Some(*id), ..draft },
             Login::Certificate => draft.parameter(CALLER_LOGIN, "certificate"),
             Login::AccessKey(id) => draft.parameter(CALLER_ACCESS_KEY, id.as_str()),
             Login::Session(session) => {
@@ -138,6 +171,7 @@ impl EventDraft {
             operation,
             outcome: LeafOutcome::Success,
             principal: None,
+            token: None,
             key: None,
             version: None,
             context: None,
@@ -224,6 +258,14 @@ impl EventDraft {
         Self { outcome: LeafOutcome::Refused(reason), ..self }
     }
 
+    /// The user or role that it is about.
+    pub(crate) fn target(&self) -> Option<PrincipalId> {
+        self.facts.iter().find_map(|fact| match fact {
+            Fact::Id(FactName::Principal, id) => Some(PrincipalId::from_bytes(*id)),
+            _ => None,
+        })
+    }
+
     /// What kind of event it is.
     #[must_use]
     pub fn kind(&self) -> Kind {
@@ -292,11 +334,22 @@ pub(crate) fn record(draft: &EventDraft, at: &Circumstances, salt: [u8; 16]) -> 
         reason: draft.outcome.reason().map(|reason| reason.text().to_owned()).unwrap_or_default(),
         certificate_name: at.certificate_name.clone(),
         parameters: pairs(&draft.parameters),
+        ..Default::default()
     };
-    if body.encoded_len() + SEALED_OVERHEAD_BYTES > limits::BODY_BYTES_MAX {
-        // Many items with large contexts: the commitment to each is kept.
-        body.items.iter_mut().for_each(|item| item.context.clear());
+    if let Some(details) = &at.details {
+        body.token_id = draft.token.map(|id| id.as_bytes().to_vec()).unwrap_or_default();
+        body.certificate_id = details.certificate.map(|id| id.0);
+        if method_of(draft.operation) == Some(details.method) {
+            body.request.clone_from(&details.request);
+        }
+        let notes = details.notes.iter().map(|(name, value)| store::ContextPair {
+            key: (*name).to_owned(),
+            value: value.clone(),
+        });
+        body.parameters.extend(notes);
+        body.parameters.sort_by(|one, other| one.key.cmp(&other.key));
     }
+    make_fit(&mut body);
     let commitments = Commitments {
         context: commit(&salt, &committed(draft.context.as_deref(), &body.parameters)),
         source_address: commit(&salt, body.source_address.as_bytes()),
@@ -304,6 +357,45 @@ pub(crate) fn record(draft: &EventDraft, at: &Circumstances, salt: [u8; 16]) -> 
         request_id: commit(&salt, at.request.as_bytes()),
     };
     Record { leaf: leaf(draft, at, Some(commitments)), body }
+}
+
+/// Leaves out of a body that is too large what tells least. A digest stays of each such part.
+fn make_fit(body: &mut store::AuditBody) {
+    let excess = |body: &store::AuditBody| {
+        (body.encoded_len() + SEALED_OVERHEAD_BYTES).saturating_sub(limits::BODY_BYTES_MAX)
+    };
+    if excess(body) == 0 {
+        return;
+    }
+    // Readers find a repeated context by its commitment.
+    let mut kept = BTreeSet::new();
+    for item in &mut body.items {
+        if !kept.insert(item.context_commitment.clone()) {
+            item.context.clear();
+        }
+    }
+    // Refused items go first, so that a caller can't hide its decryptions behind padding.
+    let mut left = excess(body);
+    let needed: BTreeSet<_> = body
+        .items
+        .iter()
+        .filter(|item| item.reason.is_empty())
+        .map(|item| item.context_commitment.clone())
+        .collect();
+    let mut items: Vec<_> = body.items.iter_mut().collect();
+    items.sort_by_cached_key(|item| {
+        (!needed.contains(&item.context_commitment), item.encoded_len())
+    });
+    while left > 0
+        && let Some(item) = items.pop()
+    {
+        let before = item.encoded_len();
+        item.context.clear();
+        left = left.saturating_sub(before - item.encoded_len());
+    }
+    if left > 0 && !body.request.is_empty() {
+        body.request_sha256 = Sha256::digest(std::mem::take(&mut body.request)).to_vec();
+    }
 }
 
 /// Makes the canonical bytes of a record that has no body.

@@ -112,7 +112,7 @@ pub use cluster::{Cluster, Disagreement, EarlierHistory, RecordError, Region, Re
 pub use decision::{Basis, Decided, Decision, NameIndex, PlainChange, RowChange, Viewed};
 pub use errors::{Class, Limit, LockOut, Problem, Refusal};
 pub use events::view::{EventView, ItemView, PrivateView};
-pub use events::{Circumstances, EventDraft, ItemDraft, facts};
+pub use events::{CallDetails, Circumstances, EventDraft, ItemDraft, facts, method_of};
 pub use keys::algorithms::{Algorithm, algorithms, is_done_with};
 pub use keys::aliases::{
     AliasName, AliasView, aliases_of_key, create_alias, delete_alias, update_alias, view_alias,

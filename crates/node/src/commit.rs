@@ -10,6 +10,7 @@ pub mod ledger;
 pub mod own_acts;
 pub(crate) mod proposer;
 pub(crate) mod record;
+pub(crate) mod request;
 pub(crate) mod signatures;
 pub mod turns;
 

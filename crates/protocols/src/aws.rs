@@ -183,7 +183,7 @@ impl Arrived {
 
     /// Who signed the request, for a decision.
     fn caller(&self, credentials: &Arc<Credentials>) -> Result<Caller, Status> {
-        Caller::of(&tonic::Request::from_http(self.call_of("", &[], credentials)))
+        Caller::without_message(&tonic::Request::from_http(self.call_of("", &[], credentials)))
     }
 
     fn signed(&self, service: &str) -> Result<SignedRequest, Fault> {

@@ -141,7 +141,7 @@ impl CallLayer {
                 is_use: false,
                 certificates: admitted.certificates,
             });
-            let caller = Caller::of(&tonic::Request::from_http(request))?;
+            let caller = Caller::without_message(&tonic::Request::from_http(request))?;
             self.lifecycle.wait_for_scrub(times.answer).await;
             tokio::time::timeout_at(times.end.into(), work(caller))
                 .await

@@ -22,6 +22,7 @@ use strongroom_node::{
 };
 use strongroom_oidc::KeyCache;
 use strongroom_server_common::statuses;
+use strongroom_wire::AuditedRequest;
 use strongroom_wire::v1::{self, access_server::Access};
 use tonic::{Request, Response, Status};
 
@@ -46,7 +47,7 @@ impl AccessService {
     }
 
     /// The caller of a change of access keys and sessions, once every member knows them.
-    fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    fn changes(&self, request: &Request<impl AuditedRequest>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
         versions::require_sessions(&self.core.replica)?;
         Ok(caller)

@@ -22,6 +22,7 @@ use strongroom_node::{
     core::Core,
 };
 use strongroom_policy::Kind;
+use strongroom_wire::AuditedRequest;
 use strongroom_wire::v1::{self, policies_server::Policies};
 use tonic::{Request, Response, Status};
 
@@ -44,14 +45,14 @@ impl PoliciesService {
     }
 
     /// The caller of a change, once every member knows policies.
-    fn changes<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    fn changes(&self, request: &Request<impl AuditedRequest>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
         versions::require_policies(&self.core.replica)?;
         Ok(caller)
     }
 
     /// The caller of a change of what came later: roles, and the creation of users.
-    fn changes_roles<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+    fn changes_roles(&self, request: &Request<impl AuditedRequest>) -> Result<Caller, Status> {
         let caller = Caller::of(request)?;
         versions::require_sessions(&self.core.replica)?;
         Ok(caller)

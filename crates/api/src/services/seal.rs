@@ -9,6 +9,7 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_barrier::{self as barrier, Share, ShareRefusal, Step};
 use strongroom_base::limits;
 use strongroom_model::{self as model, facts};
+use strongroom_wire::AuditedRequest;
 use strongroom_wire::v1::{self, seal_server::Seal};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
@@ -299,7 +300,7 @@ impl SealService {
 }
 
 /// A caller with an operator's certificate.
-pub(super) fn operator<T>(request: &Request<T>) -> Result<Caller, Status> {
+pub(super) fn operator(request: &Request<impl AuditedRequest>) -> Result<Caller, Status> {
     let caller = Some(Caller::of(request)?).filter(|caller| caller.operator().is_some());
     caller.ok_or_else(|| {
         errors::denied("this call needs an operator's certificate of the cluster's CA")

@@ -29,6 +29,9 @@ use crate::{
     times::{PointInTime, point_in_time, time_text},
 };
 
+/// Of a request in a table; JSON and CSV have all of it.
+const REQUEST_BYTES_SHOWN: usize = 120;
+
 #[derive(Subcommand)]
 pub(crate) enum AuditCommand {
     /// List events, newest first
@@ -375,6 +378,10 @@ fn detail(event: &Event) -> String {
     let pairs: Vec<_> = event.encryption_context.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !pairs.is_empty() {
         parts.push(format!("context[{}]", pairs.join(" ")));
+    }
+    if event.kind != "use" && event.items.is_empty() && !event.request.is_empty() {
+        let shown = &event.request[..event.request.floor_char_boundary(REQUEST_BYTES_SHOWN)];
+        parts.push(format!("request={shown}{}", if shown == event.request { "" } else { "…" }));
     }
     printable(&parts.join(" "))
 }

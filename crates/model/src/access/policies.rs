@@ -192,6 +192,7 @@ pub fn put_policy(
     }
     let (row, now) = (name.row(basis), basis.node_time);
     let before = reading.find::<Policy>(row)?;
+    let event = event.parameter("is_new", &before.is_none().to_string());
     if let Err(refusal) = checked.check_against(before.as_ref().map(|before| &before.document)) {
         return Ok(reading.refuse(event, refusal));
     }

@@ -10,7 +10,7 @@ mod record;
 
 use std::sync::Arc;
 
-use strongroom_audit::Operation;
+use strongroom_audit::{Fact, FactName, Operation};
 use strongroom_base::{PrincipalId, UnixMillis, limits};
 use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
 use strongroom_policy::{self as policy, Document, Kind};
@@ -275,6 +275,15 @@ pub struct NewSession {
     pub source_identity: Option<String>,
 }
 
+impl NewSession {
+    /// Adds what links the event to the later ones of the session.
+    fn record(&self, event: EventDraft) -> EventDraft {
+        event
+            .parameter("access_key_id", self.key.id.as_str())
+            .fact(Fact::Number(FactName::ExpiresMs, self.expires.0))
+    }
+}
+
 /// A role and its trust.
 pub(crate) struct Trusted {
     pub(crate) role: Found<Principal>,
@@ -378,7 +387,7 @@ pub fn assume_role(
         false => event.parameter("policy_arns", &request.policies.join(" ")),
     };
     Ok(match begun {
-        Ok(session) => reading.allow(event, session),
+        Ok(session) => reading.allow(session.record(event), session),
         Err(refusal) => reading.refuse(event, refusal),
     })
 }

@@ -3,7 +3,10 @@
 use strongroom_audit::{
     Commitments, Fact, FactName, Kind, Leaf, LeafError, LeafOutcome, Operation,
 };
-use strongroom_base::{AttemptId, KeyId, KeyVersion, NodeId, PrincipalId, RequestId, UnixMillis};
+use strongroom_base::{
+    AttemptId, CertificateId, KeyId, KeyVersion, NodeId, PrincipalId, RequestId, TokenId,
+    UnixMillis,
+};
 use strongroom_crypto::{Context, commit};
 use strongroom_store_proto::{self as format, store};
 
@@ -53,6 +56,14 @@ pub struct PrivateView {
     pub source_address: String,
     /// Name in the caller's certificate.
     pub certificate_name: String,
+    /// Id of that certificate.
+    pub certificate: Option<CertificateId>,
+    /// The caller's token.
+    pub token: Option<TokenId>,
+    /// The recorded fields of the request, encoded.
+    pub asked: Vec<u8>,
+    /// Their digest, if they did not fit.
+    pub asked_sha256: Vec<u8>,
     /// Encryption context, sorted by key.
     pub context: Vec<(String, String)>,
     /// Items of a batch call.
@@ -133,6 +144,10 @@ impl PrivateView {
             principal_name: body.principal_name,
             source_address: body.source_address,
             certificate_name: body.certificate_name,
+            certificate: body.certificate_id.map(CertificateId),
+            token: TokenId::from_slice(&body.token_id).ok(),
+            asked: body.request,
+            asked_sha256: body.request_sha256,
             context: context.pairs().to_vec(),
             items: body.items.into_iter().map(ItemView::new).collect(),
             parameters: body.parameters.into_iter().map(pair).collect(),

@@ -235,6 +235,14 @@ impl ReadSet {
         self.open(rows, T::TABLE, id)?.map(Found::new).transpose()
     }
 
+    /// A row that was read and found.
+    pub(crate) fn seen(&self, table: RowTable, id: &RowId) -> Option<&TypedRow> {
+        match &self.read_of(table, id)?.seen {
+            Seen::Opened(opened) => Some(&opened.row),
+            Seen::Absent | Seen::Sealed(_) => None,
+        }
+    }
+
     /// Reads a row that was not read before.
     pub(crate) fn open(
         &mut self,

@@ -201,6 +201,7 @@ pub(crate) fn circumstances() -> Circumstances {
         source_address: "192.0.2.7:4711".into(),
         certificate_name: "billing".into(),
         node: NodeId::new(1).unwrap(),
+        details: None,
         boot_count: 1,
         node_time: UnixMillis(1_000),
     }

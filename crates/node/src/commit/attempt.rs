@@ -501,7 +501,7 @@ async fn wait_applied(
 
 async fn propose(context: &DecisionContext<'_>, caller: &Caller, decision: &Decision) -> Settled {
     let core = context.core;
-    let circumstances = record::circumstances(core, Some(caller));
+    let circumstances = record::detailed(core, &context.secrets.cluster, Some(caller));
     let mut sealer = KeyringSealer::new(context.secrets.keyring(), context.secrets.cluster.history);
     let encoded = model::encode_transaction(decision, &circumstances, pooled_id(), &mut sealer);
     let Ok(model::Encoded { transaction, guards }) = encoded else { return Settled::TooLarge };

@@ -9,15 +9,16 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use strongroom_base::{CertificateId, ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
-use strongroom_model::{AccessKeyProof, WebIdentity};
+use strongroom_model::{AccessKeyProof, CallDetails, WebIdentity};
 use strongroom_net::{ConnectInfo, PeerIdentity, Role};
 use strongroom_server_common::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
+use strongroom_wire::AuditedRequest;
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataMap, MetadataValue},
 };
 
-use crate::commit::{callers::CredentialTag, errors};
+use crate::commit::{callers::CredentialTag, errors, request};
 
 /// Scheme of the `authorization` metadata entry (RFC 6750).
 const BEARER: &str = "Bearer ";
@@ -82,16 +83,30 @@ pub struct Caller {
     pub identity: Option<Arc<PeerIdentity>>,
     /// Whether only a front says so.
     is_forwarded: bool,
+    /// For its audit event.
+    pub(crate) details: CallDetails,
 }
 
 impl Caller {
+    /// Reads metadata and connection of a request, and what its event records of its message.
+    ///
+    /// # Errors
+    ///
+    /// As [`Caller::without_message`].
+    pub fn of<T: AuditedRequest>(request: &Request<T>) -> Result<Self, Status> {
+        let mut caller = Self::without_message(request)?;
+        caller.details.method = T::METHOD;
+        caller.details.request = request::encode(request.get_ref());
+        Ok(caller)
+    }
+
     /// Reads metadata and connection of a request.
     ///
     /// # Errors
     ///
     /// `UNAUTHENTICATED` for an `authorization` entry that is no bearer token; `PERMISSION_DENIED`
     /// for forwarded entries from a peer that is no front.
-    pub fn of<T>(request: &Request<T>) -> Result<Self, Status> {
+    pub fn without_message<T>(request: &Request<T>) -> Result<Self, Status> {
         let info = *request
             .extensions()
             .get::<CallInfo>()
@@ -116,7 +131,9 @@ impl Caller {
                 (source_address, identity)
             }
         };
-        Ok(Self { info, credentials, source_address, identity, is_forwarded })
+        let details =
+            CallDetails { certificate: info.certificates.caller, ..CallDetails::default() };
+        Ok(Self { info, credentials, source_address, identity, is_forwarded, details })
     }
 
     /// The deadline.
@@ -134,6 +151,7 @@ impl Caller {
             source_address: self.source_address,
             identity: self.identity.clone(),
             is_forwarded: self.is_forwarded,
+            details: self.details.clone(),
         }
     }
 
@@ -268,7 +286,7 @@ mod tests {
         for (name, value) in entries {
             request.metadata_mut().insert(*name, value.parse().unwrap());
         }
-        Caller::of(&request)
+        Caller::without_message(&request)
     }
 
     fn uri(role: Role) -> String {

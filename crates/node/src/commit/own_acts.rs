@@ -76,7 +76,7 @@ pub(crate) async fn commit_for(
 ) -> Result<Option<Verdict>, OwnActError> {
     let attempt = {
         let Some(decision) = decide_on(core, &secrets, decide)? else { return Ok(None) };
-        let circumstances = record::circumstances(core, caller);
+        let circumstances = record::detailed(core, &secrets.cluster, caller);
         let mut sealer = KeyringSealer::new(secrets.keyring(), secrets.cluster.history);
         let encoded =
             model::encode_transaction(&decision, &circumstances, random_id(), &mut sealer)?;

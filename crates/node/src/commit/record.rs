@@ -4,7 +4,7 @@
 use strongroom_barrier::{Keyring, Nonces};
 use strongroom_base::{AttemptId, HistoryId, RequestId, Revision};
 use strongroom_crypto::{RowAddress, SecretBytes, TokenSecret};
-use strongroom_model::{Circumstances, NameIndex, RowId, RowTable, Sealer};
+use strongroom_model::{Circumstances, Cluster, NameIndex, RowId, RowTable, Sealer};
 
 use crate::{
     cluster::clock,
@@ -28,7 +28,17 @@ pub(crate) fn circumstances(core: &Core, caller: Option<&Caller>) -> Circumstanc
         node: core.node,
         boot_count: core.boot.count,
         node_time: clock::wall_now(),
+        details: None,
     }
+}
+
+/// The same for a record with a body, with all that every member of `cluster` can read.
+#[must_use]
+pub(crate) fn detailed(core: &Core, cluster: &Cluster, caller: Option<&Caller>) -> Circumstances {
+    let details = caller
+        .filter(|_| cluster.version >= Cluster::VERSION_WITH_REQUESTS)
+        .map(|caller| caller.details.clone());
+    Circumstances { details, ..circumstances(core, caller) }
 }
 
 /// Encrypts with a keyring; every nonce comes from the operating system.

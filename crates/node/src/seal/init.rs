@@ -209,7 +209,7 @@ fn make(
     };
     let wrap = |revision| made.wrap_keyring(revision, Nonces::draw(&mut OsEntropy));
     let (decision, secret) = model::form(&formation, wrap, &mut OsEntropy);
-    let circumstances = record::circumstances(core, Some(caller));
+    let circumstances = record::detailed(core, &cluster, Some(caller));
     let mut sealer = KeyringSealer::new(&made.keyring, cluster.history);
     let encoded = if version >= Cluster::VERSION_WITH_RETENTION {
         model::encode_transaction(&decision, &circumstances, random_id(), &mut sealer)

@@ -90,7 +90,8 @@ pub fn get_session_token(
     };
     key.session = Some(sealed(basis, record, &mut entropy));
     let (arn, user_id, source_identity) = (caller.arn(basis.cluster), None, None);
-    Ok(reading.allow(event, NewSession { key, expires, arn, user_id, source_identity }))
+    let session = NewSession { key, expires, arn, user_id, source_identity };
+    Ok(reading.allow(session.record(event), session))
 }
 
 /// Who has such a session: whoever has the access key that began it, while that is active.

@@ -5,7 +5,7 @@ use strongroom_base::{AuditSequence, HistoryId};
 use strongroom_model::EventView;
 use strongroom_wire::v1;
 
-use crate::{core::Core, monitoring::status::hex};
+use crate::{commit::request, core::Core, monitoring::status::hex};
 
 /// Renders a leaf and, if it can be read, its body.
 #[must_use]
@@ -49,6 +49,10 @@ pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1
         event.request_id = private.request.to_string();
         event.principal_name = private.principal_name;
         event.certificate_name = private.certificate_name;
+        event.certificate_id = private.certificate.map(|id| id.to_string()).unwrap_or_default();
+        event.token_id = private.token.map(|id| id.to_string()).unwrap_or_default();
+        event.request = request::to_json(view.operation, &private.asked, &private.asked_sha256)
+            .unwrap_or_default();
         event.source_address = private.source_address;
         event.encryption_context = private.context.into_iter().collect();
         event.parameters = private.parameters.into_iter().collect();

@@ -1,0 +1,83 @@
+//! A request as its audit event stores it, and as readers get it (ADR 0071).
+
+use std::sync::LazyLock;
+
+use prost_reflect::{DescriptorPool, DynamicMessage, SerializeOptions};
+use sha2::{Digest as _, Sha256};
+use strongroom_audit::Operation;
+use strongroom_wire::{AuditedRequest, FILE_DESCRIPTOR_SET, TextRule};
+
+use crate::monitoring::status::hex;
+
+/// Leaves room in a body for the rest, and holds the longest policy without its white space.
+const REQUEST_BYTES_MAX: usize = 44 * 1024;
+/// Texts up to this length are never replaced by their digest.
+const SHORT_TEXT_BYTES: usize = 256;
+
+/// The recorded fields, encoded. Long texts are shortened only as far as necessary.
+pub(super) fn encode(request: &impl AuditedRequest) -> Vec<u8> {
+    let mut encoded = Vec::new();
+    for rule in [str::to_owned as TextRule, keep_documents, digest_if_long] {
+        encoded = request.audited(rule).encode_to_vec();
+        if encoded.len() <= REQUEST_BYTES_MAX {
+            break;
+        }
+    }
+    encoded
+}
+
+/// Padding with white space or escapes must not hide a policy.
+fn keep_documents(text: &str) -> String {
+    match serde_json::from_str::<serde_json::Value>(text.trim_start_matches('\u{feff}')) {
+        Ok(document) if document.is_object() => document.to_string(),
+        _ => digest_if_long(text),
+    }
+}
+
+fn digest_if_long(text: &str) -> String {
+    if text.len() <= SHORT_TEXT_BYTES { text.to_owned() } else { omitted(&Sha256::digest(text)) }
+}
+
+fn omitted(digest: &[u8]) -> String {
+    format!("omitted:sha256:{}", hex(digest))
+}
+
+/// A stored request as JSON; `None` if it has no field. `digest` stands for one that did not fit.
+pub(crate) fn to_json(operation: Operation, encoded: &[u8], digest: &[u8]) -> Option<String> {
+    static MESSAGES: LazyLock<DescriptorPool> = LazyLock::new(|| {
+        DescriptorPool::decode(FILE_DESCRIPTOR_SET)
+            .expect("the descriptors were made by our own build")
+    });
+    if encoded.is_empty() {
+        return (!digest.is_empty())
+            .then(|| serde_json::json!({ "request": omitted(digest) }).to_string());
+    }
+    let name = format!("strongroom.v1.{}Request", strongroom_model::method_of(operation)?);
+    let message = DynamicMessage::decode(MESSAGES.get_message_by_name(&name)?, encoded).ok()?;
+    let options =
+        SerializeOptions::new().use_proto_field_name(true).stringify_64_bit_integers(false);
+    let mut json = message.serialize_with_options(serde_json::value::Serializer, &options).ok()?;
+    // Maps come in any order, but a feed must repeat an event exactly.
+    json.sort_all_objects();
+    Some(json.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_wire::v1::CreateKeyRequest;
+
+    use super::*;
+
+    #[test]
+    fn padding_hides_no_policy_and_what_does_not_fit_is_marked() {
+        let policy = format!("{{{}\"Statement\": []}}", " ".repeat(100_000));
+        let request =
+            CreateKeyRequest { policy, description: "d".repeat(8000), ..Default::default() };
+        let json = to_json(Operation::CreateKey, &encode(&request), &[]).unwrap();
+        let description = omitted(&Sha256::digest(&request.description));
+        assert_eq!(
+            json,
+            format!(r#"{{"description":"{description}","policy":"{{\"Statement\":[]}}"}}"#)
+        );
+    }
+}
