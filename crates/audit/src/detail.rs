@@ -84,6 +84,8 @@ facts! {
     Archived = 18, "archived";
     /// What gave a node the root key, if not shares: 1 an unsealer, 2 another member.
     UnsealedBy = 19, "unsealed_by";
+    /// Id of the caller's certificate, in a record without a body. Since cluster version 16.
+    Certificate = 20, "certificate";
     /// The principal that was acted on.
     Principal = 128, "principal";
     /// The token that was acted on.
@@ -136,6 +138,7 @@ impl Fact {
 impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Number(FactName::Certificate, id) => strongroom_base::CertificateId(*id).fmt(f),
             Self::Number(_, value) => value.fmt(f),
             Self::Id(_, id) => strongroom_base::KeyId::from_bytes(*id).fmt(f),
         }

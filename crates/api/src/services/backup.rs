@@ -73,7 +73,7 @@ impl BackupService {
             .await;
         }
         self.require_version()?;
-        core.seal.ceremony.record(core, Operation::CreateBackup, None, &[node]).await;
+        core.seal.ceremony.record_sealed(core, caller, Operation::CreateBackup, &[node]).await;
         Ok(())
     }
 }

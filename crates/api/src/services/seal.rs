@@ -385,7 +385,11 @@ impl Seal for SealService {
         let caller = Caller::of(&request)?;
         self.require_operator(&caller, Operation::ResetUnseal).await?;
         let sealed = unseal::reset(&self.core);
-        self.core.seal.ceremony.record(&self.core, Operation::ResetUnseal, None, &[]).await;
+        self.core
+            .seal
+            .ceremony
+            .record_sealed(&self.core, &caller, Operation::ResetUnseal, &[])
+            .await;
         if sealed {
             tracing::warn!(
                 "sealed again before this node served; the shares entered so far are forgotten"
@@ -402,11 +406,13 @@ impl Seal for SealService {
     ) -> Result<Response<v1::SealNodeResponse>, Status> {
         let caller = Caller::of(&request)?;
         self.require_operator(&caller, Operation::Seal).await?;
-        drop(caller);
+        // Its token must be wiped with the other secrets.
+        let mut caller = caller;
+        caller.credentials = None;
         let (sealed, stored) = marks::seal_node(&self.core).await;
         if sealed {
             // Recorded before the wait, because the caller may give up during it.
-            self.core.seal.ceremony.record(&self.core, Operation::Seal, None, &[]).await;
+            self.core.seal.ceremony.record_sealed(&self.core, &caller, Operation::Seal, &[]).await;
         }
         self.require_wiped().await?;
         if sealed {

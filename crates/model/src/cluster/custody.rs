@@ -21,6 +21,23 @@ impl SealConfig {
         holders
     }
 
+    /// Who holds these shares, in words.
+    #[must_use]
+    pub fn holder_names(&self, indexes: &[u8]) -> String {
+        let named = self
+            .holders()
+            .into_iter()
+            .zip(1..=u8::MAX)
+            .filter(|(_, index)| indexes.contains(index));
+        let names =
+            named.map(
+                |(holder, index)| {
+                    if holder.name.is_empty() { format!("share {index}") } else { holder.name }
+                },
+            );
+        names.collect::<Vec<_>>().join(", ")
+    }
+
     /// Notes that these shares were shown. A day is exact enough, and lets nodes be unsealed together without
     /// superseding each other.
     pub fn prove(&mut self, indexes: &[u8], now: UnixMillis) {

@@ -155,6 +155,14 @@ impl Caller {
         }
     }
 
+    /// The same call, whose event has one more parameter unless `value` is empty.
+    #[must_use]
+    pub(crate) fn noting(&self, name: &'static str, value: String) -> Self {
+        let mut caller = self.until(self.deadline().0);
+        caller.details.notes.extend((!value.is_empty()).then_some((name, value)));
+        caller
+    }
+
     /// The same call with these credentials.
     #[must_use]
     pub fn with(self, credentials: Credentials) -> Self {

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use strongroom_audit::{Detail, Fact, Leaf, Operation, Reason};
+use strongroom_audit::{Detail, Fact, FactName, Leaf, Operation, Reason};
 use strongroom_barrier::ShareRefusal;
 use strongroom_base::LogIndex;
 use strongroom_model::{self as model, facts};
@@ -126,7 +126,7 @@ impl Ceremony {
     }
 
     /// Records a step with the certificate and the address of its caller. If the cluster does not take that now,
-    /// the step is kept without them.
+    /// the step is kept without a body.
     pub async fn record_by(
         self: &Arc<Self>,
         core: &Core,
@@ -144,7 +144,26 @@ impl Ceremony {
                 return;
             }
         }
-        self.keep(core, operation, None, facts).await;
+        self.record_sealed(core, caller, operation, facts).await;
+    }
+
+    /// Keeps a step with all that a sealed node can record of its caller: the id of the certificate.
+    pub async fn record_sealed(
+        self: &Arc<Self>,
+        core: &Core,
+        caller: &Caller,
+        operation: Operation,
+        facts: &[Fact],
+    ) {
+        let mut facts = facts.to_vec();
+        if let Some(id) = caller.info.certificates.caller
+            && super::unseal::records(&core.replica.state).is_ok_and(|records| {
+                records.cluster.version >= model::Cluster::VERSION_WITH_REQUESTS
+            })
+        {
+            facts.push(Fact::Number(FactName::Certificate, id.0));
+        }
+        self.keep(core, operation, None, &facts).await;
     }
 
     async fn keep(

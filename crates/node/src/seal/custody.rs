@@ -125,6 +125,18 @@ pub(super) async fn change(
     Err(errors::contention())
 }
 
+/// The same call, whose event names the holder of this share if it is a present one.
+pub(super) fn with_holder(core: &Core, caller: &Caller, share: &str) -> Caller {
+    let found = Share::parse(share).ok().zip(unseal::records(&core.replica.state).ok());
+    let present = found.filter(|(share, records)| share.seal_epoch() == records.seal.seal_epoch);
+    caller.noting(
+        "holders",
+        present
+            .map(|(share, records)| records.seal.holder_names(&[share.index()]))
+            .unwrap_or_default(),
+    )
+}
+
 /// Checks a share, and records that its holder has it.
 pub async fn verify_share(
     core: &Core,
@@ -137,7 +149,7 @@ pub async fn verify_share(
     let (mut holder, mut refusal) = (None, None);
     let changed = change(
         core,
-        caller,
+        &with_holder(core, caller, text),
         Operation::VerifyShare,
         (&[facts::share_index(index)], None),
         |seal, cluster| {

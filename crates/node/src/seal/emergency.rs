@@ -136,12 +136,13 @@ pub async fn submit(
     let epoch = secrets.unsealed.config().seal_epoch();
     drop(secrets);
     let (progress, threshold, complete) = take(&core.seal, epoch, request)?;
+    let caller = &super::custody::with_holder(core, caller, &request.share);
     if let Some((begun, shares)) = complete {
         grant(core, caller, begun, shares, &request.share).await?;
         tracing::warn!("emergency access was granted: there is a new administrator");
     } else {
         let steps = [facts::progress(progress), facts::threshold(threshold)];
-        core.seal.ceremony.record(core, Operation::SubmitEmergencyShare, None, &steps).await;
+        core.seal.ceremony.record_by(core, caller, Operation::SubmitEmergencyShare, &steps).await;
     }
     Ok(v1::SubmitEmergencyShareResponse {
         progress: progress.into(),
@@ -219,7 +220,7 @@ async fn commit(core: &Core, caller: &Caller, begun: &Begun) -> Result<(), Statu
                 None
             }))
         };
-        let verdict = own_acts::commit(core, secrets, decide).await;
+        let verdict = own_acts::commit_for(core, secrets, Some(caller), decide).await;
         if let Some(refusal) = refused {
             return Err(errors::refused(&refusal));
         }

@@ -129,7 +129,12 @@ pub async fn begin(
     let id = terms.id;
     core.seal
         .ceremony
-        .record_by(core, caller, Operation::BeginHandover, &[facts::change(id)])
+        .record_by(
+            core,
+            &caller.noting("terms", terms.text()),
+            Operation::BeginHandover,
+            &[facts::change(id)],
+        )
         .await;
     *core.seal.handover.0.lock() = Some(Begun { terms, to, shares: UnsealProgress::new(config) });
     let forgetful = Arc::downgrade(core);
@@ -252,7 +257,7 @@ pub async fn submit(
         .ceremony
         .record_by(
             core,
-            caller,
+            &custody::with_holder(core, caller, &request.share),
             Operation::SubmitHandoverShare,
             &[facts::share_index(index), facts::change(id)],
         )
@@ -297,7 +302,10 @@ async fn commit(
     };
     drop(opened);
     let indexes: Vec<_> = shares.iter().map(Share::index).collect();
-    custody::change(core, caller, operation, (&facts, name), |seal, cluster| {
+    let caller = caller
+        .noting("terms", begun.terms.text())
+        .noting("holders", records.seal.holder_names(&indexes));
+    custody::change(core, &caller, operation, (&facts, name), |seal, cluster| {
         if seal.seal_epoch != config.seal_epoch() {
             return Err(not_found());
         }

@@ -116,10 +116,10 @@ pub struct ShareRound(u64);
 pub enum Way {
     /// The shares with these indexes.
     Shares(Vec<u8>),
-    /// An unsealer, when the shares of `init` were stored.
-    Init,
-    /// An unsealer.
-    Unsealer,
+    /// The unsealer with this name, when the shares of `init` were stored.
+    Init(String),
+    /// The unsealer with this name.
+    Unsealer(String),
     /// Another member, within a maintenance window.
     Member,
 }

@@ -246,7 +246,10 @@ pub async fn begin(
         Ok((response, Some(told), Some(id)))
     })??;
     if let Some(told) = told {
-        core.seal.ceremony.record_by(core, caller, Operation::BeginRekey, &told).await;
+        let terms =
+            core.seal.rekeying.begun.lock().as_ref().map(|begun| begun.receivers.terms.text());
+        let caller = caller.noting("terms", terms.unwrap_or_default());
+        core.seal.ceremony.record_by(core, &caller, Operation::BeginRekey, &told).await;
     }
     if let Some(id) = new {
         tracing::warn!(%id, "a rekey was begun: holders of shares can replace the root key");
@@ -293,7 +296,9 @@ pub async fn submit(
         Ok::<_, NotAccepted>((taken, begun.progress(), Arc::clone(&begun.receivers)))
     })?;
     let ((told, complete), (mut stage, mut progress, needed), receivers) = taken?;
-    core.seal.ceremony.record(core, Operation::SubmitRekeyShare, None, &told).await;
+    let holder = super::custody::with_holder(core, caller, &request.share)
+        .noting("terms", receivers.terms.text());
+    core.seal.ceremony.record_by(core, &holder, Operation::SubmitRekeyShare, &told).await;
     if let Some(rekey) = complete {
         in_force::put(core, caller, &receivers, &rekey).await?;
         (stage, progress) = (v1::RekeyStage::Done, needed);

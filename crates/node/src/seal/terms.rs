@@ -5,12 +5,24 @@ use strongroom_wire::v1;
 
 use crate::{core::Core, entropy::random_id, monitoring::status};
 
+const RECORDED_BYTES_MAX: usize = 16 * 1024;
+
 pub(super) struct Terms {
     pub(super) id: ChangeId,
     pub(super) shown: v1::GetTermsResponse,
 }
 
 impl Terms {
+    /// As an audit event has them. Only those of a rekey with hundreds of holders are cut.
+    pub(super) fn text(&self) -> String {
+        let mut text = self.shown.terms.join(" ");
+        if text.len() > RECORDED_BYTES_MAX {
+            text.truncate(text.floor_char_boundary(RECORDED_BYTES_MAX));
+            text += &format!(" … (cut; the digest of all is {})", self.id);
+        }
+        text
+    }
+
     pub(super) fn new(terms: Vec<String>, needs_consent: bool) -> Self {
         let salt = random_id().to_vec();
         Self {

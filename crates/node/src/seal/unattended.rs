@@ -77,11 +77,12 @@ async fn attempt(core: &Core) -> anyhow::Result<()> {
 async fn open(
     core: &Core,
     records: Records,
-    (round, way): (ShareRound, Way),
+    (round, way): (ShareRound, fn(String) -> Way),
 ) -> anyhow::Result<()> {
     let (mut tries, mut problems) = (FuturesUnordered::new(), Vec::new());
     for record in &records.seal.custody.unsealers {
-        let (way, opened) = (way.clone(), unsealers::open(core, &records, record));
+        let way = way(record.name.clone());
+        let opened = unsealers::open(core, &records, record);
         tries.push(
             opened
                 .map_ok(|it| (it, way))

@@ -296,17 +296,43 @@ async fn commit_record(core: &Core) -> Result<bool, RecordsError> {
     }
     let by = match way {
         Way::Shares(_) => None,
-        Way::Init | Way::Unsealer => Some(Fact::Number(FactName::UnsealedBy, 1)),
+        Way::Init(_) | Way::Unsealer(_) => Some(Fact::Number(FactName::UnsealedBy, 1)),
         Way::Member => Some(Fact::Number(FactName::UnsealedBy, 2)),
     };
     let next = Some(&next).filter(|next| **next != records.seal);
     let decision = model::complete_unseal(applied, &records.revisions, &records.seal, (next, by));
-    let circumstances = record::circumstances(core, None);
-    let encoded = model::encode_leaf_only(&decision, &circumstances, None);
-    let Ok(model::Encoded { transaction, guards }) = encoded else { return Ok(false) };
+    let Some(model::Encoded { transaction, guards }) =
+        encode_record(core, &records, way, &decision)
+    else {
+        return Ok(false);
+    };
     let deadline = std::time::Instant::now() + ATTEMPT;
     let settled = core.commit.ledger.commit(Attempt { transaction, guards, deadline }).await;
     Ok(matches!(settled, Settled::Verdict { verdict: Verdict::Admitted, .. }))
+}
+
+/// The body of the record says in words what unsealed this node. `None` if it is sealed again.
+fn encode_record(
+    core: &Core,
+    records: &Records,
+    way: Way,
+    decision: &model::Decision,
+) -> Option<model::Encoded> {
+    let mut circumstances = record::circumstances(core, None);
+    let note = match way {
+        Way::Shares(indexes) => Some(("holders", records.seal.holder_names(&indexes))),
+        Way::Init(name) | Way::Unsealer(name) => Some(("unsealer", name)),
+        Way::Member => None,
+    };
+    let Some(note) = note.filter(|_| records.cluster.version >= Cluster::VERSION_WITH_REQUESTS)
+    else {
+        return model::encode_leaf_only(decision, &circumstances, None).ok();
+    };
+    circumstances.details = Some(model::CallDetails { notes: vec![note], ..Default::default() });
+    let secrets = core.seal.lifecycle.secrets()?;
+    let mut sealer = record::KeyringSealer::new(secrets.keyring(), secrets.cluster.history);
+    model::encode_transaction(decision, &circumstances, crate::entropy::random_id(), &mut sealer)
+        .ok()
 }
 
 /// Shares prove that their holders have them, and lift the cluster's mark.
@@ -321,7 +347,7 @@ fn custody_after(records: &Records, way: &Way) -> SealConfig {
             next.prove(indexes, clock::wall_now());
             true
         }
-        way => *way == Way::Init && records.revisions.unseal_mark == Revision::ABSENT,
+        way => matches!(way, Way::Init(_)) && records.revisions.unseal_mark == Revision::ABSENT,
     };
     if lifts && next.is_unattended() {
         next.release(&records.cluster);

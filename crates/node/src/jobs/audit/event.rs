@@ -45,6 +45,7 @@ pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1
     event.item_count = view.item_count;
     event.complete = view.complete;
     event.detail = view.detail.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+    event.certificate_id = event.detail.remove("certificate").unwrap_or_default();
     if let Some(private) = view.private {
         event.request_id = private.request.to_string();
         event.principal_name = private.principal_name;
