@@ -32,6 +32,7 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.EncapsulateResponse",
     "strongroom.v1.EncryptRequest",
     "strongroom.v1.Event",
+    "strongroom.v1.EventItem",
     "strongroom.v1.GenerateDataKeyPairRequest",
     "strongroom.v1.GenerateDataKeyPairResponse",
     "strongroom.v1.GenerateDataKeyPairWithoutPlaintextRequest",
@@ -89,6 +90,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         // In one order for every reader: the canonical encryption context is sorted.
         .btree_map(".")
         .codec_path("crate::codec::SmallBuffers")
+        // prost leaves these out for a message with a map, but programs may rely on them.
+        .type_attribute(".strongroom.v1.EventItem", "#[derive(Eq, Hash)]")
         .skip_debug(REDACTED)
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())

@@ -2,35 +2,56 @@
 
 use jiff::Timestamp;
 
-use crate::v1::Event;
+use crate::{
+    events::{self, SingleOperation},
+    v1::Event,
+};
 
 /// The first line. Its mark makes Excel read UTF-8.
 pub const HEAD: &str = "\u{feff}sequence,time,operation,outcome,reason,principal,principal_id,source_address,key_id,\
-    key_version,request_id,encryption_context,parameters,detail,certificate_name\r\n";
+    key_version,request_id,encryption_context,parameters,detail,certificate_name,\
+certificate_id,token_id,request,item,operations\r\n";
 
-/// One event, with the end of its line.
+/// The line of an event, with its end. A batch has one for each item that matched.
 #[must_use]
 pub fn line(event: &Event) -> String {
+    // Its line is about the new ciphertext, unless only the old one matched.
+    if event.operation == "ReEncrypt" {
+        return events::operations(event)
+            .last()
+            .map(|single| row(event, single))
+            .unwrap_or_default();
+    }
+    events::operations(event).map(|single| row(event, single)).collect()
+}
+
+fn row(event: &Event, single: SingleOperation<'_>) -> String {
     let json = |map| serde_json::json!(map).to_string();
     let time = Timestamp::from_millisecond(event.committed_ms.cast_signed()).unwrap_or_default();
-    let fields = [
+    let is_item = event.operation.ends_with("Batch");
+    let fields: [&str; _] = [
         &event.sequence.to_string(),
         &time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         &event.operation,
-        &event.outcome,
-        &event.reason,
+        single.outcome(),
+        single.reason,
         &event.principal_name,
         &event.principal_id,
         &event.source_address,
-        &event.key_id,
-        &event.key_version.to_string(),
+        single.key_id,
+        &single.key_version.to_string(),
         &event.request_id,
-        &json(&event.encryption_context),
+        &if single.is_context_known { json(single.context) } else { "null".to_owned() },
         &json(&event.parameters),
         &json(&event.detail),
         &event.certificate_name,
+        &event.certificate_id,
+        &event.token_id,
+        if is_item { "" } else { &event.request },
+        &single.item.map(|item| item.to_string()).unwrap_or_default(),
+        &single.count.to_string(),
     ];
-    fields.map(|it| field(it)).join(",") + "\r\n"
+    fields.map(field).join(",") + "\r\n"
 }
 
 /// Quoted as RFC 4180 says. An apostrophe keeps a spreadsheet from running a caller's text as a formula.

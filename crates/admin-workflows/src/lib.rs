@@ -11,7 +11,7 @@ pub mod key_users;
 pub mod kmip;
 pub mod names;
 
-pub use strongroom_wire::{Rpc, v1};
+pub use strongroom_wire::{Rpc, events, v1};
 
 /// A cluster, as one person calls it.
 pub trait Calls: Sync {

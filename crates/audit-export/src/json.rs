@@ -41,6 +41,9 @@ struct EventItem<'a> {
     key_id: &'a str,
     key_version: u32,
     reason: &'a str,
+    encryption_context: &'a BTreeMap<String, String>,
+    context_omitted: bool,
+    unmatched: bool,
 }
 
 impl<'a> From<&'a Event> for Json<'a> {
@@ -49,6 +52,9 @@ impl<'a> From<&'a Event> for Json<'a> {
             key_id: &item.key_id,
             key_version: item.key_version,
             reason: &item.reason,
+            encryption_context: &item.encryption_context,
+            context_omitted: item.context_omitted,
+            unmatched: item.unmatched,
         });
         Self {
             sequence: event.sequence,

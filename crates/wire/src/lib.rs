@@ -6,6 +6,7 @@
 
 mod audited;
 mod codec;
+pub mod events;
 mod redacted;
 mod rpc;
 

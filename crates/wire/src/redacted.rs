@@ -41,6 +41,7 @@ redacted!(
     EncapsulateResponse,
     EncryptRequest,
     Event,
+    EventItem,
     GenerateDataKeyPairRequest,
     GenerateDataKeyPairResponse,
     GenerateDataKeyPairWithoutPlaintextRequest,

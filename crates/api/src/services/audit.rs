@@ -72,6 +72,8 @@ struct Page {
     size: AuditSequence,
     /// Whether it has passed over events that are gone.
     lacks_events: bool,
+    /// Events of which it is not known whether they match.
+    unreadable_events: u32,
     /// Histories whose archive has events of its time that a restore did not bring back.
     lost_histories: Vec<String>,
 }
@@ -147,6 +149,7 @@ impl Audit for AuditService {
             next_page_token: found.next.map(|at| search::token(at, order)).unwrap_or_default(),
             events: found.events,
             lacks_events: found.lacks_events,
+            unreadable_events: found.unreadable_events,
             lost_histories: found.lost_histories,
         }))
     }
@@ -321,6 +324,7 @@ impl Tail {
                 events: found.events,
                 next_sequence: next.0,
                 lacks_events: found.lacks_events,
+                unreadable_events: found.unreadable_events,
             }));
             if more {
                 continue;

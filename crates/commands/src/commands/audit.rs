@@ -7,12 +7,12 @@ mod reports;
 pub(crate) mod retention;
 mod watch;
 
-use std::net::IpAddr;
+use std::{collections::BTreeMap, net::IpAddr};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::{csv, names};
+use strongroom_admin_workflows::{csv, events, names};
 use strongroom_audit_export::Json;
 use strongroom_client::{
     EventTail, limits,
@@ -95,6 +95,9 @@ struct FilterArgs {
     /// Only events whose encryption context has this entry. May be repeated: all must match
     #[arg(long, value_name = "KEY=VALUE", value_parser = entry)]
     context: Vec<(String, String)>,
+    /// Only events of calls with the access key, token or certificate that has this id
+    #[arg(long, value_name = "ID")]
+    credential: Option<String>,
     /// Search the archived events of this history that a restore did not bring back
     #[arg(long, value_name = "ID")]
     lost_history: Option<String>,
@@ -137,7 +140,7 @@ enum KindArg {
 #[command(after_help = "\
 Examples:
   strongroom audit list --since 1h --outcome refused
-  strongroom audit list --key-id orders --operation Decrypt,DecryptBatch,ReEncrypt \\
+  strongroom audit list --key-id orders --operation Decrypt,ReEncrypt \\
       --since yesterday --until today --all --csv > decryptions.csv")]
 pub(crate) struct ListArgs {
     #[command(flatten)]
@@ -207,6 +210,7 @@ impl FilterArgs {
             source_address: self.source_address.map(|it| it.to_string()).unwrap_or_default(),
             encryption_context: self.context.into_iter().collect(),
             without_archive: false,
+            credential: self.credential.unwrap_or_default(),
             lost_history: self.lost_history.unwrap_or_default(),
         }
     }
@@ -243,12 +247,15 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     struct Page<'a> {
         events: Vec<Json<'a>>,
         next_page_token: &'a str,
+        /// False if events that may match could not be searched.
+        complete: bool,
     }
     let output = session.output;
     anyhow::ensure!(!(args.csv && output.is_json()), "choose either --csv or --output json");
     let wanted = if args.all { usize::MAX } else { args.limit as usize };
     let filter = args.filter.filter(args.times.since, args.times.until);
     let (mut events, mut page_token) = (Vec::new(), args.page_token);
+    let mut complete = true;
     // A page may hold fewer events than requested and still have a next one.
     loop {
         let left = wanted - events.len();
@@ -262,6 +269,8 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         let is_by_request = !filter.request_id.is_empty();
         require_filtered(&filter, &page.events)?;
         warn_of_gaps(&page);
+        complete &=
+            !page.lacks_events && page.unreadable_events == 0 && page.lost_histories.is_empty();
         events.extend(page.events);
         page_token = page.next_page_token;
         // The events of a request lie close together, and the rest of the log may be long.
@@ -280,7 +289,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     }
     if output.is_json() {
         let events = events.iter().map(Into::into).collect();
-        return output.json(&Page { events, next_page_token: &page_token });
+        return output.json(&Page { events, next_page_token: &page_token, complete });
     }
     if args.csv {
         let lines: String = events.iter().map(csv::line).collect();
@@ -297,11 +306,20 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
 /// Says what a page could not search.
 fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
     warn_of_gap(page.lacks_events);
+    warn_of_unreadable(page.unreadable_events);
     for history in &page.lost_histories {
         eprintln!(
             "warning: the cluster was restored, and this search leaves out archived events that are newer \
              than its backup. See them with `strongroom audit list --lost-history {}`",
             printable(history)
+        );
+    }
+}
+
+fn warn_of_unreadable(count: u32) {
+    if count > 0 {
+        eprintln!(
+            "warning: events that may match, but can't be decrypted or lack the field: {count}"
         );
     }
 }
@@ -318,18 +336,22 @@ fn warn_of_gap(lacks_events: bool) {
 /// Older nodes ignore the conditions on encrypted fields.
 fn require_filtered(filter: &EventFilter, events: &[Event]) -> anyhow::Result<()> {
     let address = |text: &str| text.parse::<IpAddr>().ok().map(|it| it.to_canonical());
+    let credential = filter.credential.to_lowercase();
+    let has_context = |context: &BTreeMap<String, String>| {
+        filter.encryption_context.iter().all(|(key, value)| context.get(key) == Some(value))
+    };
     let fits = |event: &Event| {
         (filter.request_id.is_empty() || event.request_id.eq_ignore_ascii_case(&filter.request_id))
             && (filter.source_address.is_empty()
                 || address(&event.source_address) == address(&filter.source_address))
-            && filter
-                .encryption_context
-                .iter()
-                .all(|(key, value)| event.encryption_context.get(key) == Some(value))
+            && events::operations(event)
+                .any(|single| has_context(single.context) || has_context(&event.encryption_context))
+            && (credential.is_empty()
+                || events::credentials(event).any(|id| credential.starts_with(&id.to_lowercase())))
     };
     anyhow::ensure!(
         events.iter().all(fits),
-        "this node is older than version 0.9.0, and ignores --request-id, --source-address and --context: \
+        "this node is too old for --credential, --request-id, --source-address or --context: \
          upgrade the cluster"
     );
     Ok(())
@@ -353,11 +375,11 @@ fn show(output: Output, events: &[Event]) -> anyhow::Result<()> {
 }
 
 fn outcome(event: &Event) -> &str {
-    if event.reason.is_empty() { &event.outcome } else { &event.reason }
+    if event.reason.is_empty() { events::outcome(event) } else { &event.reason }
 }
 
 fn outcome_tone(event: &Event) -> Tone {
-    if event.outcome == "success" { Tone::Good } else { Tone::Bad }
+    if events::outcome(event) == "success" { Tone::Good } else { Tone::Bad }
 }
 
 fn principal(event: &Event) -> &str {
@@ -374,6 +396,9 @@ fn detail(event: &Event) -> String {
     let mut parts: Vec<_> = parts.map(|(k, v)| format!("{k}={v}")).collect();
     if event.item_count > 0 {
         parts.push(format!("items={}", event.item_count));
+    }
+    if event.items.iter().any(|item| item.unmatched) {
+        parts.push(format!("matching={}", events::operations(event).count()));
     }
     let pairs: Vec<_> = event.encryption_context.iter().map(|(k, v)| format!("{k}={v}")).collect();
     if !pairs.is_empty() {
@@ -432,6 +457,7 @@ async fn print(tail: &mut EventTail, end: Option<u64>, output: Output) -> anyhow
     loop {
         let part = tail.next().await?;
         warn_of_gap(part.lacks_events);
+        warn_of_unreadable(part.unreadable_events);
         for event in &part.events {
             if end.is_some_and(|end| event.sequence >= end) {
                 return Ok(());

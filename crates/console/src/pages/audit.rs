@@ -22,6 +22,7 @@ use serde::Serialize;
 use strongroom_admin_workflows::{
     csv,
     denials::{self, Denial},
+    events,
     names::{self, Aliases},
 };
 use strongroom_wire::v1::{
@@ -89,8 +90,11 @@ impl Row {
     }
 
     pub(crate) fn outcome(&self) -> String {
-        let name =
-            if self.event.reason.is_empty() { &self.event.outcome } else { &self.event.reason };
+        let name = if self.event.reason.is_empty() {
+            events::outcome(&self.event)
+        } else {
+            &self.event.reason
+        };
         name.replace('_', " ").to_lowercase()
     }
 
@@ -101,7 +105,7 @@ impl Row {
     }
 
     pub(crate) fn is_good(&self) -> bool {
-        self.event.outcome == "success"
+        events::outcome(&self.event) == "success"
     }
 
     /// Facts, names and encryption context.
@@ -150,10 +154,14 @@ struct Chart {
 }
 
 impl Chart {
-    fn new(title: &'static str, field: &'static str, names: impl Iterator<Item = String>) -> Self {
+    fn new(
+        title: &'static str,
+        field: &'static str,
+        names: impl Iterator<Item = (String, u64)>,
+    ) -> Self {
         let mut counts = HashMap::<String, usize>::new();
-        for name in names.filter(|name| !name.is_empty()) {
-            *counts.entry(name).or_default() += 1;
+        for (name, count) in names.filter(|(name, _)| !name.is_empty()) {
+            *counts.entry(name).or_default() += usize::try_from(count).unwrap_or(1);
         }
         let mut bars: Vec<_> = counts.into_iter().collect();
         bars.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
@@ -183,6 +191,7 @@ async fn search(
             .await?;
         found.events.extend(page.events);
         found.lacks_events |= page.lacks_events;
+        found.unreadable_events += page.unreadable_events;
         found.lost_histories.extend(page.lost_histories);
         found.next_page_token = page.next_page_token;
         if found.next_page_token.is_empty()
@@ -231,6 +240,12 @@ impl Page {
                  strongroom audit list --lost-history {history}"
             );
         }
+        if found.unreadable_events > 0 {
+            self.problem = format!(
+                "{} may match, but can't be decrypted or lack the field.",
+                text::plural(found.unreadable_events.into(), "more event")
+            );
+        }
         if found.lacks_events {
             "Some events of this time were pruned, and are in no archive."
                 .clone_into(&mut self.problem);
@@ -241,12 +256,19 @@ impl Page {
             let keys = Chart::new(
                 "Operations by key",
                 "key",
-                rows.iter().map(|row| row.event.key_id.clone()),
+                rows.iter()
+                    .flat_map(|row| events::operations(&row.event))
+                    .map(|single| (single.key_id.to_owned(), single.count)),
             );
             let callers = Chart::new(
                 "Operations by caller",
                 "principal",
-                rows.iter().map(|row| row.who().to_owned()),
+                rows.iter().map(|row| {
+                    (
+                        row.who().to_owned(),
+                        events::operations(&row.event).map(|single| single.count).sum(),
+                    )
+                }),
             );
             self.aliases =
                 Aliases::of(api, keys.bars.iter().map(|(id, _)| id.clone()).collect()).await;
@@ -261,19 +283,26 @@ impl Page {
     }
 }
 
-/// All events that match, as CSV. A file that would lack some is refused.
+/// All events that match, as CSV. A file that would be too large is refused; its name says if events can't be read.
 pub(crate) async fn export(visitor: Visitor, uri: Uri) -> Answer {
     let (filter, began) = (Query::read(&uri).filter()?, Instant::now());
     let (mut text, mut page) = (csv::HEAD.to_owned(), String::new());
+    let mut has_gaps = false;
     loop {
         let found = search(&visitor.api, &filter, &page, COUNTED).await?;
         text.extend(found.events.iter().map(csv::line));
+        has_gaps |=
+            found.lacks_events || found.unreadable_events > 0 || !found.lost_histories.is_empty();
         page = found.next_page_token;
         if text.len() > EXPORT_MAX.0 || (!page.is_empty() && began.elapsed() > EXPORT_MAX.1) {
             let text = "Too many events match. Narrow the search, or use: strongroom audit list --all --csv";
             return Err(Problem::refused(text));
         } else if page.is_empty() {
-            let name = "attachment; filename=\"strongroom-audit.csv\"";
+            let name = if has_gaps {
+                "attachment; filename=\"strongroom-audit-incomplete.csv\""
+            } else {
+                "attachment; filename=\"strongroom-audit.csv\""
+            };
             let headers = [
                 (header::CONTENT_TYPE, "text/csv; charset=utf-8"),
                 (header::CONTENT_DISPOSITION, name),
@@ -352,7 +381,7 @@ mod tests {
     #[test]
     fn a_chart_has_the_most_frequent_names_first() {
         let names = ["b", "a", "b", "", "c", "a", "b"].map(str::to_owned);
-        let chart = Chart::new("", "", names.into_iter());
+        let chart = Chart::new("", "", names.into_iter().map(|name| (name, 1)));
         assert_eq!(chart.bars, [("b".into(), 3), ("a".into(), 2), ("c".into(), 1)]);
         assert_eq!(chart.highest(), 3);
     }

@@ -12,6 +12,9 @@ use strongroom_store_proto::{self as format, store};
 
 use crate::{Role, events::committed};
 
+/// Repeated contexts of one event are shown up to this size, so that a page fits a message.
+const REPEATED_BYTES_MAX: usize = 256 * 1024;
+
 /// An event as its readers see it. No `Debug`: it contains the data of the body.
 #[derive(Clone)]
 pub struct EventView {
@@ -83,6 +86,8 @@ pub struct ItemView {
     pub reason: String,
     /// Its encryption context, if it was kept.
     pub context: Vec<(String, String)>,
+    /// Whether it had one that is not shown.
+    pub context_omitted: bool,
 }
 
 impl EventView {
@@ -149,7 +154,7 @@ impl PrivateView {
             asked: body.request,
             asked_sha256: body.request_sha256,
             context: context.pairs().to_vec(),
-            items: body.items.into_iter().map(ItemView::new).collect(),
+            items: ItemView::all(&body.items, &salt),
             parameters: body.parameters.into_iter().map(pair).collect(),
         };
         (told == *commitments).then_some(view)
@@ -157,13 +162,30 @@ impl PrivateView {
 }
 
 impl ItemView {
-    fn new(item: store::AuditItem) -> Self {
-        Self {
-            key: KeyId::from_slice(&item.key_id).ok(),
-            key_version: item.key_version,
-            reason: item.reason,
-            context: item.context.into_iter().map(pair).collect(),
+    fn all(items: &[store::AuditItem], salt: &[u8; 16]) -> Vec<Self> {
+        let of_no_context = commit(salt, &Context::default().canonical_bytes());
+        let mut repeated_bytes = 0;
+        let mut views = Vec::with_capacity(items.len());
+        for item in items {
+            let has_context = item.context_commitment != of_no_context;
+            let mut kept = item;
+            // A large body has each context only once.
+            if has_context && item.context.is_empty() && repeated_bytes < REPEATED_BYTES_MAX {
+                kept = items
+                    .iter()
+                    .find(|first| first.context_commitment == item.context_commitment)
+                    .unwrap_or(item);
+                repeated_bytes += prost::Message::encoded_len(kept);
+            }
+            views.push(Self {
+                key: KeyId::from_slice(&item.key_id).ok(),
+                key_version: item.key_version,
+                reason: item.reason.clone(),
+                context: kept.context.iter().cloned().map(pair).collect(),
+                context_omitted: has_context && kept.context.is_empty(),
+            });
         }
+        views
     }
 }
 

@@ -1,11 +1,11 @@
 //! What an event shows, and what it commits to.
 
 use prost::Message;
-use strongroom_base::{AuditSequence, limits};
+use strongroom_base::{AuditSequence, CertificateId, limits};
 use strongroom_crypto::{Context, SecretBytes};
 use strongroom_model::{
-    DecryptBatchRequest, DecryptRequest, EncryptRequest, EventView, Role, Sealer, decrypt_batch,
-    encode_transaction, encrypt,
+    CallDetails, Circumstances, DecryptBatchRequest, DecryptRequest, EncryptRequest, EventView,
+    Role, Sealer, decrypt_batch, encode_transaction, encrypt,
 };
 use strongroom_state::{Verdict, leaf};
 use strongroom_store_proto::store;
@@ -33,6 +33,10 @@ impl Sealer for Clear {
 
 /// A leaf and its body of one use with an encryption context.
 fn record() -> (Vec<u8>, Vec<u8>) {
+    record_in(&circumstances())
+}
+
+fn record_in(circumstances: &Circumstances) -> (Vec<u8>, Vec<u8>) {
     let (mut world, root) = World::new();
     let user = world.token(&root, "app", Role::User, 0);
     let key = world.key(&root);
@@ -41,7 +45,7 @@ fn record() -> (Vec<u8>, Vec<u8>) {
     let request = EncryptRequest::new(key_ref(key), plaintext, context(&[("k", "v")])).unwrap();
     let mut entropy = world.now.entropy.clone();
     let decided = encrypt(&world.now.basis(), &caller, &request, &mut entropy).unwrap();
-    let encoded = encode_transaction(&decided.decision, &circumstances(), [5; 16], &mut Clear);
+    let encoded = encode_transaction(&decided.decision, circumstances, [5; 16], &mut Clear);
     let record = encoded.unwrap().transaction.records.remove(0);
     (record.leaf, record.body)
 }
@@ -137,7 +141,8 @@ fn the_record_of_the_largest_batch_stays_within_its_bounds() {
     assert_eq!(world.propose(&decided.decision), Verdict::Admitted);
     let items = world.newest_event().private.unwrap().items;
     assert_eq!(items.len(), limits::BATCH_ITEMS_MAX);
-    assert!(items.iter().all(|item| item.context.is_empty()));
+    assert!(items.iter().all(|item| item.context.is_empty() == item.context_omitted));
+    assert!(!items[1].context_omitted && items[255].context_omitted);
 }
 
 #[test]
@@ -164,4 +169,21 @@ fn a_key_with_the_longest_description_and_tags_fits_its_bounds() {
         }
     }
     assert_eq!(world.propose(&decided.decision), Verdict::Admitted);
+}
+
+#[test]
+fn token_certificate_and_request_add_at_most_a_tenth_to_a_key_operation() {
+    let bytes = |(leaf, body): (Vec<u8>, Vec<u8>)| {
+        leaf.len() + body.len() + strongroom_crypto::SEALED_OVERHEAD_BYTES
+    };
+    // A request with its algorithm.
+    let details = CallDetails {
+        certificate: Some(CertificateId(7)),
+        method: "Encrypt",
+        request: vec![0x20, 1],
+        notes: Vec::new(),
+    };
+    let with = bytes(record_in(&Circumstances { details: Some(details), ..circumstances() }));
+    let without = bytes(record());
+    assert!(without < with && with <= without + without / 10, "{without} bytes became {with}");
 }

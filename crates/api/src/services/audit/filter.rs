@@ -3,17 +3,20 @@
 use std::{collections::BTreeSet, net::IpAddr};
 
 use strongroom_audit::{Kind, Leaf, LeafOutcome, Operation};
-use strongroom_base::{HistoryId, RequestId, UnixMillis};
+use strongroom_base::{CertificateId, HistoryId, RequestId, TokenId, UnixMillis};
 use strongroom_model::{KeyReference, PrincipalReference};
 use strongroom_node::commit::errors;
-use strongroom_wire::v1;
+use strongroom_wire::{
+    events::{self, SingleOperation, single_name},
+    v1,
+};
 use tonic::Status;
 
 /// Conditions that events must meet.
 pub(super) struct Filter {
     pub(super) key: Option<KeyReference>,
     pub(super) principal: Option<PrincipalReference>,
-    operations: BTreeSet<Operation>,
+    operations: BTreeSet<&'static str>,
     refused: Option<bool>,
     pub(super) from: UnixMillis,
     pub(super) to: UnixMillis,
@@ -21,9 +24,73 @@ pub(super) struct Filter {
     /// As events have it. It is in their encrypted part.
     request: Option<String>,
     address: Option<IpAddr>,
+    credential: Option<Credential>,
     context: Vec<(String, String)>,
     pub(super) without_archive: bool,
     pub(super) lost_history: Option<HistoryId>,
+}
+
+/// The id of a credential, as events have it.
+enum Credential {
+    AccessKey(String),
+    Token(String),
+    Certificate(String),
+}
+
+impl Credential {
+    fn parse(text: &str) -> Result<Option<Self>, Status> {
+        if text.is_empty() {
+            Ok(None)
+        } else if let Ok(id) = text.parse::<TokenId>() {
+            Ok(Some(Self::Token(id.to_string())))
+        } else if let Ok(id) = text.parse::<CertificateId>() {
+            Ok(Some(Self::Certificate(id.to_string())))
+        } else if strongroom_crypto::AccessKeyId::parse(text).is_ok() {
+            Ok(Some(Self::AccessKey(text.to_owned())))
+        } else {
+            Err(errors::invalid_argument(
+                "filter.credential",
+                "must be the id of an access key, a token or a certificate",
+            ))
+        }
+    }
+
+    fn fit(&self, event: &v1::Event) -> Fit {
+        // Events before cluster version 16 show only that there was a token or a certificate.
+        let (id, lacks_id) = match self {
+            Self::AccessKey(id) => (id, false),
+            Self::Certificate(id) => {
+                (id, event.certificate_id.is_empty() && !event.certificate_name.is_empty())
+            }
+            Self::Token(id) => {
+                let has_other_login =
+                    event.parameters.keys().any(|name| name.starts_with("caller_"));
+                (
+                    id,
+                    event.token_id.is_empty() && !event.principal_id.is_empty() && !has_other_login,
+                )
+            }
+        };
+        Fit::of(events::credentials(event).any(|used| used == id), event.complete && !lacks_id)
+    }
+}
+
+/// Whether something meets a condition. Of several conditions, the lowest counts.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fit {
+    No,
+    Unknown,
+    Yes,
+}
+
+impl Fit {
+    fn of(matches: bool, is_known: bool) -> Self {
+        match (matches, is_known) {
+            (true, _) => Self::Yes,
+            (false, true) => Self::No,
+            (false, false) => Self::Unknown,
+        }
+    }
 }
 
 impl Filter {
@@ -32,8 +99,8 @@ impl Filter {
         let operations = filter.operations.iter().map(|name| {
             Operation::ALL
                 .iter()
-                .copied()
-                .find(|it| it.name().eq_ignore_ascii_case(name))
+                .map(|it| it.name())
+                .find(|it| it.eq_ignore_ascii_case(name))
                 .ok_or_else(|| {
                     errors::invalid_argument("filter.operations", "must hold names of operations")
                 })
@@ -71,6 +138,7 @@ impl Filter {
         };
         Ok(Self {
             lost_history,
+            credential: Credential::parse(&filter.credential)?,
             address: address.map(|address| address.to_canonical()),
             context: filter.encryption_context.into_iter().collect(),
             without_archive: filter.without_archive,
@@ -99,21 +167,53 @@ impl Filter {
         (self.from, self.to) = (UnixMillis(0), UnixMillis(0));
     }
 
-    /// Whether the fields fit that are encrypted.
-    pub(super) fn fits_private(&self, event: &v1::Event) -> bool {
+    /// How each operation of an event fits, whose leaf does. Marks the items that don't. `key` is the id that the filter's key has.
+    pub(super) fn fit_operations(&self, event: &mut v1::Event, key: Option<&str>) -> Vec<Fit> {
         let from = || event.source_address.parse::<IpAddr>().ok().map(|it| it.to_canonical());
-        self.request.as_ref().is_none_or(|id| *id == event.request_id)
-            && self.address.is_none_or(|address| from() == Some(address))
-            && self
-                .context
-                .iter()
-                .all(|(key, value)| event.encryption_context.get(key) == Some(value))
+        let is_same_call = self.request.as_ref().is_none_or(|id| *id == event.request_id)
+            && self.address.is_none_or(|address| from() == Some(address));
+        let credential =
+            self.credential.as_ref().map_or(Fit::Yes, |credential| credential.fit(event));
+        let call = Fit::of(is_same_call, event.complete).min(credential);
+
+        let fits: Vec<_> = events::operations(event)
+            .map(|single| call.min(self.fit_single(event, single, key)))
+            .collect();
+        for (item, fit) in event.items.iter_mut().zip(&fits) {
+            item.unmatched = *fit != Fit::Yes;
+        }
+        // Clients of version 0.9.0 check by this field that the node has obeyed the filter.
+        if event.operation.ends_with("Batch") {
+            event.encryption_context.extend(self.context.iter().cloned());
+        }
+        fits
     }
 
+    fn fit_single(&self, event: &v1::Event, single: SingleOperation<'_>, key: Option<&str>) -> Fit {
+        let has_context =
+            self.context.iter().all(|(name, value)| single.context.get(name) == Some(value));
+        let kind = match single.item {
+            None => &event.kind,
+            Some(_) if single.is_denied() => Kind::Denial.name(),
+            Some(_) => Kind::Use.name(),
+        };
+        let has_rest = key.is_none_or(|key| single.item.is_none() || single.key_id == key)
+            && self.refused.is_none_or(|wanted| wanted != single.reason.is_empty())
+            && self.kind.is_none_or(|wanted| wanted.name() == kind);
+        // Without the body, the outcomes of single items are not known.
+        let is_rest_known = event.complete || event.item_count == 0;
+        Fit::of(has_context, single.is_context_known).min(Fit::of(has_rest, is_rest_known))
+    }
+
+    /// Whether the event, or one of its items, can fit.
     pub(super) fn fits(&self, leaf: &Leaf) -> bool {
+        let name = leaf.operation.name();
+        let is_named = [name, single_name(name)].iter().any(|name| self.operations.contains(name));
         let refused = matches!(leaf.outcome, LeafOutcome::Refused(_));
-        (self.operations.is_empty() || self.operations.contains(&leaf.operation))
-            && self.refused.is_none_or(|wanted| wanted == refused)
-            && self.kind.is_none_or(|kind| kind == leaf.kind)
+        let fits_whole = self.refused.is_none_or(|wanted| wanted == refused)
+            && self.kind.is_none_or(|kind| kind == leaf.kind);
+        let items_can_differ =
+            name.ends_with("Batch") && matches!(self.kind, None | Some(Kind::Use | Kind::Denial));
+        (self.operations.is_empty() || is_named) && (fits_whole || items_can_differ)
     }
 }

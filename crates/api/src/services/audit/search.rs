@@ -19,7 +19,7 @@ use strongroom_node::{
 };
 use strongroom_state::{Order, TablesError, TablesReader, window};
 
-use super::{Filter, Page};
+use super::{Filter, Page, filter::Fit};
 
 /// Leaves that are read at a time.
 const CHUNK: usize = 256;
@@ -150,6 +150,7 @@ pub(super) fn run(
         next: None,
         size,
         lacks_events: false,
+        unreadable_events: 0,
         lost_histories: Vec::new(),
     };
     let mut walk =
@@ -212,7 +213,10 @@ impl<T: TablesReader> Walk<'_, T> {
         body: impl FnOnce() -> Result<Option<Vec<u8>>, TablesError>,
     ) -> Result<(), TablesError> {
         self.scanned += 1;
-        let Ok(leaf) = Leaf::decode(&record.leaf) else { return Ok(()) };
+        let Ok(leaf) = Leaf::decode(&record.leaf) else {
+            self.page.unreadable_events += 1;
+            return Ok(());
+        };
         let Filter { from, to, .. } = *self.filter;
         let fits = self.found.source.has(&leaf)
             && self.found.principal.is_none_or(|wanted| leaf.principal == Some(wanted))
@@ -220,9 +224,15 @@ impl<T: TablesReader> Walk<'_, T> {
             && self.filter.fits(&leaf);
         if fits {
             record.body = body()?.unwrap_or(record.body);
-            let event = render_of(self.core, self.filter.lost_history, &record);
+            let mut event = render_of(self.core, self.filter.lost_history, &record);
             self.bytes += event.encoded_len();
-            if self.filter.fits_private(&event) {
+            let key = match self.found.source {
+                Source::Key(key) => Some(key.to_string()),
+                _ => None,
+            };
+            let fits = self.filter.fit_operations(&mut event, key.as_deref());
+            self.page.unreadable_events += u32::from(fits.contains(&Fit::Unknown));
+            if fits.contains(&Fit::Yes) {
                 self.page.events.push(event);
             }
         }

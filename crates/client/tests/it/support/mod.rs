@@ -313,7 +313,7 @@ with_rpcs!(Audit, scripted, {
             let part = proto::TailEventsResponse {
                 events: vec![event],
                 next_sequence: sequence + 1,
-                lacks_events: false,
+                ..Default::default()
             };
             sender.send(Ok(part)).await.unwrap();
         }

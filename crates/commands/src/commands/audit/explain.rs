@@ -32,7 +32,15 @@ pub(super) async fn run(
         let mut page =
             waiting(output, "reading events", session.client.list_events(request)).await?;
         super::require_filtered(&filter, &page.events)?;
-        if let Some(event) = page.events.pop() {
+        if let Some(mut event) = page.events.pop() {
+            // The recorded cause is that of the first denied item.
+            let refused = event.items.iter().filter(|item| !item.reason.is_empty());
+            let first = refused.min_by_key(|item| item.reason != "ACCESS_DENIED").cloned();
+            if let Some(item) = first.filter(|_| event.operation.ends_with("Batch")) {
+                event.key_id = item.key_id;
+                event.reason = item.reason;
+                event.encryption_context = item.encryption_context;
+            }
             break event;
         }
         page_token = page.next_page_token;

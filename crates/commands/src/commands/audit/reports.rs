@@ -1,9 +1,10 @@
 //! `strongroom audit stats`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, ValueEnum};
 use serde::Serialize;
+use strongroom_admin_workflows::events;
 use strongroom_client::{
     limits,
     proto::{Event, ListEventsRequest},
@@ -44,21 +45,30 @@ enum By {
 struct Count {
     name: String,
     events: u64,
+    operations: u64,
     refused: u64,
     last_ms: u64,
 }
 
-/// What an event counts for: a batch counts once for each of its keys.
-fn names(by: By, event: &Event) -> Vec<&str> {
-    let mut names = match by {
-        By::Key => event.items.iter().map(|item| &*item.key_id).chain([&*event.key_id]).collect(),
-        By::Caller => vec![principal(event)],
-        By::Operation => vec![&*event.operation],
-    };
-    names.sort_unstable();
-    names.dedup();
-    names.retain(|name| !name.is_empty());
-    names
+/// A batch is one event for each name, and as many operations as it has items that match.
+fn add(counts: &mut BTreeMap<String, Count>, by: By, event: &Event) {
+    let mut counted = BTreeSet::new();
+    for single in events::operations(event) {
+        let name = match by {
+            By::Key => single.key_id,
+            By::Caller => principal(event),
+            By::Operation => &event.operation,
+        };
+        let is_first = counted.insert(name);
+        if name.is_empty() || (!is_first && event.operation == "ReEncrypt") {
+            continue;
+        }
+        let count = counts.entry(name.to_owned()).or_default();
+        count.events += u64::from(is_first);
+        count.operations += single.count;
+        count.refused += if single.reason.is_empty() { 0 } else { single.count };
+        count.last_ms = count.last_ms.max(event.committed_ms);
+    }
 }
 
 pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<()> {
@@ -73,12 +83,7 @@ pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<
         require_filtered(&filter, &page.events)?;
         super::warn_of_gaps(&page);
         for event in &page.events {
-            for name in names(args.by, event) {
-                let count = counts.entry(name.to_owned()).or_default();
-                count.events += 1;
-                count.refused += u64::from(event.outcome != "success");
-                count.last_ms = count.last_ms.max(event.committed_ms);
-            }
+            add(&mut counts, args.by, event);
         }
         page_token = page.next_page_token;
         if page_token.is_empty() {
@@ -87,19 +92,26 @@ pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<
     }
     let mut counts: Vec<_> =
         counts.into_iter().map(|(name, count)| Count { name, ..count }).collect();
-    counts.sort_by_key(|count| std::cmp::Reverse(count.events));
+    counts.sort_by_key(|count| std::cmp::Reverse(count.operations));
     if output.is_json() {
         return output.json(&counts);
     }
     let mut table = output.table([
         ["KEY", "CALLER", "OPERATION"][args.by as usize],
         "EVENTS",
+        "OPERATIONS",
         "REFUSED",
         "LAST",
     ]);
-    right(&mut table, &[1, 2]);
-    for Count { name, events, refused, last_ms } in counts {
-        let cells = [name, events.to_string(), refused.to_string(), time_text(last_ms)];
+    right(&mut table, &[1, 2, 3]);
+    for Count { name, events, operations, refused, last_ms } in counts {
+        let cells = [
+            name,
+            events.to_string(),
+            operations.to_string(),
+            refused.to_string(),
+            time_text(last_ms),
+        ];
         table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
     }
     output.show(&table)

@@ -61,6 +61,9 @@ pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1
             key_id: item.key.map(|id| id.to_string()).unwrap_or_default(),
             key_version: item.key_version,
             reason: item.reason,
+            encryption_context: item.context.into_iter().collect(),
+            context_omitted: item.context_omitted,
+            unmatched: false,
         });
         event.items = items.collect();
     }

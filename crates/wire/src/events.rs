@@ -1,0 +1,98 @@
+//! Audit events as single operations: a batch counts as its items. Filters, statistics and exports
+//! share this view.
+
+use std::collections::BTreeMap;
+
+use crate::v1::Event;
+
+/// An event without items, or one item.
+#[derive(Clone, Copy)]
+pub struct SingleOperation<'a> {
+    /// Its place among the items, from 0.
+    pub item: Option<usize>,
+    /// UUID of its key; can be empty.
+    pub key_id: &'a str,
+    /// 0: none.
+    pub key_version: u32,
+    /// Empty on success.
+    pub reason: &'a str,
+    /// Its encryption context.
+    pub context: &'a BTreeMap<String, String>,
+    /// False if the context could not be kept or read.
+    pub is_context_known: bool,
+    /// How many operations it stands for: more than one for `GenerateDataKeys`.
+    pub count: u64,
+}
+
+impl<'a> SingleOperation<'a> {
+    /// The whole event, without regard to its items.
+    #[must_use]
+    pub fn whole(event: &'a Event) -> Self {
+        let is_batch = single_name(&event.operation) != event.operation;
+        Self {
+            item: None,
+            key_id: &event.key_id,
+            key_version: event.key_version,
+            reason: &event.reason,
+            context: &event.encryption_context,
+            is_context_known: event.complete,
+            count: if is_batch { event.item_count.max(1).into() } else { 1 },
+        }
+    }
+
+    /// `success` or `refused`.
+    #[must_use]
+    pub fn outcome(&self) -> &'static str {
+        if self.reason.is_empty() { "success" } else { "refused" }
+    }
+
+    /// Whether it was refused for lack of a right.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        self.reason == "ACCESS_DENIED"
+    }
+}
+
+/// The operations of an event that its search has matched. `ReEncrypt` has one for each side.
+pub fn operations(event: &Event) -> impl Iterator<Item = SingleOperation<'_>> {
+    let matched = event.items.iter().enumerate().filter(|(_, item)| !item.unmatched);
+    let items = matched.map(|(place, item)| SingleOperation {
+        item: Some(place),
+        key_id: &item.key_id,
+        key_version: item.key_version,
+        // If one side of `ReEncrypt` is refused, the other has not happened either.
+        reason: if item.reason.is_empty() { &event.reason } else { &item.reason },
+        context: &item.encryption_context,
+        is_context_known: !item.context_omitted,
+        count: 1,
+    });
+    items.chain(event.items.is_empty().then(|| SingleOperation::whole(event)))
+}
+
+/// `Decrypt` for `DecryptBatch`, and so on.
+#[must_use]
+pub fn single_name(operation: &str) -> &str {
+    if operation == "GenerateDataKeys" {
+        "GenerateDataKey"
+    } else {
+        operation.trim_end_matches("Batch")
+    }
+}
+
+/// The ids of the caller's access key, token and certificate, as far as it had them.
+pub fn credentials(event: &Event) -> impl Iterator<Item = &str> {
+    let ids = event
+        .parameters
+        .get("caller_access_key_id")
+        .into_iter()
+        .chain([&event.token_id, &event.certificate_id]);
+    ids.map(String::as_str).filter(|id| !id.is_empty())
+}
+
+/// The outcome for people: `partly refused` if some items of a batch were.
+#[must_use]
+pub fn outcome(event: &Event) -> &str {
+    let is_mixed =
+        event.reason.is_empty() && event.items.iter().any(|item| !item.reason.is_empty());
+    if is_mixed { "partly refused" } else { &event.outcome }
+}
