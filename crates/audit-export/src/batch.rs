@@ -6,7 +6,10 @@ use bytes::Bytes;
 use flate2::{Compression, write::GzEncoder};
 use serde::Serialize;
 use serde_json::ser::{Formatter, Serializer};
-use strongroom_wire::v1::Event;
+use strongroom_wire::{
+    events::{self, SingleOperation},
+    v1::Event,
+};
 
 use crate::{Form, Json, Source, cloudtrail, ocsf, time};
 
@@ -63,8 +66,23 @@ impl Batch {
         (self.framing, self.form) == (Framing::File, Form::CloudTrail)
     }
 
-    /// Adds the next event.
+    /// Adds the next event. In the forms of others, a record for each item follows that of a batch call.
     pub fn add(&mut self, event: &Event) {
+        let asked = crate::request(event);
+        self.add_record(event, SingleOperation::whole(event), &asked);
+        if self.form != Form::Json && event.operation.ends_with("Batch") {
+            for (single, item) in events::operations(event).zip(0..event.items.len()) {
+                self.add_record(event, single, &asked["items"][item]);
+            }
+        }
+    }
+
+    fn add_record(
+        &mut self,
+        event: &Event,
+        single: SingleOperation<'_>,
+        asked: &serde_json::Value,
+    ) {
         let start = self.bytes.len();
         if start == 0 && self.framing == Framing::File {
             self.name = self.file_name(event);
@@ -80,7 +98,14 @@ impl Batch {
             }
             Framing::Syslog => {
                 // Informational, or a warning.
-                let priority = FACILITY + if event.reason.is_empty() { 6 } else { 4 };
+                let priority = FACILITY
+                    + if single.reason.is_empty()
+                        && (single.item.is_some() || events::outcome(event) != "partly refused")
+                    {
+                        6
+                    } else {
+                        4
+                    };
                 let (time, cluster, kind) =
                     (time(event), &self.source.cluster, crate::given(&event.kind));
                 (
@@ -96,8 +121,10 @@ impl Batch {
         let mut json = Serializer::with_formatter(&mut self.bytes, Ascii);
         let written = match self.form {
             Form::Json => Json::from(event).serialize(&mut json),
-            Form::CloudTrail => cloudtrail::record(&self.source, event).serialize(&mut json),
-            Form::Ocsf => ocsf::record(&self.source, event).serialize(&mut json),
+            Form::CloudTrail => {
+                cloudtrail::record(&self.source, event, single, asked).serialize(&mut json)
+            }
+            Form::Ocsf => ocsf::record(&self.source, event, single, asked).serialize(&mut json),
         };
         written.expect("memory takes any record");
         self.bytes.extend(after.as_bytes());

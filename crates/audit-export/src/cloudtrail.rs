@@ -1,13 +1,17 @@
-//! An event as CloudTrail has it for AWS KMS. What has no place in that is in `additionalEventData`.
+//! An event as CloudTrail has it for KMS, IAM and STS. What has no place in that is in `additionalEventData`.
+
+mod call;
+mod identities;
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 use serde_json::{Value, json};
 use strongroom_aws::{About, Operation};
-use strongroom_wire::v1::Event;
+use strongroom_wire::{events::SingleOperation, v1::Event};
 
-use crate::{Source, given, time};
+use self::call::AwsCall;
+use crate::{Source, given, is_read_only, record_id, time};
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -16,20 +20,20 @@ pub(crate) struct Record<'a> {
     user_identity: Identity<'a>,
     event_time: String,
     event_source: &'static str,
-    event_name: &'a str,
+    event_name: String,
     aws_region: &'a str,
     #[serde(rename = "sourceIPAddress")]
     source_address: &'a str,
     user_agent: &'static str,
     #[serde(flatten)]
     error: Option<Error<'a>>,
-    request_parameters: Parameters<'a>,
-    response_elements: (),
+    request_parameters: Value,
+    response_elements: Value,
     additional_event_data: Additional<'a>,
     #[serde(rename = "requestID")]
     request: &'a str,
     #[serde(rename = "eventID")]
-    id: &'a str,
+    id: String,
     read_only: bool,
     resources: Vec<Resource<'a>>,
     event_type: &'static str,
@@ -66,17 +70,15 @@ struct Error<'a> {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Parameters<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    key_id: Option<String>,
-    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    encryption_context: &'a BTreeMap<String, String>,
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
 struct Additional<'a> {
     sequence: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    item: Option<usize>,
+    operation: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    token_id: &'a str,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    certificate_id: &'a str,
     leaf_hash: &'a str,
     node_id: u64,
     #[serde(skip_serializing_if = "str::is_empty")]
@@ -99,7 +101,13 @@ struct Resource<'a> {
     arn: String,
 }
 
-pub(crate) fn record<'a>(source: &'a Source, event: &'a Event) -> Record<'a> {
+pub(crate) fn record<'a>(
+    source: &'a Source,
+    event: &'a Event,
+    single: SingleOperation<'a>,
+    asked: &Value,
+) -> Record<'a> {
+    let call = AwsCall::of(source, event, single, asked);
     let (account, identity) = (&*source.account, identity(source, event));
     let item = |it: &strongroom_wire::v1::EventItem| json!({ "keyId": it.key_id, "keyVersion": it.key_version, "reason": it.reason });
     let resource = |arn| Resource { account, r#type: "AWS::KMS::Key", arn };
@@ -108,32 +116,33 @@ pub(crate) fn record<'a>(source: &'a Source, event: &'a Event) -> Record<'a> {
         event_type: if identity.invoked_by.is_some() { "AwsServiceEvent" } else { "AwsApiCall" },
         user_identity: identity,
         event_time: time(event).strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
-        event_source: "kms.amazonaws.com",
-        event_name: &event.operation,
+        event_source: call.service,
+        event_name: call.name,
         aws_region: &source.region,
         source_address: given(&event.source_address).unwrap_or("AWS Internal"),
         user_agent: "strongroom",
-        error: given(&event.reason)
-            .map(|reason| Error { error_code: error_code(event), error_message: reason }),
-        request_parameters: Parameters {
-            key_id: given(&event.key_id).map(|id| source.key(id)),
-            encryption_context: &event.encryption_context,
-        },
-        response_elements: (),
+        error: given(single.reason)
+            .map(|reason| Error { error_code: error_code(event, single), error_message: reason }),
+        request_parameters: call.request,
+        response_elements: call.response,
         additional_event_data: Additional {
             sequence: event.sequence,
+            item: single.item,
+            operation: &event.operation,
+            token_id: &event.token_id,
+            certificate_id: &event.certificate_id,
             leaf_hash: &event.leaf_hash,
             node_id: event.node_id,
             certificate_name: &event.certificate_name,
-            key_version: event.key_version,
+            key_version: single.key_version,
             parameters: &event.parameters,
             detail: &event.detail,
-            items: event.items.iter().map(item).collect(),
+            items: event.items.iter().filter(|_| single.item.is_none()).map(item).collect(),
         },
         request: given(&event.request_id).unwrap_or(&event.attempt_id),
-        id: &event.attempt_id,
-        read_only: event.kind == "use",
-        resources: source.keys(event).into_iter().map(resource).collect(),
+        id: record_id(event, single),
+        read_only: is_read_only(event),
+        resources: source.keys(event, single).into_iter().map(resource).collect(),
         management_event: true,
         recipient_account_id: account,
         event_category: "Management",
@@ -169,11 +178,12 @@ fn identity<'a>(source: &'a Source, event: &'a Event) -> Identity<'a> {
 }
 
 /// The name of the error that a client of AWS gets. Rules look for `AccessDenied`, without `Exception`.
-fn error_code(event: &Event) -> &'static str {
-    if event.kind == "denial" {
+fn error_code(event: &Event, single: SingleOperation<'_>) -> &'static str {
+    if single.is_denied() {
         return "AccessDenied";
     }
-    let operation = Operation::named(&event.operation).or_else(|_| Operation::named("Decrypt"));
-    let about = About { reason: &event.reason, ..About::default() };
+    let operation =
+        Operation::named(crate::name_of(event, single)).or_else(|_| Operation::named("Decrypt"));
+    let about = About { reason: single.reason, ..About::default() };
     operation.map_or_else(|fault| fault, |operation| operation.refused(about)).name
 }

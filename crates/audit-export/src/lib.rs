@@ -11,7 +11,11 @@ mod ocsf;
 use std::str::FromStr;
 
 use jiff::Timestamp;
-use strongroom_wire::v1::Event;
+use strongroom_operations::{Effect, Kind, Operation};
+use strongroom_wire::{
+    events::{SingleOperation, single_name},
+    v1::Event,
+};
 
 pub use batch::{Batch, Packed};
 pub use destination::{Destination, DestinationError, Server};
@@ -56,9 +60,9 @@ pub struct Source {
 
 impl Source {
     /// The ARNs of the keys of an event, each once.
-    fn keys(&self, event: &Event) -> Vec<String> {
-        let items = event.items.iter().map(|item| &item.key_id);
-        let mut ids: Vec<_> = items.chain([&event.key_id]).filter(|id| !id.is_empty()).collect();
+    fn keys(&self, event: &Event, single: SingleOperation<'_>) -> Vec<String> {
+        let items = event.items.iter().filter(|_| single.item.is_none()).map(|item| &*item.key_id);
+        let mut ids: Vec<_> = items.chain([single.key_id]).filter(|id| !id.is_empty()).collect();
         ids.sort_unstable();
         ids.dedup();
         ids.into_iter().map(|id| self.key(id)).collect()
@@ -73,6 +77,28 @@ impl Source {
 fn time(event: &Event) -> Timestamp {
     let ms = i64::try_from(event.committed_ms).ok();
     ms.and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX)
+}
+
+/// Whether the operation changes nothing, whatever its outcome was.
+fn is_read_only(event: &Event) -> bool {
+    Operation::from_name(&event.operation).is_some_and(|operation| {
+        operation.kind() == Kind::Use
+            || operation
+                .call()
+                .is_some_and(|call| matches!(call.effect, Effect::Reads | Effect::Uses))
+    })
+}
+
+/// An item of a batch has the name of the single operation, which rules look for.
+fn name_of<'a>(event: &'a Event, single: SingleOperation<'_>) -> &'a str {
+    if single.item.is_some() { single_name(&event.operation) } else { &event.operation }
+}
+
+/// The same each time that a record is delivered, and another one for each item.
+fn record_id(event: &Event, single: SingleOperation<'_>) -> String {
+    single
+        .item
+        .map_or_else(|| event.attempt_id.clone(), |item| format!("{}-{item}", event.attempt_id))
 }
 
 /// What was asked, as an object.

@@ -3,16 +3,18 @@
 use std::net::IpAddr;
 
 use serde_json::{Value, json};
-use strongroom_wire::v1::Event;
+use strongroom_wire::{events::SingleOperation, v1::Event};
 
-use crate::{Source, given};
+use crate::{Source, given, is_read_only, name_of, record_id};
 
 const CLASS: u32 = 6003;
 
 /// Its number and its name.
 fn activity(event: &Event) -> (u32, &'static str) {
     let begins = |words: &[&str]| words.iter().any(|word| event.operation.starts_with(word));
-    if event.kind == "use" || begins(&["Get", "List", "Describe"]) {
+    if (is_read_only(event) && event.kind != "administration")
+        || begins(&["Get", "List", "Describe"])
+    {
         (2, "Read")
     } else if begins(&["Create"]) {
         (1, "Create")
@@ -25,8 +27,13 @@ fn activity(event: &Event) -> (u32, &'static str) {
     }
 }
 
-pub(crate) fn record(source: &Source, event: &Event) -> Value {
-    let ((activity, activity_name), is_refused) = (activity(event), !event.reason.is_empty());
+pub(crate) fn record(
+    source: &Source,
+    event: &Event,
+    single: SingleOperation<'_>,
+    asked: &Value,
+) -> Value {
+    let ((activity, activity_name), is_refused) = (activity(event), !single.reason.is_empty());
     let actor = match given(&event.principal_id) {
         Some(id) => json!({ "user": { "uid": id, "name": event.principal_name } }),
         None => json!({ "app_name": "Strongroom" }),
@@ -35,9 +42,11 @@ pub(crate) fn record(source: &Source, event: &Event) -> Value {
         Ok(address) => json!({ "ip": address.to_canonical().to_string() }),
         Err(_) => json!({ "name": format!("node-{}", event.node_id) }),
     };
-    let keys =
-        source.keys(event).into_iter().map(|arn| json!({ "uid": arn, "type": "AWS::KMS::Key" }));
-    let items = event.items.iter();
+    let keys = source
+        .keys(event, single)
+        .into_iter()
+        .map(|arn| json!({ "uid": arn, "type": "AWS::KMS::Key" }));
+    let items = event.items.iter().filter(|_| single.item.is_none());
     let items = items.map(
         |it| json!({ "key_id": it.key_id, "key_version": it.key_version, "reason": it.reason }),
     );
@@ -51,19 +60,20 @@ pub(crate) fn record(source: &Source, event: &Event) -> Value {
         "status": if is_refused { "Failure" } else { "Success" },
         "actor": actor,
         "src_endpoint": from,
-        "api": { "operation": event.operation, "service": { "name": "Strongroom", "uid": source.cluster },
+        "api": { "operation": name_of(event, single), "service": { "name": "Strongroom", "uid": source.cluster },
             "request": { "uid": given(&event.request_id).unwrap_or(&event.attempt_id) } },
         "resources": keys.collect::<Value>(),
         "cloud": { "provider": "Strongroom", "region": source.region, "account": { "uid": source.account } },
-        "metadata": { "version": "1.3.0", "profiles": ["cloud"], "uid": event.attempt_id, "sequence": event.sequence,
+        "metadata": { "version": "1.3.0", "profiles": ["cloud"], "uid": record_id(event, single), "sequence": event.sequence,
             "product": { "name": "Strongroom", "vendor_name": "Strongroom" } },
         "unmapped": { "kind": event.kind, "leaf_hash": event.leaf_hash, "node_id": event.node_id,
-            "certificate_name": event.certificate_name,
-            "key_version": event.key_version, "encryption_context": event.encryption_context,
+            "certificate_name": event.certificate_name, "certificate_id": event.certificate_id,
+            "token_id": event.token_id, "request": asked, "item": single.item,
+            "key_version": single.key_version, "encryption_context": single.context,
             "parameters": event.parameters, "detail": event.detail, "items": items.collect::<Value>() },
     });
     if is_refused {
-        record["status_code"] = event.reason.as_str().into();
+        record["status_code"] = single.reason.into();
     }
     record
 }

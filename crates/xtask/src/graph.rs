@@ -97,7 +97,11 @@ const TABLE: &[Row] = &[
     row("backup", &["crypto", "store-proto"], Never(PURE_NEVER)),
     row("outbound-tls", &["base", "files", "cert-identity"], Never(&["tonic"])),
     row("archive", &["audit", "backup", "files", "store-proto", "outbound-tls"], Never(&["tonic"])),
-    row("audit-export", &["archive", "aws", "files", "outbound-tls", "wire"], Never(&[])),
+    row(
+        "audit-export",
+        &["archive", "aws", "files", "operations", "outbound-tls", "wire"],
+        Never(&[]),
+    ),
     row("admin-workflows", &["base", "operations", "wire"], Never(&[])),
     row("traces", &["files"], Never(&[])),
     row("kubernetes", &["client", "files", "outbound-tls"], Never(&[])),

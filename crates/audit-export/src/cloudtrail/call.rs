@@ -1,0 +1,137 @@
+//! The call of AWS that an event stands for: service, name, parameters and results.
+
+use serde_json::{Value, json};
+use strongroom_wire::{events::SingleOperation, v1::Event};
+
+use super::identities;
+use crate::{Source, given};
+
+/// What detection rules look at.
+pub(super) struct AwsCall {
+    pub(super) service: &'static str,
+    pub(super) name: String,
+    pub(super) request: Value,
+    pub(super) response: Value,
+}
+
+/// Fields that AWS KMS names otherwise.
+const RENAMED: [(&str, &str); 2] = [("valid_to_ms", "validTo"), ("ttl_seconds", "durationSeconds")];
+/// What precedes AWS's words in the values of our enums.
+const ENUM_PREFIXES: [&str; 13] = [
+    "DATA_KEY_PAIR_SPEC_",
+    "DATA_KEY_SPEC_",
+    "ENCAPSULATION_ALGORITHM_",
+    "ENCRYPTION_ALGORITHM_",
+    "EXPIRATION_MODEL_",
+    "IMPORT_TYPE_",
+    "KEY_AGREEMENT_ALGORITHM_",
+    "KEY_SPEC_",
+    "KEY_USAGE_",
+    "MAC_ALGORITHM_",
+    "MESSAGE_TYPE_",
+    "SIGNING_ALGORITHM_",
+    "WRAPPING_ALGORITHM_",
+];
+
+impl AwsCall {
+    /// Of a whole event, or of one item. `asked` is its request.
+    pub(super) fn of(
+        source: &Source,
+        event: &Event,
+        single: SingleOperation<'_>,
+        asked: &Value,
+    ) -> Self {
+        let mut call = identities::call(source, event, asked)
+            .unwrap_or_else(|| of_kms(source, event, single, asked));
+        if !single.reason.is_empty() {
+            call.response = Value::Null;
+        }
+        remove_nulls(&mut call.request);
+        remove_nulls(&mut call.response);
+        call
+    }
+}
+
+fn of_kms(source: &Source, event: &Event, single: SingleOperation<'_>, asked: &Value) -> AwsCall {
+    let arn = given(single.key_id).map(|id| source.key(id));
+    let mut request = in_aws_style(asked);
+    request["items"] = Value::Null;
+    if arn.is_some() {
+        request["keyId"] = json!(arn);
+    }
+    if !single.context.is_empty() {
+        request["encryptionContext"] = json!(single.context);
+    }
+    if let ("ReEncrypt", [from, to]) = (&*event.operation, &event.items[..]) {
+        request["sourceKeyId"] = json!(given(&from.key_id).map(|id| source.key(id)));
+        request["sourceEncryptionContext"] = json!(from.encryption_context);
+        request["destinationKeyId"] = json!(arn);
+        request["destinationEncryptionContext"] = json!(to.encryption_context);
+    }
+    let response = match &*event.operation {
+        "CreateKey" => {
+            json!({ "keyMetadata": { "aWSAccountId": source.account, "keyId": event.key_id, "arn": arn } })
+        }
+        "CreateGrant" => json!({ "keyId": arn, "grantId": event.parameters.get("grant") }),
+        "ScheduleKeyDeletion" => json!({ "keyId": arn, "deletionDate": date(event, "due_ms") }),
+        _ if event.kind == "administration" && arn.is_some() => json!({ "keyId": arn }),
+        _ => Value::Null,
+    };
+    AwsCall {
+        service: "kms.amazonaws.com",
+        name: crate::name_of(event, single).to_owned(),
+        request,
+        response,
+    }
+}
+
+/// A time among the facts of an event, as CloudTrail writes it.
+pub(super) fn date(event: &Event, fact: &str) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(event.detail.get(fact)?.parse().ok()?).ok()?;
+    Some(time.strftime("%b %-d, %Y, %-I:%M:%S %p").to_string())
+}
+
+/// Names in camel case, and AWS's words for the values of enums.
+pub(super) fn in_aws_style(value: &Value) -> Value {
+    let field = |(name, value): (&String, &Value)| {
+        let is_enum = ["_algorithm", "_spec", "_usage", "_type", "_model"]
+            .iter()
+            .any(|end| name.ends_with(end));
+        let value = match value.as_str() {
+            Some(text) if is_enum => ENUM_PREFIXES
+                .iter()
+                .find_map(|prefix| text.strip_prefix(prefix))
+                .unwrap_or(text)
+                .into(),
+            // Callers choose these names.
+            _ if name.starts_with("encryption_context") => value.clone(),
+            _ => in_aws_style(value),
+        };
+        (camel_case(name), value)
+    };
+    match value {
+        Value::Object(fields) => fields.iter().map(field).collect(),
+        Value::Array(values) => values.iter().map(in_aws_style).collect(),
+        other => other.clone(),
+    }
+}
+
+fn camel_case(name: &str) -> String {
+    if let Some((_, renamed)) = RENAMED.iter().find(|(ours, _)| *ours == name) {
+        return (*renamed).to_owned();
+    }
+    let mut words = name.split('_').map(str::chars);
+    let mut camel: String = words.next().into_iter().flatten().collect();
+    for mut word in words {
+        camel.extend(word.next().map(|first| first.to_ascii_uppercase()));
+        camel.extend(word);
+    }
+    camel
+}
+
+fn remove_nulls(value: &mut Value) {
+    if let Some(fields) = value.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+        fields.values_mut().for_each(remove_nulls);
+    }
+}
