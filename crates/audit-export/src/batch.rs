@@ -41,6 +41,8 @@ pub struct Batch {
     /// That of a file, from its first event.
     name: String,
     bytes: Vec<u8>,
+    /// A request is full with this much.
+    pub(crate) request_bytes: usize,
 }
 
 /// A finished batch.
@@ -53,13 +55,21 @@ pub struct Packed {
 
 impl Batch {
     pub(crate) fn new(form: Form, framing: Framing, source: Source) -> Self {
-        Self { form, framing, source, name: String::new(), bytes: Vec::new() }
+        Self {
+            form,
+            framing,
+            source,
+            name: String::new(),
+            bytes: Vec::new(),
+            request_bytes: REQUEST_BYTES,
+        }
     }
 
     /// Whether it should be delivered before it takes another event.
     #[must_use]
     pub fn is_full(&self) -> bool {
-        self.bytes.len() >= if self.framing == Framing::File { FILE_BYTES } else { REQUEST_BYTES }
+        self.bytes.len()
+            >= if self.framing == Framing::File { FILE_BYTES } else { self.request_bytes }
     }
 
     fn is_trail(&self) -> bool {

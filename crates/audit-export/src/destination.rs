@@ -6,10 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::{Context as _, ensure};
 use reqwest::{
     Client, Url,
-    header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue},
+    header::{HeaderMap, HeaderName, HeaderValue},
     redirect,
 };
 use strongroom_archive::Archive;
@@ -20,7 +20,7 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 
-use crate::{Batch, Form, Packed, Source, batch::Framing};
+use crate::{Batch, Form, Packed, Source, batch::Framing, http::HttpReceiver};
 
 /// A delivery takes at most this long.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -91,7 +91,7 @@ pub struct Destination(Way);
 
 enum Way {
     Files(Archive),
-    Http(Client, Url),
+    Http(HttpReceiver),
     Syslog(TlsConnector, Server),
 }
 
@@ -119,8 +119,12 @@ impl Destination {
             headers.extend([secret_header(header).ok_or(DestinationError::Header)?]);
         }
         let client = Client::builder().redirect(redirect::Policy::none()).user_agent("strongroom");
-        let client = client.default_headers(headers).tls_backend_preconfigured(tls).build();
-        Ok(Self(Way::Http(client.map_err(|_| DestinationError::Ca)?, server.0)))
+        let client = client.tls_backend_preconfigured(tls).build();
+        Ok(Self(Way::Http(HttpReceiver::new(
+            client.map_err(|_| DestinationError::Ca)?,
+            server.0,
+            headers,
+        ))))
     }
 
     /// An empty batch.
@@ -132,11 +136,15 @@ impl Destination {
         };
         let framing = match &self.0 {
             Way::Files(_) => Framing::File,
-            Way::Http(_, url) if is_splunk(url) => Framing::Splunk,
+            Way::Http(receiver) if is_splunk(&receiver.url) => Framing::Splunk,
             Way::Http(..) => Framing::Lines,
             Way::Syslog(..) => Framing::Syslog,
         };
-        Batch::new(form, framing, source)
+        let mut batch = Batch::new(form, framing, source);
+        if let Way::Http(receiver) = &self.0 {
+            batch.request_bytes = batch.request_bytes.min(receiver.request_bytes());
+        }
+        batch
     }
 
     /// Delivers one of its batches.
@@ -148,21 +156,7 @@ impl Destination {
         let delivered = async {
             match &self.0 {
                 Way::Files(place) => Ok(place.write(&name, bytes, Existing::Refuse).await?),
-                Way::Http(client, url) => {
-                    let request =
-                        client.post(url.clone()).header(CONTENT_TYPE, "application/x-ndjson");
-                    // The response may repeat events, and is not kept.
-                    let status = request
-                        .body(bytes)
-                        .send()
-                        .await
-                        .map_err(reqwest::Error::without_url)?
-                        .status();
-                    status
-                        .is_success()
-                        .then_some(())
-                        .ok_or_else(|| anyhow!("it responds with {status}"))
-                }
+                Way::Http(receiver) => receiver.deliver(bytes).await,
                 Way::Syslog(tls, server) => syslog(tls, server, &bytes).await,
             }
         };

@@ -5,6 +5,7 @@
 mod batch;
 mod cloudtrail;
 mod destination;
+mod http;
 mod json;
 mod ocsf;
 
@@ -19,6 +20,7 @@ use strongroom_wire::{
 
 pub use batch::{Batch, Packed};
 pub use destination::{Destination, DestinationError, Server};
+pub use http::HttpRefusal;
 pub use json::Json;
 
 /// What the record of an event looks like.

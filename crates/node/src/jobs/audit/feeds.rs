@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context as _, anyhow, ensure};
 use strongroom_audit::{segment::Record, tile::WIDTH};
-use strongroom_audit_export::{Batch, Destination, Source};
+use strongroom_audit_export::{Batch, Destination, HttpRefusal, Source};
 use strongroom_base::{Plant, planted};
 use strongroom_model::{self as model, Feed, FeedProgress};
 use strongroom_state::{Order, TablesReader, window};
@@ -84,7 +84,13 @@ async fn serve(core: Arc<Core>, feed: Feed) {
                     problem = progress.problem,
                     "audit events can't be delivered"
                 );
-                if before.is_empty() { EVERY } else { (pause * 2).clamp(EVERY, PAUSE_MAX) }
+                let refusal = error.downcast_ref::<HttpRefusal>();
+                if let Some(refusal) = refusal.filter(|refusal| !refusal.message.is_empty()) {
+                    progress.problem += &format!(": {}", refusal.message);
+                }
+                let backoff =
+                    if before.is_empty() { EVERY } else { (pause * 2).clamp(EVERY, PAUSE_MAX) };
+                backoff.max(refusal.and_then(|refusal| refusal.retry_after).unwrap_or_default())
             }
         };
         if !pause.is_zero() || stored.elapsed() > EVERY {
