@@ -4,7 +4,7 @@ use std::{path::PathBuf, pin::pin};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 use strongroom_backup::Damage;
-use strongroom_files::Existing;
+use strongroom_files::{Existing, Privacy};
 
 use crate::{
     access::{Access, AccessError, BucketUrl},
@@ -72,7 +72,16 @@ impl Archive {
     /// A directory. It must exist when it is used.
     #[must_use]
     pub fn directory(path: impl Into<PathBuf>) -> Self {
-        Self(Place::Directory(Directory(path.into())))
+        Self(Place::Directory(Directory(path.into(), Privacy::Owner)))
+    }
+
+    /// In a directory, the group can read what [`Archive::write`] writes.
+    #[must_use]
+    pub fn readable_by_group(mut self) -> Self {
+        if let Place::Directory(directory) = &mut self.0 {
+            directory.1 = Privacy::Group;
+        }
+        self
     }
 
     /// A place in a bucket. Asks nobody yet.
@@ -88,7 +97,9 @@ impl Archive {
     #[must_use]
     pub fn below(&self, folder: &str) -> Self {
         Self(match &self.0 {
-            Place::Directory(directory) => Place::Directory(Directory(directory.0.join(folder))),
+            Place::Directory(directory) => {
+                Place::Directory(Directory(directory.0.join(folder), directory.1))
+            }
             Place::Bucket(bucket) => Place::Bucket(Box::new(bucket.below(folder))),
         })
     }

@@ -2,7 +2,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::DirBuilderExt as _,
+    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
@@ -22,8 +22,8 @@ use crate::{
 /// Bytes that are read at a time.
 const PIECE_BYTES: usize = 1024 * 1024;
 
-/// A directory that exists.
-pub(crate) struct Directory(pub(crate) PathBuf);
+/// A directory that exists, and who may read what is written to it.
+pub(crate) struct Directory(pub(crate) PathBuf, pub(crate) Privacy);
 
 impl Directory {
     pub(crate) async fn begin(&self, name: &str) -> Result<NewFile, ArchiveError> {
@@ -50,10 +50,11 @@ impl Directory {
         existing: Existing,
     ) -> Result<(), ArchiveError> {
         let (mut folder, name) = (self.0.clone(), name.to_owned());
+        let privacy = self.1;
         blocking(move || {
             // The place itself must exist: its disk may not be mounted.
             for part in Path::new(&name).parent().into_iter().flatten() {
-                match fs::DirBuilder::new().mode(0o700).create(folder.join(part)) {
+                match create_folder(&folder.join(part), privacy) {
                     Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
                     created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
                 }
@@ -61,7 +62,7 @@ impl Directory {
                 folder.push(part);
             }
             let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
-            let target = Target::open(&path, Privacy::Owner, existing);
+            let target = Target::open(&path, privacy, existing);
             target.and_then(|target| target.write(&content)).map_err(|error| failed(&name, error))
         })
         .await?
@@ -102,6 +103,18 @@ impl Directory {
 }
 
 /// Files and folders with a name that is not hidden.
+fn create_folder(path: &Path, privacy: Privacy) -> io::Result<()> {
+    let created = fs::DirBuilder::new().mode(0o700).create(path);
+    // Also one from before the setting.
+    if privacy == Privacy::Group
+        && let Ok(folder) = fs::metadata(path)
+        && folder.permissions().mode() & 0o050 == 0
+    {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o750))?;
+    }
+    created
+}
+
 fn list(path: &Path, after: &str) -> io::Result<Result<Listing, ArchiveError>> {
     let mut listing = Listing::default();
     for entry in fs::read_dir(path)? {

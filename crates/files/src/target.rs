@@ -30,6 +30,8 @@ const ROOM_BYTES: usize = 16 * 1024;
 pub enum Privacy {
     /// Its owner only: mode 0600.
     Owner,
+    /// Its owner and its group: mode 0640, whatever the umask is.
+    Group,
     /// As the process's umask has it.
     Usual,
 }
@@ -38,6 +40,7 @@ impl Privacy {
     const fn mode(self) -> u32 {
         match self {
             Self::Owner => 0o600,
+            Self::Group => 0o640,
             Self::Usual => 0o666,
         }
     }
@@ -307,7 +310,11 @@ fn begin(path: &Path, privacy: Privacy) -> io::Result<NamedTempFile> {
     let mut builder = Builder::new();
     builder.prefix(&prefix).suffix(".tmp");
     builder.permissions(fs::Permissions::from_mode(privacy.mode()));
-    builder.tempfile_in(folder_of(path))
+    let file = builder.tempfile_in(folder_of(path))?;
+    if privacy == Privacy::Group {
+        file.as_file().set_permissions(fs::Permissions::from_mode(privacy.mode()))?;
+    }
+    Ok(file)
 }
 
 /// The folder of a file: `.` if its name has no folder.

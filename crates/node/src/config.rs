@@ -274,6 +274,8 @@ pub struct FeedsConfig {
     pub allow_http: bool,
     /// The only servers and object stores that they may go to; without it, to any.
     pub hosts: Option<Vec<String>>,
+    /// Whether the group of their files may read them.
+    pub group_readable: bool,
 }
 
 /// The console for browsers.

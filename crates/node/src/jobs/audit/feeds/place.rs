@@ -69,5 +69,5 @@ pub fn open(
         Some("") => require_host("s3.amazonaws.com")?,
         Some(endpoint) => require_host(Server::parse(endpoint)?.host())?,
     }
-    Ok(Destination::files(place))
+    Ok(Destination::files(if config.group_readable { place.readable_by_group() } else { place }))
 }
