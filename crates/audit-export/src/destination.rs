@@ -44,6 +44,11 @@ pub enum DestinationError {
     /// The CAs are none.
     #[error("has CAs that are no certificates in PEM")]
     Ca,
+    /// The client certificate can't be used.
+    #[error(
+        "can have a client certificate only with TLS, and with its private key in PEM, without a passphrase"
+    )]
+    Identity,
 }
 
 /// A destination that is neither a directory nor a bucket.
@@ -103,13 +108,23 @@ impl Destination {
     }
 
     /// A server with a certificate of `ca`, PEM, or of the system's CAs. `header` is `NAME: VALUE`, or empty.
+    /// `identity` is a client certificate with its key, PEM, or empty.
     ///
     /// # Errors
     ///
     /// [`DestinationError`]. Nobody was asked.
-    pub fn server(server: Server, ca: &str, header: &[u8]) -> Result<Self, DestinationError> {
-        let tls =
+    pub fn server(
+        server: Server,
+        ca: &str,
+        header: &[u8],
+        identity: &[u8],
+    ) -> Result<Self, DestinationError> {
+        let mut tls =
             strongroom_outbound_tls::client(ca.as_bytes()).map_err(|_| DestinationError::Ca)?;
+        if !identity.is_empty() {
+            let identified = strongroom_outbound_tls::identified_client(ca.as_bytes(), identity);
+            tls = identified.filter(|_| !server.is_plain()).ok_or(DestinationError::Identity)?;
+        }
         if server.0.scheme() == SYSLOG {
             let way = Way::Syslog(TlsConnector::from(Arc::new(tls)), server);
             return header.is_empty().then_some(Self(way)).ok_or(DestinationError::Header);
@@ -215,7 +230,9 @@ mod tests {
     #[test]
     fn what_would_be_ignored_or_shown_to_others_is_refused() {
         let refusal = |url, header: &str| {
-            Server::parse(url).and_then(|it| Destination::server(it, "", header.as_bytes())).err()
+            Server::parse(url)
+                .and_then(|it| Destination::server(it, "", header.as_bytes(), b""))
+                .err()
         };
         for url in ["siem.example", "ftp://a", "syslog://a", "syslog+tls://a/path", "https://a/#b"]
         {
@@ -242,7 +259,7 @@ mod tests {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server =
             Server::parse(&format!("syslog+tls://{}", listener.local_addr().unwrap())).unwrap();
-        let destination = Destination::server(server, &made.cert.pem(), b"").unwrap();
+        let destination = Destination::server(server, &made.cert.pem(), b"", b"").unwrap();
         for (read, is_delivered) in [(0, false), (10, false), (u64::MAX, true)] {
             let receive = async {
                 let connection = tls.accept(listener.accept().await.unwrap().0).await.unwrap();

@@ -7,15 +7,17 @@
 use std::sync::Arc;
 
 use rustls::{
-    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+    CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
+    SignatureScheme,
     client::{
+        WantsClientCert,
         danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
         verify_server_name,
     },
     crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature},
     server::ParsedCertificate,
 };
-use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use strongroom_cert_identity::{require_server_chain, validity};
 use strongroom_files::pem;
 
@@ -43,11 +45,22 @@ pub fn certificates(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, NotCert
 ///
 /// [`NotCertificates`].
 pub fn client(given: &[u8]) -> Result<ClientConfig, NotCertificates> {
+    Ok(trusting(given)?.with_no_client_auth())
+}
+
+/// The same for a client that presents `identity`: its certificates and its private key, PEM. `None` if
+/// something can't be read, or the key is not that of the first certificate.
+#[must_use]
+pub fn identified_client(given: &[u8], identity: &[u8]) -> Option<ClientConfig> {
+    let key = PrivateKeyDer::try_from(pem::private_key(identity).ok()?.to_vec()).ok()?;
+    trusting(given).ok()?.with_client_auth_cert(certificates(identity).ok()?, key).ok()
+}
+
+fn trusting(given: &[u8]) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, NotCertificates> {
     let verifier = Verifier::new(certificates(given)?)?;
     let builder = ClientConfig::builder_with_provider(Arc::clone(&verifier.provider));
     let builder = builder.with_safe_default_protocol_versions().expect("the provider has them");
-    let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
-    Ok(builder.with_no_client_auth())
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)))
 }
 
 #[derive(Debug)]

@@ -121,6 +121,10 @@ pub fn create_audit_feed(
     let request =
         values.iter().fold(ChangeRequest::new(OPERATION), |it, (name, value)| it.with(name, value));
     let request = key.iter().fold(request, |request, key| request.with("key_id", key));
+    let request = match target.client_identity.expose() {
+        [] => request,
+        identity => request.with_secret(basis, "client_identity", identity),
+    };
     if let Err(refusal) =
         second_person(&mut reading, caller, with_store(basis, request, Some(&target.access)))?
     {

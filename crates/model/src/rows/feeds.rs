@@ -17,6 +17,8 @@ pub struct FeedTarget {
     pub destination: String,
     /// How a bucket is reached. A server has only `ca`, and its header as the secret.
     pub access: StoreAccess,
+    /// Client certificate and private key for a server, PEM; can be empty.
+    pub client_identity: SecretBytes,
     /// Time between two deliveries that are not full.
     pub every_ms: u64,
 }
@@ -50,18 +52,27 @@ impl FeedTarget {
     pub(crate) fn duplicate(&self) -> Self {
         let [name, format, destination] =
             [&self.name, &self.format, &self.destination].map(String::clone);
-        Self { name, format, destination, access: self.access.duplicate(), every_ms: self.every_ms }
+        Self {
+            name,
+            format,
+            destination,
+            access: self.access.duplicate(),
+            client_identity: self.client_identity.duplicate(),
+            every_ms: self.every_ms,
+        }
     }
 }
 
 impl AuditFeed {
     pub(super) fn encode(&self) -> SecretBytes {
-        let FeedTarget { name, format, destination, access, every_ms } = self.target.duplicate();
+        let FeedTarget { name, format, destination, access, client_identity, every_ms } =
+            self.target.duplicate();
         let row = store::AuditFeedRow {
             name,
             format,
             destination,
             secret: access.secret_access_key.expose().to_vec(),
+            client_identity: client_identity.expose().to_vec(),
             endpoint: access.endpoint,
             region: access.region,
             ca: access.ca,
@@ -76,7 +87,7 @@ impl AuditFeed {
         };
         let encoded = SecretBytes::take_from(format::encode(&row));
         // Wipes the copy.
-        drop(SecretBytes::take_from(row.secret));
+        drop([row.secret, row.client_identity].map(SecretBytes::take_from));
         encoded
     }
 
@@ -94,9 +105,10 @@ impl AuditFeed {
             ..
         } = row;
         let secret_access_key = SecretBytes::take_from(row.secret);
+        let client_identity = SecretBytes::take_from(row.client_identity);
         let access = StoreAccess { endpoint, region, ca, access_key_id, secret_access_key };
         Ok(Self {
-            target: FeedTarget { name, format, destination, access, every_ms },
+            target: FeedTarget { name, format, destination, access, client_identity, every_ms },
             key: (!row.key_id.is_empty())
                 .then(|| format::key_id("key_id", &row.key_id))
                 .transpose()?,

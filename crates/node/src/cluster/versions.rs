@@ -153,6 +153,15 @@ pub fn require_revocations(replica: &ReplicaParts) -> Result<(), Status> {
     )
 }
 
+/// Whether every member knows updates and client certificates of feeds.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_feed_updates(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_REQUESTS, "updates and client certificates of feeds")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

@@ -74,6 +74,8 @@ kinds! {
     Erasure = "erasure",
     /// Expired tokens are not deleted.
     ExpiredTokens = "expired_tokens",
+    /// The client certificate of a feed expires.
+    FeedCertificateExpiry = "feed_certificate_expiry",
     /// Too few holders have proved lately to have their shares.
     Holders = "holders",
     /// The certificate of a KMIP client expires.
@@ -198,7 +200,12 @@ impl Warnings {
 }
 
 /// What the jobs report as about to expire, and what to do about it.
-const EXPIRIES: [(Kind, &str, &str); 4] = [
+const EXPIRIES: [(Kind, &str, &str); 5] = [
+    (
+        Kind::FeedCertificateExpiry,
+        "the client certificate of a feed",
+        "give it a new one with `strongroom audit feed update`",
+    ),
     (
         Kind::KmipCertificateExpiry,
         "the certificate of a KMIP client",

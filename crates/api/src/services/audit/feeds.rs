@@ -4,14 +4,14 @@ use strongroom_audit::Operation;
 use strongroom_crypto::SecretBytes;
 use strongroom_model::{self as model, Feed, FeedTarget, StoreAccess};
 use strongroom_node::{
-    cluster::versions::require_retention,
+    cluster::versions::{require_feed_updates, require_retention},
     commit::{
         attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
     core::Core,
-    jobs::audit::feeds::{FeedError, Form, Server, open},
+    jobs::audit::feeds::{FeedError, Form, Server, certificate_expiry, open},
 };
 use strongroom_state::{Order, TablesError, window};
 use strongroom_wire::v1;
@@ -31,6 +31,7 @@ fn require_name(name: &str) -> Result<(), Status> {
 fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
     let v1::CreateAuditFeedRequest { name, destination, format, ca, every_seconds, .. } = request;
     let header = SecretBytes::take_from(request.header.into_bytes());
+    let client_identity = SecretBytes::take_from(request.client_identity.into_bytes());
     let (store, is_server) =
         (place(&destination, request.object_store)?, Server::is_meant(&destination));
     require_name(&name)?;
@@ -41,6 +42,12 @@ fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
         (every_seconds > 3600, "every_seconds", "must be at most 3600"),
         (ca.len() > 32 << 10, "ca", "must be at most 32 KiB long"),
         (header.expose().len() > 8 << 10, "header", "must be at most 8 KiB long"),
+        (
+            client_identity.expose().len() > 16 << 10,
+            "client_identity",
+            "must be at most 16 KiB long",
+        ),
+        (!is_server && !client_identity.is_empty(), "client_identity", "is only for a server"),
         (!is_server && !ca.is_empty(), "ca", "is only for a server"),
         (!is_server && !header.expose().is_empty(), "header", "is only for HTTP"),
         (
@@ -63,7 +70,7 @@ fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
         secret_access_key: header,
     });
     let every_ms = 1000 * if every_seconds == 0 { usual_seconds } else { every_seconds };
-    Ok(FeedTarget { name, format, destination, access, every_ms })
+    Ok(FeedTarget { name, format, destination, access, client_identity, every_ms })
 }
 
 pub(super) async fn create(
@@ -75,6 +82,9 @@ pub(super) async fn create(
         .map_err(|it| errors::refused(&it))?;
     let (replace, from_start, target) = (request.replace, request.from_start, target(request)?);
     require_retention(&core.replica)?;
+    if !target.client_identity.is_empty() {
+        require_feed_updates(&core.replica)?;
+    }
     // Nobody else learns by this what the configuration allows.
     let plan = plan(core, caller, Operation::CreateAuditFeed).await?;
     open(&core.config.feeds, &target).map_err(|error| match error {
@@ -140,6 +150,10 @@ pub(super) async fn list(
         lost: row.progress.lost,
         problem: row.progress.problem.clone(),
         rests: *rests,
+        has_header: Server::is_meant(&row.target.destination)
+            && !row.target.access.secret_access_key.is_empty(),
+        has_ca: !row.target.access.ca.is_empty(),
+        client_certificate_expires_ms: certificate_expiry(&row.target).unwrap_or_default().0,
         key_id: row.key.map(|key| key.to_string()).unwrap_or_default(),
     });
     let mut feeds: Vec<_> = shown.collect();

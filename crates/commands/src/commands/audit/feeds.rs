@@ -1,6 +1,6 @@
 //! `strongroom audit feed`.
 
-use std::path::PathBuf;
+use std::{collections::BTreeSet, path::PathBuf};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -56,6 +56,12 @@ pub(crate) struct CreateArgs {
     /// CA certificate of the server, if the nodes' systems do not know it, PEM
     #[arg(long, value_name = "FILE")]
     server_ca: Option<PathBuf>,
+    /// Client certificate that the nodes present to the server, PEM
+    #[arg(long, value_name = "FILE", requires = "client_key")]
+    client_cert: Option<PathBuf>,
+    /// Its private key, PEM
+    #[arg(long, value_name = "FILE", requires = "client_cert")]
+    client_key: Option<PathBuf>,
     /// Encrypt each file under this key; `strongroom file decrypt` opens it
     #[arg(long, value_name = "KEY")]
     key_id: Option<String>,
@@ -104,7 +110,14 @@ fn request(args: CreateArgs, environment: &Environment) -> anyhow::Result<Create
         Ok(text.trim().to_owned())
     };
     let ca = args.server_ca.as_deref().map(read_pem).transpose()?.unwrap_or_default();
+    let mut client_identity = String::new();
+    for path in BTreeSet::from_iter(args.client_cert.iter().chain(&args.client_key)) {
+        let text = read::text(path, 16 << 10)
+            .with_context(|| format!("can't read {} as PEM", path.display()))?;
+        client_identity.extend([text.trim(), "\n"]);
+    }
     Ok(CreateAuditFeedRequest {
+        client_identity,
         object_store: args.store.of(&args.to, environment)?,
         header: args.header_file.as_ref().map(header).transpose()?.unwrap_or_default(),
         ca: String::from_utf8(ca).context("--server-ca is no PEM file")?,

@@ -23,7 +23,7 @@ use tokio::{runtime::Handle, task::JoinSet};
 pub use strongroom_audit_export::{Form, Server};
 
 use self::encryption::FileKey;
-pub use self::place::{FeedError, open};
+pub use self::place::{FeedError, certificate_expiry, open};
 use super::{Archived, EVERY, PastError, commit, reading, render};
 use crate::{commit::own_acts, core::Core, jobs::schedule, monitoring::warnings::Kind};
 
@@ -46,6 +46,9 @@ pub async fn run(core: Arc<Core>) {
             core.monitoring.warnings.failed(Kind::AuditFeed);
             None
         });
+        let expiries =
+            feeds.iter().flatten().filter_map(|feed| certificate_expiry(&feed.row.target));
+        core.monitoring.warnings.expires(Kind::FeedCertificateExpiry, expiries.min());
         let mut before = std::mem::take(&mut running);
         for feed in feeds.into_iter().flatten().filter(|feed| !feed.rests) {
             let key = (feed.row.set_at, feed.row.target.name.clone());

@@ -2,6 +2,8 @@
 
 use strongroom_archive::BucketUrl;
 use strongroom_audit_export::{Destination, DestinationError, Server};
+use strongroom_base::UnixMillis;
+use strongroom_files::pem;
 use strongroom_model::FeedTarget;
 
 use crate::{
@@ -37,7 +39,7 @@ impl From<DestinationError> for FeedError {
 /// [`FeedError`]. Nobody was asked.
 pub fn open(
     config: &FeedsConfig,
-    FeedTarget { destination, access, .. }: &FeedTarget,
+    FeedTarget { destination, access, client_identity, .. }: &FeedTarget,
 ) -> Result<Destination, FeedError> {
     let require_host = |host: &str| {
         let is_listed = |hosts: &Vec<String>| hosts.iter().any(|it| it.eq_ignore_ascii_case(host));
@@ -54,7 +56,12 @@ pub fn open(
         if server.is_plain() && !config.allow_http {
             return Err(PLAIN);
         }
-        return Ok(Destination::server(server, &access.ca, access.secret_access_key.expose())?);
+        return Ok(Destination::server(
+            server,
+            &access.ca,
+            access.secret_access_key.expose(),
+            client_identity.expose(),
+        )?);
     }
     let store = BucketUrl::is_meant(destination).then_some(access);
     let places =
@@ -70,4 +77,11 @@ pub fn open(
         Some(endpoint) => require_host(Server::parse(endpoint)?.host())?,
     }
     Ok(Destination::files(if config.group_readable { place.readable_by_group() } else { place }))
+}
+
+/// The end of a feed's client certificate, if it has one.
+#[must_use]
+pub fn certificate_expiry(target: &FeedTarget) -> Option<UnixMillis> {
+    let chain = pem::certificates(target.client_identity.expose()).ok()?;
+    chain.iter().map(|certificate| strongroom_net::not_after(certificate)).min()
 }
