@@ -31,9 +31,11 @@ use crate::{
         SubmitHandoverShareResponse, SubmitRekeyShareRequest, SubmitRekeyShareResponse,
         SubmitShareRequest, SynchronizeMultiRegionKeyRequest, SynchronizeMultiRegionKeyResponse,
         TakeSnapshotRequest, TakeSnapshotResponse, TestUnsealersRequest, TestUnsealersResponse,
-        TransferLeaderRequest, TransferLeaderResponse, VerifyShareRequest, VerifyShareResponse,
-        backup_client::BackupClient, certificates_client::CertificatesClient,
-        cluster_client::ClusterClient, keys_client::KeysClient, seal_client::SealClient,
+        TransferLeaderRequest, TransferLeaderResponse, UpdateAuditFeedRequest,
+        UpdateAuditFeedResponse, VerifyShareRequest, VerifyShareResponse,
+        audit_client::AuditClient, backup_client::BackupClient,
+        certificates_client::CertificatesClient, cluster_client::ClusterClient,
+        keys_client::KeysClient, seal_client::SealClient,
     },
     token::Token,
 };
@@ -117,6 +119,8 @@ node_calls! {
     /// Takes that CA from the cluster. Any unsealed node will do.
     CertificatesClient.remove_certificate_authority(RemoveCertificateAuthorityRequest)
         -> RemoveCertificateAuthorityResponse;
+    /// Changes, resumes or rewinds a feed. Any unsealed node will do.
+    AuditClient.update_audit_feed(UpdateAuditFeedRequest) -> UpdateAuditFeedResponse;
     /// Creates an invitation for a new node. Any unsealed node will do.
     CertificatesClient.invite_node(InviteNodeRequest) -> InviteNodeResponse;
     /// Only between clusters: creates a key pair for a multi-Region key from another region.

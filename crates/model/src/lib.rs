@@ -100,7 +100,7 @@ pub use cluster::certificates::{
 pub use cluster::custody::{change_custody, hand_over_root_key, seal_cluster};
 pub use cluster::emergency::grant_emergency_access;
 pub use cluster::feeds::{
-    FEEDS_MAX, Feed, audit_feeds, create_audit_feed, delete_audit_feed, record_feed,
+    FEEDS_MAX, Feed, FeedStart, audit_feeds, delete_audit_feed, record_feed, set_audit_feed,
 };
 pub use cluster::log_copy::{LogChange, LogStep, record_log_step, record_saved};
 pub use cluster::members::{

@@ -285,6 +285,8 @@ operations! {
     DeliverEvents = 140: Administration, CLUSTER, NO_CALL;
     /// Somebody has signed in to the console.
     ConsoleLogin = 141: Administration, CLUSTER, NO_CALL;
+    /// Changes, resumes or rewinds a feed.
+    UpdateAuditFeed = 142: Administration, second_person(ADMINISTRATOR), one_node("Audit/UpdateAuditFeed");
 
     /// Creates a new barrier and audit epoch.
     RotateBarrier = 192: Administration, roles(ADMINISTRATOR), any_node("Cluster/RotateBarrier", Changes);

@@ -26,7 +26,8 @@ fn is_supported(operation: Operation) -> bool {
         | Operation::ReplaceMember
         | Operation::ReplicateKey
         | Operation::SetAuditArchive
-        | Operation::SetCertificateAuthority => false,
+        | Operation::SetCertificateAuthority
+        | Operation::UpdateAuditFeed => false,
         other => other.can_need_second_person(),
     }
 }

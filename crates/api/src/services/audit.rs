@@ -203,6 +203,14 @@ impl Audit for AuditService {
         Ok(Response::new(v1::CreateAuditFeedResponse {}))
     }
 
+    async fn update_audit_feed(
+        &self,
+        request: Request<v1::UpdateAuditFeedRequest>,
+    ) -> Result<Response<v1::UpdateAuditFeedResponse>, Status> {
+        feeds::update(&self.core, &Caller::of(&request)?, request.into_inner()).await?;
+        Ok(Response::new(v1::UpdateAuditFeedResponse {}))
+    }
+
     async fn delete_audit_feed(
         &self,
         request: Request<v1::DeleteAuditFeedRequest>,

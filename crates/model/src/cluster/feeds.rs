@@ -1,6 +1,7 @@
 //! Feeds of audit events (ADR 0058).
 
 use strongroom_audit::{Fact, FactName, Operation, Reason};
+use strongroom_base::Revision;
 
 use super::backups::{shortened, with_store};
 use crate::{
@@ -10,7 +11,7 @@ use crate::{
         rights::permit_call,
     },
     decision::{Basis, Decided, Decision, Reading},
-    errors::{Limit, Refusal},
+    errors::{Limit, Problem, Refusal},
     events::EventDraft,
     keys::{KeyReference, usage::key_for_feed},
     rows::{
@@ -63,23 +64,45 @@ pub fn audit_feeds(basis: &Basis<'_>) -> Result<Vec<Feed>, ReadError> {
     read(&mut Reading::by_itself(basis))
 }
 
-/// Creates a feed that begins with the event `first`. With `None`, it replaces the one of its name, and goes on
-/// where that one is. `is_from_start` is for the second person.
+/// Where a feed goes on after it is set.
+#[derive(Clone, Copy)]
+pub enum FeedStart {
+    /// It is new, and begins with this event, the next one.
+    Now(u64),
+    /// It is new, and begins with this event, the oldest one.
+    Oldest(u64),
+    /// It replaces the feed of its name, and goes on where that one is.
+    Replaced,
+    /// The same, with settings that are based on the present ones.
+    Updated {
+        /// The revision with which those were set.
+        based_on: Revision,
+        /// The event to which it goes back.
+        rewind_to: Option<u64>,
+    },
+}
+
+/// Creates, replaces or updates a feed.
 ///
 /// # Errors
 ///
 /// [`ReadError`] if a row can't be read.
-pub fn create_audit_feed(
+pub fn set_audit_feed(
     basis: &Basis<'_>,
     caller: &Authenticated,
-    (target, key): (&FeedTarget, Option<&KeyReference>),
-    (first, is_from_start): (Option<u64>, bool),
+    target: &FeedTarget,
+    key: Option<&KeyReference>,
+    start: FeedStart,
 ) -> Result<Decided<()>, ReadError> {
-    const OPERATION: Operation = Operation::CreateAuditFeed;
-    let begins = match (first, is_from_start) {
-        (None, _) => "where it is",
-        (_, true) => "with the oldest event",
-        (_, false) => "now",
+    let operation = match start {
+        FeedStart::Updated { .. } => Operation::UpdateAuditFeed,
+        _ => Operation::CreateAuditFeed,
+    };
+    let begins = match start {
+        FeedStart::Now(_) => "now",
+        FeedStart::Oldest(_) => "with the oldest event",
+        FeedStart::Updated { rewind_to: Some(first), .. } => &format!("again with event {first}"),
+        FeedStart::Updated { .. } | FeedStart::Replaced => "where it is",
     };
     let every = (target.every_ms / 1000).to_string();
     let values = [
@@ -91,10 +114,10 @@ pub fn create_audit_feed(
     ];
     let event = values
         .iter()
-        .fold(EventDraft::by(caller, OPERATION), |it, (name, value)| it.parameter(*name, value));
+        .fold(EventDraft::by(caller, operation), |it, (name, value)| it.parameter(*name, value));
     let mut reading = Reading::by(basis, caller);
     // It reads the log for the caller.
-    for operation in [OPERATION, Operation::TailEvents] {
+    for operation in [operation, Operation::TailEvents] {
         if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
             return Ok(reading.refuse(event, refusal));
         }
@@ -105,21 +128,12 @@ pub fn create_audit_feed(
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let (event, feeds) = (event.key(key), read(&mut reading)?);
-    let free = (0..FEEDS_MAX).find(|place| feeds.iter().all(|feed| feed.place != *place));
-    let (place, next, lost) =
-        match (feeds.iter().find(|feed| feed.row.target.name == target.name), first, free) {
-            (Some(Feed { place, row, .. }), None, _) => {
-                (*place, row.progress.next, row.progress.lost)
-            }
-            (None, Some(first), Some(place)) => (place, first, 0),
-            (Some(_), Some(_), _) => return Ok(reading.refuse(event, Refusal::FeedExists)),
-            (None, None, _) => return Ok(reading.refuse(event, Refusal::FeedNotFound)),
-            (None, Some(_), None) => {
-                return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Feeds)));
-            }
-        };
+    let (place, progress) = match position(&feeds, &target.name, start) {
+        Ok(position) => position,
+        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    };
     let request =
-        values.iter().fold(ChangeRequest::new(OPERATION), |it, (name, value)| it.with(name, value));
+        values.iter().fold(ChangeRequest::new(operation), |it, (name, value)| it.with(name, value));
     let request = key.iter().fold(request, |request, key| request.with("key_id", key));
     let request = match target.client_identity.expose() {
         [] => request,
@@ -132,10 +146,37 @@ pub fn create_audit_feed(
     }
     let mut writing = reading.settle();
     let (history, set_at) = (basis.cluster.history, writing.revision());
-    let progress = FeedProgress { next, lost, problem: String::new() };
     writing
         .put(id(place), AuditFeed { target: target.duplicate(), key, history, set_at, progress });
     Ok(writing.allow(event, ()))
+}
+
+/// The place of a feed among the rows, and how far it has come.
+fn position(feeds: &[Feed], name: &str, start: FeedStart) -> Result<(u8, FeedProgress), Refusal> {
+    let present = feeds.iter().find(|feed| feed.row.target.name == name);
+    if let FeedStart::Now(next) | FeedStart::Oldest(next) = start {
+        if present.is_some() {
+            return Err(Refusal::FeedExists);
+        }
+        let free = (0..FEEDS_MAX).find(|place| feeds.iter().all(|feed| feed.place != *place));
+        return Ok((
+            free.ok_or(Refusal::LimitExceeded(Limit::Feeds))?,
+            FeedProgress { next, ..FeedProgress::default() },
+        ));
+    }
+    let Feed { place, row, .. } = present.ok_or(Refusal::FeedNotFound)?;
+    let mut progress = FeedProgress { problem: String::new(), ..row.progress };
+    if let FeedStart::Updated { based_on, rewind_to } = start {
+        if based_on != row.set_at {
+            return Err(Refusal::invalid(
+                "name",
+                Problem::Malformed("a feed that nobody else changes at the same time"),
+            ));
+        }
+        // Never forward: that would hide events from the receiver.
+        progress.next = progress.next.min(rewind_to.unwrap_or(u64::MAX));
+    }
+    Ok((*place, progress))
 }
 
 /// Deletes a feed.

@@ -44,6 +44,7 @@ pub fn needs(operation: &str) -> Option<Needs> {
         "GetEventProof" | "GetCheckpoint" | "GetAuditSettings" | "ListAuditFeeds" => {
             &[Action::ListEvents]
         }
+        "UpdateAuditFeed" => &[Action::CreateAuditFeed],
         "GetOverview" => &[Action::ListKeys],
         "ReEncrypt" => &[Action::ReEncryptFrom, Action::ReEncryptTo],
         // These are permissions without an operation of their own.

@@ -1,10 +1,14 @@
 //! Feeds, between messages and decisions.
 
 use strongroom_audit::Operation;
+use strongroom_base::UnixMillis;
 use strongroom_crypto::SecretBytes;
-use strongroom_model::{self as model, Feed, FeedTarget, StoreAccess};
+use strongroom_model::{self as model, AuditPlan, Feed, FeedStart, FeedTarget, StoreAccess};
 use strongroom_node::{
-    cluster::versions::{require_feed_updates, require_retention},
+    cluster::{
+        clock,
+        versions::{require_feed_updates, require_retention},
+    },
     commit::{
         attempt::{Effect, commit, read},
         caller::Caller,
@@ -17,7 +21,7 @@ use strongroom_state::{Order, TablesError, window};
 use strongroom_wire::v1;
 use tonic::Status;
 
-use super::settings::plan;
+use super::{search::around, settings::plan};
 use crate::services::backup::schedule::place;
 
 fn require_name(name: &str) -> Result<(), Status> {
@@ -87,26 +91,125 @@ pub(super) async fn create(
     }
     // Nobody else learns by this what the configuration allows.
     let plan = plan(core, caller, Operation::CreateAuditFeed).await?;
-    open(&core.config.feeds, &target).map_err(|error| match error {
-        FeedError::Invalid(problem) => errors::invalid_argument("destination", &problem),
-        FeedError::Refused(..) => {
-            errors::precondition("FEED_PLACE_REFUSED", format!("the destination {error}"))
+    let start = match (replace, from_start) {
+        (true, _) => FeedStart::Replaced,
+        (false, true) => FeedStart::Oldest(first_since(core, &plan, UnixMillis(0))?),
+        (false, false) => FeedStart::Now(*core.replica.audit_size.borrow()),
+    };
+    set(core, caller, &target, key.as_ref(), start).await
+}
+
+pub(super) async fn update(
+    core: &Core,
+    caller: &Caller,
+    request: v1::UpdateAuditFeedRequest,
+) -> Result<(), Status> {
+    let mut wanted = request.feed.unwrap_or_default();
+    require_name(&wanted.name)?;
+    require_feed_updates(&core.replica)?;
+    if wanted.replace || wanted.from_start {
+        return Err(errors::invalid_argument("feed", "can't have replace or from_start"));
+    }
+    if request.rewind_to_ms > clock::wall_now().0 {
+        return Err(errors::invalid_argument("rewind_to_ms", "must be in the past"));
+    }
+    let plan = plan(core, caller, Operation::UpdateAuditFeed).await?;
+    let feeds = all(core, caller, Operation::UpdateAuditFeed).await?;
+    let present = feeds.into_iter().find(|feed| feed.row.target.name == wanted.name);
+    let present = present.ok_or_else(|| errors::refused(&model::Refusal::FeedNotFound))?;
+    keep_unnamed(&mut wanted, &present)?;
+
+    let key = model::KeyReference::parse_optional("key_id", &wanted.key_id);
+    let target = target(wanted)?;
+    let rewind_to = (request.rewind_to_ms > 0)
+        .then(|| first_since(core, &plan, UnixMillis(request.rewind_to_ms)))
+        .transpose()?;
+    let start = FeedStart::Updated { based_on: present.row.set_at, rewind_to };
+    set(core, caller, &target, key.map_err(|refusal| errors::refused(&refusal))?.as_ref(), start)
+        .await
+}
+
+/// Fills the empty settings of `wanted` with the present ones.
+fn keep_unnamed(wanted: &mut v1::CreateAuditFeedRequest, present: &Feed) -> Result<(), Status> {
+    let FeedTarget { destination, format, access, client_identity, every_ms, .. } =
+        &present.row.target;
+    let keep = |wanted: &mut String, present: &str| {
+        if wanted.is_empty() {
+            present.clone_into(wanted);
         }
-    })?;
+    };
+    let secret = str::from_utf8(access.secret_access_key.expose()).unwrap_or_default();
+    keep(&mut wanted.destination, destination);
+    let kind = |destination: &str| {
+        (
+            Server::is_meant(destination),
+            destination.starts_with('/'),
+            destination.starts_with("syslog"),
+        )
+    };
+    if kind(&wanted.destination) != kind(destination) {
+        return Err(errors::invalid_argument(
+            "destination",
+            "is of another kind than the present one: replace the feed instead",
+        ));
+    }
+    // Otherwise an administrator could have the secret sent to a server of their own.
+    let is_given = !wanted.header.is_empty() || wanted.object_store.is_some();
+    if wanted.destination != *destination && !secret.is_empty() && !is_given {
+        return Err(errors::invalid_argument(
+            "destination",
+            "can be changed only with a header or the keys of a store, because the feed has a secret",
+        ));
+    }
+    keep(&mut wanted.format, format);
+    keep(&mut wanted.key_id, &present.row.key.map(|key| key.to_string()).unwrap_or_default());
+    keep(&mut wanted.client_identity, str::from_utf8(client_identity.expose()).unwrap_or_default());
+    if wanted.every_seconds == 0 {
+        wanted.every_seconds = every_ms / 1000;
+    }
+    if Server::is_meant(destination) {
+        keep(&mut wanted.ca, &access.ca);
+        keep(&mut wanted.header, secret);
+    } else if !access.access_key_id.is_empty() {
+        let store = wanted.object_store.get_or_insert_with(|| v1::ObjectStore {
+            access_key_id: access.access_key_id.clone(),
+            secret_access_key: secret.to_owned(),
+            ..Default::default()
+        });
+        keep(&mut store.endpoint, &access.endpoint);
+        keep(&mut store.region, &access.region);
+        keep(&mut store.ca, &access.ca);
+    }
+    Ok(())
+}
+
+/// The first event from `time` on that the cluster can read, or one shortly before it.
+fn first_since(core: &Core, plan: &AuditPlan, time: UnixMillis) -> Result<u64, Status> {
     let first = core.replica.state.read(|tables| {
         let since = plan.archive().map_or(u64::MAX, |(archive, _)| archive.since);
         let archived = window::segment(tables, since, Order::Ascending)?
             .map_or(u64::MAX, |it| it.events.start);
         let oldest = window::start(tables)?.min(archived);
-        Ok::<_, TablesError>(if from_start {
-            oldest
-        } else {
-            strongroom_state::audit_size(tables)?
-        })
+        Ok::<_, TablesError>(around(tables, time)?.start.max(oldest))
     });
-    let first = Some(first.map_err(|error| errors::internal(&error))?).filter(|_| !replace);
+    first.map_err(|error| errors::internal(&error))
+}
+
+async fn set(
+    core: &Core,
+    caller: &Caller,
+    target: &FeedTarget,
+    key: Option<&model::KeyReference>,
+    start: FeedStart,
+) -> Result<(), Status> {
+    open(&core.config.feeds, target).map_err(|error| match error {
+        FeedError::Invalid(problem) => errors::invalid_argument("destination", &problem),
+        FeedError::Refused(..) => {
+            errors::precondition("FEED_PLACE_REFUSED", format!("the destination {error}"))
+        }
+    })?;
     commit(core, caller, Effect::Change, |basis, by, _| {
-        model::create_audit_feed(basis, by, (&target, key.as_ref()), (first, from_start))
+        model::set_audit_feed(basis, by, target, key, start)
     })
     .await
 }

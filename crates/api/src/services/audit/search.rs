@@ -368,7 +368,10 @@ fn first(range: &Range<u64>, order: Order) -> AuditSequence {
 
 /// Events around the first one that was committed at `time` or later: exactly that one in the window, and its
 /// segment before it.
-fn around(reader: &impl TablesReader, time: UnixMillis) -> Result<Range<u64>, TablesError> {
+pub(super) fn around(
+    reader: &impl TablesReader,
+    time: UnixMillis,
+) -> Result<Range<u64>, TablesError> {
     let start = window::start(reader)?;
     let AuditSequence(found) =
         strongroom_state::first_leaf_not_before(reader, time, AuditSequence(0))?;

@@ -5,27 +5,45 @@ use std::{collections::BTreeSet, path::PathBuf};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde_json::json;
+use strongroom_admin_workflows::Calls as _;
+use strongroom_audit_export::Server;
 use strongroom_client::proto::{
     AuditFeed, CreateAuditFeedRequest, DeleteAuditFeedRequest, ListAuditFeedsRequest,
+    UpdateAuditFeedRequest,
 };
 use strongroom_files::read;
 
 use crate::{
     commands::backup::place::StoreArgs,
-    connect::{Session, on_one, read_pem},
+    connect::{Session, read_pem},
     output::{Tone, right},
     progress::waiting,
     settings::Environment,
-    times::span_seconds,
+    times::{PointInTime, point_in_time, span_seconds},
 };
 
 #[derive(Subcommand)]
 pub(crate) enum FeedCommand {
     /// Create a feed, or replace one
     Create(Box<CreateArgs>),
+    /// Change some settings of a feed, and keep the others
+    Update(Box<UpdateArgs>),
+    /// Resume a feed that a restore has paused
+    Resume {
+        /// Its name
+        name: String,
+    },
+    /// Deliver the events since a time again, as far as the nodes or the archive have them
+    Rewind {
+        /// Its name
+        name: String,
+        /// A time like 2026-11-23T18:00:00Z, a day, or a span before now like 1h. An approval needs a fixed time
+        #[arg(long, value_name = "TIME", value_parser = point_in_time)]
+        to: PointInTime,
+    },
     /// List the feeds, and how far each has come
     List,
-    /// Delete a feed; it does not get the events that still wait for it
+    /// Delete a feed; one last delivery tells its receiver
     Delete {
         /// Its name
         name: String,
@@ -47,6 +65,35 @@ pub(crate) struct CreateArgs {
     /// https://HOST/PATH, syslog+tls://HOST:PORT, s3://BUCKET/PREFIX, or the absolute path of a directory
     #[arg(value_name = "DEST")]
     to: String,
+    #[command(flatten)]
+    settings: SettingsArgs,
+    /// Begin with the oldest event that the cluster can read, instead of now
+    #[arg(long)]
+    from_start: bool,
+    /// Replace the feed of this name, and go on where it is. Settings that you don't give again are dropped
+    #[arg(long, conflicts_with = "from_start")]
+    replace: bool,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+What you don't name stays as it is; the defaults are those of new feeds. To remove a setting, use `create --replace`.
+For new keys of a bucket, name it with --destination.
+
+Example:
+  strongroom audit feed update splunk --header-file hec.txt")]
+pub(crate) struct UpdateArgs {
+    /// Its name
+    name: String,
+    /// Where its events go; give its header or the keys of its store again
+    #[arg(long, value_name = "DEST")]
+    destination: Option<String>,
+    #[command(flatten)]
+    settings: SettingsArgs,
+}
+
+#[derive(Args)]
+struct SettingsArgs {
     /// The form of its records [default: cloudtrail for a directory or a bucket, otherwise json]
     #[arg(long, value_parser = ["json", "cloudtrail", "ocsf"])]
     format: Option<String>,
@@ -68,12 +115,6 @@ pub(crate) struct CreateArgs {
     /// Time between two deliveries while few events come [default: 1m for a directory or a bucket, otherwise 1s]
     #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
     every: Option<u64>,
-    /// Begin with the oldest event that the cluster can read, instead of now
-    #[arg(long)]
-    from_start: bool,
-    /// Replace the feed of this name, and go on where it is: for a new secret, or after a restore
-    #[arg(long, conflicts_with = "from_start")]
-    replace: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
@@ -90,19 +131,97 @@ pub(super) async fn run(
             waiting(session.output, "deleting the feed", deleted).await?;
         }
         FeedCommand::Create(args) => {
-            let request = request(*args, environment)?;
-            let created = on_one(&session.client, |node| {
-                let request = request.clone();
-                async move { node.create_audit_feed(request).await }
-            });
-            waiting(session.output, "creating the feed", created).await?;
-            eprintln!("The leader tries it now. `strongroom audit feed list` tells how that went.");
+            let CreateArgs { name, to, settings, from_start, replace } = *args;
+            let request = CreateAuditFeedRequest {
+                from_start,
+                replace,
+                ..request(name, to, settings, environment)?
+            };
+            if replace {
+                let feeds = session.call(ListAuditFeedsRequest {}).await.unwrap_or_default().feeds;
+                feeds
+                    .iter()
+                    .filter(|feed| feed.name == request.name)
+                    .for_each(|feed| warn_of_drops(feed, &request));
+            }
+            waiting(session.output, "creating the feed", session.call(request)).await?;
+            eprintln!("{TRIED}");
         }
+        FeedCommand::Update(args) => {
+            update(
+                request(
+                    args.name,
+                    args.destination.unwrap_or_default(),
+                    args.settings,
+                    environment,
+                )?,
+                0,
+                session,
+            )
+            .await?;
+        }
+        FeedCommand::Resume { name } => update(named(name), 0, session).await?,
+        FeedCommand::Rewind { name, to } => update(named(name), to.0.max(1), session).await?,
     }
     list(session).await
 }
 
-fn request(args: CreateArgs, environment: &Environment) -> anyhow::Result<CreateAuditFeedRequest> {
+const TRIED: &str = "The leader tries it now. `strongroom audit feed list` tells how that went.";
+
+fn named(name: String) -> CreateAuditFeedRequest {
+    CreateAuditFeedRequest { name, ..Default::default() }
+}
+
+async fn update(
+    feed: CreateAuditFeedRequest,
+    rewind_to_ms: u64,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let request = UpdateAuditFeedRequest { feed: Some(feed), rewind_to_ms };
+    waiting(session.output, "changing the feed", session.call(request)).await?;
+    eprintln!("{TRIED}");
+    Ok(())
+}
+
+fn warn_of_drops(present: &AuditFeed, new: &CreateAuditFeedRequest) {
+    let (usual_format, usual_seconds) =
+        if Server::is_meant(&new.destination) { ("json", 1) } else { ("cloudtrail", 60) };
+    let new_ca = new.object_store.as_ref().map_or(&new.ca, |store| &store.ca);
+    let drops = [
+        (
+            !present.key_id.is_empty() && new.key_id.is_empty(),
+            "the encryption of its files (--key-id)",
+        ),
+        (present.has_header && new.header.is_empty(), "its header (--header-file)"),
+        (present.has_ca && new_ca.is_empty(), "its CA certificates"),
+        (
+            present.client_certificate_expires_ms > 0 && new.client_identity.is_empty(),
+            "its client certificate (--client-cert)",
+        ),
+        (
+            !present.endpoint.is_empty()
+                && new.object_store.as_ref().is_some_and(|store| store.endpoint.is_empty()),
+            "its endpoint (--endpoint)",
+        ),
+        (present.format != usual_format && new.format.is_empty(), "its format (--format)"),
+        (
+            present.every_seconds != usual_seconds && new.every_seconds == 0,
+            "its interval (--every)",
+        ),
+    ];
+    for (_, setting) in drops.into_iter().filter(|(is_dropped, _)| *is_dropped) {
+        eprintln!(
+            "warning: --replace drops {setting}. `strongroom audit feed update` keeps what you don't name."
+        );
+    }
+}
+
+fn request(
+    name: String,
+    destination: String,
+    args: SettingsArgs,
+    environment: &Environment,
+) -> anyhow::Result<CreateAuditFeedRequest> {
     let header = |path: &PathBuf| {
         let text =
             read::text(path, 8 << 10).with_context(|| format!("can't read {}", path.display()))?;
@@ -118,15 +237,15 @@ fn request(args: CreateArgs, environment: &Environment) -> anyhow::Result<Create
     }
     Ok(CreateAuditFeedRequest {
         client_identity,
-        object_store: args.store.of(&args.to, environment)?,
+        object_store: args.store.of(&destination, environment)?,
         header: args.header_file.as_ref().map(header).transpose()?.unwrap_or_default(),
         ca: String::from_utf8(ca).context("--server-ca is no PEM file")?,
-        name: args.name,
-        destination: args.to,
+        name,
+        destination,
         format: args.format.unwrap_or_default(),
         every_seconds: args.every.unwrap_or(0),
-        from_start: args.from_start,
-        replace: args.replace,
+        from_start: false,
+        replace: false,
         key_id: args.key_id.unwrap_or_default(),
     })
 }
@@ -139,7 +258,8 @@ async fn list(session: &Session) -> anyhow::Result<()> {
         let shown = |it: &AuditFeed| {
             json!({ "name": it.name, "destination": it.destination, "format": it.format, "endpoint": it.endpoint,
                 "every_seconds": it.every_seconds, "next_sequence": it.next_sequence, "waiting": it.waiting,
-                "lost": it.lost, "problem": it.problem, "rests": it.rests, "key_id": it.key_id })
+                "lost": it.lost, "problem": it.problem, "rests": it.rests, "key_id": it.key_id,
+                "client_certificate_expires_ms": it.client_certificate_expires_ms })
         };
         return output.json(&json!({ "feeds": feeds.iter().map(shown).collect::<Vec<_>>() }));
     }
@@ -151,7 +271,7 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     for AuditFeed { name, destination, format, waiting, lost, problem, rests, .. } in feeds {
         let state = match (rests, problem.is_empty()) {
             (true, _) => {
-                output.cell("paused since the restore: create it again with --replace", Tone::Bad)
+                output.cell("paused since the restore: see `audit feed resume`", Tone::Bad)
             }
             (false, false) => output.cell(format!("fails: {problem}"), Tone::Bad),
             (false, true) => output.cell("active", Tone::Plain),

@@ -84,6 +84,8 @@ async fn what_destroys_or_weakens_waits_and_what_stops_a_leak_does_not() {
             "Audit/CreateAuditFeed",
             json!({ "name": "trail", "destination": backups, "replace": true }),
         ),
+        ("Audit/UpdateAuditFeed", json!({ "feed": { "name": "trail" } })),
+        ("Audit/UpdateAuditFeed", json!({ "feed": { "name": "trail" }, "rewind_to_ms": 1 })),
         ("Audit/DeleteAuditFeed", json!({ "name": "trail" })),
         ("Backup/SetBackupSchedule", schedule(24, 1)),
         ("Backup/SetBackupSchedule", schedule(1, 1)),
