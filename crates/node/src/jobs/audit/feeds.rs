@@ -4,6 +4,7 @@
 //! a new leader repeats a second of events at most, and skips none.
 
 mod encryption;
+mod farewell;
 mod place;
 
 use std::{
@@ -37,8 +38,10 @@ pub async fn run(core: Arc<Core>) {
     // By the revision with which each feed was set. A task ends with its set.
     let mut running = BTreeMap::<_, JoinSet<()>>::new();
     let mut phases = core.seal.lifecycle.watch();
+    let mut farewells = farewell::Farewells::default();
     loop {
         let _ = tokio::time::timeout(EVERY, phases.changed()).await;
+        let size = *core.replica.audit_size.borrow();
         let feeds =
             schedule::working(&core).map(|it| own_acts::decide_on(&core, &it, model::audit_feeds));
         let feeds = feeds.transpose().unwrap_or_else(|error| {
@@ -49,6 +52,7 @@ pub async fn run(core: Arc<Core>) {
         let expiries =
             feeds.iter().flatten().filter_map(|feed| certificate_expiry(&feed.row.target));
         core.monitoring.warnings.expires(Kind::FeedCertificateExpiry, expiries.min());
+        farewells.compare(&core, feeds.as_deref(), size);
         let mut before = std::mem::take(&mut running);
         for feed in feeds.into_iter().flatten().filter(|feed| !feed.rests) {
             let key = (feed.row.set_at, feed.row.target.name.clone());
@@ -72,7 +76,9 @@ async fn serve(core: Arc<Core>, feed: Feed) {
     }
     loop {
         let delivered = match &destination {
-            Ok(destination) => deliver(&core, &feed, destination, &mut key, &mut progress).await,
+            Ok(destination) => {
+                deliver(&core, &feed, destination, &mut key, &mut progress, u64::MAX).await
+            }
             Err(error) => Err(anyhow!("the destination {error}")),
         };
         let before = std::mem::take(&mut progress.problem);
@@ -116,13 +122,14 @@ enum Sent {
     Full,
 }
 
-/// Delivers the next batch, and only then moves `progress` on. `key` stays for the next attempt if this one fails.
+/// Delivers the next batch of the events before `end`, and only then moves `progress` on. `key` stays for the next attempt if this one fails.
 async fn deliver(
     core: &Arc<Core>,
     feed: &Feed,
     destination: &Destination,
     key: &mut Option<FileKey>,
     progress: &mut FeedProgress,
+    end: u64,
 ) -> anyhow::Result<Sent> {
     if progress.next >= *core.replica.audit_size.borrow() {
         return Ok(Sent::Nothing);
@@ -132,7 +139,7 @@ async fn deliver(
         *key = Some(FileKey::generate(core, id, &feed.row.target.name).await?);
     }
     // The keyring for later bodies may not be open.
-    let (first, size) = (progress.next, *core.replica.audit_size.borrow());
+    let (first, size) = (progress.next, end.min(*core.replica.audit_size.borrow()));
     let (plan, generation, mut batch) = {
         let secrets = core.seal.lifecycle.secrets().context("the node is sealed")?;
         let model::Cluster { id, partition, region, account, .. } = &secrets.cluster;
