@@ -3,7 +3,7 @@
 use crate::{Calls, v1::*};
 
 /// The longest session of a role.
-const SESSION_MS: u64 = 12 * 3_600_000;
+pub(crate) const SESSION_MS: u64 = 12 * 3_600_000;
 /// Pages of the audit log that are searched for sessions.
 const PAGES_MAX: usize = 5;
 /// Sessions that are returned.
@@ -15,10 +15,17 @@ const SESSIONS_MAX: usize = 50;
 ///
 /// Those of the calls.
 pub async fn tokens<C: Calls>(calls: &C, user: &User) -> Result<Vec<TokenMetadata>, C::Error> {
+    tokens_where(calls, |token| token.principal_id == user.principal_id).await
+}
+
+pub(crate) async fn tokens_where<C: Calls>(
+    calls: &C,
+    is_wanted: impl Fn(&TokenMetadata) -> bool,
+) -> Result<Vec<TokenMetadata>, C::Error> {
     let (mut tokens, mut marker) = (Vec::new(), String::new());
     loop {
         let page = calls.call(ListTokensRequest { limit: 1000, marker }).await?;
-        tokens.extend(page.tokens.into_iter().filter(|it| it.principal_id == user.principal_id));
+        tokens.extend(page.tokens.into_iter().filter(&is_wanted));
         marker = page.next_marker;
         if marker.is_empty() {
             tokens.sort_by_key(|it| std::cmp::Reverse(it.created_ms));

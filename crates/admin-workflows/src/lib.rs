@@ -7,6 +7,7 @@ pub mod changes;
 pub mod credentials;
 pub mod csv;
 pub mod denials;
+pub mod exposure;
 pub mod key_users;
 pub mod kmip;
 pub mod names;

@@ -1,6 +1,7 @@
 //! `strongroom audit`.
 
 mod explain;
+mod exposure;
 mod feeds;
 mod proofs;
 mod reports;
@@ -44,6 +45,8 @@ pub(crate) enum AuditCommand {
         #[arg(long, value_name = "NAME", conflicts_with = "request_id")]
         user: Option<String>,
     },
+    /// Show what was done with stolen credentials, and how to revoke what is still valid
+    Exposure(exposure::ExposureArgs),
     /// Print events in order, starting at a sequence number
     Tail(TailArgs),
     /// Count events by key, caller or operation
@@ -226,6 +229,7 @@ pub(crate) async fn run(
         AuditCommand::Explain { request_id, user } => {
             explain::run(request_id, user, &session).await?
         }
+        AuditCommand::Exposure(args) => return exposure::run(args, &session).await,
         AuditCommand::Tail(args) => tail(args, &session).await?,
         AuditCommand::Stats(args) => reports::stats(args, &session).await?,
         AuditCommand::Retention(command) => retention::retention(command, &session).await?,

@@ -1,0 +1,316 @@
+//! The commands that revoke what an intruder still has. What the person may not look at counts as valid.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Search, Suspicion, request, trails::Trails, value};
+use crate::{Calls, Rpc, credentials, found, v1::*};
+
+/// Credentials first, then rights, and last sessions: until then, the credentials could begin new ones.
+pub(super) async fn commands<C: Calls>(
+    search: &mut Search<'_, C>,
+    suspicion: &Suspicion,
+    trails: &Trails,
+) -> Result<Vec<String>, C::Error> {
+    let mut remedies = Remedies::new(search.calls).await?;
+    for principal in &suspicion.principals {
+        remedies.principal(principal).await?;
+    }
+    for id in &suspicion.access_keys {
+        remedies.access_key(id, trails.owners.get(id).map_or("", String::as_str)).await?;
+    }
+    for id in &suspicion.tokens {
+        remedies.token(id);
+    }
+    for id in &suspicion.certificates {
+        remedies.certificate(id).await?;
+    }
+    for event in trails.footholds.values() {
+        remedies.credential_of(event).await?;
+    }
+    for event in trails.footholds.values() {
+        remedies.right_of(event).await?;
+    }
+    remedies.sessions(search, suspicion, trails).await?;
+    Ok(remedies.commands)
+}
+
+struct Remedies<'a, C> {
+    calls: &'a C,
+    /// The valid ones; `None` if the person may not list them.
+    tokens: Option<Vec<TokenMetadata>>,
+    commands: Vec<String>,
+}
+
+impl<'a, C: Calls> Remedies<'a, C> {
+    async fn new(calls: &'a C) -> Result<Self, C::Error> {
+        let tokens = match credentials::tokens_where(calls, |token| token.valid).await {
+            Err(error) if credentials::is_unavailable::<C>(&error) => None,
+            tokens => Some(tokens?),
+        };
+        Ok(Self { calls, tokens, commands: Vec::new() })
+    }
+
+    /// The intruder has chosen some of the `arguments`, and somebody will paste the line into a shell.
+    fn add(&mut self, command: &str, arguments: &[&str]) {
+        let mut line = format!("strongroom {command}");
+        if arguments.iter().any(|argument| argument.starts_with('-')) {
+            line += " --";
+        }
+        for argument in arguments {
+            line += &format!(" {}", quoted(argument));
+        }
+        if !self.commands.contains(&line) {
+            self.commands.push(line);
+        }
+    }
+
+    async fn holds<R: Rpc>(
+        &self,
+        request: R,
+        test: impl FnOnce(R::Response) -> bool,
+    ) -> Result<bool, C::Error> {
+        match found::<C, _>(self.calls.call(request).await) {
+            Err(error) if credentials::is_unavailable::<C>(&error) => Ok(true),
+            response => Ok(response?.is_some_and(test)),
+        }
+    }
+
+    async fn user_has(
+        &self,
+        principal: &str,
+        test: impl FnOnce(User) -> bool,
+    ) -> Result<bool, C::Error> {
+        self.holds(GetUserRequest { principal: principal.to_owned() }, |response| {
+            response.user.is_some_and(test)
+        })
+        .await
+    }
+
+    fn has_token(&self, test: impl Fn(&TokenMetadata) -> bool) -> bool {
+        self.tokens.as_ref().is_none_or(|tokens| tokens.iter().any(test))
+    }
+
+    async fn has_access_key(&self, principal: &str, id: Option<&str>) -> Result<bool, C::Error> {
+        let is_meant =
+            |key: &AccessKeyMetadata| key.active && id.is_none_or(|id| id == key.access_key_id);
+        self.holds(ListAccessKeysRequest { principal: principal.to_owned() }, |response| {
+            response.access_keys.iter().any(is_meant)
+        })
+        .await
+    }
+
+    async fn principal(&mut self, name: &str) -> Result<(), C::Error> {
+        if let Some(role) = name.strip_prefix("role/") {
+            self.add("role revoke-sessions", &[role]);
+            return Ok(());
+        }
+        let can_log_in = |user: User| {
+            user.certificate_login
+                || self.has_token(|token| token.principal_id == user.principal_id)
+        };
+        if self.user_has(name, can_log_in).await? || self.has_access_key(name, None).await? {
+            self.add("user revoke", &[name]);
+        }
+        Ok(())
+    }
+
+    /// `owner` is empty if the key was not used.
+    async fn access_key(&mut self, id: &str, owner: &str) -> Result<(), C::Error> {
+        if id.starts_with("ASIA") {
+            if !owner.is_empty() {
+                self.add("role revoke-sessions", &[owner]);
+            }
+        } else if owner.is_empty() || self.has_access_key(owner, Some(id)).await? {
+            self.add("access-key deactivate", &[id]);
+        }
+        Ok(())
+    }
+
+    fn token(&mut self, id: &str) {
+        if self.has_token(|token| token.token_id == id) {
+            self.add("token revoke", &[id]);
+        }
+    }
+
+    async fn certificate(&mut self, id: &str) -> Result<(), C::Error> {
+        let known = credentials::certificates(self.calls).await?;
+        if !known.iter().any(|known| known.revoked && known.certificate_id == id) {
+            self.add("certificate revoke", &[id]);
+        }
+        Ok(())
+    }
+
+    /// The way to log in that an event has created.
+    async fn credential_of(&mut self, event: &Event) -> Result<(), C::Error> {
+        let principal = value(event, "principal");
+        let access_key = value(event, "access_key_id");
+        match &*event.operation {
+            _ if !event.reason.is_empty() => {}
+            "CreateToken" | "RenewToken" => self.token(value(event, "token")),
+            "CreateAccessKey" => self.access_key(access_key, principal).await?,
+            "UpdateAccessKey" if request(event)["active"] == true => {
+                self.access_key(access_key, principal).await?
+            }
+            "ReinstateCertificate" => self.certificate(value(event, "certificate_id")).await?,
+            "SetCertificateLogin"
+                if request(event)["allowed"] == true
+                    && self.user_has(principal, |user| user.certificate_login).await? =>
+            {
+                self.add("user certificate-login", &[target(event), "off"]);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// The right that an event has given, or asked for.
+    async fn right_of(&mut self, event: &Event) -> Result<(), C::Error> {
+        let [principal, policy, group, name] =
+            ["principal", "policy", "group", "name"].map(|name| value(event, name));
+        let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
+        match &*event.operation {
+            _ if !event.reason.is_empty() || event.operation == "ApproveChange" => {
+                let id = event.detail.get("change").map_or("", String::as_str);
+                if self
+                    .holds(ListPendingChangesRequest::default(), |all| {
+                        all.changes.iter().any(|change| change.change_id == id)
+                    })
+                    .await?
+                {
+                    self.add("approval reject", &[id]);
+                }
+            }
+            "CreateGrant" => {
+                let grant = value(event, "grant");
+                let request = ListGrantsRequest {
+                    key_id: event.key_id.clone(),
+                    grant_id: grant.to_owned(),
+                    ..<_>::default()
+                };
+                if self.holds(request, |found| !found.grants.is_empty()).await? {
+                    self.add("grant revoke", &[&event.key_id, grant]);
+                }
+            }
+            "AttachPolicy" if principal.is_empty() => {
+                let request = GetGroupRequest { group_name: group.to_owned() };
+                if self
+                    .holds(request, |found| {
+                        has(&found.group.unwrap_or_default().policy_names, policy)
+                    })
+                    .await?
+                {
+                    self.add(&format!("policy detach --group={}", quoted(group)), &[policy]);
+                }
+            }
+            "AttachPolicy"
+                if self.user_has(principal, |user| has(&user.policy_names, policy)).await? =>
+            {
+                self.add(&format!("policy detach --user={}", quoted(target(event))), &[policy]);
+            }
+            "AddUserToGroup"
+                if self.user_has(principal, |user| has(&user.group_names, group)).await? =>
+            {
+                self.add("group remove", &[group, target(event)]);
+            }
+            "CreateAuditFeed"
+                if value(event, "begins") != "where it is"
+                    && self
+                        .holds(ListAuditFeedsRequest {}, |all| {
+                            all.feeds.iter().any(|feed| feed.name == name)
+                        })
+                        .await? =>
+            {
+                self.add("audit feed delete", &[name]);
+            }
+            "ScheduleKeyDeletion" => {
+                let request = DescribeKeyRequest { key_id: event.key_id.clone() };
+                if self
+                    .holds(request, |found| {
+                        found.key_metadata.is_some_and(|key| key.deletion_date_ms > 0)
+                    })
+                    .await?
+                {
+                    self.add("key cancel-deletion", &[&event.key_id]);
+                }
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// No node stores sessions, so only the audit log tells whether they were revoked.
+    async fn sessions(
+        &mut self,
+        search: &mut Search<'_, C>,
+        suspicion: &Suspicion,
+        trails: &Trails,
+    ) -> Result<(), C::Error> {
+        let began: Vec<_> = trails
+            .footholds
+            .values()
+            .filter(|event| event.operation.starts_with("AssumeRole"))
+            .collect();
+        let Some(first) = began.first() else { return Ok(()) };
+        let operations = ["RevokeSessions", "DeleteRole", "DeleteUser"].map(str::to_owned).into();
+        let filter = EventFilter {
+            operations,
+            outcome: "success".to_owned(),
+            from_ms: first.committed_ms,
+            ..<_>::default()
+        };
+        let mut last_revocations = BTreeMap::new();
+        search
+            .each(filter, |event| {
+                last_revocations.insert(value(event, "principal").to_owned(), event.sequence);
+            })
+            .await?;
+
+        // By the id of each session: the event of a user with which its chain began.
+        let mut origins = BTreeMap::<&str, Option<&Event>>::new();
+        for event in began {
+            let is_by_user =
+                event.operation == "AssumeRole" && value(event, "caller_session_name").is_empty();
+            let origin = if is_by_user {
+                Some(event)
+            } else {
+                origins.get(value(event, "caller_access_key_id")).copied().flatten()
+            };
+            origins.insert(value(event, "access_key_id"), origin);
+
+            let ends_with: BTreeSet<_> = origin
+                .map(|origin| &*origin.principal_id)
+                .into_iter()
+                .chain([value(event, "principal")])
+                .collect();
+            let is_revoked =
+                ends_with.into_iter().any(|id| last_revocations.get(id) > Some(&event.sequence));
+            let expires_ms = value(event, "expires_ms")
+                .parse()
+                .unwrap_or(event.committed_ms + credentials::SESSION_MS);
+            match origin {
+                _ if is_revoked || expires_ms < suspicion.now_ms => {}
+                Some(origin) => self.add("user revoke-sessions", &[&origin.principal_name]),
+                None => self.add("role revoke-sessions", &[target(event)]),
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The user or role that an event is about, as commands take it.
+fn target(event: &Event) -> &str {
+    match value(event, "target") {
+        "" => value(event, "principal"),
+        name => name.trim_start_matches("user/"),
+    }
+}
+
+fn quoted(word: &str) -> String {
+    let is_plain =
+        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@+,".contains(&byte));
+    if is_plain && !word.is_empty() {
+        word.to_owned()
+    } else {
+        format!("'{}'", word.replace('\'', r"'\''"))
+    }
+}

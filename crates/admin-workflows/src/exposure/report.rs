@@ -1,0 +1,183 @@
+//! The events of an intruder, summed up.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::Serialize;
+
+use super::{request, value};
+use crate::{events, names::Aliases, v1::Event};
+
+/// Rows with a context of their own. Further operations are counted by key alone.
+const CONTEXTS_MAX: usize = 100_000;
+
+/// What an investigation has found. Scripts read it, so fields are only added.
+#[derive(Default, Serialize)]
+pub struct Report {
+    /// Successful key operations.
+    pub key_uses: Vec<KeyUse>,
+    /// Changes, in order: also new credentials, grants and sessions.
+    pub changes: Vec<Change>,
+    /// What others did with a key after its policy or grants were changed, without contexts.
+    pub uses_by_others: Vec<KeyUse>,
+    /// How often each operation was refused.
+    pub refused: BTreeMap<String, u64>,
+    /// Where the calls came from.
+    pub source_addresses: BTreeSet<String>,
+    /// Ids of the certificates that they came with.
+    pub certificates: BTreeSet<String>,
+    /// They revoke what is still valid.
+    pub commands: Vec<String>,
+    /// False if some events or contexts could not be read.
+    pub complete: bool,
+    /// Why, and what else a reader must know.
+    pub warnings: BTreeSet<String>,
+    /// Where a row is in its list, by its first fields and whether it is of others.
+    #[serde(skip)]
+    places: BTreeMap<(KeyUse, bool), usize>,
+}
+
+/// Operations of one kind by one caller, with one key and context.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct KeyUse {
+    /// Id of the key or KMIP object; can be empty.
+    pub key_id: String,
+    /// Its first alias; can be empty.
+    pub alias: String,
+    /// Items of batches have the name of the single operation.
+    pub operation: String,
+    /// A user, or a role with its session.
+    pub caller: String,
+    /// `None` if it is not known, or not told apart.
+    pub encryption_context: Option<BTreeMap<String, String>>,
+    /// How many.
+    pub count: u64,
+    /// Unix milliseconds.
+    pub first_ms: u64,
+    /// Unix milliseconds.
+    pub last_ms: u64,
+}
+
+impl KeyUse {
+    /// The context for people.
+    #[must_use]
+    pub fn context_text(&self) -> String {
+        let Some(context) = &self.encryption_context else { return "(any)".to_owned() };
+        context.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(" ")
+    }
+}
+
+/// One change.
+#[derive(Serialize)]
+pub struct Change {
+    /// That of its event.
+    pub sequence: u64,
+    /// Unix milliseconds.
+    pub committed_ms: u64,
+    /// Its name.
+    pub operation: String,
+    /// A user, a role with its session, or a certificate.
+    pub caller: String,
+    /// What it changed or created: names and ids.
+    pub subject: String,
+    /// What was asked; `null` if the event does not say.
+    pub request: serde_json::Value,
+}
+
+fn caller(event: &Event) -> String {
+    match (&*event.principal_name, value(event, "caller_session_name")) {
+        ("", _) if event.principal_id.is_empty() => format!("certificate {}", event.certificate_id),
+        ("", _) => event.principal_id.clone(),
+        (name, "") => name.to_owned(),
+        (role, session) => format!("role/{role}/{session}"),
+    }
+}
+
+impl Report {
+    pub(super) fn add(&mut self, event: &Event) {
+        let given = |text: &String| (!text.is_empty()).then(|| text.clone());
+        self.source_addresses.extend(given(&event.source_address));
+        self.certificates.extend(given(&event.certificate_id));
+        // Both sides of `ReEncrypt` are one refusal.
+        let singles = events::operations(event)
+            .skip((event.operation == "ReEncrypt" && !event.items.is_empty()).into());
+        for refused in singles.filter(|single| !single.reason.is_empty()) {
+            *self.refused.entry(events::single_name(&event.operation).to_owned()).or_default() +=
+                refused.count;
+        }
+        if event.kind == "use" {
+            self.add_uses(event, false);
+        }
+        // A certificate of SSH is a credential, too.
+        if event.reason.is_empty()
+            && (event.kind != "use" || event.operation == "SignSshCertificate")
+        {
+            let named =
+                ["target", "access_key_id", "token", "grant", "ssh_serial", "change", "name"]
+                    .map(|name| value(event, name));
+            let parts: Vec<_> =
+                [&*event.key_id].into_iter().chain(named).filter(|part| !part.is_empty()).collect();
+            self.changes.push(Change {
+                sequence: event.sequence,
+                committed_ms: event.committed_ms,
+                operation: event.operation.clone(),
+                caller: caller(event),
+                subject: parts.join(" "),
+                request: request(event),
+            });
+        }
+    }
+
+    pub(super) fn add_use_by_other(&mut self, event: &Event) {
+        self.add_uses(event, true);
+    }
+
+    fn add_uses(&mut self, event: &Event, is_of_other: bool) {
+        let rows = if is_of_other { &mut self.uses_by_others } else { &mut self.key_uses };
+        for single in events::operations(event).filter(|single| single.reason.is_empty()) {
+            let operation = match (&*event.operation, single.item) {
+                ("ReEncrypt", Some(0)) => "ReEncryptFrom",
+                ("ReEncrypt", Some(_)) => "ReEncryptTo",
+                (name, _) => events::single_name(name),
+            };
+            let has_context = single.is_context_known && !is_of_other && rows.len() < CONTEXTS_MAX;
+            let row = KeyUse {
+                key_id: single.key_id.to_owned(),
+                operation: operation.to_owned(),
+                caller: caller(event),
+                encryption_context: has_context.then(|| single.context.clone()),
+                first_ms: u64::MAX,
+                ..KeyUse::default()
+            };
+            let place = *self.places.entry((row, is_of_other)).or_insert_with_key(|(row, _)| {
+                rows.push(row.clone());
+                rows.len() - 1
+            });
+            let row = &mut rows[place];
+            row.count += single.count;
+            row.first_ms = row.first_ms.min(event.committed_ms);
+            row.last_ms = row.last_ms.max(event.committed_ms);
+        }
+    }
+
+    pub(super) fn finish(&mut self, mut gaps: BTreeSet<String>) {
+        if self.key_uses.iter().any(|row| row.encryption_context.is_none()) {
+            gaps.insert("some encryption contexts are not known, or too many: count all data of their keys as exposed".to_owned());
+        }
+        self.complete = gaps.is_empty();
+        self.warnings.append(&mut gaps);
+        self.places.clear();
+        self.key_uses.sort();
+        self.uses_by_others.sort();
+        self.changes.sort_by_key(|change| change.sequence);
+    }
+
+    pub(super) fn key_ids(&self) -> BTreeSet<String> {
+        self.key_uses.iter().chain(&self.uses_by_others).map(|row| row.key_id.clone()).collect()
+    }
+
+    pub(super) fn name_keys(&mut self, aliases: &Aliases) {
+        for row in self.key_uses.iter_mut().chain(&mut self.uses_by_others) {
+            aliases.alias(&row.key_id).clone_into(&mut row.alias);
+        }
+    }
+}

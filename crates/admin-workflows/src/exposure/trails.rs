@@ -1,0 +1,128 @@
+//! Which events are the intruder's: those of the suspected credentials, and of all that these created.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Suspicion, request, value};
+use crate::{
+    events,
+    v1::{Event, EventFilter},
+};
+
+/// Stands for every login by a certificate alone.
+const CERTIFICATE_LOGIN: &str = "certificate";
+
+/// One search.
+pub(super) struct Trail {
+    /// Name or id; empty: anybody.
+    pub(super) principal: String,
+    /// Empty: all of the principal.
+    credentials: BTreeSet<String>,
+    from_ms: u64,
+}
+
+impl Trail {
+    pub(super) fn filter(&self) -> EventFilter {
+        let credential = self.credentials.first().filter(|_| self.principal.is_empty());
+        EventFilter {
+            principal: self.principal.clone(),
+            credential: credential.cloned().unwrap_or_default(),
+            from_ms: self.from_ms,
+            ..<_>::default()
+        }
+    }
+
+    pub(super) fn leads_to(&self, event: &Event) -> bool {
+        let mut used = events::credentials(event).chain([value(event, "caller_login")]);
+        self.credentials.is_empty() || used.any(|id| self.credentials.contains(id))
+    }
+}
+
+/// The searches that are left, and what the earlier ones have found.
+#[derive(Default)]
+pub(super) struct Trails {
+    waiting: Vec<Trail>,
+    /// For each credential that was used, the id of its principal.
+    pub(super) owners: BTreeMap<String, String>,
+    /// By sequence number: the changes that may have given somebody access.
+    pub(super) footholds: BTreeMap<u64, Event>,
+    /// Keys with a new policy or grant, and since when.
+    pub(super) opened_keys: BTreeMap<String, u64>,
+    pub(super) gaps: BTreeSet<String>,
+}
+
+impl Trails {
+    pub(super) fn of(suspicion: &Suspicion) -> Self {
+        let mut trails = Self::default();
+        for principal in &suspicion.principals {
+            trails.add(principal, None, suspicion.since_ms);
+        }
+        for id in suspicion.credentials() {
+            trails.add("", Some(id), suspicion.since_ms);
+        }
+        trails
+    }
+
+    pub(super) fn next_trail(&mut self) -> Option<Trail> {
+        self.waiting.pop()
+    }
+
+    /// A thousand sessions of one role take one search.
+    fn add(&mut self, principal: &str, credential: Option<&str>, from_ms: u64) {
+        let is_alike = |trail: &&mut Trail| {
+            !principal.is_empty()
+                && trail.principal == principal
+                && trail.credentials.is_empty() == credential.is_none()
+        };
+        let credentials = credential.map(str::to_owned).into_iter();
+        match self.waiting.iter_mut().find(is_alike) {
+            Some(trail) => {
+                trail.credentials.extend(credentials);
+                trail.from_ms = trail.from_ms.min(from_ms);
+            }
+            None => self.waiting.push(Trail {
+                principal: principal.to_owned(),
+                credentials: credentials.collect(),
+                from_ms,
+            }),
+        }
+    }
+
+    /// Takes an event of the intruder.
+    pub(super) fn follow(&mut self, event: &Event) {
+        for id in events::credentials(event) {
+            self.owners.entry(id.to_owned()).or_insert_with(|| event.principal_id.clone());
+        }
+        let has_effect = event.reason.is_empty() || event.reason == "APPROVAL_REQUIRED";
+        if !has_effect || event.kind == "use" {
+            return;
+        }
+        self.footholds.insert(event.sequence, event.clone());
+        let credential = match &*event.operation {
+            _ if !event.reason.is_empty() => return,
+            "CreateUser" | "CreateRole" => None,
+            "CreateToken" | "RenewToken" => Some(value(event, "token")),
+            "CreateAccessKey" | "AssumeRole" | "AssumeRoleWithWebIdentity" => {
+                Some(value(event, "access_key_id"))
+            }
+            "UpdateAccessKey" if request(event)["active"] == true => {
+                Some(value(event, "access_key_id"))
+            }
+            "SetCertificateLogin" if request(event)["allowed"] == true => Some(CERTIFICATE_LOGIN),
+            "CreateGrant" | "PutKeyPolicy" => {
+                let since = self.opened_keys.entry(event.key_id.clone()).or_insert(u64::MAX);
+                *since = event.committed_ms.min(*since);
+                return;
+            }
+            _ => return,
+        };
+        // Older events have neither their token nor the id of a new session.
+        let is_old = event.request.is_empty() && event.token_id.is_empty();
+        let is_lost = is_old && credential.is_some() && event.operation != "CreateAccessKey";
+        if is_lost {
+            self.gaps.insert("tokens or sessions from before cluster version 16 can't be told apart: all calls of their users and roles are included".to_owned());
+        }
+        if let Some(principal) = event.detail.get("principal") {
+            self.add(principal, credential.filter(|_| !is_lost), event.committed_ms);
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! `strongroom audit exposure`.
+
+use clap::{ArgGroup, Args};
+use strongroom_admin_workflows::exposure::{KeyUse, Report, Suspicion, investigate};
+use strongroom_base::TokenId;
+use strongroom_crypto::AccessKeyId;
+
+use crate::{
+    commands::{DONE, certificate},
+    connect::Session,
+    output::{Output, Tone, printable, right},
+    progress::waiting,
+    times::{PointInTime, point_in_time, time_text, unix_ms},
+};
+
+/// Some events could not be searched.
+const INCOMPLETE: u8 = 3;
+/// Rows for one key; JSON has all.
+const ROWS_SHOWN: usize = 200;
+
+#[derive(Args)]
+#[command(group(ArgGroup::new("suspected").required(true).multiple(true)), after_help = "\
+It follows the users, roles, credentials and sessions that were created, and changes nothing. Each option may be
+repeated. The exit code is 3 if some events could not be searched. See docs/incident-response.md.
+
+Example:
+  strongroom audit exposure --access-key AKIAIOSFODNN7EXAMPLE --since 2d")]
+pub(crate) struct ExposureArgs {
+    /// All credentials of this user, or all sessions of role/NAME
+    #[arg(long, value_name = "NAME", group = "suspected", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    user: Vec<String>,
+    /// The access key with this id
+    #[arg(long, value_name = "ID", group = "suspected")]
+    access_key: Vec<String>,
+    /// The token with this id, as `token list` shows it
+    #[arg(long, alias = "token", value_name = "ID", group = "suspected")]
+    token_id: Vec<String>,
+    /// The certificate with this id, or in this file
+    #[arg(long, value_name = "ID", group = "suspected")]
+    certificate: Vec<String>,
+    /// When it may have been stolen: a time like 2026-11-23T18:00:00Z, a day, or a span before now like 2d
+    #[arg(long, value_name = "TIME", value_parser = point_in_time)]
+    since: PointInTime,
+    /// Print only the commands that revoke what is still valid
+    #[arg(long)]
+    commands: bool,
+}
+
+pub(super) async fn run(args: ExposureArgs, session: &Session) -> anyhow::Result<u8> {
+    let output = session.output;
+    anyhow::ensure!(
+        !(args.commands && output.is_json()),
+        "choose either --commands or --output json"
+    );
+    anyhow::ensure!(args.since.0 <= unix_ms(), "--since is in the future");
+    // No message repeats the value: it may be the secret.
+    anyhow::ensure!(
+        args.access_key.iter().all(|id| AccessKeyId::parse(id).is_ok()),
+        "--access-key takes an id, such as AKIA and 16 characters"
+    );
+    anyhow::ensure!(
+        args.token_id.iter().all(|id| id.parse::<TokenId>().is_ok()),
+        "--token-id takes an id from `strongroom token list`, or from `strongroom whoami` with that token"
+    );
+    let suspicion = Suspicion {
+        principals: args.user,
+        access_keys: args.access_key,
+        tokens: args.token_id.iter().map(|id| id.to_lowercase()).collect(),
+        certificates: args
+            .certificate
+            .iter()
+            .map(|given| certificate::id_of(given))
+            .collect::<Result<_, _>>()?,
+        since_ms: args.since.0,
+        now_ms: unix_ms(),
+    };
+    let report = waiting(output, "reading events", investigate(session, &suspicion)).await?;
+    if output.is_json() {
+        output.json(&report)?;
+    } else {
+        if !args.commands {
+            show(output, &report)?;
+        }
+        report.commands.iter().try_for_each(|command| output.say(printable(command)))?;
+    }
+    for warning in &report.warnings {
+        eprintln!("warning: {}", printable(warning));
+    }
+    Ok(if report.complete { DONE } else { INCOMPLETE })
+}
+
+fn show(output: Output, report: &Report) -> anyhow::Result<()> {
+    let refused = report.refused.iter().map(|(operation, count)| format!("{count} {operation}"));
+    let facts = [
+        (
+            "key operations",
+            vec![report.key_uses.iter().map(|row| row.count).sum::<u64>().to_string()],
+        ),
+        ("changes", vec![report.changes.len().to_string()]),
+        ("refused", refused.collect()),
+        ("addresses", report.source_addresses.iter().cloned().collect()),
+        ("certificates", report.certificates.iter().cloned().collect()),
+    ];
+    let facts = facts.into_iter().filter(|(_, values)| !values.is_empty());
+    output
+        .show(&output.facts(
+            facts.map(|(name, values)| (name, output.cell(values.join(", "), Tone::Plain))),
+        ))?;
+    show_uses(output, "Key operations", &report.key_uses)?;
+
+    if !report.changes.is_empty() {
+        output.say("\nChanges. Review each: the commands below don't restore earlier policies or settings.")?;
+    }
+    for change in &report.changes {
+        let time = time_text(change.committed_ms);
+        output.say(printable(&format!(
+            "{:>6}  {time}  {}  {}  {}",
+            change.sequence, change.caller, change.operation, change.subject
+        )))?;
+        if !change.request.is_null() {
+            output.say(format!("        {}", printable(&change.request.to_string())))?;
+        }
+    }
+    show_uses(
+        output,
+        "Others who used a key after its policy or grants were changed",
+        &report.uses_by_others,
+    )?;
+    output.say(if report.commands.is_empty() {
+        "\nNo credential, grant or session that was found is still valid."
+    } else {
+        "\nTo revoke what is still valid:"
+    })
+}
+
+fn show_uses(output: Output, title: &str, uses: &[KeyUse]) -> anyhow::Result<()> {
+    if uses.is_empty() {
+        return Ok(());
+    }
+    output.say(format!("\n{title}:"))?;
+    let mut table = output.table(["KEY", "OPERATION", "COUNT", "CONTEXT", "CALLER", "LAST"]);
+    right(&mut table, &[2]);
+    // For each key, so that one key with many contexts does not hide the others.
+    for of_key in uses.chunk_by(|one, other| one.key_id == other.key_id) {
+        let key = if of_key[0].alias.is_empty() { &of_key[0].key_id } else { &of_key[0].alias };
+        for row in of_key.iter().take(ROWS_SHOWN) {
+            let cells = [
+                key,
+                &row.operation,
+                &row.count.to_string(),
+                &row.context_text(),
+                &row.caller,
+                &time_text(row.last_ms),
+            ];
+            table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
+        }
+        if of_key.len() > ROWS_SHOWN {
+            let more = format!("{} more rows with --output json", of_key.len() - ROWS_SHOWN);
+            table.add_row([key, "…", "", &more].map(|text| output.cell(text, Tone::Faint)));
+        }
+    }
+    output.show(&table)
+}
