@@ -207,8 +207,8 @@ impl App {
 fn router(app: App) -> Router {
     use pages::{
         access, again, allow, approvals, audit, ceremony, cluster, create_key, deletion, emergency,
-        groups, import, key, keys, kmip, overview, policies, provider, rekey, roles, sign_in,
-        trouble, user,
+        exposure, groups, import, key, keys, kmip, overview, policies, provider, rekey, roles,
+        sign_in, trouble, user,
     };
     Router::new()
         .route("/", get(overview::to_console))
@@ -249,6 +249,7 @@ fn router(app: App) -> Router {
         .route("/console/access", get(access::page).post(access::act))
         .route("/console/access/allow", get(allow::page).post(allow::act))
         .route("/console/access/users/{id}", get(user::page).post(user::act))
+        .route("/console/access/users/{id}/exposure", get(exposure::page))
         .route("/console/access/groups/{name}", get(groups::page).post(groups::act))
         .route("/console/access/roles", get(roles::form).post(roles::create))
         .route("/console/access/roles/{id}", get(roles::page).post(roles::act))

@@ -10,6 +10,7 @@ pub(crate) mod cluster;
 pub(crate) mod create_key;
 pub(crate) mod deletion;
 pub(crate) mod emergency;
+pub(crate) mod exposure;
 pub(crate) mod groups;
 pub(crate) mod import;
 pub(crate) mod key;

@@ -1,0 +1,77 @@
+//! What was done with the credentials of a user, and with all that they created.
+
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::Path;
+use http::Uri;
+use strongroom_admin_workflows::{
+    exposure::{KeyUse, Report, Suspicion, investigate},
+    names,
+};
+use strongroom_wire::v1::GetUserRequest;
+
+use crate::{
+    form::Form,
+    pages::{Frame, html},
+    problem::{Answer, Problem},
+    text,
+    visitor::Visitor,
+};
+
+/// The command line has neither limit.
+const SEARCH_MAX: Duration = Duration::from_secs(40);
+const ROWS_MAX: usize = 1000;
+
+#[derive(Template)]
+#[template(path = "exposure.html")]
+struct Page {
+    frame: Frame,
+    name: String,
+    hours: u32,
+    report: Report,
+}
+
+impl Page {
+    fn tables(&self) -> [(&'static str, &[KeyUse]); 2] {
+        [
+            ("Key operations", &self.report.key_uses),
+            (
+                "Others who used a key after its policy or grants were changed",
+                &self.report.uses_by_others,
+            ),
+        ]
+    }
+}
+
+/// The report.
+pub(crate) async fn page(visitor: Visitor, Path(principal): Path<String>, uri: Uri) -> Answer {
+    let hours = Form::parse(uri.query().unwrap_or_default().as_bytes())
+        .number("hours")
+        .filter(|hours| *hours > 0);
+    let hours = hours.ok_or_else(|| Problem::refused("Give a number of hours."))?;
+    let name = names::principal(
+        &visitor.api.ask(GetUserRequest { principal }).await?.user.unwrap_or_default().arn,
+    );
+    let now_ms = text::now_ms();
+    let suspicion = Suspicion {
+        principals: vec![name.clone()],
+        since_ms: now_ms.saturating_sub(u64::from(hours) * 3_600_000),
+        now_ms,
+        ..Suspicion::default()
+    };
+
+    let report = tokio::time::timeout(SEARCH_MAX, investigate(&visitor.api, &suspicion)).await;
+    let mut report = report.map_err(|_| {
+        Problem::refused(
+            "The search takes too long. Choose fewer hours, or use: strongroom audit exposure",
+        )
+    })??;
+    if report.key_uses.len().max(report.changes.len()).max(report.uses_by_others.len()) > ROWS_MAX {
+        report.warnings.insert(format!("each table shows only {ROWS_MAX} rows: use the command"));
+        report.key_uses.truncate(ROWS_MAX);
+        report.uses_by_others.truncate(ROWS_MAX);
+        report.changes.truncate(ROWS_MAX);
+    }
+    Ok(html(&Page { frame: Frame::of(&visitor), name, hours, report })?)
+}
