@@ -26,7 +26,7 @@
 //! | `get-parameters` | `:key` | |
 //! | `import-material` | `:key`, `:material` (a name of its own), `:ends` where it does | |
 //! | `delete-material` | `:key` | |
-//! | `create-token`, `revoke-token` | `:credential`, in the value | |
+//! | `create-token`, `revoke-token`, `revoke-certificate` | `:credential`, in the value | |
 //! | `register-object` | | `:blob`: the id of a KMIP object; `:digest` of its bytes |
 //! | `fetch-object` | `:key`, `:blob`: both its id | `:digest` |
 //! | `enable-object`, `disable-object` | `:key` | |

@@ -18,6 +18,8 @@ use strongroom_net::{CertStore, DevelopmentCa, IssuedFiles, Names, TlsPaths, Val
 pub enum Who {
     /// An application.
     Client,
+    /// A further application, by number. Its certificate is issued when it is first needed.
+    Application(u64),
     /// An operator: may form the cluster.
     Operator,
     /// A member: the peer listener lets it in.
@@ -97,6 +99,7 @@ impl Pki {
     pub fn files(&self, who: Who) -> IssuedFiles {
         let stem = match who {
             Who::Client => "client-tests".to_owned(),
+            Who::Application(number) => format!("client-application-{number}"),
             Who::Operator => "operator-tests".to_owned(),
             Who::Node(node) => format!("node-{node}"),
             Who::Front(front) => format!("front-{front}"),
@@ -112,6 +115,9 @@ impl Pki {
         let mut stores = self.stores.lock();
         if let Some(store) = stores.get(&who) {
             return Ok(Arc::clone(store));
+        }
+        if let Who::Application(number) = who {
+            self.issue_client(&format!("application-{number}"))?;
         }
         let IssuedFiles { cert, key } = self.files(who);
         let store = CertStore::load(TlsPaths { cert, key, ca: self.ca_path().to_owned() })

@@ -22,7 +22,8 @@ const USED: &str = "a use invoked after an acknowledged revocation never succeed
 const REFUSED: &str = "a use invoked after an acknowledged enabling is never refused as disabled";
 
 /// Name of a change, of whom or what it is about, and whether it allows uses.
-const CHANGES: [(&str, &str, &str, bool); 7] = [
+const CHANGES: [(&str, &str, &str, bool); 8] = [
+    ("revoke-certificate", "token", "credential", false),
     ("enable-key", "key", "key", true),
     ("disable-key", "key", "key", false),
     ("enable-object", "key", "key", true),

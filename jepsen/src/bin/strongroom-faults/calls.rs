@@ -21,7 +21,8 @@ use strongroom_wire::v1::{
     CreateKeyRequest, CreateTokenRequest, DataKeySpec, DecryptRequest, DescribeKeyRequest,
     DisableKeyRequest, DropEpochRequest, EnableKeyRequest, EncryptRequest, EpochKind, Event,
     GenerateDataKeyRequest, KeyState, ListEpochsRequest, ListEventsRequest, ListKeysRequest,
-    RevokeTokenRequest, Role, RotateBarrierRequest, TransferLeaderRequest, revoke_token_request,
+    RevokeCertificateRequest, RevokeTokenRequest, Role, RotateBarrierRequest,
+    TransferLeaderRequest, revoke_token_request,
 };
 use uuid::Uuid;
 
@@ -306,6 +307,23 @@ impl Scribe {
             let target = revoke_token_request::Target::TokenId(credential.id.clone());
             let request = request_with_id(id, RevokeTokenRequest { target: Some(target) });
             caller.access().revoke_token(request).await?;
+            Ok((Value::Nil, ()))
+        })
+        .await
+    }
+
+    /// Revokes the only certificate with which this credential is used.
+    pub(crate) async fn revoke_certificate(
+        &mut self,
+        caller: &Caller,
+        credential: &Credential,
+        pem: &str,
+    ) -> Result<(), Failed> {
+        let asked = Value::map([("credential", credential.name.as_str().into())]);
+        self.ask(Question::new("revoke-certificate", caller, asked), |id| async move {
+            let request =
+                RevokeCertificateRequest { certificate: pem.to_owned(), ..Default::default() };
+            caller.certificates().revoke_certificate(request_with_id(id, request)).await?;
             Ok((Value::Nil, ()))
         })
         .await

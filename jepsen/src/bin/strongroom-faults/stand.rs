@@ -36,7 +36,7 @@ use crate::{
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Allow",
     "Action": ["kms:Encrypt", "kms:Decrypt", "kms:GenerateDataKey"], "Resource": "*"}}"#;
 /// Deadline of each call.
-const DEADLINE: Duration = Duration::from_secs(5);
+pub(crate) const DEADLINE: Duration = Duration::from_secs(5);
 /// Time limit for a clean stop, longer than the node's own limit.
 pub(crate) const STOP: Duration = Duration::from_secs(30);
 

@@ -130,7 +130,12 @@ impl Workload {
     pub(crate) fn ok_min(self) -> &'static [(&'static str, u64)] {
         match self {
             Self::KeyState => &[("enable-key", 10), ("disable-key", 10), ("describe-key", 10)],
-            Self::Revoke => &[("revoke-token", 3), ("disable-key", 3), ("enable-key", 3)],
+            Self::Revoke => &[
+                ("revoke-token", 2),
+                ("revoke-certificate", 1),
+                ("disable-key", 3),
+                ("enable-key", 3),
+            ],
             Self::Rights => &[("give-right", 3), ("take-right", 3)],
             Self::Envelope => &[("encrypt", 50), ("generate-data-key", 50), ("decrypt", 100)],
             Self::KeySet => &[("create-key", 50), ("list-keys", 5)],

@@ -1,16 +1,18 @@
 //! Callers use a token and a key continuously, on every node and through the front, while the
-//! key is disabled and enabled again, and the token is revoked.
+//! key is disabled and enabled again, and the token is revoked. Every second time, their certificate is
+//! revoked instead of the token.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
+use strongroom_testkit::{Caller, Who};
 use strongroom_wire::v1::Role;
 use tokio::task::JoinSet;
 
 use crate::{
     calls::{Blob, Credential},
     scribe::Scribe,
-    stand::{Place, Stand},
+    stand::{DEADLINE, Place, Stand},
 };
 
 /// The token and the key that callers use at the moment. They continue to use them after the
@@ -19,6 +21,26 @@ use crate::{
 struct Used {
     credential: Credential,
     blob: Blob,
+    certificate: Option<Certified>,
+}
+
+#[derive(Clone)]
+struct Certified {
+    pem: String,
+    /// By node. They keep their connections.
+    callers: BTreeMap<u64, Caller>,
+}
+
+impl Certified {
+    fn issue(stand: &Stand, number: u64) -> anyhow::Result<Self> {
+        let who = Who::Application(number);
+        let mut callers = BTreeMap::new();
+        for place in stand.places.iter().filter(|place| place.user.node != 0) {
+            let caller = stand.cluster.node(place.user.node).caller_as(who)?;
+            callers.insert(place.user.node, caller.with_deadline(DEADLINE));
+        }
+        Ok(Self { pem: std::fs::read_to_string(stand.cluster.pki().files(who).cert)?, callers })
+    }
 }
 
 type InUse = Arc<Mutex<Option<Used>>>;
@@ -35,11 +57,15 @@ async fn use_it(stand: Arc<Stand>, place: Place, used: InUse) {
     let mut scribe = stand.book.scribe();
     while stand.goes_on_at(&place).await {
         let now = used.lock().clone();
-        let Some(Used { credential, blob }) = now else {
+        let caller = match now.as_ref().and_then(|used| used.certificate.as_ref()) {
+            Some(certified) => certified.callers.get(&place.user.node).cloned(),
+            None => Some(place.user.clone()),
+        };
+        let Some((Used { credential, blob, .. }, caller)) = now.zip(caller) else {
             scribe.pause(20..=60).await;
             continue;
         };
-        let caller = place.user.clone().with_token(&credential.token);
+        let caller = caller.with_token(&credential.token);
         let decrypted = scribe.decrypt(&caller, &blob, Some(&credential.name)).await;
         scribe.rest(decrypted, 0..=60).await;
     }
@@ -56,7 +82,7 @@ async fn take_away(stand: Arc<Stand>, used: InUse) {
             for enabled in [false, true] {
                 switch(&stand, &mut scribe, &new.blob.key, enabled).await;
             }
-            revoke(&stand, &mut scribe, &new.credential).await;
+            revoke(&stand, &mut scribe, &new).await;
         }
     }
 }
@@ -73,7 +99,10 @@ async fn prepare(stand: &Stand, scribe: &mut Scribe, number: u64) -> Option<Used
     let made = scribe.make(&place.user, &key, None).await;
     let blob = scribe.rest(made, 0..=0).await?;
     stand.blobs.lock().push(blob.clone());
-    Some(Used { credential, blob })
+    let certificate = number
+        .is_multiple_of(2)
+        .then(|| Certified::issue(stand, number).expect("the folder of the run can be written"));
+    Some(Used { credential, blob, certificate })
 }
 
 /// Enables or disables the key, repeatedly until it is acknowledged, and then gives callers
@@ -88,11 +117,18 @@ async fn switch(stand: &Stand, scribe: &mut Scribe, key: &str, enabled: bool) {
     }
 }
 
-/// Revokes the token in the same way.
-async fn revoke(stand: &Stand, scribe: &mut Scribe, credential: &Credential) {
+/// Revokes the token or the certificate in the same way.
+async fn revoke(stand: &Stand, scribe: &mut Scribe, used: &Used) {
     while stand.goes_on() {
         let place = stand.any_place(scribe).clone();
-        let done = scribe.revoke_token(&place.administrator, credential).await;
+        let done = match &used.certificate {
+            Some(certified) => {
+                scribe
+                    .revoke_certificate(&place.administrator, &used.credential, &certified.pem)
+                    .await
+            }
+            None => scribe.revoke_token(&place.administrator, &used.credential).await,
+        };
         // Already revoked by a call whose answer was lost.
         let gone = done.as_ref().is_err_and(|failed| failed.reason == "TOKEN_NOT_FOUND");
         if gone || scribe.rest(done, 300..=800).await.is_some() {
