@@ -225,6 +225,8 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await page.getByText("Revoke everything").click();
   await click(page, "Revoke all credentials");
   assert.throws(() => strongroom(application, "whoami"), /UNAUTHENTICATED/);
+  await click(page, "Show the exposure");
+  await page.getByText("No credential, grant or session that was found is still valid.").waitFor();
   await page.context().close();
 };
 

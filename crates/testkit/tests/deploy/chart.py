@@ -185,6 +185,19 @@ sh(f"CLUSTER_ID={cluster_id}; HISTORY_ID={history_id}; {RESUME}")
 assert "held until it is stored" in strongroom("backup schedule show")
 assert Aws((service(), 7400), "ca.pem", session).call("Decrypt", CiphertextBlob=made["CiphertextBlob"])["Plaintext"] == made["Plaintext"]
 say("after the loss of volumes and Secrets, the newest key version is restored")
+
+OTHER_KEY = sh("age-keygen -pq -o other.key; age-keygen -y other.key").strip()
+sh(f"! {UPGRADE.strip()} --set holders.bob={OTHER_KEY}")
+assert "share of bob is for another public key" in sh("kubectl logs job/strongroom-prepare")
+VALUES = VALUES.split("serviceAccounts:")[0]
+values()
+sh(UPGRADE)
+sh(f"umask 077; echo {session['token']} > session")
+assert "UNAUTHENTICATED" in sh(f"! strongroom --ca ca.pem --token-file session --address {service()}:7400 whoami 2>&1")
+sh("kubectl -n shop delete pod/orders configmap/strongroom-ca; kubectl -n shop create configmap strongroom-ca --from-file ca.pem")
+sh("kubectl apply -f -", input=POD)
+until("the pod is refused", lambda: "DENIED" in sh("kubectl -n shop logs orders"))
+say("a changed key of a holder is refused, and a removed service account is locked out")
 sh("helm uninstall strongroom --wait; rm ca.pem")
 
 Path("values.yaml").write_text(ONE_MACHINE + "apply: { keys: { first: {} } }\n")

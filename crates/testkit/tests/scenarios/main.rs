@@ -18,6 +18,7 @@ mod aws_clients;
 mod backup_schedule;
 mod backups;
 mod barrier_rotation;
+mod break_in;
 mod caller_limits;
 mod canaries;
 mod certificates;
