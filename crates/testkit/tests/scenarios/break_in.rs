@@ -1,6 +1,7 @@
 //! After a break-in, what was taken away stays away, and the audit log tells all that was done.
 
 mod certificates;
+mod detection;
 mod events;
 mod page;
 mod sessions;
@@ -60,20 +61,13 @@ impl Site {
 
     /// So many items that decrypt a ciphertext of this tenant.
     async fn items(&self, tenant: &str, count: usize) -> Vec<DecryptRequest> {
-        let made = self
+        let (ciphertext_blob, _) = self
             .caller(&self.tenant.user)
             .data_key(&self.tenant.key_id, &[("tenant", tenant)])
             .await
             .unwrap();
         let encryption_context = [("tenant".to_owned(), tenant.to_owned())].into();
-        vec![
-            DecryptRequest {
-                ciphertext_blob: made.ciphertext_blob,
-                encryption_context,
-                ..Default::default()
-            };
-            count
-        ]
+        vec![DecryptRequest { ciphertext_blob, encryption_context, ..Default::default() }; count]
     }
 
     async fn is_locked_out(&self, caller: &Caller) -> bool {

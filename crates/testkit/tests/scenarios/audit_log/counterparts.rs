@@ -126,6 +126,16 @@ async fn rsyslog_as_the_manual_configures_it_gets_every_event_also_when_it_is_ki
     site.feed("siem", |it| it["problem"].as_str().is_some_and(|it| it.contains("certificate")))
         .await;
     site.says(&format!("{create} --replace --server-ca {}", pki.ca_path().display()), 0, "");
+    // Without a client certificate, nothing may count as delivered.
+    assert_eq!(
+        site.feed("siem", |it| it["problem"] != "" || it["next_sequence"] != 0).await["next_sequence"],
+        0
+    );
+    site.says(
+        "feed update siem --client-cert pki/client-tests.pem --client-key pki/client-tests-key.pem",
+        0,
+        "",
+    );
     assert!(has_all().await.iter().any(|event| event["encryption_context"]["odd"] == TEXT));
     rsyslog.kill().await.unwrap();
     site.uses(100).await;

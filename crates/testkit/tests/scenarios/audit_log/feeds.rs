@@ -12,6 +12,9 @@ use super::*;
 
 const SECRET: &str = "Bearer FEED-CANARY";
 
+/// What the collector takes while it refuses with 413.
+const SMALL_BYTES: usize = 10_000;
+
 /// Takes JSON lines by HTTP, if the request has its header.
 pub(super) struct Collector {
     url: String,
@@ -35,11 +38,19 @@ impl Collector {
                     request.headers().get("authorization").is_some_and(|it| it == SECRET);
                 let body = request.collect().await.map(|it| it.to_bytes()).unwrap_or_default();
                 let mut state = state.lock();
-                let status = state.1.unwrap_or(if is_known { 204 } else { 401 });
+                let refusal = state.1.filter(|status| *status != 413 || body.len() > SMALL_BYTES);
+                let status = refusal.unwrap_or(if is_known { 204 } else { 401 });
                 let lines = str::from_utf8(&body).unwrap().lines().filter(|_| status == 204);
                 state.0.extend(lines.map(|line| serde_json::from_str::<Value>(line).unwrap()));
                 let response = Response::builder().status(status).header("location", "/elsewhere");
-                Ok::<_, Infallible>(response.body(Full::<Bytes>::default()).unwrap())
+                let response = if status == 429 {
+                    response
+                        .header("retry-after", "8")
+                        .body(Full::from(format!("{SECRET} is over its QUOTA-CANARY")))
+                } else {
+                    response.body(Full::<Bytes>::default())
+                };
+                Ok::<_, Infallible>(response.unwrap())
             }
         });
         serving.spawn(async move {
@@ -243,5 +254,39 @@ async fn files_under_a_key_open_with_it_and_wait_while_it_is_disabled() {
             .iter()
             .any(|it| it["requestParameters"]["encryptionContext"]["strongroom:feed"] == "a")
     );
+    site.says("feed update a --format json --output json", 0, key);
+    site.says(&format!("feed create a {place} --replace"), 0, "drops the encryption");
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_feed_adapts_to_its_receiver_is_rewound_and_delivers_its_end() {
+    let collector = Collector::start().await;
+    let site = Site::new(Cluster::builder("feed-http").nodes(1)).await;
+    site.uses(50).await;
+    collector.refuses(Some(429));
+    let began = std::time::Instant::now();
+    collector.feeds(&site, "--from-start");
+    let problem = site.feed("siem", |it| it["problem"] != "").await["problem"].to_string();
+    assert!(problem.contains("over its QUOTA") && !problem.contains("FEED-CANARY"), "{problem}");
+    collector.refuses(Some(413));
+    collector.has_all(site.delivered("siem").await);
+    assert!(began.elapsed().as_secs() >= 8);
+
+    site.says("feed update siem --destination http://127.0.0.1:1", 1, "has a secret");
+    site.says("feed rewind siem --to 2100-01-01", 1, "in the past");
+    site.says("feed update siem --every 1h", 0, "");
+    site.delivered("siem").await;
+    collector.state.lock().0.clear();
+    site.says("feed rewind siem --to 1h", 0, "");
+    collector.has_all(site.delivered("siem").await);
+
+    site.says("feed delete siem", 0, "");
+    let told = wait::until("it has its end", PATIENCE, || async {
+        anyhow::ensure!(collector.events().last().unwrap()["operation"] == "DeleteAuditFeed");
+        Ok(())
+    });
+    told.await.unwrap();
+    assert!(!site.cluster.node(1).log().unwrap().contains("CANARY"));
     site.finish().await;
 }
