@@ -22,6 +22,7 @@ mod import;
 pub mod kmip_and_ssh;
 pub mod objects;
 mod reader;
+mod revocations;
 mod shell;
 pub mod unattended;
 pub mod uses;

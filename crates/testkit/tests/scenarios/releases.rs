@@ -151,6 +151,9 @@ async fn the_copied_log_of_every_release_and_of_this_program_is_replayed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_kmip_objects_and_the_ssh_ca_of_every_release_are_whole() {
+    let own = tempfile::tempdir().unwrap();
+    strongroom_testkit::fixture::kmip_and_ssh::write(own.path()).await.unwrap();
+    assert!(strongroom_testkit::fixture::kmip_and_ssh::open(own.path()).await.unwrap());
     let mut opened = false;
     for folder in Fixture::folders().unwrap() {
         opened |= strongroom_testkit::fixture::kmip_and_ssh::open(&folder).await.unwrap();
