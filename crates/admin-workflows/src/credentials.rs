@@ -174,7 +174,11 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<Revoked, C::
     let keys = calls.call(ListAccessKeysRequest { principal: principal.clone() }).await?;
     // People who revoke their own credentials lose the right to go on. So everything is listed first.
     let tokens = tokens(calls, user).await?;
-    let known = if user.certificate_login { certificates(calls).await? } else { Vec::new() };
+    let known = if user.certificate_login || user.limits_certificates {
+        certificates(calls).await?
+    } else {
+        Vec::new()
+    };
     let mut done = Vec::new();
     if user.certificate_login {
         let request =

@@ -439,6 +439,14 @@ fn begin(
             Login::WebIdentity(identity) if tells_origin => identity.provider.clone(),
             _ => String::new(),
         },
+        provider_created_ms: match &caller.login {
+            Login::WebIdentity(identity)
+                if basis.cluster.version >= Cluster::VERSION_WITH_REVOCATIONS =>
+            {
+                identity.settings.created.0
+            }
+            _ => 0,
+        },
         token_role: caller.ceiling().filter(|_| tells_origin).map_or(0, Role::number),
     };
     let sealed = sealed(basis, record, &mut entropy);

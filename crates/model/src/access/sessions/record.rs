@@ -39,6 +39,8 @@ pub(super) struct Record {
     pub(super) role: PrincipalId,
     pub(super) expires: UnixMillis,
     revocations: u64,
+    /// Tells its provider from a later one with the same name; 0: not known.
+    provider_created_ms: u64,
     pub(super) sole_holder: bool,
     pub(super) session: Session,
     /// Only in a session of a user.
@@ -66,6 +68,7 @@ impl Record {
             role: format::principal_id("role_id", &record.role_id)?,
             expires: UnixMillis(record.expires_ms),
             revocations: record.revocations,
+            provider_created_ms: record.provider_created_ms,
             sole_holder: record.sole_holder,
             access_key_of_user: match record.user_access_key_id.as_str() {
                 "" => None,
@@ -151,7 +154,9 @@ fn has_lost_origin(
     let session = &record.session;
     if let Some(provider) = &session.provider {
         let row = identity_providers::row(basis, provider);
-        return Ok(reads.find::<IdentityProvider>(basis.rows, row)?.is_none());
+        let present = reads.find::<IdentityProvider>(basis.rows, row)?;
+        return Ok(present
+            .is_none_or(|present| ![0, present.created.0].contains(&record.provider_created_ms)));
     }
     let person = record.access_key_of_user.map(|_| record.role).or(session.person);
     let Some(person) = person else { return Ok(false) };
