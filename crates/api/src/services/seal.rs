@@ -194,7 +194,7 @@ impl SealService {
             None if phase.has_secrets() => {
                 self.check_share(share, &self.records(caller).await?).await
             }
-            None => self.take_share(share, self.records(caller).await?).await,
+            None => self.take_share(caller, share, self.records(caller).await?).await,
         }
     }
 
@@ -207,7 +207,12 @@ impl SealService {
         }
     }
 
-    async fn take_share(&self, share: &str, records: unseal::Records) -> Result<(), Status> {
+    async fn take_share(
+        &self,
+        caller: &Caller,
+        share: &str,
+        records: unseal::Records,
+    ) -> Result<(), Status> {
         let core = &self.core;
         let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
         let (step, round) = match core.seal.lifecycle.submit(&config, share) {
@@ -236,7 +241,7 @@ impl SealService {
             facts::threshold(threshold),
             facts::seal_epoch(config.seal_epoch()),
         ];
-        core.seal.ceremony.record(core, Operation::SubmitShare, None, &step_facts).await;
+        core.seal.ceremony.record_sealed(core, caller, Operation::SubmitShare, &step_facts).await;
         tracing::info!(given, threshold, "a share was accepted");
         match opened {
             Ok(()) => Ok(()),
