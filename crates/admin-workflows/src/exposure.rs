@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 
 pub use self::report::{Change, KeyUse, Report};
 use self::trails::Trails;
-use crate::{Calls, events, names, v1::*};
+use crate::{Calls, names, v1::*};
 
 /// What may be in the wrong hands, and since when.
 #[derive(Default)]
@@ -112,21 +112,14 @@ impl<'a, C: Calls> Search<'a, C> {
         filter: EventFilter,
         mut visit: impl FnMut(&Event),
     ) -> Result<(), C::Error> {
-        let credential = filter.credential.clone();
         let filter = Some(EventFilter { to_ms: self.to_ms, ..filter });
         let mut request =
             ListEventsRequest { filter, limit: 1000, ascending: true, ..<_>::default() };
         loop {
             let page = self.calls.call(request.clone()).await?;
-            if !credential.is_empty()
-                && !page
-                    .events
-                    .iter()
-                    .all(|event| events::credentials(event).any(|id| id == credential))
-            {
+            if !page.searched_items {
                 return Err(C::refusal(
-                    "a node is older than version 0.10.0: upgrade the cluster, or name the user"
-                        .to_owned(),
+                    "a node is older than version 0.10.0: upgrade the cluster".to_owned(),
                 ));
             }
             page.events.iter().for_each(&mut visit);

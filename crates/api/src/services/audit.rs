@@ -151,6 +151,7 @@ impl Audit for AuditService {
             lacks_events: found.lacks_events,
             unreadable_events: found.unreadable_events,
             lost_histories: found.lost_histories,
+            searched_items: true,
         }))
     }
 

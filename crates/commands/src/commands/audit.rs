@@ -273,8 +273,10 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
         let is_by_request = !filter.request_id.is_empty();
         require_filtered(&filter, &page.events)?;
         warn_of_gaps(&page);
-        complete &=
-            !page.lacks_events && page.unreadable_events == 0 && page.lost_histories.is_empty();
+        complete &= page.searched_items
+            && !page.lacks_events
+            && page.unreadable_events == 0
+            && page.lost_histories.is_empty();
         events.extend(page.events);
         page_token = page.next_page_token;
         // The events of a request lie close together, and the rest of the log may be long.
@@ -309,6 +311,11 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
 
 /// Says what a page could not search.
 fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
+    if !page.searched_items && page.next_page_token.is_empty() {
+        eprintln!(
+            "warning: this node is older than version 0.10.0, and does not search the items of batches"
+        );
+    }
     warn_of_gap(page.lacks_events);
     warn_of_unreadable(page.unreadable_events);
     for history in &page.lost_histories {
