@@ -11,7 +11,12 @@ use std::collections::BTreeSet;
 
 pub use self::report::{Change, KeyUse, Report};
 use self::trails::Trails;
-use crate::{Calls, names, v1::*};
+use crate::{
+    Calls,
+    events::{self, SingleOperation},
+    names,
+    v1::*,
+};
 
 /// What may be in the wrong hands, and since when.
 #[derive(Default)]
@@ -45,6 +50,7 @@ pub async fn investigate<C: Calls>(calls: &C, suspicion: &Suspicion) -> Result<R
         search
             .each(trail.filter(), |event| {
                 has_events = true;
+                trails.note_credentials(&trail, event);
                 if trail.leads_to(event) && counted.insert(event.sequence) {
                     trails.follow(event);
                     report.add(event);
@@ -59,20 +65,30 @@ pub async fn investigate<C: Calls>(calls: &C, suspicion: &Suspicion) -> Result<R
         }
     }
 
-    // While a key was open, any other credentials of the intruder could use it.
-    for (key_id, from_ms) in std::mem::take(&mut trails.opened_keys) {
-        let filter = EventFilter { key_id, from_ms, kind: "use".to_owned(), ..<_>::default() };
+    // The intruder may have other credentials, which only these changes have made useful.
+    let mut counted_items = BTreeSet::new();
+    for ((key_id, principal), from_ms) in std::mem::take(&mut trails.opened) {
+        let filter =
+            EventFilter { key_id, principal, from_ms, kind: "use".to_owned(), ..<_>::default() };
         search
             .each(filter, |event| {
                 if !counted.contains(&event.sequence) {
-                    report.add_use_by_other(event);
+                    // A batch can match several of these searches, each with other items.
+                    let is_new = |single: &SingleOperation<'_>| {
+                        counted_items.insert((event.sequence, single.item))
+                    };
+                    report.add_uses(event, events::operations(event).filter(is_new), true);
                 }
             })
             .await?;
     }
     for id in suspicion.credentials().filter(|id| !trails.owners.contains_key(*id)) {
         report.warnings.insert(format!("no event of this time has {id}: check the id"));
+        if id.starts_with("ASIA") {
+            trails.gaps.insert("calls of a session from GetSessionToken have the access key that began it: search by that, or by user".to_owned());
+        }
     }
+    report.warnings.extend(trails.loose_ends());
     report.commands = remedies::commands(&mut search, suspicion, &trails).await?;
     report.finish(search.gaps.into_iter().chain(trails.gaps).collect());
     let aliases = names::Aliases::of(calls, report.key_ids()).await;

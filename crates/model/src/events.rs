@@ -221,6 +221,11 @@ impl EventDraft {
         self
     }
 
+    /// The right that it asks for was there already, so nobody should undo it.
+    pub(crate) fn unchanged(self) -> Self {
+        self.parameter("unchanged", "true")
+    }
+
     /// Relayed by a gateway, for a caller at this address.
     pub(crate) fn sent_from(self, address: IpAddr) -> Self {
         Self { address: Some(address), ..self }

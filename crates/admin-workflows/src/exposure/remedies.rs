@@ -31,6 +31,15 @@ pub(super) async fn commands<C: Calls>(
         remedies.right_of(event).await?;
     }
     remedies.sessions(search, suspicion, trails).await?;
+    for event in trails
+        .footholds
+        .values()
+        .filter(|event| event.operation == "CreateRole" && event.reason.is_empty())
+    {
+        if remedies.user_has(value(event, "principal"), |_| true).await? {
+            remedies.add("role delete", &[target(event)]);
+        }
+    }
     Ok(remedies.commands)
 }
 
@@ -248,7 +257,11 @@ impl<'a, C: Calls> Remedies<'a, C> {
         let began: Vec<_> = trails
             .footholds
             .values()
-            .filter(|event| event.operation.starts_with("AssumeRole"))
+            .filter(|event| event.reason.is_empty())
+            .filter(|event| {
+                event.operation.starts_with("AssumeRole")
+                    || matches!(&*event.operation, "CreateRole" | "UpdateRole")
+            })
             .collect();
         let Some(first) = began.first() else { return Ok(()) };
         let operations = ["RevokeSessions", "DeleteRole", "DeleteUser"].map(str::to_owned).into();
@@ -284,9 +297,13 @@ impl<'a, C: Calls> Remedies<'a, C> {
                 .collect();
             let is_revoked =
                 ends_with.into_iter().any(|id| last_revocations.get(id) > Some(&event.sequence));
-            let expires_ms = value(event, "expires_ms")
-                .parse()
-                .unwrap_or(event.committed_ms + credentials::SESSION_MS);
+            // A new trust policy can have let anybody in since.
+            let usual_ms = if event.operation.starts_with("Assume") {
+                event.committed_ms + credentials::SESSION_MS
+            } else {
+                u64::MAX
+            };
+            let expires_ms = value(event, "expires_ms").parse().unwrap_or(usual_ms);
             match origin {
                 _ if is_revoked || expires_ms < suspicion.now_ms => {}
                 Some(origin) => self.add("user revoke-sessions", &[&origin.principal_name]),

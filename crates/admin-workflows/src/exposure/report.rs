@@ -5,7 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::{request, value};
-use crate::{events, names::Aliases, v1::Event};
+use crate::{
+    events::{self, SingleOperation},
+    names::Aliases,
+    v1::Event,
+};
 
 /// Rows with a context of their own. Further operations are counted by key alone.
 const CONTEXTS_MAX: usize = 100_000;
@@ -17,7 +21,7 @@ pub struct Report {
     pub key_uses: Vec<KeyUse>,
     /// Changes, in order: also new credentials, grants and sessions.
     pub changes: Vec<Change>,
-    /// What others did with a key after its policy or grants were changed, without contexts.
+    /// What others did after their rights, or those on the key, were changed, without contexts.
     pub uses_by_others: Vec<KeyUse>,
     /// How often each operation was refused.
     pub refused: BTreeMap<String, u64>,
@@ -105,7 +109,7 @@ impl Report {
                 refused.count;
         }
         if event.kind == "use" {
-            self.add_uses(event, false);
+            self.add_uses(event, events::operations(event), false);
         }
         // A certificate of SSH is a credential, too.
         if event.reason.is_empty()
@@ -127,24 +131,31 @@ impl Report {
         }
     }
 
-    pub(super) fn add_use_by_other(&mut self, event: &Event) {
-        self.add_uses(event, true);
-    }
-
-    fn add_uses(&mut self, event: &Event, is_of_other: bool) {
+    pub(super) fn add_uses<'a>(
+        &mut self,
+        event: &Event,
+        singles: impl Iterator<Item = SingleOperation<'a>>,
+        is_of_other: bool,
+    ) {
         let rows = if is_of_other { &mut self.uses_by_others } else { &mut self.key_uses };
-        for single in events::operations(event).filter(|single| single.reason.is_empty()) {
+        for single in singles.filter(|single| single.reason.is_empty()) {
             let operation = match (&*event.operation, single.item) {
                 ("ReEncrypt", Some(0)) => "ReEncryptFrom",
                 ("ReEncrypt", Some(_)) => "ReEncryptTo",
+                ("AccessObject", _) => value(event, "action"),
                 (name, _) => events::single_name(name),
             };
             let has_context = single.is_context_known && !is_of_other && rows.len() < CONTEXTS_MAX;
+            let mut context = single.context.clone();
+            // The gateway may have decrypted the object in its own name.
+            if event.operation == "AccessObject" {
+                context.insert("aws:s3:arn".to_owned(), value(event, "resource").to_owned());
+            }
             let row = KeyUse {
                 key_id: single.key_id.to_owned(),
                 operation: operation.to_owned(),
                 caller: caller(event),
-                encryption_context: has_context.then(|| single.context.clone()),
+                encryption_context: has_context.then_some(context),
                 first_ms: u64::MAX,
                 ..KeyUse::default()
             };

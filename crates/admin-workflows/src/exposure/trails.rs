@@ -45,8 +45,10 @@ pub(super) struct Trails {
     pub(super) owners: BTreeMap<String, String>,
     /// By sequence number: the changes that may have given somebody access.
     pub(super) footholds: BTreeMap<u64, Event>,
-    /// Keys with a new policy or grant, and since when.
-    pub(super) opened_keys: BTreeMap<String, u64>,
+    /// Keys and principals whose access was changed, and since when. Each pair has one of both ids.
+    pub(super) opened: BTreeMap<(String, String), u64>,
+    /// For each access key and token that was used, whether it is followed.
+    is_followed: BTreeMap<String, bool>,
     pub(super) gaps: BTreeSet<String>,
 }
 
@@ -87,13 +89,52 @@ impl Trails {
         }
     }
 
-    /// Takes an event of the intruder.
-    pub(super) fn follow(&mut self, event: &Event) {
-        for id in events::credentials(event) {
+    /// Takes each event that a search has found.
+    pub(super) fn note_credentials(&mut self, trail: &Trail, event: &Event) {
+        for id in events::credentials(event).filter(|_| trail.leads_to(event)) {
             self.owners.entry(id.to_owned()).or_insert_with(|| event.principal_id.clone());
+            if id != event.certificate_id {
+                *self.is_followed.entry(id.to_owned()).or_default() |=
+                    trail.credentials.is_empty() || trail.credentials.contains(id);
+            }
         }
-        let has_effect = event.reason.is_empty() || event.reason == "APPROVAL_REQUIRED";
-        if !has_effect || event.kind == "use" {
+    }
+
+    /// What no command of the report ends, and a person must decide.
+    pub(super) fn loose_ends(&self) -> impl Iterator<Item = String> {
+        let others =
+            self.is_followed.iter().filter(|(_, is_followed)| !**is_followed).map(|(id, _)| {
+                let flag = if id.contains('-') { "--token-id" } else { "--access-key" };
+                format!("a certificate was used with other credentials: add {flag} {id}")
+            });
+        let changes = self.footholds.values().filter(|event| event.reason.is_empty()).filter_map(|event| {
+            let named = |name| value(event, name);
+            Some(match &*event.operation {
+                "SignSshCertificate" => format!("SSH certificate {} of key {} works until it expires: see `strongroom ssh revoke --help`", named("ssh_serial"), event.key_id),
+                "UpdateAuditFeed" | "CreateAuditFeed" => format!("the feed {} was set to {}: check where it goes now", named("name"), named("destination")),
+                "PutIdentityProvider" => format!("the provider {} was set: restore or delete it, and search the roles that trust it", named("provider")),
+                "PutPolicy" if named("is_new") != "true" => format!("the policy {} was changed: restore it, and search those who have it", named("policy")),
+                "AttachPolicy" if named("principal").is_empty() => format!("the group {} got a policy: search its members", named("group")),
+                "UpdateRole" => format!("{} was changed: restore its trust policy before you revoke its sessions", named("target")),
+                _ => return None,
+            })
+        });
+        others.chain(changes)
+    }
+
+    fn open(&mut self, event: &Event) {
+        let subject = (event.key_id.clone(), value(event, "principal").to_owned());
+        if subject != <_>::default() {
+            let since = self.opened.entry(subject).or_insert(u64::MAX);
+            *since = event.committed_ms.min(*since);
+        }
+    }
+
+    /// Takes an event of the intruder, once.
+    pub(super) fn follow(&mut self, event: &Event) {
+        let has_effect = matches!(&*event.reason, "" | "APPROVAL_REQUIRED")
+            && value(event, "unchanged").is_empty();
+        if !has_effect || (event.kind == "use" && event.operation != "SignSshCertificate") {
             return;
         }
         self.footholds.insert(event.sequence, event.clone());
@@ -108,11 +149,19 @@ impl Trails {
                 Some(value(event, "access_key_id"))
             }
             "SetCertificateLogin" if request(event)["allowed"] == true => Some(CERTIFICATE_LOGIN),
-            "CreateGrant" | "PutKeyPolicy" => {
-                let since = self.opened_keys.entry(event.key_id.clone()).or_insert(u64::MAX);
-                *since = event.committed_ms.min(*since);
-                return;
+            "ReinstateCertificate" => {
+                return self.add("", Some(value(event, "certificate_id")), event.committed_ms);
             }
+            "CreateGrant"
+            | "PutKeyPolicy"
+            | "TagResource"
+            | "AttachPolicy"
+            | "DetachPolicy"
+            | "AddUserToGroup"
+            | "AttachRole"
+            | "TagUser"
+            | "SetPermissionsBoundary"
+            | "UpdateRole" => return self.open(event),
             _ => return,
         };
         // Older events have neither their token nor the id of a new session.

@@ -36,10 +36,7 @@ impl Page {
     fn tables(&self) -> [(&'static str, &[KeyUse]); 2] {
         [
             ("Key operations", &self.report.key_uses),
-            (
-                "Others who used a key after its policy or grants were changed",
-                &self.report.uses_by_others,
-            ),
+            ("Others whose access may have been changed", &self.report.uses_by_others),
         ]
     }
 }

@@ -280,7 +280,7 @@ pub fn create_grant(
     let same = known.clone().find(|grant| request.made(grant, retiring.as_deref()));
     if let Some(same) = same.filter(|_| !request.dry_run) {
         let same = CreatedGrant::new(key.id, same.id);
-        return Ok(reading.allow(event.parameter(GRANT, &same.id.to_string()), same));
+        return Ok(reading.allow(event.parameter(GRANT, &same.id.to_string()).unchanged(), same));
     }
     let grant = Grant {
         id,

@@ -367,7 +367,7 @@ fn of_principal(
     let mut rules = attachments.rules.clone();
     let change = match change(&mut rules) {
         Ok(change) if change.changed => change,
-        Ok(_) => return Ok(reading.allow(event, ())),
+        Ok(_) => return Ok(reading.allow(event.unchanged(), ())),
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let request = ChangeRequest::new(event.operation())
@@ -404,7 +404,7 @@ fn of_group(
     let mut group = Group::clone(&found);
     match change_set(&mut group.policies, name, attach) {
         Ok(change) if change.changed => {}
-        Ok(_) => return Ok(reading.allow(event, ())),
+        Ok(_) => return Ok(reading.allow(event.unchanged(), ())),
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     }
     let request =

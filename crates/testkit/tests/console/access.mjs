@@ -226,7 +226,7 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await click(page, "Revoke all credentials");
   assert.throws(() => strongroom(application, "whoami"), /UNAUTHENTICATED/);
   await click(page, "Show the exposure");
-  await page.getByText("No credential, grant or session that was found is still valid.").waitFor();
+  await page.getByText("No command is left to run.").waitFor();
   await page.context().close();
 };
 

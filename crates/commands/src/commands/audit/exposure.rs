@@ -121,13 +121,9 @@ fn show(output: Output, report: &Report) -> anyhow::Result<()> {
             output.say(format!("        {}", printable(&change.request.to_string())))?;
         }
     }
-    show_uses(
-        output,
-        "Others who used a key after its policy or grants were changed",
-        &report.uses_by_others,
-    )?;
+    show_uses(output, "Others whose access may have been changed", &report.uses_by_others)?;
     output.say(if report.commands.is_empty() {
-        "\nNo credential, grant or session that was found is still valid."
+        "\nNo command is left to run."
     } else {
         "\nTo revoke what is still valid:"
     })

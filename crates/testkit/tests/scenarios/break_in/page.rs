@@ -18,9 +18,7 @@ fn run_section(site: &Site, title: &str, access_key: &str) -> Vec<String> {
         shell.env("ACCESS_KEY", access_key).env("PATH", format!("{folder}:/usr/bin:/bin"));
         let output = shell.output().unwrap();
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
-        let printed = String::from_utf8(output.stdout).unwrap();
-        eprintln!("$ {line}\n{printed}");
-        printed
+        String::from_utf8(output.stdout).unwrap()
     };
     section.lines().filter_map(|line| line.strip_prefix("$ ")).map(run).collect()
 }
@@ -59,7 +57,17 @@ async fn intrude(site: &Site, thief: &Caller, guest: &Caller) -> Vec<Caller> {
     call(thief, "Keys/PutKeyPolicy", json!({ "key_id": key_id, "policy": open })).await;
     decrypt(guest, site.items("acme", 9).await).await;
     call(thief, "Keys/PutKeyPolicy", json!({ "key_id": key_id, "policy": closed["policy"] })).await;
-    vec![backdoor, first, second, quiet]
+
+    // The shop has this policy already, and must keep it.
+    attach_all(thief, "shop").await;
+    let trust = document(
+        json!([{ "Effect": "Allow", "Action": "sts:AssumeRole", "Principal": { "AWS": "*" } }]),
+    );
+    call(thief, "Policies/CreateRole", json!({ "role_name": "open", "trust_policy": trust })).await;
+    attach_all(thief, "role/open").await;
+    let session =
+        call(guest, "Access/AssumeRole", json!({ "role": "open", "session_name": "late" })).await;
+    vec![site.caller(text(&session["token"])), backdoor, first, second, quiet]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,13 +116,19 @@ async fn the_steps_find_and_end_all_that_an_intruder_did_while_others_keep_worki
         list(&report["changes"]).iter().map(|change| text(&change["operation"])).collect();
     assert_eq!(
         changes.join(" "),
-        "CreateUser CreateAccessKey CreateGrant AttachPolicy AssumeRole AssumeRole CreateToken PutKeyPolicy PutKeyPolicy"
+        "CreateUser CreateAccessKey CreateGrant AttachPolicy AssumeRole AssumeRole CreateToken PutKeyPolicy PutKeyPolicy \
+         AttachPolicy CreateRole AttachPolicy"
     );
     assert!(text(&report["changes"][7]["request"]["policy"]).contains("Open"));
     assert!(
         list(&report["uses_by_others"])
             .iter()
             .any(|row| row["caller"] == "guest" && row["count"] == 9)
+    );
+    site.shell().says(
+        "audit exposure --certificate stolen.pem --since 1h",
+        0,
+        "add --access-key AKIA",
     );
     // An auditor may look at less, and still gets the report.
     Shell::new(&site.cluster, &site.tenant.auditor).says(
