@@ -312,14 +312,14 @@ impl Scribe {
         .await
     }
 
-    /// Revokes the only certificate with which this credential is used.
+    /// Revokes a certificate, which the history knows by `name`.
     pub(crate) async fn revoke_certificate(
         &mut self,
         caller: &Caller,
-        credential: &Credential,
+        name: &str,
         pem: &str,
     ) -> Result<(), Failed> {
-        let asked = Value::map([("credential", credential.name.as_str().into())]);
+        let asked = Value::map([("credential", name.into())]);
         self.ask(Question::new("revoke-certificate", caller, asked), |id| async move {
             let request =
                 RevokeCertificateRequest { certificate: pem.to_owned(), ..Default::default() };

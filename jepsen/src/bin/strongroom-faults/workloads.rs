@@ -131,7 +131,7 @@ impl Workload {
         match self {
             Self::KeyState => &[("enable-key", 10), ("disable-key", 10), ("describe-key", 10)],
             Self::Revoke => &[
-                ("revoke-token", 2),
+                ("revoke-token", 3),
                 ("revoke-certificate", 1),
                 ("disable-key", 3),
                 ("enable-key", 3),

@@ -1,9 +1,9 @@
 //! Callers use a token and a key continuously, on every node and through the front, while the
-//! key is disabled and enabled again, and the token is revoked. Every second time, their certificate is
-//! revoked instead of the token.
+//! key is disabled and enabled again, and the token is revoked. Certificates are revoked, too.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
+use futures::future::join_all;
 use parking_lot::Mutex;
 use strongroom_testkit::{Caller, Who};
 use strongroom_wire::v1::Role;
@@ -21,26 +21,6 @@ use crate::{
 struct Used {
     credential: Credential,
     blob: Blob,
-    certificate: Option<Certified>,
-}
-
-#[derive(Clone)]
-struct Certified {
-    pem: String,
-    /// By node. They keep their connections.
-    callers: BTreeMap<u64, Caller>,
-}
-
-impl Certified {
-    fn issue(stand: &Stand, number: u64) -> anyhow::Result<Self> {
-        let who = Who::Application(number);
-        let mut callers = BTreeMap::new();
-        for place in stand.places.iter().filter(|place| place.user.node != 0) {
-            let caller = stand.cluster.node(place.user.node).caller_as(who)?;
-            callers.insert(place.user.node, caller.with_deadline(DEADLINE));
-        }
-        Ok(Self { pem: std::fs::read_to_string(stand.cluster.pki().files(who).cert)?, callers })
-    }
 }
 
 type InUse = Arc<Mutex<Option<Used>>>;
@@ -50,6 +30,7 @@ pub(super) fn start(stand: &Arc<Stand>, callers: &mut JoinSet<()>) {
     for place in &stand.places {
         callers.spawn(use_it(Arc::clone(stand), place.clone(), Arc::clone(&used)));
     }
+    callers.spawn(revoke_certificates(Arc::clone(stand)));
     callers.spawn(take_away(Arc::clone(stand), used));
 }
 
@@ -57,15 +38,11 @@ async fn use_it(stand: Arc<Stand>, place: Place, used: InUse) {
     let mut scribe = stand.book.scribe();
     while stand.goes_on_at(&place).await {
         let now = used.lock().clone();
-        let caller = match now.as_ref().and_then(|used| used.certificate.as_ref()) {
-            Some(certified) => certified.callers.get(&place.user.node).cloned(),
-            None => Some(place.user.clone()),
-        };
-        let Some((Used { credential, blob, .. }, caller)) = now.zip(caller) else {
+        let Some(Used { credential, blob }) = now else {
             scribe.pause(20..=60).await;
             continue;
         };
-        let caller = caller.with_token(&credential.token);
+        let caller = place.user.clone().with_token(&credential.token);
         let decrypted = scribe.decrypt(&caller, &blob, Some(&credential.name)).await;
         scribe.rest(decrypted, 0..=60).await;
     }
@@ -82,7 +59,7 @@ async fn take_away(stand: Arc<Stand>, used: InUse) {
             for enabled in [false, true] {
                 switch(&stand, &mut scribe, &new.blob.key, enabled).await;
             }
-            revoke(&stand, &mut scribe, &new).await;
+            revoke(&stand, &mut scribe, &new.credential).await;
         }
     }
 }
@@ -99,10 +76,7 @@ async fn prepare(stand: &Stand, scribe: &mut Scribe, number: u64) -> Option<Used
     let made = scribe.make(&place.user, &key, None).await;
     let blob = scribe.rest(made, 0..=0).await?;
     stand.blobs.lock().push(blob.clone());
-    let certificate = number
-        .is_multiple_of(2)
-        .then(|| Certified::issue(stand, number).expect("the folder of the run can be written"));
-    Some(Used { credential, blob, certificate })
+    Some(Used { credential, blob })
 }
 
 /// Enables or disables the key, repeatedly until it is acknowledged, and then gives callers
@@ -117,22 +91,54 @@ async fn switch(stand: &Stand, scribe: &mut Scribe, key: &str, enabled: bool) {
     }
 }
 
-/// Revokes the token or the certificate in the same way.
-async fn revoke(stand: &Stand, scribe: &mut Scribe, used: &Used) {
+/// Revokes the token in the same way.
+async fn revoke(stand: &Stand, scribe: &mut Scribe, credential: &Credential) {
     while stand.goes_on() {
         let place = stand.any_place(scribe).clone();
-        let done = match &used.certificate {
-            Some(certified) => {
-                scribe
-                    .revoke_certificate(&place.administrator, &used.credential, &certified.pem)
-                    .await
-            }
-            None => scribe.revoke_token(&place.administrator, &used.credential).await,
-        };
+        let done = scribe.revoke_token(&place.administrator, credential).await;
         // Already revoked by a call whose answer was lost.
         let gone = done.as_ref().is_err_and(|failed| failed.reason == "TOKEN_NOT_FOUND");
         if gone || scribe.rest(done, 300..=800).await.is_some() {
             return;
         }
     }
+}
+
+/// Each certificate is used on every node, revoked, and at once used again on the same connections:
+/// only in that moment does a node that lags not know of it.
+async fn revoke_certificates(stand: Arc<Stand>) {
+    let mut scribe = stand.book.scribe();
+    let mut scribes: Vec<_> = stand.places.iter().map(|_| stand.book.scribe()).collect();
+    let mut used = None;
+    for number in (1..).take_while(|_| stand.goes_on()) {
+        let Some(Used { credential, blob }) = &used else {
+            used = prepare(&stand, &mut scribe, u64::MAX - number).await;
+            continue;
+        };
+        let who = Who::Application(number);
+        let name = format!("certificate-{number}");
+        let callers = stand
+            .nodes()
+            .into_iter()
+            .map(|node| node.caller_as(who).expect("its certificate can be written"));
+        let callers: Vec<_> = callers
+            .map(|caller| caller.with_token(&credential.token).with_deadline(DEADLINE))
+            .collect();
+        let pem = std::fs::read_to_string(stand.cluster.pki().files(who).cert)
+            .expect("it was just written");
+
+        decrypt_on_all(&mut scribes, &callers, blob, &name).await;
+        let place = stand.any_place(&mut scribe).clone();
+        let revoked = scribe.revoke_certificate(&place.administrator, &name, &pem).await;
+        decrypt_on_all(&mut scribes, &callers, blob, &name).await;
+        scribe.rest(revoked, 300..=800).await;
+    }
+}
+
+async fn decrypt_on_all(scribes: &mut [Scribe], callers: &[Caller], blob: &Blob, name: &str) {
+    let mut calls = Vec::new();
+    for (scribe, caller) in scribes.iter_mut().zip(callers) {
+        calls.push(scribe.decrypt(caller, blob, Some(name)));
+    }
+    join_all(calls).await;
 }
