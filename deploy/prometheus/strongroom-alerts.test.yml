@@ -115,6 +115,8 @@ tests:
         values: 0+10x100
       - series: 'strongroom_audit_records_total{job="strongroom", instance="b"}'
         values: 500x100
+      - series: 'up{job="strongroom", instance="b"}'
+        values: 1x100
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 20m
