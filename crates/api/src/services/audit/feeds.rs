@@ -20,6 +20,7 @@ use strongroom_node::{
 use strongroom_state::{Order, TablesError, window};
 use strongroom_wire::v1;
 use tonic::Status;
+use zeroize::Zeroize as _;
 
 use super::{search::around, settings::plan};
 use crate::services::backup::schedule::place;
@@ -32,6 +33,20 @@ fn require_name(name: &str) -> Result<(), Status> {
         .ok_or_else(|| errors::invalid_argument("name", "must be 1 to 64 letters, digits, - and _"))
 }
 
+/// A request whose secrets are wiped, however the call ends.
+struct WipedRequest(v1::CreateAuditFeedRequest);
+
+impl Drop for WipedRequest {
+    fn drop(&mut self) {
+        self.0.header.zeroize();
+        self.0.client_identity.zeroize();
+        if let Some(store) = &mut self.0.object_store {
+            store.secret_access_key.zeroize();
+        }
+    }
+}
+
+/// Takes the secrets out of the request before it refuses anything.
 fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
     let v1::CreateAuditFeedRequest { name, destination, format, ca, every_seconds, .. } = request;
     let header = SecretBytes::take_from(request.header.into_bytes());
@@ -82,9 +97,10 @@ pub(super) async fn create(
     caller: &Caller,
     request: v1::CreateAuditFeedRequest,
 ) -> Result<(), Status> {
-    let key = model::KeyReference::parse_optional("key_id", &request.key_id)
-        .map_err(|it| errors::refused(&it))?;
-    let (replace, from_start, target) = (request.replace, request.from_start, target(request)?);
+    let v1::CreateAuditFeedRequest { replace, from_start, .. } = request;
+    let key = model::KeyReference::parse_optional("key_id", &request.key_id);
+    let target = target(request)?;
+    let key = key.map_err(|refusal| errors::refused(&refusal))?;
     require_retention(&core.replica)?;
     if !target.client_identity.is_empty() {
         require_feed_updates(&core.replica)?;
@@ -104,7 +120,8 @@ pub(super) async fn update(
     caller: &Caller,
     request: v1::UpdateAuditFeedRequest,
 ) -> Result<(), Status> {
-    let mut wanted = request.feed.unwrap_or_default();
+    let mut wiped = WipedRequest(request.feed.unwrap_or_default());
+    let wanted = &mut wiped.0;
     require_name(&wanted.name)?;
     require_feed_updates(&core.replica)?;
     if wanted.replace || wanted.from_start {
@@ -117,10 +134,10 @@ pub(super) async fn update(
     let feeds = all(core, caller, Operation::UpdateAuditFeed).await?;
     let present = feeds.into_iter().find(|feed| feed.row.target.name == wanted.name);
     let present = present.ok_or_else(|| errors::refused(&model::Refusal::FeedNotFound))?;
-    keep_unnamed(&mut wanted, &present)?;
+    keep_unnamed(wanted, &present)?;
 
     let key = model::KeyReference::parse_optional("key_id", &wanted.key_id);
-    let target = target(wanted)?;
+    let target = target(std::mem::take(wanted))?;
     let rewind_to = (request.rewind_to_ms > 0)
         .then(|| first_since(core, &plan, UnixMillis(request.rewind_to_ms)))
         .transpose()?;
