@@ -178,6 +178,16 @@ fn keep_unnamed(wanted: &mut v1::CreateAuditFeedRequest, present: &Feed) -> Resu
             "can be changed only with a header or the keys of a store, because the feed has a secret",
         ));
     }
+    // The certificate could let the nodes into a server for which it was not meant.
+    if wanted.destination != *destination
+        && !client_identity.is_empty()
+        && wanted.client_identity.is_empty()
+    {
+        return Err(errors::invalid_argument(
+            "destination",
+            "can be changed only with a client certificate, because the feed has one",
+        ));
+    }
     keep(&mut wanted.format, format);
     keep(&mut wanted.key_id, &present.row.key.map(|key| key.to_string()).unwrap_or_default());
     keep(&mut wanted.client_identity, str::from_utf8(client_identity.expose()).unwrap_or_default());

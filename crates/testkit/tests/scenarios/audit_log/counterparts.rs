@@ -137,6 +137,11 @@ async fn rsyslog_as_the_manual_configures_it_gets_every_event_also_when_it_is_ki
         "",
     );
     assert!(has_all().await.iter().any(|event| event["encryption_context"]["odd"] == TEXT));
+    site.says(
+        "feed update siem --destination syslog+tls://127.0.0.1:1",
+        1,
+        "only with a client certificate",
+    );
     rsyslog.kill().await.unwrap();
     site.uses(100).await;
     site.feed("siem", |it| it["problem"] != "").await;
