@@ -208,8 +208,9 @@ impl Audit for AuditService {
         &self,
         request: Request<v1::UpdateAuditFeedRequest>,
     ) -> Result<Response<v1::UpdateAuditFeedResponse>, Status> {
-        feeds::update(&self.core, &Caller::of(&request)?, request.into_inner()).await?;
-        Ok(Response::new(v1::UpdateAuditFeedResponse {}))
+        feeds::update(&self.core, &Caller::of(&request)?, request.into_inner())
+            .await
+            .map(Response::new)
     }
 
     async fn delete_audit_feed(

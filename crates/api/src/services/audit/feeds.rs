@@ -119,7 +119,7 @@ pub(super) async fn update(
     core: &Core,
     caller: &Caller,
     request: v1::UpdateAuditFeedRequest,
-) -> Result<(), Status> {
+) -> Result<v1::UpdateAuditFeedResponse, Status> {
     let mut wiped = WipedRequest(request.feed.unwrap_or_default());
     let wanted = &mut wiped.0;
     require_name(&wanted.name)?;
@@ -142,8 +142,11 @@ pub(super) async fn update(
         .then(|| first_since(core, &plan, UnixMillis(request.rewind_to_ms)))
         .transpose()?;
     let start = FeedStart::Updated { based_on: present.row.set_at, rewind_to };
-    set(core, caller, &target, key.map_err(|refusal| errors::refused(&refusal))?.as_ref(), start)
-        .await
+    let key = key.map_err(|refusal| errors::refused(&refusal))?;
+    let oldest = first_since(core, &plan, UnixMillis(0))?;
+    set(core, caller, &target, key.as_ref(), start).await?;
+    let pruned_before = rewind_to.filter(|first| *first <= oldest).unwrap_or(0);
+    Ok(v1::UpdateAuditFeedResponse { pruned_before })
 }
 
 /// Fills the empty settings of `wanted` with the present ones.

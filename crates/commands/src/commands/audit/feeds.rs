@@ -178,7 +178,13 @@ async fn update(
     session: &Session,
 ) -> anyhow::Result<()> {
     let request = UpdateAuditFeedRequest { feed: Some(feed), rewind_to_ms };
-    waiting(session.output, "changing the feed", session.call(request)).await?;
+    let response = waiting(session.output, "changing the feed", session.call(request)).await?;
+    if response.pruned_before > 0 {
+        eprintln!(
+            "warning: the feed begins with event {}. Earlier events were pruned, and are in no archive.",
+            response.pruned_before
+        );
+    }
     eprintln!("{TRIED}");
     Ok(())
 }

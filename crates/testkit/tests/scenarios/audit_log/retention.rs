@@ -82,6 +82,10 @@ async fn events_go_by_age_and_a_limit_that_is_none_is_refused() {
     assert_eq!(site.settings().unwrap()["first_sequence"], 0);
     clock.set(2 * 86_400).unwrap();
     assert_eq!(site.reaches("first_sequence", 1).await, 512);
+
+    let collector = super::feeds::Collector::start().await;
+    collector.feeds(&site, "--every 1s");
+    site.says("feed rewind siem --to 1h", 0, "begins with event 512");
     site.finish().await;
 }
 
