@@ -152,15 +152,22 @@ pub struct Revoked {
     pub credentials: usize,
     /// False: sessions that the user began may go on.
     has_ended_sessions: bool,
+    /// False: they would work again if the login by certificate were turned on.
+    has_revoked_certificates: bool,
 }
 
 impl Revoked {
-    /// What to tell the person if sessions are left.
+    /// What to tell the person if sessions or certificates are left.
     #[must_use]
-    pub fn warning(&self) -> Option<&'static str> {
-        (!self.has_ended_sessions).then_some(
-            "The user's sessions were not ended: run `strongroom user revoke-sessions USER`, or `strongroom role revoke-sessions ROLE`.",
-        )
+    pub fn warning(&self) -> Option<String> {
+        let mut warnings = Vec::new();
+        if !self.has_ended_sessions {
+            warnings.push("The user's sessions were not ended: run `strongroom user revoke-sessions USER`, or `strongroom role revoke-sessions ROLE`.");
+        }
+        if !self.has_revoked_certificates {
+            warnings.push("The user's certificates were not revoked, but their login is off. Before you turn it on again, have an administrator run `strongroom certificate revoke`.");
+        }
+        (!warnings.is_empty()).then(|| warnings.join(" "))
     }
 }
 
@@ -174,11 +181,14 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<Revoked, C::
     let keys = calls.call(ListAccessKeysRequest { principal: principal.clone() }).await?;
     // People who revoke their own credentials lose the right to go on. So everything is listed first.
     let tokens = tokens(calls, user).await?;
-    let known = if user.certificate_login || user.limits_certificates {
-        certificates(calls).await?
-    } else {
-        Vec::new()
-    };
+    let mut known = Vec::new();
+    let mut has_revoked_certificates = true;
+    if user.certificate_login || user.limits_certificates {
+        match calls.call(ListCertificatesRequest {}).await {
+            Err(error) if is_unavailable::<C>(&error) => has_revoked_certificates = false,
+            response => known = response?.certificates,
+        }
+    }
     let mut done = Vec::new();
     if user.certificate_login {
         let request =
@@ -206,11 +216,14 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<Revoked, C::
         match calls.call(request).await {
             // The login is off all the same.
             Err(error) if is_unavailable::<C>(&error) || C::reason(&error) == "UNAUTHENTICATED" => {
+                has_revoked_certificates = false;
             }
             response => done.push(response.map(drop)),
         }
     }
-    done.into_iter()
-        .collect::<Result<(), _>>()
-        .map(|()| Revoked { credentials, has_ended_sessions })
+    done.into_iter().collect::<Result<(), _>>().map(|()| Revoked {
+        credentials,
+        has_ended_sessions,
+        has_revoked_certificates,
+    })
 }

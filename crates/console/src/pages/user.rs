@@ -152,7 +152,7 @@ async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> Answer 
             let text = "The tokens are revoked, the access keys are inactive, and the sessions have ended.";
             let revoked = credentials::revoke_all(api, &user).await;
             let warning = revoked.as_ref().ok().and_then(credentials::Revoked::warning);
-            visitor.report(revoked, warning.unwrap_or(text));
+            visitor.report(revoked, warning.as_deref().unwrap_or(text));
         }
         (_, None) => visitor.warn("Enter for how many days the token is valid."),
         (_, Some(days)) => {
