@@ -189,13 +189,18 @@ async fn a_token_of_an_identity_provider_begins_a_session_of_a_role_that_trusts_
     *reachable.keys.lock() = second.set();
     // A node that has no keys yet gets the new ones. The others ask again after some seconds.
     let renewed = second.token(&reachable.issuer, ORDERS);
-    assume(&caller(3), "fetched", renewed).await.unwrap();
+    let session = assume(&caller(3), "fetched", renewed).await.unwrap();
+    let is_valid_at = async |node| {
+        caller(node).with_token(&session).access().who_am_i(WhoAmIRequest {}).await.is_ok()
+    };
+    assert!(is_valid_at(1).await);
 
     let url = reachable.issuer.clone();
     by.policies().delete_identity_provider(DeleteIdentityProviderRequest { url }).await.unwrap();
     for node in 1..=3 {
         let gone = assume(&caller(node), "fetched", token.clone()).await;
         assert_eq!(gone.unwrap_err(), "INVALID_IDENTITY_TOKEN", "node {node}");
+        assert!(!is_valid_at(node).await, "the session outlives its provider on node {node}");
     }
     cluster.finish().await.unwrap();
 }
