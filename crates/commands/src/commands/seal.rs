@@ -1,12 +1,19 @@
 //! `strongroom seal`.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
-use futures::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use futures::{
+    StreamExt as _,
+    future::{join_all, select_ok},
+    stream::FuturesUnordered,
+};
 use strongroom_client::{
     Node,
-    proto::{MarkClusterSealedRequest, MarkClusterSealedResponse, NodeState, SealStatusResponse},
+    proto::{
+        ListMembersRequest, MarkClusterSealedRequest, MarkClusterSealedResponse, Member,
+        MemberChange, NodeState, SealStatusResponse,
+    },
     reason,
 };
 
@@ -36,6 +43,11 @@ pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8>
         true => (nodes, mark_cluster(nodes).await),
         false => (&nodes[..1], MarkClusterSealedResponse::default()),
     };
+    let mut listed = Vec::new();
+    if args.all && !mark.nodes_sealed {
+        let listing = tokio::time::timeout(MARKING, members_of_old_program(&session));
+        listed = listing.await.ok().flatten().unwrap_or_default();
+    }
     let seals = chosen.iter().map(|node| seal_node(node, mark.nodes_sealed));
     let standings = waiting(session.output, "sealing", join_all(seals)).await;
     let code = show(session.output, &standings)?;
@@ -46,7 +58,7 @@ pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8>
         return Ok(code);
     }
     let stay_sealed = stay_sealed(&standings, args.all, mark.marked);
-    let are_sealed = !args.all || are_all_members_sealed(&standings).await;
+    let are_sealed = !args.all || are_all_members_sealed(&standings, &listed).await;
     Ok(if stay_sealed && are_sealed { code } else { FAILED })
 }
 
@@ -61,6 +73,16 @@ async fn mark_cluster(nodes: &[Node]) -> MarkClusterSealedResponse {
         }
     }
     MarkClusterSealedResponse::default()
+}
+
+/// Nodes before version 0.10.0 name their members only while they are unsealed, and for a token.
+async fn members_of_old_program(session: &Session) -> Option<Vec<Member>> {
+    let asked = session.client.nodes().iter().map(|node| Box::pin(node.status()));
+    let (status, _) = select_ok(asked).await.ok()?;
+    if !status.members.is_empty() {
+        return None;
+    }
+    Some(session.client.list_members(ListMembersRequest {}).await.ok()?.members)
 }
 
 async fn seal_node(node: &Node, is_cluster_sealed: bool) -> Standing<'_> {
@@ -82,11 +104,11 @@ fn lacks_keys(state: NodeState) -> bool {
 }
 
 /// Without the mark, each member must say that it is sealed, to this command or to a node. Names the others.
-async fn are_all_members_sealed(standings: &[Standing<'_>]) -> bool {
+async fn are_all_members_sealed(standings: &[Standing<'_>], listed: &[Member]) -> bool {
     let reached = standings.iter().filter(|(_, status)| status.is_ok());
     let answers = join_all(reached.map(|(node, _)| node.status())).await;
     let answered: Vec<_> = answers.iter().flatten().collect();
-    if answered.iter().all(|status| status.members.is_empty()) {
+    if listed.is_empty() && answered.iter().all(|status| status.members.is_empty()) {
         eprintln!(
             "warning: these nodes don't name their members: check that you gave the address of each"
         );
@@ -96,8 +118,12 @@ async fn are_all_members_sealed(standings: &[Standing<'_>]) -> bool {
         .filter_map(|status| status.seal.as_ref())
         .map(|seal| (seal.node_id, seal.state()));
     let mut are_sealed = answered.len() == answers.len();
-    for (id, _) in asked.chain(unasked_members(&answered)).filter(|(_, state)| !lacks_keys(*state))
-    {
+    // Newer knowledge replaces older.
+    let listed = listed.iter().filter(|member| member.change() != MemberChange::Awaited);
+    let mut states: BTreeMap<_, _> =
+        listed.map(|member| (member.node_id, member.state())).collect();
+    states.extend(unasked_members(&answered).into_iter().chain(asked));
+    for (id, _) in states.into_iter().filter(|(_, state)| !lacks_keys(*state)) {
         eprintln!(
             "Node {id} may still serve: repeat this with its address and an operator's certificate, or stop it."
         );
