@@ -105,7 +105,7 @@ impl Pkcs11Config {
         );
 
         let logins = Arc::clone(TOKENS.lock().await.entry(self.token.clone()).or_default());
-        let mut logins = logins.lock().await;
+        let mut logins = logins.lock_owned().await;
         let was_accepted = logins.get(&fingerprint).copied();
         ensure!(was_accepted != Some(false), refusal);
         let request = Request {
@@ -114,21 +114,29 @@ impl Pkcs11Config {
             encrypts,
             turn: (was_accepted.is_none() || user.only_tests).then_some(user.node),
             // The node that was refused is the one that tries the corrected PIN.
-            after_failures: self.login_after_failures
-                || was_accepted.is_some()
-                || logins.values().any(|accepted| !accepted),
+            after_failures: self.login_after_failures || logins.values().any(|accepted| !accepted),
             pin_bytes: pin.len(),
         };
-        match ask_child(&request, [pin, input]).await? {
-            (Outcome::Done { description }, output) => {
-                *logins = Logins::from([(fingerprint, true)]);
-                Ok((description, output))
+        let pin = Zeroizing::new(pin.to_vec());
+        let input = Zeroizing::new(input.to_vec());
+        let attempt = async move {
+            match ask_child(&request, [&pin, &input]).await? {
+                (Outcome::Done { description }, output) => {
+                    *logins = Logins::from([(fingerprint, true)]);
+                    Ok((description, output))
+                }
+                (Outcome::PinRefused, _) => {
+                    logins.insert(fingerprint, false);
+                    bail!(refusal)
+                }
+                (Outcome::Failed { problem }, _) => bail!(problem),
             }
-            (Outcome::PinRefused, _) => {
-                logins.insert(fingerprint, false);
-                bail!(refusal)
-            }
-            (Outcome::Failed { problem }, _) => bail!(problem),
+        };
+        match was_accepted {
+            // A token may delay its refusal of a new PIN. That must be noted although the caller has
+            // given up. The child ends itself after twice its time.
+            None => tokio::spawn(attempt).await?,
+            Some(_) => attempt.await,
         }
     }
 }
