@@ -133,6 +133,8 @@ impl KmsConfig {
             match self.send(operation, &body).await {
                 // A policy can allow the key only by its alias.
                 Err(error) if is_refusal(&error, "AccessDeniedException") => {}
+                // The alias can name a replica of the key in another region.
+                Err(error) if is_refusal(&error, "NotFoundException") => {}
                 answer => return answer,
             }
         }
