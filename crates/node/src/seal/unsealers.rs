@@ -141,12 +141,11 @@ pub(super) async fn carry_over(
                 // A description can't tell apart two keys of a token that have the same label.
                 let cluster = core.config.cluster.id.to_string();
                 let user = user(&core.config, &cluster);
-                futures::try_join!(
-                    Receiver::by(&core.config, &unsealer),
-                    unsealer.unwrap(user, wrapped_key)
-                )
+                unsealer.unwrap(user, wrapped_key).await?;
+                // Not at the same time: a token takes one use after the other, and each has its timeout.
+                Receiver::by(&core.config, &unsealer).await
             };
-            match receiver.await.map(|(receiver, _)| receiver) {
+            match receiver.await {
                 Ok(it) if it.wrapped.description == *description => {
                     it.give(core.config.cluster.id, epoch, root)
                 }
