@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 
 use anyhow::{Context as _, ensure};
 use serde_json::json;
-use strongroom_client::proto::{RemoveUnsealerRequest, SealStatusResponse};
+use strongroom_client::proto::{NodeState, RemoveUnsealerRequest, SealStatusResponse};
 
 use super::done;
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
 const YEAR_MS: u64 = 365 * 86_400_000;
 
 pub(super) async fn run(session: &Session, name: &str, yes: bool) -> anyhow::Result<u8> {
-    let status = on_one(&session.client, async |node| node.seal_status().await).await?;
+    let status = status_of_unsealed_node(session).await?;
     let lack = lack_of_shares(&status);
     if let Some(lack) = lack.as_ref().filter(|_| is_last(&status, name)) {
         let danger = format!(
@@ -53,6 +53,19 @@ pub(super) async fn run(session: &Session, name: &str, yes: bool) -> anyhow::Res
         &json!({ "removed": name }),
         &format!("The unsealer {} is removed.", printable(name)),
     )
+}
+
+/// Another node may know neither the holders nor the unsealers.
+async fn status_of_unsealed_node(session: &Session) -> anyhow::Result<SealStatusResponse> {
+    for node in session.client.nodes() {
+        if let Ok(status) = node.seal_status().await
+            && status.state() == NodeState::Unsealed
+        {
+            return Ok(status);
+        }
+    }
+    // The removal will fail, and say why.
+    Ok(on_one(&session.client, async |node| node.seal_status().await).await?)
 }
 
 fn is_last(status: &SealStatusResponse, name: &str) -> bool {
