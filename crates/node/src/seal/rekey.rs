@@ -58,6 +58,8 @@ struct Begun {
     receivers: Arc<Receivers>,
     until: Instant,
     stage: Stage,
+    /// Its transaction may be in the log, and so may be committed at any moment.
+    was_proposed: bool,
 }
 
 enum Stage {
@@ -86,7 +88,7 @@ impl Rekeying {
     pub(super) fn waiting(&self, seal: &SealParts) -> Option<v1::WaitingCeremony> {
         let (_, progress, needed) = self
             .with(seal, |begun, _| {
-                begun.as_ref().filter(|begun| begun.lacks_shares()).map(Begun::progress)
+                begun.as_ref().filter(|begun| !begun.was_proposed).map(Begun::progress)
             })
             .ok()??;
         Some(v1::WaitingCeremony {
@@ -96,12 +98,20 @@ impl Rekeying {
         })
     }
 
-    /// One that has its last share may be committed at any moment, so it stays.
+    /// One that was proposed stays.
     pub(super) fn cancel(&self) -> Option<ChangeId> {
         let mut present = self.begun.lock();
-        let begun = present.take_if(|begun| begun.lacks_shares())?;
+        let begun = present.take_if(|begun| !begun.was_proposed)?;
         *self.cancelled.lock() = Some(begun.token);
         Some(begun.id)
+    }
+
+    /// From now on it can't be cancelled. Fails if it has been.
+    fn note_proposal(&self, id: ChangeId) -> Result<(), Status> {
+        let mut present = self.begun.lock();
+        let begun = present.as_mut().filter(|begun| begun.id == id);
+        begun.ok_or_else(errors::rekey_not_found)?.was_proposed = true;
+        Ok(())
     }
 
     fn forget_if(&self, id: ChangeId) {
@@ -171,11 +181,6 @@ impl Begun {
         }
     }
 
-    fn lacks_shares(&self) -> bool {
-        let (_, progress, needed) = self.progress();
-        progress < needed
-    }
-
     fn response(&self, show_shares: bool) -> v1::BeginRekeyResponse {
         let (stage, progress, needed) = self.progress();
         let new_shares = match &self.stage {
@@ -240,6 +245,7 @@ pub async fn begin(
             scheme,
             until: Instant::now() + VALID,
             stage: Stage::Agreeing(UnsealProgress::new(config.clone())),
+            was_proposed: false,
         };
         let (response, told, id) = (begun.response(false), begun.facts(), begun.id);
         *present = Some(begun);

@@ -67,6 +67,7 @@ pub(super) async fn put(
         let secrets =
             core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
         hand_over(core, &secrets, rekey, &receivers.members).await?;
+        core.seal.rekeying.note_proposal(receivers.terms.id)?;
         core.seal.lifecycle.expect_root(rekey.config().seal_epoch(), rekey.root().duplicate());
         match commit(core, secrets, &records, (rekey, custody_after(&records, receivers, &carried)))
             .await
