@@ -33,6 +33,15 @@ pub(crate) enum ScheduleCommand {
     Remove,
 }
 
+/// Whoever switches one of these does not mean to shorten the history of backups. Other calls get
+/// the defaults, on which scripts rely.
+const NO_DEFAULT_WITH: [(&str, &str, Option<&str>); 4] = [
+    ("continuous", "true", None),
+    ("no_continuous", "true", None),
+    ("hold_new_material", "true", None),
+    ("no_hold_new_material", "true", None),
+];
+
 #[derive(Args)]
 #[command(after_help = "\
 The unsealed leader creates the backups. It reads each one back before it deletes older ones.
@@ -45,7 +54,8 @@ Nodes write to a directory only if their configuration allows it (backup.directo
 without TLS only with backup.allow_http.
 
 Without --continuous and --hold-new-material, the loss of all nodes loses the keys and versions since
-the last backup. If you leave out one of these two or --keep-log, it stays as it is.
+the last backup. If you leave out one of these two or --keep-log, it stays as it is. If you turn one
+of the two on or off, --every and --keep stay as they are, too, unless you give them.
 
 Examples:
   strongroom backup schedule set s3://backups/strongroom --continuous --hold-new-material
@@ -57,10 +67,12 @@ pub(crate) struct SetArgs {
     to: String,
     /// Time between two backups, in whole hours: 6h, 1d
     #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = hours)]
-    every: u32,
+    #[arg(default_value_ifs = NO_DEFAULT_WITH)]
+    every: Option<u32>,
     /// Scheduled backups to keep; older ones are deleted. 0 keeps all
-    #[arg(long, value_name = "NUMBER", default_value_t = 30)]
-    keep: u32,
+    #[arg(long, value_name = "NUMBER", default_value = "30")]
+    #[arg(default_value_ifs = NO_DEFAULT_WITH)]
+    keep: Option<u32>,
     /// Also copy the Raft log, so that a restore loses only the last seconds
     #[arg(long)]
     continuous: bool,
@@ -154,7 +166,16 @@ pub(super) async fn run(
     let output = session.output;
     match command {
         ScheduleCommand::Set(args) => {
-            let schedule = schedule(args, environment)?;
+            let mut schedule = schedule(args, environment)?;
+            if args.every.is_none() || args.keep.is_none() {
+                let present = get(&session.client)
+                    .await
+                    .context("can't read the present schedule: give --every and --keep")?;
+                if let Some(present) = present.schedule {
+                    schedule.every_hours = args.every.unwrap_or(present.every_hours);
+                    schedule.keep = args.keep.unwrap_or(present.keep);
+                }
+            }
             waiting(output, "setting the schedule", set(&session.client, schedule)).await?;
             let first_backup = until_restorable(&session.client);
             if args.continuous && waiting(output, "waiting for a full backup", first_backup).await?
@@ -199,8 +220,8 @@ fn schedule(args: &SetArgs, environment: &Environment) -> anyhow::Result<BackupS
     let destination = args.to.clone();
     let switch = |on: bool, off: bool| (on || off).then_some(on);
     Ok(BackupSchedule {
-        every_hours: args.every,
-        keep: args.keep,
+        every_hours: args.every.unwrap_or(24),
+        keep: args.keep.unwrap_or(30),
         destination,
         object_store,
         continuous: switch(args.continuous, args.no_continuous),
