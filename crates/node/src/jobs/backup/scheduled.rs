@@ -65,13 +65,18 @@ pub fn sample(core: &Core) -> Option<BackupSample> {
     let store = scheduled.schedule.store.as_ref();
     Some(BackupSample {
         last: last.map_or(UnixMillis::default(), |last| last.began),
+        // A backup that somebody created by hand may be lost with the site.
+        saved: Some(if scheduled.progress.copies() {
+            last.and_then(|last| last.seal_epoch)
+        } else {
+            saved
+        }),
         last_bytes: last.map_or(0, |last| last.bytes),
         failures: scheduled.runs.failures,
         due: scheduled.due(rekeyed),
         rests: scheduled.rests,
         keeps_too_many: !scheduled.runs.not_deleted.is_empty(),
         store_ca_expires: store.and_then(|store| last_expiry(store.ca.as_bytes())),
-        ..none
     })
 }
 
