@@ -99,6 +99,14 @@ impl BackupProgress {
         self.copies() && matches!(self.extra_backup, None | Some(ExtraBackup::LongLog))
     }
 
+    /// Whether the backup that a restore begins with was found to be missing or damaged.
+    #[must_use]
+    pub fn has_lost_its_base(&self) -> bool {
+        self.copies()
+            && self.extra_backup == Some(ExtraBackup::Gap)
+            && self.restorable < self.base.index
+    }
+
     /// The last entry that survives the loss of all nodes; zero if no backup is known.
     #[must_use]
     pub fn stored(&self) -> LogIndex {

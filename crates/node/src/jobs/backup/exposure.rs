@@ -112,7 +112,10 @@ fn count(core: &Core, before_journal: &mut Option<Dates>) -> anyhow::Result<Expo
         Cluster::decode(&cluster.value)?.version >= Cluster::VERSION_WITH_CONTINUOUS_BACKUP;
     anyhow::ensure!(has_journal, "a member runs an older program");
 
-    let stored = backups::read(&tables)?.stored();
+    let progress = backups::read(&tables)?;
+    // The journal has forgotten what that backup had.
+    anyhow::ensure!(!progress.has_lost_its_base(), "the newest backup is missing or damaged");
+    let stored = progress.stored();
     let was_upgraded = cluster.revision > plain(PlainName::UnsealMark)?.revision;
     if stored > LogIndex(0) || !was_upgraded {
         *before_journal = None;
