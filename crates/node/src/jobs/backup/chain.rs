@@ -1,17 +1,19 @@
 //! The leader's check that an unbroken chain leads from the newest backup to the last copied entry.
 //!
 //! Each check lists the files, and compares their lengths with those that this leader has seen. The
-//! regular ones also read a few segments, in turn.
+//! regular ones also read a few segments, in turn, and now and then the backup.
 
 use std::{
     collections::BTreeMap,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
 use strongroom_archive::{Archive, ArchiveError, SegmentError, SegmentFile, Segments};
 use strongroom_backup::segment::Origin;
 use strongroom_base::LogIndex;
-use strongroom_model::{BackupProgress, LogStep};
+use strongroom_model::{BackupProgress, BaseBackup, LogStep};
+use tokio::task::JoinSet;
 
 /// Between two regular checks.
 const EVERY: Duration = Duration::from_secs(30);
@@ -36,6 +38,8 @@ pub(super) struct ChainCheck {
     lengths: BTreeMap<(u64, u64), u64>,
     /// The last entry of the segment that was read last.
     read_through: u64,
+    /// The name of the newest backup, and the task that ends when it finds damage there.
+    base_check: Option<(String, JoinSet<Option<String>>)>,
 }
 
 impl ChainCheck {
@@ -50,7 +54,7 @@ impl ChainCheck {
     /// Checks the chain if that is due. Returns why a full backup is needed, if one is.
     pub(super) async fn run(
         &mut self,
-        place: &Archive,
+        place: &Arc<Archive>,
         origin: Origin<'_>,
         progress: &BackupProgress,
         releases_material: bool,
@@ -73,6 +77,9 @@ impl ChainCheck {
         if !backups.iter().any(|file| file.name == base.name && file.bytes == base.bytes) {
             return gap(0, format!("{} is missing, or has another length", base.name));
         }
+        if let Some(damage) = self.damage_of(place, base) {
+            return gap(0, format!("{} is damaged: {damage}", base.name));
+        }
         if reached < progress.copied.0 {
             let end = SegmentFile { first: progress.copied.next().0, last: 0, bytes: 0 };
             let next = list.files.iter().find(|file| file.last > reached).unwrap_or(&end);
@@ -92,6 +99,16 @@ impl ChainCheck {
         }
         Ok((progress.extra_backup.is_none() && is_long(&chain, base.bytes))
             .then_some(LogStep::Long))
+    }
+
+    /// A task reads the backup, because copying must not wait for that.
+    fn damage_of(&mut self, place: &Arc<Archive>, base: &BaseBackup) -> Option<String> {
+        self.base_check.take_if(|(name, _)| *name != base.name);
+        let (_, task) = self.base_check.get_or_insert_with(|| (base.name.clone(), JoinSet::new()));
+        if task.is_empty() {
+            task.spawn(read_until_damaged(Arc::downgrade(place), base.clone()));
+        }
+        task.try_join_next()?.ok()?
     }
 
     /// A file whose length has changed, and in a regular check those whose turn it is.
@@ -116,6 +133,20 @@ impl ChainCheck {
             }
         }
         files
+    }
+}
+
+/// Reads a backup again and again, on average as fast as segments are read. `None` once the place is closed.
+async fn read_until_damaged(place: Weak<Archive>, base: BaseBackup) -> Option<String> {
+    let checks = u32::try_from(base.bytes / READ_BYTES + 1).unwrap_or(u32::MAX);
+    loop {
+        tokio::time::sleep(EVERY * checks).await;
+        // The other checks find a file that is missing, and a store that is down.
+        if let Err(ArchiveError::Damaged(damage)) =
+            place.upgrade()?.verify(&base.name, |_| ()).await
+        {
+            return Some(damage.to_string());
+        }
     }
 }
 

@@ -92,3 +92,21 @@ async fn options_that_are_left_out_stay_and_turning_one_off_needs_the_second_per
     site.says("backup schedule set PLACE --keep 50", 0, "");
     site.cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_with_a_changed_byte_is_replaced() {
+    let site = Site::new(Cluster::builder("changed-base").nodes(1)).await;
+    site.protect("PLACE");
+    let backup = site.files("scheduled").remove(0);
+    let mut bytes = fs::read(&backup).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(&backup, bytes).unwrap();
+    // Three regular checks may be needed.
+    let replaced = wait::until("an extra backup", Duration::from_secs(150), || async {
+        anyhow::ensure!(site.files("extra").len() == 1);
+        Ok(())
+    });
+    replaced.await.unwrap();
+    site.cluster.finish().await.unwrap();
+}
