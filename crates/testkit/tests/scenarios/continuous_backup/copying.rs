@@ -1,5 +1,7 @@
 //! What the leader writes to the store, and what it does about gaps.
 
+use std::io::Write as _;
+
 use strongroom_wire::v1::Role;
 
 use super::*;
@@ -101,12 +103,29 @@ async fn a_backup_with_a_changed_byte_is_replaced() {
     let mut bytes = fs::read(&backup).unwrap();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    fs::write(&backup, bytes).unwrap();
+    // In place, because a check could see the length of a file that is being rewritten.
+    fs::File::options().write(true).open(&backup).unwrap().write_all(&bytes).unwrap();
+    assert!(site.files("extra").is_empty());
     // Three regular checks may be needed.
     let replaced = wait::until("an extra backup", Duration::from_secs(150), || async {
         anyhow::ensure!(site.files("extra").len() == 1);
         Ok(())
     });
     replaced.await.unwrap();
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn switching_an_option_keeps_the_history_of_backups() {
+    let site = Site::new(Cluster::builder("switching").nodes(1)).await;
+    let after = |flags: &str| {
+        site.says(format!("backup schedule set PLACE {flags}").trim(), 0, "");
+        let schedule = site.json("backup schedule show").unwrap();
+        ["every_hours", "keep"].map(|field| schedule[field].as_u64().unwrap())
+    };
+    assert_eq!(after("--every 6h --keep 365"), [6, 365]);
+    assert_eq!(after("--continuous --hold-new-material"), [6, 365]);
+    assert_eq!(after("--no-hold-new-material --keep 30"), [6, 30]);
+    assert_eq!(after(""), [24, 30]);
     site.cluster.finish().await.unwrap();
 }
