@@ -10,12 +10,12 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         rights::permit_call,
     },
-    cluster::Cluster,
+    cluster::{Cluster, backup_progress::BackupProgress},
     decision::{Basis, Decided, Decision, Reading},
     errors::Refusal,
     events::{EventDraft, facts},
-    rows::{AuditSettings, BackupRuns},
     rows::{
+        AuditSettings, BackupRuns,
         read::ReadError,
         tables::{RowId, RowTable},
     },
@@ -59,7 +59,13 @@ pub fn rotate_barrier(
     // The archive can be read only with the new key, so a backup becomes due.
     let is_archived =
         reading.find::<AuditSettings>(RowId::only())?.is_some_and(|it| it.archive.is_some());
-    let runs = if is_archived { reading.find::<BackupRuns>(RowId::only())? } else { None };
+    // A copied log has the key anyway, and each backup would push a part of that log out.
+    let (_, progress) = BackupProgress::peek(basis)?;
+    let runs = if is_archived && !progress.copies() {
+        reading.find::<BackupRuns>(RowId::only())?
+    } else {
+        None
+    };
     let mut writing = reading.settle();
     if let Some(runs) = runs {
         writing.put(
