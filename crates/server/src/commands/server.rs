@@ -29,7 +29,10 @@ pub(crate) fn run(
         return checked(&config, output);
     }
     let code = crate::run_blocking(config);
-    Ok(u8::try_from(code).unwrap_or(1))
+    // A job may still hold a database. An ordinary exit would destroy RocksDB's global locks under
+    // it, and RocksDB would abort. Log and state are durable by now.
+    strongroom_server_common::logging::flush();
+    strongroom_secmem::exit_now(code)
 }
 
 /// `strongroom doctor --config`.
