@@ -122,8 +122,10 @@ async fn are_all_members_sealed(standings: &[Standing<'_>], listed: &[Member]) -
     let listed = listed.iter().filter(|member| member.change() != MemberChange::Awaited);
     let mut states: BTreeMap<_, _> =
         listed.map(|member| (member.node_id, member.state())).collect();
-    states.extend(unasked_members(&answered).into_iter().chain(asked));
-    for (id, _) in states.into_iter().filter(|(_, state)| !lacks_keys(*state)) {
+    states.extend(unasked_members(&answered));
+    // Each answer counts, also if two processes claim one node id.
+    states.retain(|id, _| asked.clone().all(|(asked_id, _)| asked_id != *id));
+    for (id, _) in asked.chain(states).filter(|(_, state)| !lacks_keys(*state)) {
         eprintln!(
             "Node {id} may still serve: repeat this with its address and an operator's certificate, or stop it."
         );
