@@ -134,8 +134,11 @@ impl Pkcs11Config {
         };
         match was_accepted {
             // A token may delay its refusal of a new PIN. That must be noted although the caller has
-            // given up. The child ends itself after twice its time.
-            None => tokio::spawn(attempt).await?,
+            // given up. The wait has a limit, because it keeps others from the token.
+            None => {
+                let bounded = timeout(2 * self.patience(), attempt);
+                tokio::spawn(bounded).await?.context("it does not answer in time")?
+            }
             Some(_) => attempt.await,
         }
     }
