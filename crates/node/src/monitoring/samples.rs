@@ -72,7 +72,8 @@ pub struct BackupSample {
     pub rests: bool,
     /// Whether old backups could not be deleted.
     pub keeps_too_many: bool,
-    /// The highest seal epoch of any backup, scheduled or not; the outer `None` until it is known.
+    /// The highest seal epoch of any backup, or with continuous backup that of the last scheduled one.
+    /// The outer `None` until it is known.
     pub saved: Option<Option<SealEpoch>>,
     /// When the CA that was given for the store expires.
     pub store_ca_expires: Option<UnixMillis>,

@@ -140,6 +140,7 @@ impl ChainCheck {
 async fn read_until_damaged(place: Weak<Archive>, base: BaseBackup) -> Option<String> {
     let checks = u32::try_from(base.bytes / READ_BYTES + 1).unwrap_or(u32::MAX);
     loop {
+        // A store announces no damage, so there is no state to wait on. The pause limits the traffic.
         tokio::time::sleep(EVERY * checks).await;
         // The other checks find a file that is missing, and a store that is down.
         if let Err(ArchiveError::Damaged(damage)) =
