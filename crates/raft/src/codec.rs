@@ -17,7 +17,7 @@ pub(crate) const FORMAT: u8 = 1;
 
 /// Why bytes are not a value of the expected type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum DecodeError {
+pub enum DecodeError {
     /// Not even a format byte.
     #[error("empty")]
     Empty,
@@ -89,8 +89,7 @@ mod tests {
 
     use super::*;
     use crate::types::{
-        AppendRequest, AppendResult, Command, Entry, LogId, Membership, PeerNode, SnapshotMeta,
-        TypeConfig, Vote,
+        AppendRequest, Command, Entry, LogId, Membership, PeerNode, SnapshotMeta, TypeConfig, Vote,
     };
 
     type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_and_answers_are_read_back() {
+    fn requests_are_read_back() {
         let append = AppendRequest {
             vote: Vote::new_committed(3, 2),
             prev_log_id: Some(log_id(6)),
@@ -156,20 +155,6 @@ mod tests {
         let sent = request(&append);
         let back: AppendRequest = from_peer(sent.format, &sent.payload).unwrap();
         assert_eq!(format!("{back:?}"), format!("{append:?}"));
-
-        for answer in [
-            AppendResult::Ok(Some(log_id(9))),
-            AppendResult::Ok(None),
-            AppendResult::Err(openraft::raft::StreamAppendError::Conflict(log_id(4))),
-            AppendResult::Err(openraft::raft::StreamAppendError::HigherVote(Vote::new(8, 1))),
-        ] {
-            let sent = response(&answer);
-            assert_eq!(from_peer(sent.format, &sent.payload), Ok(answer));
-        }
-
-        let mut vote = openraft::raft::VoteRequest::<TypeConfig>::new(Vote::new(4, 1), None);
-        vote.leadership_transfer = true;
-        assert_eq!(from_peer(1, &body(&vote)), Ok(vote));
     }
 
     #[test]

@@ -14,14 +14,13 @@ use prost::Message as _;
 use strongroom_fuzz::{Random, Target};
 
 use crate::{
-    authority::Authority,
     codec::{body, from_peer},
-    known_members::KnownMembers,
+    guards::{authority::Authority, known_members::KnownMembers, validate},
+    transport::messages::VoteMessage,
     types::{
         AppendRequest, Command, Entry, LeaderId, LogId, Members, Membership, PeerNode,
         SnapshotMeta, TypeConfig, Vote,
     },
-    validate,
 };
 
 fn log_id(random: &mut Random, index: u64) -> LogId {
@@ -95,8 +94,9 @@ fn assert_follows(request: &AppendRequest) {
 
 #[test]
 fn entries_that_are_let_in_follow_one_another() {
-    let (known, present, now) =
-        (known(), present(), UNIX_EPOCH + Duration::from_secs(1_800_000_000));
+    let known = known();
+    let present = present();
+    let now = UNIX_EPOCH + Duration::from_secs(1_800_000_000);
     let target = Target { name: "peer-append", words: &[&[3, 2, 1], &[0xff; 9]], bytes_max: 4096 };
     target.run(
         |random| body(&append(random)).to_vec(),
@@ -127,14 +127,14 @@ fn votes_and_transfers_are_read_or_refused() {
         |random| {
             let last = random.one_in(2).then(|| log_id(random, 4));
             if random.one_in(2) {
-                body(&VoteRequest::<TypeConfig>::new(Vote::new(4, 2), last)).to_vec()
+                body(&VoteMessage::from(VoteRequest::new(Vote::new(4, 2), last))).to_vec()
             } else {
                 let from = Vote::new_committed(4, 2);
                 body(&TransferLeaderRequest::<TypeConfig>::new(from, 1, last)).to_vec()
             }
         },
         |payload| {
-            let vote = from_peer::<VoteRequest<TypeConfig>>(1, payload);
+            let vote = from_peer::<VoteMessage>(1, payload);
             let transfer = from_peer::<TransferLeaderRequest<TypeConfig>>(1, payload);
             let voted = vote.map(|vote| validate::term(3, &vote.vote));
             let transferred = transfer.map(|it| validate::term(3, it.from_leader()));
@@ -145,7 +145,8 @@ fn votes_and_transfers_are_read_or_refused() {
 
 #[test]
 fn a_snapshot_that_is_let_in_takes_nothing_back() {
-    let (known, present) = (known(), present());
+    let known = known();
+    let present = present();
     let committed = LogId::new(LeaderId::new(2, 2), 5);
     let target = Target { name: "peer-snapshot", words: &[&[3, 2, 1]], bytes_max: 1024 };
     target.run(

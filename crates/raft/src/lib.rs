@@ -3,22 +3,13 @@
 //! | part | does |
 //! |---|---|
 //! | [`RaftNode`] | proposes, reads, reports: everything that the daemon needs |
-//! | `group_commit` | appends simultaneous proposals together |
-//! | `log_store`, `state_machine` | adapters from the library's storage traits to crate `storage` |
-//! | `state_thread` | the one thread that changes the replicated state |
-//! | `snapshots` | callers that wait for a snapshot of this node's state |
-//! | `network`, `pipeline`, `snapshot_send` | calls to the other members |
-//! | `pacing` | when a follower is told what is committed |
-//! | `service`, `validate`, `snapshot_receive` | calls from them |
-//! | [`Links`] | one connection from a leader to each follower, for entries and batches |
-//! | [`PeerPool`], [`PeerGuard`] | connections to peers, and who may call |
-//! | [`MemberLists`] | the members that the administrators want |
-//! | `memory` | position of each peer, sent to it when it restarts |
-//! | [`Authority`] | decides which batches and snapshots may change the state |
+//! | `extensions` | what we add to openraft, or do differently |
+//! | `guards` | checks of what peers send, before openraft sees it |
+//! | `transport` | calls to and from the other members |
+//! | `store` | the log and the state, with the interfaces that openraft needs |
+//! | `monitor` | detects a growing log and a stopped core |
 //! | [`remains`], [`salvage`] | what a stopped node has, when the quorum is lost for ever |
 //! | [`replay`] | entries outside of Raft: reads them for a copy, and applies a copy to a snapshot |
-//! | `failover` | an election at once when the leader has died |
-//! | `monitor`, `watchdog` | detect a growing log and a hung disk |
 //!
 //! Defaults of the library that are corrected here: pre-vote is on and answered by the peer;
 //! appends are pipelined and bounded in bytes; a restarted leader is elected anew; a follower that
@@ -30,64 +21,51 @@
     reason = "Raft runs on a monotonic clock and measures how long disks and peers take"
 )]
 
-mod authority;
 mod codec;
 mod config;
 mod errors;
-mod failover;
+mod extensions;
 #[cfg(test)]
 mod fuzz;
-mod gate;
-mod group_commit;
-mod identity;
-mod known_members;
-mod link;
-mod log_store;
-mod member_list;
-mod memory;
+mod guards;
 mod monitor;
-mod network;
 mod node;
-mod pacing;
-mod peers;
-mod pipeline;
-mod reads;
 pub mod replay;
-mod retention;
-mod route;
 mod salvage;
-mod service;
-mod snapshot_receive;
-mod snapshot_send;
-mod snapshots;
-mod state_machine;
-mod state_thread;
 mod status;
+mod store;
+mod transport;
 mod types;
-mod validate;
-mod watchdog;
 
-pub use authority::{Authority, SnapshotProofs};
 pub use config::{ConfigError, RaftConfig};
 pub use errors::{FatalReason, ProposeError, RaftError, ReadError, Stopped};
-pub use identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal};
-pub use link::{LeaderLink, Links};
-pub use member_list::{MemberListProofs, MemberLists};
-pub use memory::Position;
+pub use guards::authority::{Authority, SnapshotProofs};
+pub use guards::identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, PeerRefusal};
+pub use guards::member_list::{MemberListProofs, MemberLists};
+pub use guards::memory::Position;
 pub use node::{MembershipStep, PeerService, Proposed, RaftNode};
-pub use peers::{PeerChannel, PeerPool};
 pub use salvage::{Remains, remains, salvage};
-pub use state_thread::ApplyObserver;
 pub use status::{Member, MemberStatus, RaftRole, RaftStatus};
-pub use watchdog::ExitHook;
+pub use store::apply::ApplyObserver;
+pub use store::watchdog::ExitHook;
+pub use transport::link::{LeaderLink, Links};
+pub use transport::peers::{PeerChannel, PeerPool};
 
-/// Parts that openraft's own storage suite needs; for this crate's tests only.
+/// Parts that the simulation and openraft's storage suite need; for this crate's tests only.
 #[doc(hidden)]
 pub mod conformance {
     pub use crate::{
-        gate::{ApplyGate, LogGate, NoGate},
-        log_store::LogStore,
-        state_machine::{SnapshotBuilder, StateMachine},
+        codec::DecodeError,
+        node::start::{NodeIo, RealDisk},
+        store::{
+            apply::{Applier, ApplyProgress, Item, StateError, WrittenEntry, applied_state},
+            gate::{ApplyGate, LogGate, NoGate},
+            log_io::{DiskLog, LogIo},
+            log_store::LogStore,
+            state_machine::{SnapshotBuilder, StateIo, StateMachine},
+            state_thread::StateThread,
+        },
+        transport::dial::{ByteStream, CONNECT_TIMEOUT, Dial, DialError, PeerConnection},
         types::{Command, PeerNode, Reply, TypeConfig},
     };
 }

@@ -1,25 +1,24 @@
 //! Monitors what the library doesn't: a growing log and a stopped core. Has the log purged, and
 //! hands leadership over if the watchdog finds that the node's own disk hangs.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver as _;
 use strongroom_base::LogIndex;
-use strongroom_storage::RaftLog;
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     errors::FatalReason,
+    extensions::retention::{Retention, Transfers},
     node::Library,
-    retention::{Retention, Transfers},
-    state_thread::ApplyObserver,
     status::RaftStatus,
-    watchdog::{DiskHangs, Exit, millis},
+    store::{
+        apply::ApplyObserver,
+        log_io::LogIo,
+        watchdog::{DiskHangs, Exit, millis},
+    },
 };
 
 /// How often it looks.
@@ -41,7 +40,7 @@ const HOLD_LOG_TIMES: u64 = 2;
 
 pub(crate) struct Monitor {
     pub(crate) raft: Library,
-    pub(crate) log: RaftLog,
+    pub(crate) log: Arc<dyn LogIo>,
     pub(crate) observer: Arc<dyn ApplyObserver>,
     pub(crate) bounds: Bounds,
     pub(crate) transfers: Transfers,
@@ -77,20 +76,17 @@ impl Monitor {
                 self.hand_over(&status, lag).await;
                 continue;
             }
-            let stats = self.log.stats();
-            let needed_after = self.observer.needs_log_after(stats.table_bytes);
-            self.purge(&status, stats.table_bytes, needed_after).await;
+            let log_bytes = self.log.bytes();
+            let needed_after = self.observer.needs_log_after(log_bytes);
+            self.purge(&status, log_bytes, needed_after).await;
             if needed_after.is_some() && needed_after < status.snapshot {
                 // A newer snapshot would free nothing.
                 continue;
             }
             let due = snapshot_at.is_none_or(|at| at.elapsed() >= SNAPSHOT_PAUSE);
-            if due && stats.table_bytes > self.bounds.log_bytes && self.snapshot_helps(&status) {
+            if due && log_bytes > self.bounds.log_bytes && self.snapshot_helps(&status) {
                 snapshot_at = Some(Instant::now());
-                tracing::info!(
-                    log_bytes = stats.table_bytes,
-                    "the Raft log is large; taking a snapshot"
-                );
+                tracing::info!(log_bytes, "the Raft log is large; taking a snapshot");
                 // An error means that the core has stopped: the next check finds that.
                 drop(self.raft.trigger().snapshot().await);
             }

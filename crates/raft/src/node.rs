@@ -1,5 +1,13 @@
 //! A node's part in Raft: the one type that the daemon sees.
 
+mod change;
+mod found;
+pub(crate) mod start;
+#[cfg(test)]
+mod tests;
+
+pub use change::MembershipStep;
+
 use std::{
     collections::BTreeMap,
     io,
@@ -7,52 +15,49 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use openraft::{
-    ChangeMembers, Precondition, RaftLogReader as _, RaftMetrics,
-    async_runtime::WatchReceiver as _, storage::RaftLogStorage as _, vote::RaftLeaderId as _,
+    ChangeMembers, Precondition, RaftMetrics, ReadPolicy, async_runtime::WatchReceiver as _,
 };
 use strongroom_base::{
     Incarnation, LogIndex, NodeId,
     limits::{BATCH_BYTES_MAX, MEMBERS_MAX, PEER_MESSAGE_BYTES_MAX},
 };
-use strongroom_net::{CertStore, Incoming, TlsConn};
-use strongroom_storage::{RaftLog, StateDb};
+use strongroom_net::{ConnectInfo, Incoming, TlsConn};
 use strongroom_wire::peer::raft_server::RaftServer;
-use tokio::sync::{mpsc, watch};
+use tokio::{sync::watch, time::Instant};
 use tokio_stream::{Stream, StreamExt as _};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::service::interceptor::InterceptedService;
 
 use crate::{
-    authority::Authority,
     config::RaftConfig,
     errors::{ProposeError, RaftError, ReadError, Stopped},
-    gate::LogGate,
-    group_commit::{self, Groups, Proposals},
-    identity::{LocalIdentity, PeerGuard, PeerOrigin},
-    known_members::KnownMembers,
-    link,
-    log_store::LogStore,
-    memory::{PeerMemory, Position, position},
-    monitor::{Bounds, Monitor},
-    network::Network,
-    pacing::Awaited,
-    peers::PeerPool,
-    reads::ReadRounds,
-    retention::{Retention, Transfers},
-    service::{Heard, RaftService},
-    snapshot_receive::Receiver,
-    snapshots::Snapshots,
-    state_machine::StateMachine,
-    state_thread::{ApplyObserver, ThreadEnd},
+    extensions::{
+        group_commit::Proposals,
+        retention::{Retention, Transfers},
+        snapshot_requests::Snapshots,
+    },
+    guards::{
+        identity::{PeerGuard, PeerOrigin},
+        memory::{PeerMemory, Position},
+    },
     status::{Member, RaftRole, RaftStatus},
-    types::{LeaderId, PeerNode, TypeConfig},
-    watchdog::{DiskHangs, Exit, ExitHook, Watchdog},
+    store::{
+        apply::ApplyProgress, state_machine::StateMachine, state_thread::ThreadEnd,
+        watchdog::Watchdog,
+    },
+    transport::{
+        dial::PeerConnection,
+        link,
+        peers::PeerPool,
+        service::{LeaderHeardAt, RaftService},
+    },
+    types::{PeerNode, TypeConfig},
 };
 
 /// The library, with this product's types.
@@ -93,143 +98,26 @@ struct Inner {
     service: RaftService,
     memory: Arc<PeerMemory>,
     position_at_start: Position,
-    heard: Heard,
-    applied: watch::Receiver<LogIndex>,
-    awaited: Awaited,
+    heard: LeaderHeardAt,
+    progress: ApplyProgress,
     status: watch::Receiver<RaftStatus>,
     proposals: Proposals,
-    reads: Arc<ReadRounds>,
     stopping: AtomicBool,
     cancel: CancellationToken,
     tasks: TaskTracker,
-    watchdog: Watchdog,
     transfers: Transfers,
     snapshots: Snapshots,
-    state_thread: ThreadEnd,
+    /// `None` in a simulation.
+    threads: Option<DiskThreads>,
+}
+
+/// The threads of a node with a real disk.
+struct DiskThreads {
+    watchdog: Watchdog,
+    state: ThreadEnd,
 }
 
 impl RaftNode {
-    /// Starts Raft on a log and the state built from it. A node without a
-    /// membership waits to be formed into a cluster or added to one.
-    ///
-    /// `authority` decides which batches and snapshots may change the state; `exit` is called,
-    /// once, when the process must end.
-    ///
-    /// # Errors
-    ///
-    /// [`RaftError::Config`], and [`RaftError::Storage`] if log and state can't be read or
-    /// contradict each other.
-    // Boxed: otherwise, each crate that awaits this compiles openraft once more.
-    #[inline(never)]
-    pub fn start(
-        config: RaftConfig,
-        log: RaftLog,
-        state: StateDb,
-        store: Arc<CertStore>,
-        observer: Arc<dyn ApplyObserver>,
-        authority: Authority,
-        exit: ExitHook,
-    ) -> BoxFuture<'static, Result<Self, RaftError>> {
-        Box::pin(Self::open(config, log, state, store, observer, authority, exit))
-    }
-
-    async fn open(
-        config: RaftConfig,
-        log: RaftLog,
-        state: StateDb,
-        store: Arc<CertStore>,
-        observer: Arc<dyn ApplyObserver>,
-        authority: Authority,
-        exit: ExitHook,
-    ) -> Result<Self, RaftError> {
-        config.validate()?;
-        let library = config.library().validate().expect("stricter checks have passed");
-        let local = LocalIdentity {
-            cluster: config.cluster,
-            node: config.node,
-            incarnation: config.incarnation,
-        };
-        state.check_against(&log).map_err(|error| RaftError::Storage(Box::new(error)))?;
-        let members = KnownMembers::new(authority.members);
-        let pool = PeerPool::new(local, store, config.addresses.clone(), members.clone());
-        let gate = LogGate::new(log.clone());
-        let machine =
-            StateMachine::open(state.clone(), gate, authority.proposers, Arc::clone(&observer))
-                .map_err(|error| RaftError::Storage(Box::new(error)))?;
-        let (applied, state_thread) = (machine.applied(), machine.thread_end());
-        let (snapshots_taken, awaited) = (machine.snapshots(), machine.awaited());
-        let patience = Duration::from_millis(config.election_max_ms) * 2;
-        let node = config.node.value();
-        let memory = Arc::new(PeerMemory::default());
-        let (transfers, reads) = (Transfers::default(), Arc::<ReadRounds>::default());
-        let snapshots = authority.snapshots;
-        let network = Network::new(
-            pool.clone(),
-            Arc::clone(&memory),
-            transfers.clone(),
-            (awaited.clone(), reads.answers.clone()),
-            Arc::clone(&snapshots),
-            node,
-            patience,
-        );
-        let mut log_store = LogStore::new(log.clone(), state.clone());
-        let unreadable = |error: io::Error| RaftError::Storage(Box::new(error));
-        let vote = log_store.read_vote().await.map_err(unreadable)?;
-        let last = log_store.get_log_state().await.map_err(unreadable)?.last_log_id;
-        // A node that never voted counts as having voted for itself, as in the library.
-        let leader = vote.map_or_else(|| LeaderId::new(0, node), |vote| vote.leader_id);
-        let position_at_start = position(leader, last);
-        let library = Arc::new(library);
-        let raft = Library::new(node, library, network, log_store.clone(), machine).await?;
-
-        let membership =
-            raft.with_raft_state(|state| state.membership_state.effective().clone()).await?;
-        pool.learn(&membership);
-        let heard = Heard::default();
-        let receiver = Receiver::new(state, members.clone(), snapshots);
-        let service = RaftService::new(
-            raft.clone(),
-            log_store,
-            receiver,
-            members.clone(),
-            Arc::clone(&memory),
-            Arc::clone(&heard),
-            &config,
-        );
-        let initial = RaftStatus::of(&raft.metrics().borrow_watched(), None);
-        let (publish, status) = watch::channel(initial);
-        let exit = Arc::new(Exit::new(exit));
-        let (hangs, found) = mpsc::channel(1);
-        let lag_max = Duration::from_millis(config.flush_lag_max_ms);
-        let watchdog = Watchdog::start(&raft, log.clone(), lag_max, hangs, Arc::clone(&exit))
-            .map_err(|error| RaftError::Storage(Box::new(error)))?;
-        let (proposals, groups) = group_commit::proposals();
-        let inner = Inner {
-            guard: PeerGuard::new(local, members),
-            raft,
-            config,
-            pool,
-            service,
-            memory,
-            position_at_start,
-            heard,
-            applied,
-            awaited,
-            status,
-            proposals,
-            reads,
-            stopping: AtomicBool::new(false),
-            cancel: CancellationToken::new(),
-            tasks: TaskTracker::new(),
-            watchdog,
-            transfers,
-            snapshots: snapshots_taken,
-            state_thread,
-        };
-        inner.spawn_tasks(publish, groups, log, observer, found, exit);
-        Ok(Self(Arc::new(inner)))
-    }
-
     /// Serves `strongroom.peer.v1.Raft`; for the peer listener.
     #[must_use]
     pub fn peer_service(&self) -> PeerService {
@@ -244,17 +132,30 @@ impl RaftNode {
         &self,
         incoming: Incoming,
     ) -> impl Stream<Item = io::Result<TlsConn>> + use<> {
-        let Inner { guard, service, pool, cancel, tasks, .. } = &*self.0;
-        let (guard, service) = (guard.clone().requiring_target(), service.clone());
-        let (links, cancel, tasks) = (pool.links().clone(), cancel.clone(), tasks.clone());
+        let serve_link = self.link_server();
         incoming.filter_map(move |accepted| match accepted {
             Ok(connection) if !connection.agreed_on_http2() => {
-                let served = link::serve(connection, guard.clone(), service.clone(), links.clone());
-                tasks.spawn(cancel.clone().run_until_cancelled_owned(served));
+                let caller = connection.info().clone();
+                serve_link(Box::new(connection), caller);
                 None
             }
             other => Some(other),
         })
+    }
+
+    /// A function that serves a link in a task of its own. It keeps neither log nor state open.
+    #[doc(hidden)]
+    pub fn link_server(&self) -> impl Fn(PeerConnection, ConnectInfo) + use<> {
+        let guard = self.0.guard.clone().requiring_target();
+        let service = self.0.service.clone();
+        let links = self.0.pool.links().clone();
+        let cancel = self.0.cancel.clone();
+        let tasks = self.0.tasks.clone();
+        move |connection, caller| {
+            let served =
+                link::serve(connection, caller, guard.clone(), service.clone(), links.clone());
+            tasks.spawn(cancel.clone().run_until_cancelled_owned(served));
+        }
     }
 
     /// Checks calls to the node's own services on the peer listener, and adds a `PeerOrigin` to the
@@ -262,6 +163,13 @@ impl RaftNode {
     #[must_use]
     pub fn peer_guard(&self) -> PeerGuard {
         self.0.guard.clone()
+    }
+
+    /// openraft itself, for tests of what we assume of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn library(&self) -> &Library {
+        &self.0.raft
     }
 
     /// Connections to the other members.
@@ -405,8 +313,10 @@ impl RaftNode {
     }
 
     /// Returns a log index such that the state at or after it reflects every change that was
-    /// acknowledged before this call (Raft dissertation, section 6.4). Shared by concurrent
-    /// callers.
+    /// acknowledged before this call (Raft dissertation, section 6.4).
+    ///
+    /// Assumes of openraft that only answers to requests that were sent after this call confirm it.
+    /// The simulation tests that in `late_acknowledgements_confirm_no_read_at_a_replaced_leader`.
     ///
     /// # Errors
     ///
@@ -415,20 +325,21 @@ impl RaftNode {
         if self.0.stopping.load(Ordering::Acquire) {
             return Err(ReadError::Stopped);
         }
-        self.0.reads.read_index(&self.0.raft).await
+        let linearizer = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
+        Ok(LogIndex(linearizer.read_log_id().index()))
     }
 
     /// Tells a follower at once when `index` is committed: somebody there may wait for it.
     pub fn tell_commit(&self, node: NodeId, index: LogIndex) {
         if node != self.0.config.node {
-            self.0.awaited.at(node, index);
+            self.0.progress.waiters.at(node, index);
         }
     }
 
     /// Newest index whose effects can be read here and which was reported to the observer.
     #[must_use]
     pub fn applied(&self) -> LogIndex {
-        *self.0.applied.borrow()
+        *self.0.progress.applied.borrow()
     }
 
     /// Waits until `index` is applied here.
@@ -437,7 +348,7 @@ impl RaftNode {
     ///
     /// [`Stopped`] once it never will be.
     pub async fn wait_applied(&self, index: LogIndex) -> Result<(), Stopped> {
-        let mut applied = self.0.applied.clone();
+        let mut applied = self.0.progress.applied.clone();
         match applied.wait_for(|applied| *applied >= index).await {
             Ok(_) => Ok(()),
             Err(_) => Err(Stopped),
@@ -573,7 +484,9 @@ impl RaftNode {
         let stop = async {
             // So connections that peers hold open keep neither log nor state open.
             self.0.service.stop();
-            self.0.watchdog.stop().await;
+            if let Some(threads) = &self.0.threads {
+                threads.watchdog.stop().await;
+            }
             // The only error is that of a core that panicked, which is also stopped.
             drop(self.0.raft.shutdown().await);
             self.0.tasks.wait().await;
@@ -581,65 +494,14 @@ impl RaftNode {
         if tokio::time::timeout(STOP_TIMEOUT, stop).await.is_err() {
             tracing::warn!("Raft did not stop in time");
         }
-        self.0.state_thread.wait(STOP_TIMEOUT).await;
+        if let Some(threads) = &self.0.threads {
+            threads.state.wait(STOP_TIMEOUT).await;
+        }
     }
 }
 
 impl Inner {
     fn heard_within(&self) -> Duration {
-        Duration::from_millis(self.config.election_min_ms)
-    }
-
-    fn spawn_tasks(
-        &self,
-        publish: watch::Sender<RaftStatus>,
-        groups: Groups,
-        log: RaftLog,
-        observer: Arc<dyn ApplyObserver>,
-        hangs: mpsc::Receiver<DiskHangs>,
-        exit: Arc<Exit>,
-    ) {
-        let config = &self.config;
-        let monitor = Monitor {
-            raft: self.raft.clone(),
-            log,
-            bounds: Bounds {
-                heard_within: self.heard_within(),
-                log_bytes: config.snapshot_log_bytes,
-                keep_after_snapshot: config.keep_after_snapshot,
-            },
-            observer,
-            transfers: self.transfers.clone(),
-            hangs,
-            exit,
-            shutdown: self.cancel.clone(),
-        };
-        self.spawn(monitor.run());
-        self.spawn(groups.run(self.raft.clone()));
-        self.spawn(self.service.failover.clone().run(self.raft.clone(), self.pool.clone()));
-        self.spawn(follow(self.raft.clone(), self.pool.clone(), Arc::clone(&self.heard), publish));
-    }
-
-    fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
-        let cancel = self.cancel.clone();
-        self.tasks.spawn(async move { drop(cancel.run_until_cancelled(task).await) });
+        Duration::from_millis(self.config.election_max_ms)
     }
 }
-
-/// Adopts each change of membership and leadership, until the core stops.
-async fn follow(raft: Library, pool: PeerPool, heard: Heard, publish: watch::Sender<RaftStatus>) {
-    let mut server = raft.server_metrics();
-    let metrics = raft.metrics();
-    while server.changed().await.is_ok() {
-        let server = server.borrow_and_update().clone();
-        pool.learn(&server.membership_config);
-        let heard = heard.lock().map(|at| at.elapsed());
-        publish.send_replace(RaftStatus::changed(&metrics.borrow_watched(), &server, heard));
-    }
-}
-
-mod change;
-mod found;
-pub use change::MembershipStep;
-#[cfg(test)]
-mod tests;

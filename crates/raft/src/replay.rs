@@ -14,7 +14,7 @@ use crate::{
     codec,
     errors::RaftError,
     salvage::unreadable,
-    state_thread::{LAST_APPLIED, StateError, applied_state, apply_entry, snapshot_meta},
+    store::apply::{LAST_APPLIED, StateError, applied_state, apply_entry, snapshot_meta},
     types::{Entry, LogId},
 };
 

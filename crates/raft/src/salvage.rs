@@ -14,10 +14,12 @@ use strongroom_store_proto::store;
 use crate::{
     codec,
     errors::{RaftError, node_id},
-    log_store::decode_entry,
     replay::Replay,
-    state_thread::{StateError, applied_state, snapshot_meta},
     status::Member,
+    store::{
+        apply::{StateError, applied_state, snapshot_meta},
+        log_store::decode_entry,
+    },
     types::{Entry, LogId, Membership, PeerNode},
 };
 
@@ -70,8 +72,8 @@ pub fn remains(log: &RaftLog, state: &StateDb) -> Result<Remains, RaftError> {
         Ok(())
     };
     entries_after(log, applied, rest).map_err(unreadable)?;
-    let (applied, last) =
-        (applied.map_or(0, |it| it.index), last.map_or((0, 0), |it| (it.index, it.leader_id.term)));
+    let applied = applied.map_or(0, |it| it.index);
+    let last = last.map_or((0, 0), |it| (it.index, it.leader_id.term));
     let members = membership.nodes();
     let member = |(id, peer): (&u64, &PeerNode)| Some(Member::from_peer(node_id(*id)?, peer));
     Ok(Remains {

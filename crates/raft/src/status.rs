@@ -299,6 +299,7 @@ mod tests {
             current_leader: Some(2),
             membership_config: Arc::default(),
             committed_membership_config: Arc::default(),
+            last_leader_contact: None,
         };
         let status = RaftStatus::changed(&metrics, &server, None);
         assert_eq!(status.role, RaftRole::Follower);
@@ -308,7 +309,8 @@ mod tests {
 
     #[test]
     fn a_change_of_voters_counts_once_it_is_complete_and_committed() {
-        let (one, two) = (BTreeSet::from([1]), BTreeSet::from([1, 2]));
+        let one = BTreeSet::from([1]);
+        let two = BTreeSet::from([1, 2]);
         let membership = |index, voters: &[&BTreeSet<u64>]| {
             let voters = voters.iter().copied().cloned().collect();
             let nodes = two.iter().map(|id| (*id, PeerNode::default())).collect::<BTreeMap<_, _>>();

@@ -1,10 +1,11 @@
 //! The type parameters of the Raft library.
 
-use std::{fmt, time::Instant};
+use std::fmt;
 
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use strongroom_base::Incarnation;
+use tokio::time::Instant;
 
 openraft::declare_raft_types!(
     /// The types of this product's Raft log.
@@ -23,7 +24,7 @@ pub(crate) type Membership = openraft::alias::StoredMembershipOf<TypeConfig>;
 pub(crate) type Members = openraft::Membership<u64, PeerNode>;
 pub(crate) type SnapshotMeta = openraft::alias::SnapshotMetaOf<TypeConfig>;
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub(crate) type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
+pub(crate) type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 
 macro_rules! opaque_bytes {
     ($(#[$doc:meta])* $name:ident) => {

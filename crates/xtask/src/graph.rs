@@ -43,7 +43,9 @@ const OWNED: [(&str, &str); 3] =
     [("openraft", "raft"), ("rocksdb", "storage"), ("librocksdb-sys", "storage")];
 
 /// Additional imports of a crate's tests beyond its row, with the reason.
-const IN_TESTS: [(&str, &str); 2] = [
+const IN_TESTS: [(&str, &str); 3] = [
+    // Its simulation is judged by the checker of the fault tests.
+    ("raft", "jepsen"),
     // Each member of AWS's requests must arrive in a real message.
     ("aws", "wire"),
     // Decisions are tested on the state machine for which they are made.

@@ -10,10 +10,12 @@ use super::RaftNode;
 use crate::{
     codec,
     errors::RaftError,
-    log_store::blocking,
-    state_machine::Snapshot,
-    state_thread::{StateError, applied_state, snapshot_meta},
     status::Member,
+    store::{
+        apply::{StateError, applied_state, snapshot_meta},
+        log_store::blocking,
+        state_machine::Snapshot,
+    },
     types::{Membership, Vote},
 };
 

@@ -3,12 +3,19 @@
 use std::{path::Path, time::SystemTime};
 
 use strongroom_base::ClusterId;
-use strongroom_net::{DevelopmentCa, Names, TlsPaths, Validity};
+use strongroom_net::{CertStore, DevelopmentCa, Names, TlsPaths, Validity};
 use strongroom_state::Applied;
-use strongroom_storage::{DataDir, FatalHook, LogOptions, StateOptions, StorageError};
+use strongroom_storage::{
+    DataDir, FatalHook, LogOptions, RaftLog, StateDb, StateOptions, StorageError,
+};
+use tokio::sync::mpsc;
 
 use super::*;
-use crate::errors::FatalReason;
+use crate::{
+    ApplyObserver, Authority,
+    errors::FatalReason,
+    store::{log_io::DiskLog, watchdog::Exit},
+};
 
 /// On a healthy machine, no step of these tests takes longer.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -22,7 +29,7 @@ impl ApplyObserver for Nobody {
 }
 
 /// A node in `root` with its log, and the reasons for which it would end its process.
-async fn started(root: &Path) -> (RaftNode, RaftLog, mpsc::UnboundedReceiver<FatalReason>) {
+async fn started(root: &Path) -> (RaftNode, DiskLog, mpsc::UnboundedReceiver<FatalReason>) {
     let (cluster, id) = (ClusterId::from_bytes([1; 16]), NodeId::new(1).unwrap());
     let validity = Validity::days(SystemTime::now(), 1);
     let ca = DevelopmentCa::create(&root.join("ca"), cluster, validity).unwrap();
@@ -37,7 +44,7 @@ async fn started(root: &Path) -> (RaftNode, RaftLog, mpsc::UnboundedReceiver<Fat
     let node = RaftNode::start(
         RaftConfig::new(cluster, id, directory.incarnation()),
         log.clone(),
-        state,
+        state.clone(),
         CertStore::load(paths).unwrap(),
         Arc::new(Nobody),
         Authority::anyone(),
@@ -45,7 +52,7 @@ async fn started(root: &Path) -> (RaftNode, RaftLog, mpsc::UnboundedReceiver<Fat
     )
     .await
     .unwrap();
-    (node, log, reasons)
+    (node, DiskLog { log, state }, reasons)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -65,16 +72,8 @@ async fn a_core_that_was_told_to_stop_is_none_however_late_that_is_seen() {
     let (node, log, mut reasons) = started(root.path()).await;
     node.shutdown().await;
     let hook = Arc::new(|reason: &FatalReason| panic!("{reason}"));
-    let monitor = Monitor {
-        raft: node.0.raft.clone(),
-        log,
-        observer: Arc::new(Nobody),
-        bounds: Bounds { heard_within: PATIENCE, log_bytes: 1, keep_after_snapshot: 1 },
-        transfers: Transfers::default(),
-        hangs: mpsc::channel(1).1,
-        exit: Arc::new(Exit::new(hook)),
-        shutdown: node.0.cancel.clone(),
-    };
+    let exit = Arc::new(Exit::new(hook));
+    let monitor = node.0.monitor(Arc::new(log), Arc::new(Nobody), mpsc::channel(1).1, exit);
     tokio::time::timeout(PATIENCE, monitor.run()).await.unwrap();
     assert!(reasons.try_recv().is_err());
 }

@@ -11,7 +11,7 @@ use openraft::{
 use strongroom_base::{ClusterId, LogIndex, NodeId};
 use strongroom_raft::{
     ApplyObserver,
-    conformance::{LogStore, NoGate, StateMachine, TypeConfig},
+    conformance::{DiskLog, LogStore, NoGate, StateMachine, StateThread, TypeConfig},
 };
 use strongroom_state::{Applied, Proposers};
 use strongroom_storage::{DataDir, FatalHook, LogOptions, RaftLog, StateDb, StateOptions};
@@ -38,9 +38,10 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for Directories {
         let fatal: FatalHook = Arc::new(|error| panic!("storage failed: {error}"));
         let log = RaftLog::open(&directory, LogOptions::default(), Arc::clone(&fatal)).unwrap();
         let state = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
-        let machine =
-            StateMachine::open(state.clone(), NoGate, Proposers::Anyone, Arc::new(Nobody)).unwrap();
-        Ok((temporary, LogStore::new(log, state), machine))
+        let thread =
+            StateThread::start(state.clone(), NoGate, Proposers::Anyone, Arc::new(Nobody)).unwrap();
+        let log = LogStore::new(Arc::new(DiskLog { log, state }));
+        Ok((temporary, log, StateMachine::new(Arc::new(thread))))
     }
 }
 

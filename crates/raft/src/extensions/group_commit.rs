@@ -4,14 +4,22 @@
 //! An append costs a message to each follower and back, a sync on each node, and a dozen task
 //! wake-ups, whether it carries one entry or thirty; and a leader gets batches from every member.
 //! So only one group is in progress at a time. If the round trip to a quorum is long, groups overlap.
+//!
+//! # What this assumes of openraft
+//!
+//! - `client_write_many` appends its commands together, and returns their results in their order.
+//!   Test: `proposals_of_a_group_share_a_sync_and_each_gets_its_own_result`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use openraft::errors::RaftError;
+use openraft::{errors::RaftError, raft::WriteOption};
 use strongroom_base::LogIndex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
 
 use crate::{
     errors::ProposeError,
@@ -38,12 +46,12 @@ struct Proposal {
 pub(crate) struct Proposals(mpsc::Sender<Proposal>);
 
 /// Its other end.
-pub(crate) struct Groups(mpsc::Receiver<Proposal>);
+pub(crate) struct GroupCommitter(mpsc::Receiver<Proposal>);
 
 /// Both ends.
-pub(crate) fn proposals() -> (Proposals, Groups) {
+pub(crate) fn proposals() -> (Proposals, GroupCommitter) {
     let (sender, receiver) = mpsc::channel(WAITING_MAX);
-    (Proposals(sender), Groups(receiver))
+    (Proposals(sender), GroupCommitter(receiver))
 }
 
 impl Proposals {
@@ -60,7 +68,7 @@ impl Proposals {
     }
 }
 
-impl Groups {
+impl GroupCommitter {
     /// Appends one group after the other, until Raft stops.
     pub(crate) async fn run(mut self, raft: Library) {
         let mut group = Vec::new();
@@ -84,7 +92,9 @@ async fn append(raft: Library, group: Vec<Proposal>) {
         .map(|Proposal { command, since, answer }| (Command(command), (since, answer)))
         .unzip();
     // If Raft has stopped, the answers are dropped: the entries may be in the log.
-    let Ok(results) = raft.client_write_many(commands).await else { return };
+    let Ok(results) = raft.client_write_many(commands, WriteOption::default()).await else {
+        return;
+    };
     let mut results = results.zip(stream::iter(waiting));
     while let Some((result, (since, answer))) = results.next().await {
         let Ok(result) = result else { return };

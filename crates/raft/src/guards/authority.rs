@@ -9,7 +9,7 @@ use std::sync::Arc;
 use strongroom_state::Proposers;
 use strongroom_store_proto::store;
 
-use crate::member_list::{MemberListProofs, MemberLists};
+use crate::guards::member_list::{MemberListProofs, MemberLists};
 
 /// Signs and verifies snapshots. A snapshot is identified by the bytes of its manifest, which
 /// contains the hash of each of its files.

@@ -6,21 +6,19 @@
 //! node refuses a call that is meant for another directory than its own, or comes from another one
 //! than the membership names.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use strongroom_base::{ClusterId, Incarnation, NodeId, Plant, planted};
 use strongroom_net::ConnectInfo;
+use tokio::time::Instant;
 use tonic::{
     Request, Status,
     metadata::{Ascii, MetadataMap, MetadataValue},
     service::Interceptor,
 };
 
-use crate::{known_members::KnownMembers, member_list::MemberLists};
+use crate::guards::{known_members::KnownMembers, member_list::MemberLists};
 
 const CLUSTER: &str = "strongroom-cluster";
 const FROM_NODE: &str = "strongroom-from-node";
@@ -335,7 +333,7 @@ mod tests {
     use strongroom_store_proto::store;
 
     use super::*;
-    use crate::{authority::Authority, member_list::MemberListProofs};
+    use crate::guards::{authority::Authority, member_list::MemberListProofs};
 
     fn node(id: u64) -> NodeId {
         NodeId::new(id).unwrap()

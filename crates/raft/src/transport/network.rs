@@ -1,20 +1,15 @@
 //! Raft's calls to the other members.
 
-use std::{
-    future::Future,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
-use futures::Stream;
+use futures::{Stream, StreamExt as _};
 use openraft::{
     OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{Backoff, RPCOption},
     raft::{
-        AppendEntriesResponse, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
     vote::RaftLeaderId as _,
 };
@@ -23,23 +18,24 @@ use serde::de::DeserializeOwned;
 use strongroom_base::{Incarnation, LogIndex, NodeId, limits::PEER_MESSAGE_BYTES_MAX};
 use strongroom_storage::SnapshotDir;
 use strongroom_wire::peer::{RaftRequest, RaftResponse, raft_client::RaftClient};
+use tokio_util::sync::CancellationToken;
 use tonic::{Response, Status};
 
 use crate::{
-    authority::SnapshotProofs,
     codec,
     errors::node_id,
-    memory::PeerMemory,
-    pacing::Awaited,
-    peers::{Lane, PeerChannel, PeerPool},
-    pipeline::{self, Destination},
-    reads::Answers,
-    retention::Transfers,
-    snapshot_send,
-    snapshots::Held,
-    state_machine::Snapshot,
+    extensions::{
+        commit_notices::CommitWaiters, retention::Transfers, snapshot_requests::HeldSnapshot,
+    },
+    guards::{authority::SnapshotProofs, memory::PeerMemory, validate},
+    store::state_machine::Snapshot,
+    transport::{
+        messages::{AppendAnswer, VoteMessage},
+        peers::{Lane, PeerChannel, PeerPool},
+        pipeline::{self, Destination},
+        snapshot_send,
+    },
     types::{AppendRequest, AppendResult, LeaderId, LogId, PeerNode, TypeConfig, Vote},
-    validate,
 };
 
 pub(crate) type CallError = RPCError<TypeConfig>;
@@ -48,47 +44,27 @@ pub(crate) type Client = RaftClient<PeerChannel>;
 /// Creates a client for each peer and kind of traffic.
 #[derive(Clone)]
 pub(crate) struct Network {
-    pool: PeerPool,
-    memory: Arc<PeerMemory>,
-    transfers: Transfers,
-    awaited: Awaited,
-    answers: Answers,
-    snapshots: Arc<dyn SnapshotProofs>,
-    node: u64,
-    patience: Duration,
+    pub(crate) node: u64,
+    pub(crate) pool: PeerPool,
+    pub(crate) memory: Arc<PeerMemory>,
+    pub(crate) transfers: Transfers,
+    pub(crate) waiters: CommitWaiters,
+    pub(crate) snapshots: Arc<dyn SnapshotProofs>,
+    /// How long a request may stay unanswered. An answer waits for the peer's disk.
+    pub(crate) patience: Duration,
+    /// Cancelled when this node stops.
+    pub(crate) stopping: CancellationToken,
 }
 
 impl Network {
-    /// `patience`: how long an append may stay unanswered before the stream is abandoned. An answer
-    /// waits for the peer's disk.
-    pub(crate) fn new(
-        pool: PeerPool,
-        memory: Arc<PeerMemory>,
-        transfers: Transfers,
-        (awaited, answers): (Awaited, Answers),
-        snapshots: Arc<dyn SnapshotProofs>,
-        node: u64,
-        patience: Duration,
-    ) -> Self {
-        Self { pool, memory, transfers, awaited, answers, snapshots, node, patience }
-    }
-
     fn peer(&self, target: u64, node: &PeerNode, lane: Lane) -> Peer {
         Peer {
-            pool: self.pool.clone(),
-            memory: Arc::clone(&self.memory),
-            transfers: self.transfers.clone(),
-            awaited: self.awaited.clone(),
-            answers: self.answers.clone(),
-            snapshots: Arc::clone(&self.snapshots),
-            id: node_id(target),
+            network: self.clone(),
             address: node.address.clone(),
             incarnation: node.incarnation(),
-            client: None,
-            node: self.node,
+            clients: BTreeMap::new(),
             target,
             lane,
-            patience: self.patience,
         }
     }
 }
@@ -101,7 +77,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &PeerNode) -> Peer {
-        self.peer(target, node, Lane::Heartbeat)
+        self.peer(target, node, Lane::Calls)
     }
 
     async fn new_snapshot_client(&mut self, target: u64, node: &PeerNode) -> Peer {
@@ -111,8 +87,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// Records what one peer reports about itself.
 #[derive(Clone)]
-pub(crate) struct Remember {
-    answers: Answers,
+pub(crate) struct PeerRecorder {
     memory: Arc<PeerMemory>,
     peer: NodeId,
     incarnation: Incarnation,
@@ -120,7 +95,7 @@ pub(crate) struct Remember {
     leader: u64,
 }
 
-impl Remember {
+impl PeerRecorder {
     /// The newest entry that the peer acknowledged to this node as the leader of `term`.
     pub(crate) fn acknowledged(&self, term: u64, last: Option<LogId>) {
         if let Some(last) = last {
@@ -129,80 +104,70 @@ impl Remember {
         }
     }
 
-    /// The peer has answered a request of `term` without a higher vote.
-    pub(crate) fn followed(&self, term: u64, sent: Instant) {
-        self.answers.note(self.peer.value(), term, sent);
-    }
-
     /// See [`PeerMemory::voted`].
     fn voted(&self, vote: &Vote) {
         self.memory.voted(self.peer, self.incarnation, vote.leader_id);
     }
 }
 
-/// A peer, over one connection.
+/// A peer, for one kind of traffic.
 pub(crate) struct Peer {
-    pool: PeerPool,
-    memory: Arc<PeerMemory>,
-    transfers: Transfers,
-    awaited: Awaited,
-    answers: Answers,
-    snapshots: Arc<dyn SnapshotProofs>,
-    /// `None`: no node has such an id.
-    id: Option<NodeId>,
+    network: Network,
     address: String,
     /// `None`: the member was not there when the cluster was formed. The membership may name its
     /// directory later, while this value lives.
     incarnation: Option<Incarnation>,
-    /// Made with the first call.
-    client: Option<Client>,
-    node: u64,
+    /// Each is made with its first call.
+    clients: BTreeMap<Lane, Client>,
     target: u64,
     lane: Lane,
-    patience: Duration,
 }
 
 impl Peer {
     /// The node to call, if it is known which of its directories is meant.
-    fn remember(&mut self) -> Result<Remember, CallError> {
-        let peer = self.id.ok_or_else(|| unreachable("no node can have this id"))?;
-        self.incarnation = self.incarnation.or_else(|| self.pool.incarnation(peer));
+    fn remember(&mut self) -> Result<PeerRecorder, CallError> {
+        let peer = node_id(self.target).ok_or_else(|| unreachable("no node can have this id"))?;
+        self.incarnation = self.incarnation.or_else(|| self.network.pool.incarnation(peer));
         let incarnation =
             self.incarnation.ok_or_else(|| unreachable("the member was never started"))?;
-        let memory = Arc::clone(&self.memory);
-        Ok(Remember { answers: self.answers.clone(), memory, peer, incarnation, leader: self.node })
+        let memory = Arc::clone(&self.network.memory);
+        Ok(PeerRecorder { memory, peer, incarnation, leader: self.network.node })
     }
 
-    fn client(&mut self) -> Result<Client, CallError> {
-        if let Some(client) = &self.client {
+    fn client(&mut self, lane: Lane) -> Result<Client, CallError> {
+        if let Some(client) = self.clients.get(&lane) {
             return Ok(client.clone());
         }
-        let Remember { peer, incarnation, .. } = self.remember()?;
-        let channel = self.pool.connection(peer, self.lane, Some(incarnation), Some(&self.address));
+        let PeerRecorder { peer, incarnation, .. } = self.remember()?;
+        let channel =
+            self.network.pool.connection(peer, lane, Some(incarnation), Some(&self.address));
         let channel = channel.ok_or_else(|| unreachable("the peer's address can't be used"))?;
         let client = RaftClient::new(channel)
             .max_decoding_message_size(PEER_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(PEER_MESSAGE_BYTES_MAX);
-        Ok(self.client.insert(client).clone())
+        Ok(self.clients.entry(lane).or_insert(client).clone())
     }
 
     fn timeout(&self, action: RPCTypes, timeout: Duration) -> Timeout<TypeConfig> {
-        Timeout { action, id: self.node, target: self.target, timeout }
+        Timeout { action, id: self.network.node, target: self.target, timeout }
     }
 
-    /// One request and one answer, within the time that the library allows.
+    /// One request and one answer.
+    ///
+    /// The library proposes less than one interval of heartbeats as the timeout, which a distant peer
+    /// can't keep. We assume that it waits for a later answer, and counts it from the time of its
+    /// request. The simulation tests that in `a_cluster_keeps_its_leader_idle_and_under_load`.
     async fn call<T, F>(
         &mut self,
         action: RPCTypes,
-        option: &RPCOption,
         send: impl FnOnce(Client) -> F,
     ) -> Result<T, CallError>
     where
         T: DeserializeOwned,
         F: Future<Output = Result<Response<RaftResponse>, Status>>,
     {
-        let limit = option.soft_ttl();
-        match tokio::time::timeout(limit, send(self.client()?)).await {
+        let limit = self.network.patience;
+        match tokio::time::timeout(limit, send(self.client(Lane::Calls)?)).await {
             Ok(Ok(response)) => decode(&response.into_inner()),
             Ok(Err(status)) => Err(refused(&status)),
             Err(_) => Err(self.timeout(action, limit).into()),
@@ -244,19 +209,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn append_entries(
         &mut self,
         rpc: AppendRequest,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, CallError> {
-        let (request, sent) = (codec::request(&rpc), Instant::now());
+        _option: RPCOption,
+    ) -> Result<AppendResult, CallError> {
+        let request = codec::request(&rpc);
         let send = |mut client: Client| async move { client.append_entries(request).await };
-        let answer: AppendEntriesResponse<TypeConfig> =
-            self.call(RPCTypes::AppendEntries, &option, send).await?;
-        match &answer {
-            AppendEntriesResponse::HigherVote(vote) => {
-                require_credible(rpc.vote.leader_id.term, vote)?
-            }
-            _ => self.remember()?.followed(rpc.vote.leader_id.term, sent),
+        let answer: AppendAnswer = self.call(RPCTypes::AppendEntries, send).await?;
+        if let AppendAnswer::HigherVote(vote) = &answer {
+            require_credible(rpc.vote.leader_id.term, vote)?;
         }
-        Ok(answer)
+        answer.into_result(&rpc).ok_or_else(|| unreachable("the answer does not fit the request"))
     }
 
     fn stream_append<'s, S>(
@@ -267,29 +228,39 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     where
         S: Stream<Item = AppendRequest> + OptionalSend + Unpin + 'static,
     {
-        if self.lane == Lane::Heartbeat {
+        if self.lane == Lane::Calls {
             // One small request: no stream is set up for it.
             return openraft::network::stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
-            let timeout = self.timeout(RPCTypes::AppendEntries, self.patience);
+            let timeout = self.timeout(RPCTypes::AppendEntries, self.network.patience);
             let remember = self.remember()?;
-            let Remember { peer, incarnation, .. } = remember;
-            let to =
-                Destination { client: self.client()?, pool: self.pool.clone(), peer, incarnation };
-            let input = Box::pin(self.awaited.pace(peer, input));
-            pipeline::open(to, input, self.patience, timeout, remember).await
+            let PeerRecorder { peer, incarnation, .. } = remember;
+            let to = Destination {
+                client: self.client(self.lane)?,
+                pool: self.network.pool.clone(),
+                peer,
+                incarnation,
+            };
+            let input = Box::pin(self.network.waiters.pace(peer, input));
+            let opening = pipeline::open(to, input, self.network.patience, timeout, remember);
+            // The library reads a stream to its end, and keeps the log open until then.
+            let stopping = &self.network.stopping;
+            let opened = stopping.run_until_cancelled(opening).await;
+            let answers = opened.ok_or_else(|| unreachable("this node stops"))??;
+            Ok(answers.take_until(stopping.cancelled()).boxed())
         })
     }
 
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, CallError> {
+        let rpc = VoteMessage::from(rpc);
         let request = codec::request(&rpc);
         let send = |mut client: Client| async move { client.vote(request).await };
-        let answer: VoteResponse<TypeConfig> = self.call(RPCTypes::Vote, &option, send).await?;
+        let answer: VoteResponse<TypeConfig> = self.call(RPCTypes::Vote, send).await?;
         require_credible(rpc.vote.leader_id.term, &answer.vote)?;
         self.remember()?.voted(&answer.vote);
         Ok(answer)
@@ -298,11 +269,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, CallError> {
+        let rpc = VoteMessage::from(rpc);
         let request = codec::request(&rpc);
         let send = |mut client: Client| async move { client.pre_vote(request).await };
-        let answer: VoteResponse<TypeConfig> = self.call(RPCTypes::Vote, &option, send).await?;
+        let answer: VoteResponse<TypeConfig> = self.call(RPCTypes::Vote, send).await?;
         require_credible(rpc.vote.leader_id.term, &answer.vote)?;
         Ok(answer)
     }
@@ -314,14 +286,16 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let (meta, files) = (snapshot.meta, Held::new(snapshot.snapshot));
-        let client = self.client().map_err(StreamingError::from)?;
+        let meta = snapshot.meta;
+        let files = HeldSnapshot::new(snapshot.snapshot);
+        let client = self.client(self.lane).map_err(StreamingError::from)?;
         let remember = self.remember().map_err(StreamingError::from)?;
         let covered = meta.last_log_id.map_or(0, |last| last.index);
-        let transfer = self.transfers.begin(remember.peer, LogIndex(covered));
+        let transfer = self.network.transfers.begin(remember.peer, LogIndex(covered));
         let timeout = |after| self.timeout(RPCTypes::InstallSnapshot, after);
-        let signature = self.snapshots.sign(&files.manifest().encode_to_vec());
-        let (leader, last) = (vote.leader_id, meta.last_log_id);
+        let signature = self.network.snapshots.sign(&files.manifest().encode_to_vec());
+        let leader = vote.leader_id;
+        let last = meta.last_log_id;
         let answer = tokio::select! {
             closed = cancel => return Err(StreamingError::Closed(closed)),
             result = snapshot_send::send(client, signature, vote, &files, timeout) => result?,
@@ -338,11 +312,11 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest<TypeConfig>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, CallError> {
         let request: RaftRequest = codec::request(&rpc);
         let send = |mut client: Client| async move { client.transfer_leader(request).await };
-        self.call(RPCTypes::TransferLeader, &option, send).await
+        self.call(RPCTypes::TransferLeader, send).await
     }
 
     fn backoff(&self) -> Option<Backoff> {

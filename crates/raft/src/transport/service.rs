@@ -5,7 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, SystemTime},
 };
 
 use futures::{
@@ -20,29 +20,34 @@ use parking_lot::{Mutex, RwLock};
 use serde::de::DeserializeOwned;
 use strongroom_base::{Plant, planted};
 use strongroom_wire::peer::{RaftRequest, RaftResponse, SnapshotPart, raft_server};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
     codec,
     config::RaftConfig,
     errors::node_id,
-    failover::Failover,
-    identity::PeerOrigin,
-    known_members::KnownMembers,
-    log_store::LogStore,
-    memory::PeerMemory,
+    extensions::fast_failover::FastFailover,
+    guards::{
+        identity::PeerOrigin,
+        known_members::KnownMembers,
+        memory::PeerMemory,
+        validate::{self, Invalid},
+    },
     node::Library,
-    snapshot_receive::{Receiver, known_here, votes_alone},
+    store::log_store::LogStore,
+    transport::{
+        messages::{AppendAnswer, StreamAnswer, VoteMessage},
+        snapshot_receive::{Receiver, known_here, votes_alone},
+    },
     types::{AppendRequest, Members, TypeConfig, Vote},
-    validate::{self, Invalid},
 };
 
 /// A membership may arrive this much earlier than the list of members on which it is based.
 const LIST_PATIENCE: Duration = Duration::from_secs(1);
 
 /// When a leader was last heard of.
-pub(crate) type Heard = Arc<Mutex<Option<Instant>>>;
+pub(crate) type LeaderHeardAt = Arc<Mutex<Option<Instant>>>;
 
 /// Serves `strongroom.peer.v1.Raft`.
 #[derive(Clone)]
@@ -52,40 +57,44 @@ pub struct RaftService {
     serving: Arc<RwLock<Option<Serving>>>,
     members: KnownMembers,
     memory: Arc<PeerMemory>,
-    heard: Heard,
-    pub(crate) failover: Failover,
+    heard: LeaderHeardAt,
+    pub(crate) failover: FastFailover,
     /// Whether Raft's calls are answered yet.
     silent: watch::Sender<bool>,
     /// Newest term in which a leader's log contradicted this node's.
     parted: Arc<AtomicU64>,
+    /// A disk hangs if a write takes longer.
+    sync_max: Duration,
 }
 
 #[derive(Clone)]
 struct Serving {
     raft: Library,
     log: LogStore,
-    snapshots: Arc<Receiver>,
+    /// `None` if the state is not on a disk.
+    snapshots: Option<Arc<Receiver>>,
 }
 
 impl RaftService {
     pub(crate) fn new(
         raft: Library,
         log: LogStore,
-        snapshots: Receiver,
+        snapshots: Option<Receiver>,
         members: KnownMembers,
         memory: Arc<PeerMemory>,
-        heard: Heard,
+        heard: LeaderHeardAt,
         config: &RaftConfig,
     ) -> Self {
-        let serving = Serving { raft, log, snapshots: Arc::new(snapshots) };
+        let serving = Serving { raft, log, snapshots: snapshots.map(Arc::new) };
         Self {
             serving: Arc::new(RwLock::new(Some(serving))),
             members,
             memory,
-            failover: Failover::new(config, Arc::clone(&heard)),
+            failover: FastFailover::new(config, Arc::clone(&heard)),
             heard,
             silent: watch::Sender::new(config.silent),
             parted: Arc::default(),
+            sync_max: Duration::from_millis(config.election_max_ms),
         }
     }
 
@@ -126,6 +135,7 @@ impl RaftService {
         origin: Option<PeerOrigin>,
         requests: impl Stream<Item = Result<RaftRequest, Status>> + Send + Unpin + 'static,
     ) -> Result<BoxStream<'static, Result<RaftResponse, Status>>, Status> {
+        self.require_working_disk()?;
         let refusal = Arc::new(Mutex::new(None));
         let refused = Arc::clone(&refusal);
         let service = self.clone();
@@ -148,12 +158,21 @@ impl RaftService {
             }
         });
         let answers = self.serving()?.raft.stream_append(appends).map(|answer| match answer {
-            Ok(answer) => Ok(codec::response(&answer)),
+            Ok(answer) => Ok(codec::response::<StreamAnswer>(&answer.map_err(Into::into))),
             Err(fatal) => Err(stopped(fatal)),
         });
         let end = stream::once(async move { refusal.lock().take() });
         let end = end.filter_map(|status| async move { status.map(Err) });
         Ok(Box::pin(answers.chain(end)))
+    }
+
+    /// The library answers a request without entries at once. But a member that can take no entries
+    /// must not look healthy: its leader would count on it in a change of the members.
+    fn require_working_disk(&self) -> Result<(), Status> {
+        if self.serving()?.log.flush_lag() > self.sync_max {
+            return Err(Status::unavailable("the disk of this node hangs"));
+        }
+        Ok(())
     }
 
     /// Lets the request of a leader in.
@@ -190,7 +209,8 @@ impl RaftService {
         if own.is_none_or(|own| own == theirs) {
             return Ok(());
         }
-        let (term, index) = (append.vote.leader_id.term, theirs.index);
+        let term = append.vote.leader_id.term;
+        let index = theirs.index;
         if self.parted.fetch_max(term, Ordering::Relaxed) < term {
             let leader = append.vote.leader_id.node_id;
             tracing::error!(
@@ -237,6 +257,12 @@ impl RaftService {
         };
         self.members.lists().wait_until(LIST_PATIENCE, || check().is_ok()).await;
         Ok(check()?)
+    }
+
+    fn decode_vote(&self, request: &RaftRequest) -> Result<VoteRequest<TypeConfig>, Status> {
+        let message: VoteMessage = decode(request)?;
+        let (own, _) = known_here(&self.serving()?.raft);
+        Ok(message.into_request(own))
     }
 
     /// A peer's vote must be for itself, in a term that can result from elections.
@@ -319,12 +345,15 @@ impl raft_server::Raft for RaftService {
         let append = decode_append(request.get_ref())?;
         self.admit(origin.as_ref(), &append).await?;
         let answer = self.serving()?.raft.append_entries(append).await.map_err(call_stopped)?;
-        Ok(Response::new(codec::response(&answer)))
+        if answer.is_ok() {
+            self.require_working_disk()?;
+        }
+        Ok(Response::new(codec::response(&AppendAnswer::from(answer))))
     }
 
     async fn vote(&self, request: Request<RaftRequest>) -> Result<Response<RaftResponse>, Status> {
         let origin = request.extensions().get::<PeerOrigin>().copied();
-        let vote: VoteRequest<TypeConfig> = decode(request.get_ref())?;
+        let vote = self.decode_vote(request.get_ref())?;
         self.check_vote(origin.as_ref(), &vote.vote)?;
         self.note_term(origin.as_ref(), vote.vote.leader_id.term);
         let answer = self.serving()?.raft.vote(vote).await.map_err(call_stopped)?;
@@ -336,7 +365,7 @@ impl raft_server::Raft for RaftService {
         request: Request<RaftRequest>,
     ) -> Result<Response<RaftResponse>, Status> {
         let origin = request.extensions().get::<PeerOrigin>().copied();
-        let vote: VoteRequest<TypeConfig> = decode(request.get_ref())?;
+        let vote = self.decode_vote(request.get_ref())?;
         self.check_vote(origin.as_ref(), &vote.vote)?;
         let mut answer = self.serving()?.raft.pre_vote(vote).await.map_err(call_stopped)?;
         answer.vote_granted &= !self.failover.is_back(&answer.vote);
@@ -364,6 +393,7 @@ impl raft_server::Raft for RaftService {
         if votes_alone(&raft) {
             return Err(Invalid::OnlyVoter.into());
         }
+        let snapshots = snapshots.ok_or_else(|| Status::unimplemented("this node has no disk"))?;
         let answer = snapshots.receive(&raft, origin, request.into_inner()).await?;
         Ok(Response::new(codec::response(&answer)))
     }

@@ -7,7 +7,6 @@ use futures::{
     stream::{self, BoxStream},
 };
 use strongroom_base::{NodeId, Plant, planted};
-use strongroom_net::LinkStream;
 use strongroom_wire::peer::{ProposeRequest, ProposeResponse, RaftRequest, RaftResponse};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::{IntervalStream, ReceiverStream};
@@ -18,7 +17,10 @@ use super::{
     BATCHES_MAX, Links, PING_EVERY,
     frame::{Frame, Frames},
 };
-use crate::{identity::PeerMetadata, known_members::KnownMembers};
+use crate::{
+    guards::{identity::PeerMetadata, known_members::KnownMembers},
+    transport::dial::PeerConnection,
+};
 
 /// Acknowledgements that may wait for Raft to take them.
 const ANSWERS_MAX: usize = 64;
@@ -39,7 +41,7 @@ pub(crate) struct Follower {
 ///
 /// The follower's refusal, or why the connection broke.
 pub(crate) async fn open(
-    connection: LinkStream,
+    connection: PeerConnection,
     mut metadata: PeerMetadata,
     follower: Follower,
     requests: impl Stream<Item = RaftRequest> + Send + 'static,
@@ -67,7 +69,7 @@ pub(crate) async fn open(
 }
 
 async fn run(
-    link: Framed<LinkStream, Frames>,
+    link: Framed<PeerConnection, Frames>,
     follower: &Follower,
     requests: impl Stream<Item = RaftRequest> + Send,
     answered: &mpsc::Sender<Answer>,
@@ -138,7 +140,8 @@ mod tests {
     #[tokio::test]
     async fn a_follower_that_left_gets_no_verdict_over_a_link_that_is_still_open() {
         let [leader, node] = [1, 2].map(|id| NodeId::new(id).unwrap());
-        let (members, links) = (KnownMembers::new(Authority::anyone().members), Links::default());
+        let members = KnownMembers::new(Authority::anyone().members);
+        let links = Links::default();
         links.admit_batches(|_, _| {
             let result = Some(propose_response::Result::Applied(Applied::default()));
             future::ready(ProposeResponse { result }).boxed()

@@ -10,30 +10,33 @@ use std::{
     time::Duration,
 };
 
+use futures::future::select_ok;
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use strongroom_base::{Incarnation, NodeId};
-use strongroom_net::{CertStore, Connector, LinkConnector, LinkStream};
 use tonic::{
     Status,
     service::interceptor::InterceptedService,
     transport::{Channel, Endpoint},
 };
-use tower::Service as _;
 
 use crate::{
-    identity::{LocalIdentity, PeerMetadata},
-    known_members::KnownMembers,
-    link::{Follower, Links},
-    route::{self, Addresses, Route},
+    guards::{
+        identity::{LocalIdentity, PeerMetadata},
+        known_members::KnownMembers,
+    },
     status::directory,
+    transport::{
+        dial::{CONNECT_TIMEOUT, Dial, PeerConnection},
+        link::{Follower, Links},
+        route::{self, Addresses, Route},
+    },
     types::Membership,
 };
 
 /// A connection to a peer; its calls carry this node's identity.
 pub type PeerChannel = InterceptedService<Channel, PeerMetadata>;
 
-/// Resolving, connecting and the handshake together.
-pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A connection that is silent for this long is sent a keep-alive ping.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(3);
 /// A connection that does not answer the ping for this long is dropped.
@@ -46,14 +49,13 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 /// What goes over a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// Votes, leader transfer, and AppendEntries with entries for a peer that has no links.
+    /// Heartbeats, votes, handovers, and the node's own calls. Members ask each other for reports all
+    /// the time, so an election finds this connection open. A new one would cost two round trips.
+    Calls,
+    /// Entries, for a peer that has no links.
     Replication,
-    /// Heartbeats and confirmations of leadership.
-    Heartbeat,
     /// Snapshots.
     Snapshot,
-    /// The node's own calls.
-    Node,
 }
 
 /// Connections to the other members.
@@ -62,7 +64,7 @@ pub struct PeerPool(Arc<Inner>);
 
 struct Inner {
     local: LocalIdentity,
-    store: Arc<CertStore>,
+    dialer: Arc<dyn Dial>,
     /// From the configuration; they override those of the membership.
     configured: BTreeMap<NodeId, String>,
     members: KnownMembers,
@@ -78,18 +80,24 @@ struct Known {
     told: BTreeMap<NodeId, String>,
     channels: BTreeMap<(NodeId, Lane), (Addresses, Channel)>,
     /// They share the addresses of the channels for replication.
-    link_routes: BTreeMap<NodeId, Route<LinkConnector>>,
+    link_routes: BTreeMap<NodeId, Route>,
 }
 
 impl PeerPool {
     pub(crate) fn new(
         local: LocalIdentity,
-        store: Arc<CertStore>,
+        dialer: Arc<dyn Dial>,
         configured: BTreeMap<NodeId, String>,
         members: KnownMembers,
     ) -> Self {
-        let (links, known) = (Links::default(), Mutex::default());
-        Self(Arc::new(Inner { local, store, configured, members, links, known }))
+        Self(Arc::new(Inner {
+            local,
+            dialer,
+            configured,
+            members,
+            links: Links::default(),
+            known: Mutex::default(),
+        }))
     }
 
     /// The links between this node and its leader or followers.
@@ -162,7 +170,7 @@ impl PeerPool {
     /// runtime.
     #[must_use]
     pub fn channel(&self, node: NodeId) -> Option<PeerChannel> {
-        self.connection(node, Lane::Node, self.0.members.incarnation(node), None)
+        self.connection(node, Lane::Calls, self.0.members.incarnation(node), None)
     }
 
     /// The data directory that the membership names for a node, if any.
@@ -179,15 +187,14 @@ impl PeerPool {
         incarnation: Option<Incarnation>,
         address: &str,
     ) -> Option<PeerChannel> {
-        self.connection(node, Lane::Node, incarnation, Some(address))
+        self.connection(node, Lane::Calls, incarnation, Some(address))
     }
 
     /// A connection to whichever node is at `address`, for a node that knows no other member yet.
     /// Needs the async runtime.
     #[must_use]
     pub fn channel_at(&self, address: &str) -> Option<PeerChannel> {
-        let connector = Connector::to_any_node(Arc::clone(&self.0.store), CONNECT_TIMEOUT);
-        let channel = dial(connector, &only(address))?;
+        let channel = self.lazy_channel(None, &only(address))?;
         Some(InterceptedService::new(channel, self.metadata(None)))
     }
 
@@ -195,8 +202,7 @@ impl PeerPool {
     /// there. Needs the async runtime.
     #[must_use]
     pub fn channel_only_at(&self, node: NodeId, address: &str) -> Option<PeerChannel> {
-        let connector = Connector::new(Arc::clone(&self.0.store), node, CONNECT_TIMEOUT);
-        let channel = dial(connector, &only(address))?;
+        let channel = self.lazy_channel(Some(node), &only(address))?;
         Some(InterceptedService::new(channel, self.metadata(self.0.members.incarnation(node))))
     }
 
@@ -223,8 +229,7 @@ impl PeerPool {
         } else {
             let route = Addresses::default();
             route.add(addresses);
-            let connector = Connector::new(Arc::clone(&self.0.store), node, CONNECT_TIMEOUT);
-            let channel = dial(connector, &route)?;
+            let channel = self.lazy_channel(Some(node), &route)?;
             known.channels.insert((node, lane), (route, channel.clone()));
             channel
         };
@@ -238,37 +243,52 @@ impl PeerPool {
         &self,
         node: NodeId,
         incarnation: Incarnation,
-    ) -> Result<Option<(LinkStream, PeerMetadata, Follower)>, Status> {
-        let dialling = {
+    ) -> Result<Option<(PeerConnection, PeerMetadata, Follower)>, Status> {
+        let route = {
             let Known { channels, link_routes, .. } = &mut *self.0.known.lock();
             let Some((addresses, _)) = channels.get(&(node, Lane::Replication)) else {
                 return Ok(None);
             };
-            let Some(first) = addresses.first() else { return Ok(None) };
-            let route = link_routes.entry(node).or_insert_with(|| {
-                let connector = Connector::new(Arc::clone(&self.0.store), node, CONNECT_TIMEOUT);
-                Route::new(connector.for_link(), addresses.clone())
-            });
-            route.call(first)
+            link_routes.entry(node).or_insert_with(|| Route::new(addresses.clone())).clone()
         };
+        let dialling = route.dial(|address| self.0.dialer.for_link(node, address));
         let connection = dialling.await.map_err(|error| Status::unavailable(error.to_string()))?;
         let follower =
             Follower { node, members: self.0.members.clone(), links: self.0.links.clone() };
         Ok(connection.map(|connection| (connection, self.metadata(Some(incarnation)), follower)))
     }
 
-    /// Whether a new connection to a member fails at once. One to a silent machine does not.
+    /// Whether a new connection to a member fails at once, at each of its addresses. One to a silent
+    /// machine does not.
     pub(crate) async fn is_gone(&self, node: NodeId) -> bool {
-        let Some(incarnation) = self.incarnation(node) else { return false };
-        self.connection(node, Lane::Replication, Some(incarnation), None);
-        let all_fail = async {
-            // Each failure leads to its next address.
-            for _ in 0..route::KEPT {
-                self.dial_link(node, incarnation).await.err()?;
-            }
-            Some(())
-        };
-        tokio::time::timeout(CONNECT_TIMEOUT / 4, all_fail).await == Ok(Some(()))
+        // This gathers the addresses, if the node was never called.
+        drop(self.channel(node));
+        let addresses =
+            self.0.known.lock().channels.get(&(node, Lane::Calls)).map(|(route, _)| route.all());
+        let Some(addresses) = addresses else { return false };
+        let dials = addresses.into_iter().map(|address| self.0.dialer.for_link(node, address));
+        // A refusal takes one round trip, and two if a proxy accepts the connection first.
+        let first_success = tokio::time::timeout(CONNECT_TIMEOUT / 2, select_ok(dials));
+        matches!(first_success.await, Ok(Err(_)))
+    }
+
+    /// A connection to the first of the addresses that works, opened by its first call. `None` if
+    /// there is no address.
+    fn lazy_channel(&self, node: Option<NodeId>, addresses: &Addresses) -> Option<Channel> {
+        let endpoint = Endpoint::from(addresses.first()?)
+            .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
+            .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+            .keep_alive_while_idle(true)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        let route = Route::new(addresses.clone());
+        let dialer = Arc::clone(&self.0.dialer);
+        let connector = tower::service_fn(move |_first_address| {
+            let route = route.clone();
+            let dialer = Arc::clone(&dialer);
+            async move { route.dial(|address| dialer.for_calls(node, address)).await.map(TokioIo::new) }
+        });
+        Some(endpoint.connect_with_connector_lazy(connector))
     }
 
     fn metadata(&self, to: Option<Incarnation>) -> PeerMetadata {
@@ -280,15 +300,4 @@ fn only(address: &str) -> Addresses {
     let addresses = Addresses::default();
     addresses.add([address]);
     addresses
-}
-
-/// A lazy connection to the first of the addresses that works; `None` if there is none.
-fn dial(connector: Connector, addresses: &Addresses) -> Option<Channel> {
-    let endpoint = Endpoint::from(addresses.first()?)
-        .http2_keep_alive_interval(KEEP_ALIVE_EVERY)
-        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
-        .keep_alive_while_idle(true)
-        .initial_stream_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-    Some(endpoint.connect_with_connector_lazy(Route::new(connector, addresses.clone())))
 }

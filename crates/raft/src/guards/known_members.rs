@@ -10,7 +10,7 @@ use parking_lot::RwLock;
 use strongroom_base::{Incarnation, NodeId};
 
 use crate::{
-    member_list::{MemberList, MemberLists},
+    guards::member_list::{MemberList, MemberLists},
     types::Members,
 };
 

@@ -19,18 +19,15 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Status, Streaming};
 
 use crate::{
-    authority::SnapshotProofs,
     codec,
-    identity::PeerOrigin,
-    known_members::KnownMembers,
-    log_store::blocking,
+    extensions::snapshot_requests::HeldSnapshot,
+    guards::{
+        authority::SnapshotProofs, identity::PeerOrigin, known_members::KnownMembers, validate,
+    },
     node::Library,
-    service::require_own,
-    snapshots::Held,
-    state_machine::Snapshot,
-    state_thread::is_described_by,
+    store::{apply::is_described_by, log_store::blocking, state_machine::Snapshot},
+    transport::service::require_own,
     types::{LogId, SnapshotMeta, TypeConfig, Vote},
-    validate,
 };
 
 /// The next part comes within this time.
@@ -53,7 +50,8 @@ impl Receiver {
         members: KnownMembers,
         proofs: Arc<dyn SnapshotProofs>,
     ) -> Self {
-        let (under_way, turn) = (Mutex::default(), Arc::default());
+        let under_way = Mutex::default();
+        let turn = Arc::default();
         Self { state, members, proofs, under_way, turn }
     }
 
@@ -137,10 +135,11 @@ impl Transfer {
             "receiving a snapshot"
         );
         let dir = self.write(manifest).await?;
-        let (state, described) = (self.state, meta.clone());
+        let state = self.state;
+        let described = meta.clone();
         let verify =
             move || state.verify(&dir, |view| is_described_by(view, &described)).map(|()| dir);
-        let dir = Held::new(blocking(verify).await.map_err(refused)?);
+        let dir = HeldSnapshot::new(blocking(verify).await.map_err(refused)?);
         // Checked against the data that is known by now, not when the first part arrived.
         validate::snapshot(&vote, &meta, known_here(raft).1)?;
         raft.install_full_snapshot(vote, Snapshot { meta, snapshot: dir.clone() })

@@ -1,7 +1,4 @@
 //! The replicated state with the interface that the library needs: apply, checkpoint, install.
-//!
-//! Does no work itself: [`StateThread`] changes and freezes the state, blocking
-//! tasks read and hash files.
 
 use std::{io, sync::Arc};
 
@@ -10,20 +7,12 @@ use openraft::{
     OptionalSend, RaftSnapshotBuilder,
     storage::{EntryResponder, RaftStateMachine},
 };
-use strongroom_base::LogIndex;
-use strongroom_state::Proposers;
-use strongroom_storage::{SnapshotDir, StateDb};
-use tokio::sync::watch;
+use strongroom_storage::SnapshotDir;
 
 use crate::{
     codec,
-    gate::ApplyGate,
-    log_store::blocking,
-    pacing::Awaited,
-    snapshots::{Snapshots, Taking},
-    state_thread::{
-        ApplyObserver, Item, StateError, StateThread, ThreadEnd, applied_state, index_of,
-    },
+    extensions::snapshot_requests::{SnapshotInProgress, Snapshots},
+    store::apply::{ApplyProgress, Item, StateError, index_of},
     types::{LogId, Membership, SnapshotMeta, TypeConfig},
 };
 
@@ -34,53 +23,46 @@ const CHUNK_BYTES: usize = 2 * 1024 * 1024;
 
 pub(crate) type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotDir>;
 
+/// Where the replicated state is kept: in RocksDB, or in memory in a simulation.
+#[tonic::async_trait]
+pub trait StateIo: Send + Sync {
+    /// Follows what is applied.
+    fn progress(&self) -> ApplyProgress;
+
+    /// The last applied log id, and the membership.
+    async fn applied_state(&self) -> io::Result<(Option<LogId>, Membership)>;
+
+    /// Applies committed entries that follow the last applied one, all in one write. Waits until
+    /// they are durable in this node's own log.
+    async fn apply(&self, items: Vec<Item>) -> Result<(), StateError>;
+
+    /// Takes a snapshot, while entries are applied.
+    async fn take_snapshot(&self) -> io::Result<(SnapshotMeta, SnapshotDir)>;
+
+    /// The newest snapshot, also of an earlier run.
+    fn newest_snapshot(&self) -> Option<SnapshotDir>;
+
+    /// Replaces the whole state by that of a snapshot. If `meta` doesn't describe the snapshot's
+    /// state, nothing is replaced.
+    async fn install(&self, meta: SnapshotMeta, dir: SnapshotDir) -> Result<(), StateError>;
+}
+
 /// The state and its newest snapshot.
 pub struct StateMachine {
-    state: StateDb,
-    thread: StateThread,
+    state: Arc<dyn StateIo>,
     snapshots: Snapshots,
 }
 
 impl StateMachine {
-    /// Starts the thread that applies the batches of `proposers` to the state, and looks for a
-    /// snapshot of an earlier run.
-    ///
-    /// # Errors
-    ///
-    /// If state or snapshot can't be read.
-    pub fn open(
-        state: StateDb,
-        gate: impl ApplyGate,
-        proposers: Proposers,
-        observer: Arc<dyn ApplyObserver>,
-    ) -> io::Result<Self> {
-        let thread = StateThread::start(state.clone(), gate, proposers, observer)?;
-        Ok(Self { state, thread, snapshots: Snapshots::default() })
-    }
-
-    /// Newest index whose effects are in the state and were reported to the observer.
-    pub(crate) fn applied(&self) -> watch::Receiver<LogIndex> {
-        self.thread.applied()
-    }
-
-    /// The entries that followers should apply at once.
-    pub(crate) fn awaited(&self) -> Awaited {
-        self.thread.awaited.clone()
-    }
-
-    /// By which the end of the state thread is awaited.
-    pub(crate) fn thread_end(&self) -> ThreadEnd {
-        self.thread.end()
+    /// The library's view of `state`.
+    #[must_use]
+    pub fn new(state: Arc<dyn StateIo>) -> Self {
+        Self { state, snapshots: Snapshots::default() }
     }
 
     /// The snapshots that are taken of the state.
     pub(crate) fn snapshots(&self) -> Snapshots {
         self.snapshots.clone()
-    }
-
-    fn builder(&self) -> SnapshotBuilder {
-        let (state, thread) = (self.state.clone(), self.thread.clone());
-        SnapshotBuilder { state, thread, taking: self.snapshots.begin() }
     }
 }
 
@@ -89,8 +71,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
-        let state = self.state.clone();
-        blocking(move || applied_state(&state.latest())).await
+        self.state.applied_state().await
     }
 
     async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
@@ -106,15 +87,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             }
             chunk.push(item);
             if chunk.len() >= CHUNK_ENTRIES_MAX || bytes >= CHUNK_BYTES {
-                self.thread.apply(std::mem::take(&mut chunk)).await?;
+                self.state.apply(std::mem::take(&mut chunk)).await?;
                 bytes = 0;
             }
         }
-        Ok(self.thread.apply(chunk).await?)
+        Ok(self.state.apply(chunk).await?)
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        self.builder()
+        SnapshotBuilder { state: Arc::clone(&self.state), taking: self.snapshots.begin() }
     }
 
     async fn install_snapshot(
@@ -122,7 +103,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         meta: &SnapshotMeta,
         snapshot: SnapshotDir,
     ) -> io::Result<()> {
-        Ok(self.thread.install(meta.clone(), snapshot).await?)
+        Ok(self.state.install(meta.clone(), snapshot).await?)
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
@@ -140,21 +121,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
 /// Takes a snapshot while entries are applied.
 pub struct SnapshotBuilder {
-    state: StateDb,
-    thread: StateThread,
-    taking: Taking,
+    state: Arc<dyn StateIo>,
+    taking: SnapshotInProgress,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotDir;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
-        // Most of the data is written to disk while `apply` continues. So freezing blocks it only
-        // briefly, and hashing not at all.
-        let state = self.state.clone();
-        blocking(move || state.flush().and_then(|()| state.merge_small_files())).await?;
-        let (meta, checkpoint) = self.thread.freeze().await?;
-        let snapshot = blocking(move || checkpoint.finish()).await?;
+        let (meta, snapshot) = self.state.take_snapshot().await?;
         self.taking.finished(index_of(meta.last_log_id));
         Ok(Snapshot { meta, snapshot })
     }

@@ -111,7 +111,8 @@ impl Decoder for Frames {
 }
 
 fn parse(mut bytes: Bytes) -> Option<Frame> {
-    let (kind, number) = (bytes.try_get_u8().ok()?, bytes.try_get_u64().ok()?);
+    let kind = bytes.try_get_u8().ok()?;
+    let number = bytes.try_get_u64().ok()?;
     Some(match kind {
         1 => Frame::Hello(metadata(&bytes)?),
         2 => Frame::Ping,

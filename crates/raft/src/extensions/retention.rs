@@ -5,15 +5,17 @@
 //! and so on without end. So the library purges nothing by itself, and this module decides. The log
 //! is kept from the entry that the slowest member that is catching up needs, unless the log gets
 //! too large.
+//!
+//! # What this assumes of openraft
+//!
+//! - With `max_in_snapshot_log_to_keep` at its maximum, it purges only when it is told to, and no
+//!   further. Test: `the_library_purges_only_what_it_is_told_to`.
 
-use std::{
-    collections::BTreeMap,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use strongroom_base::{LogIndex, NodeId};
+use tokio::time::Instant;
 
 use crate::status::{MemberStatus, RaftRole, RaftStatus};
 

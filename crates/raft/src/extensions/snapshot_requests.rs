@@ -3,6 +3,11 @@
 //! The library takes one snapshot at a time. It drops requests that arrive meanwhile, without
 //! telling the caller. So this module counts the builders of snapshots. A caller that needs a
 //! snapshot waits for the one in progress, or repeats its request until one is begun.
+//!
+//! # What this assumes of openraft
+//!
+//! - It asks for one builder for each snapshot, and drops the builder at the end. Test:
+//!   `a_snapshot_asked_for_while_one_is_taken_covers_what_was_applied_by_then`.
 
 use std::{ops::Deref, sync::Arc, time::Duration};
 
@@ -34,16 +39,16 @@ impl Known {
 }
 
 /// A snapshot that is being taken, until this is dropped.
-pub(crate) struct Taking(Snapshots);
+pub(crate) struct SnapshotInProgress(Snapshots);
 
-impl Taking {
+impl SnapshotInProgress {
     /// It is finished, and covers the log through `index`.
     pub(crate) fn finished(&self, index: LogIndex) {
         self.0.0.send_modify(|known| known.covered = Some(index));
     }
 }
 
-impl Drop for Taking {
+impl Drop for SnapshotInProgress {
     fn drop(&mut self) {
         self.0.0.send_modify(|known| known.ended += 1);
     }
@@ -51,9 +56,9 @@ impl Drop for Taking {
 
 impl Snapshots {
     /// A snapshot begins.
-    pub(crate) fn begin(&self) -> Taking {
+    pub(crate) fn begin(&self) -> SnapshotInProgress {
         self.0.send_modify(|known| known.begun += 1);
-        Taking(self.clone())
+        SnapshotInProgress(self.clone())
     }
 
     /// Waits for a snapshot that ends after this call and covers `wanted`, and returns the index
@@ -92,15 +97,15 @@ impl Snapshots {
 
 /// A snapshot that an async task holds. Its last holder removes its files, which must not block a thread
 /// of the runtime: Raft's own tasks could be waiting for that thread.
-pub(crate) struct Held(Option<SnapshotDir>);
+pub(crate) struct HeldSnapshot(Option<SnapshotDir>);
 
-impl Held {
+impl HeldSnapshot {
     pub(crate) fn new(snapshot: SnapshotDir) -> Self {
         Self(Some(snapshot))
     }
 }
 
-impl Deref for Held {
+impl Deref for HeldSnapshot {
     type Target = SnapshotDir;
 
     fn deref(&self) -> &SnapshotDir {
@@ -108,7 +113,7 @@ impl Deref for Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for HeldSnapshot {
     fn drop(&mut self) {
         let snapshot = self.0.take();
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
@@ -129,7 +134,7 @@ mod tests {
     #[derive(Clone, Default)]
     struct Library {
         snapshots: Snapshots,
-        taking: Arc<Mutex<Option<Taking>>>,
+        taking: Arc<Mutex<Option<SnapshotInProgress>>>,
         requests: Arc<Mutex<usize>>,
     }
 

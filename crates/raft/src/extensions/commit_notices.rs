@@ -3,15 +3,18 @@
 //! The library tells it at once: one more message each way, and an `apply` for each entry. But a use changes nothing that a
 //! decision reads. So a follower learns of uses only now and then, with entries or a heartbeat, unless somebody there waits.
 //! This changes when it applies an entry, and never what is committed.
+//!
+//! # What this assumes of openraft
+//!
+//! - It matches answers to requests by log id, so a transport may drop and add requests without
+//!   entries. Its heartbeats carry the commit index. Test:
+//!   `commit_notices_that_are_left_out_save_messages_and_stall_nothing`.
 
-use std::{
-    collections::BTreeMap,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{Stream, StreamExt as _, stream};
 use strongroom_base::{LogIndex, NodeId};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 use crate::types::{AppendRequest, LogId};
 
@@ -20,16 +23,16 @@ const TELL_EVERY: Duration = Duration::from_millis(50);
 
 /// The entries whose commit must be told at once. Clones share them.
 #[derive(Clone, Default)]
-pub(crate) struct Awaited(watch::Sender<Indexes>);
+pub(crate) struct CommitWaiters(watch::Sender<AwaitedIndexes>);
 
 #[derive(Default)]
-struct Indexes {
+struct AwaitedIndexes {
     everywhere: u64,
     /// Only those that are higher.
     by_node: BTreeMap<NodeId, u64>,
 }
 
-impl Awaited {
+impl CommitWaiters {
     /// Every follower needs this entry.
     pub(crate) fn everywhere(&self, LogIndex(index): LogIndex) {
         self.0.send_modify(|awaited| {
@@ -55,7 +58,7 @@ impl Awaited {
     where
         S: Stream<Item = AppendRequest> + Send + Unpin,
     {
-        let pacing = Pacing {
+        let pacing = PacedRequests {
             requests: requests.fuse(),
             follower,
             awaited: self.0.subscribe(),
@@ -66,17 +69,17 @@ impl Awaited {
     }
 }
 
-struct Pacing<S> {
+struct PacedRequests<S> {
     requests: stream::Fuse<S>,
     follower: NodeId,
-    awaited: watch::Receiver<Indexes>,
+    awaited: watch::Receiver<AwaitedIndexes>,
     /// The commit index that was sent last, and since when.
     told: Option<(Option<LogId>, Instant)>,
     /// A request without entries that would tell the rest.
     held: Option<AppendRequest>,
 }
 
-impl<S: Stream<Item = AppendRequest> + Unpin> Pacing<S> {
+impl<S: Stream<Item = AppendRequest> + Unpin> PacedRequests<S> {
     async fn next(&mut self) -> Option<AppendRequest> {
         loop {
             tokio::select! {
@@ -149,7 +152,7 @@ mod tests {
     #[test]
     fn a_commit_is_told_when_somebody_waits_for_it_or_with_later_entries() {
         let ([follower, other], awaited) =
-            ([2, 3].map(|id| NodeId::new(id).unwrap()), Awaited::default());
+            ([2, 3].map(|id| NodeId::new(id).unwrap()), CommitWaiters::default());
         let (library, requests) = mpsc::unbounded();
         let mut paced = Box::pin(awaited.pace(follower, requests));
         // Index before the entries, their number, and the commit index.

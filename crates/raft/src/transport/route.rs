@@ -1,18 +1,14 @@
 //! Dials a node that may have moved: its known addresses in turn.
 
-use std::{
-    future::Future,
-    pin::Pin,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    task::{Context, Poll},
+use std::sync::{
+    Arc,
+    atomic::{AtomicUsize, Ordering},
 };
 
 use http::Uri;
 use parking_lot::Mutex;
-use tower::Service;
+
+use super::dial::DialError;
 
 /// The addresses of a node. Clones share them, so that connections that exist already find a node
 /// that moved.
@@ -21,7 +17,7 @@ pub(crate) struct Addresses(Arc<Mutex<Vec<Uri>>>);
 
 /// Addresses that are kept: those of the configuration and of the membership, and the latest that the node
 /// gave for itself.
-pub(crate) const KEPT: usize = 4;
+const KEPT: usize = 4;
 /// Longest address: a host name and a port.
 pub(crate) const BYTES_MAX: usize = 262;
 
@@ -52,6 +48,11 @@ impl Addresses {
         self.0.lock().first().cloned()
     }
 
+    /// All of them.
+    pub(crate) fn all(&self) -> Vec<Uri> {
+        self.0.lock().clone()
+    }
+
     fn at(&self, turn: usize) -> Option<Uri> {
         let known = self.0.lock();
         known.get(turn.checked_rem(known.len())?).cloned()
@@ -61,61 +62,45 @@ impl Addresses {
 /// Dials one address after the other: after a failure, the next connection goes to the next address.
 /// The certificate shows whether the right node is there.
 #[derive(Clone)]
-pub(crate) struct Route<C> {
-    connector: C,
+pub(crate) struct Route {
     addresses: Addresses,
     turn: Arc<AtomicUsize>,
 }
 
-impl<C> Route<C> {
-    pub(crate) fn new(connector: C, addresses: Addresses) -> Self {
-        Self { connector, addresses, turn: Arc::default() }
-    }
-}
-
-impl<C> Service<Uri> for Route<C>
-where
-    C: Service<Uri, Future: Send + 'static>,
-{
-    type Response = C::Response;
-    type Error = C::Error;
-    type Future = Pin<Box<dyn Future<Output = Result<C::Response, C::Error>> + Send>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), C::Error>> {
-        self.connector.poll_ready(cx)
+impl Route {
+    pub(crate) fn new(addresses: Addresses) -> Self {
+        Self { addresses, turn: Arc::default() }
     }
 
-    fn call(&mut self, asked: Uri) -> Self::Future {
+    /// Calls `connect` with the address whose turn it is.
+    pub(crate) async fn dial<T, F>(&self, connect: impl FnOnce(Uri) -> F) -> Result<T, DialError>
+    where
+        F: Future<Output = Result<T, DialError>>,
+    {
         let turn = self.turn.load(Ordering::Relaxed);
-        let address = self.addresses.at(turn).unwrap_or(asked);
-        let (connecting, next) = (self.connector.call(address), Arc::clone(&self.turn));
-        Box::pin(async move {
-            let connected = connecting.await;
-            if connected.is_err() {
-                next.store(turn.wrapping_add(1), Ordering::Relaxed);
-            }
-            connected
-        })
+        let address = self.addresses.at(turn).ok_or("the peer has no usable address")?;
+        let connected = connect(address).await;
+        if connected.is_err() {
+            self.turn.store(turn.wrapping_add(1), Ordering::Relaxed);
+        }
+        connected
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tower::{ServiceExt as _, service_fn};
-
     use super::*;
 
     #[tokio::test]
     async fn after_a_failure_the_next_address_is_tried_and_one_that_works_is_kept() {
-        let connector = service_fn(async |address: Uri| match address.host() {
+        let connect = async |address: Uri| match address.host() {
             Some("new") => Ok(address),
-            _ => Err("nobody is there"),
-        });
+            _ => Err("nobody is there".into()),
+        };
         let addresses = Addresses::default();
         addresses.add(["old:1", "older:1", "no address"]);
-        let asked = addresses.first().unwrap();
-        let mut route = Route::new(connector, addresses.clone());
-        let mut works = async || route.ready().await.unwrap().call(asked.clone()).await.is_ok();
+        let route = Route::new(addresses.clone());
+        let works = async || route.dial(connect).await.is_ok();
         assert!(!works().await && !works().await);
         // The node tells its new address while the others are being tried.
         addresses.add(["old:1", "new:1"]);

@@ -1,9 +1,7 @@
-//! The Raft log with the interface that the library needs, over [`strongroom_storage::RaftLog`].
+//! The Raft log with the interface that the library needs, over a [`LogIo`].
 //!
 //! Adds only encoding and waiting: order, durability and group commit are the log's responsibility.
-//! An entry is readable when `append` returns and is reported only once it is durable. Before
-//! entries are purged, the state built from them is made durable, because it is written without a
-//! log of its own.
+//! An entry is readable when `append` returns and is reported only once it is durable.
 
 use std::{
     fmt::Debug,
@@ -22,14 +20,15 @@ use openraft::{
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
-use strongroom_base::{LogIndex, Plant, limits::APPEND_BYTES_MAX, planted};
-use strongroom_storage::{LogEntry, RaftLog, StateDb, StorageError};
+use strongroom_base::{Plant, limits::APPEND_BYTES_MAX, planted};
+use strongroom_storage::{LogEntry, StorageError};
 use tokio::sync::oneshot;
 
 use crate::{
     codec,
+    guards::validate,
+    store::log_io::LogIo,
     types::{Entry, LogId, TypeConfig, Vote},
-    validate,
 };
 
 /// Bytes of entries read at a time for `apply`.
@@ -46,28 +45,20 @@ const OVERLOAD_PAUSE: Duration = Duration::from_millis(5);
 /// The log, for the library's core, its replication tasks and `apply`.
 #[derive(Clone)]
 pub struct LogStore {
-    log: RaftLog,
-    state: StateDb,
+    log: Arc<dyn LogIo>,
 }
 
 impl LogStore {
-    /// A log, and the state that is made durable before the log is purged.
+    /// The library's view of `log`.
     #[must_use]
-    pub fn new(log: RaftLog, state: StateDb) -> Self {
-        Self { log, state }
+    pub fn new(log: Arc<dyn LogIo>) -> Self {
+        Self { log }
     }
 
     /// Entries of `[from, to)`: at least one if there is one, and apart from the first no more than
     /// `bytes_max` bytes.
     async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        // Most reads are of recently appended entries: no thread is woken for them.
-        let stored = match self.log.read_newest(from, to, bytes_max) {
-            Some(stored) => stored,
-            None => {
-                let log = self.log.clone();
-                blocking(move || log.read(from, to, bytes_max)).await?
-            }
-        };
+        let stored = self.log.read(from, to, bytes_max).await?;
         stored.iter().map(decode_entry).collect()
     }
 
@@ -77,13 +68,18 @@ impl LogStore {
         Ok(entry.map(|entry| entry.log_id))
     }
 
+    /// See [`LogIo::flush_lag`].
+    pub(crate) fn flush_lag(&self) -> Duration {
+        self.log.flush_lag()
+    }
+
     /// Index after the last entry.
     fn end(&self) -> u64 {
         self.log.last_index().map_or(0, |index| index.saturating_add(1))
     }
 
     fn last_purged(&self) -> io::Result<Option<LogId>> {
-        self.log.last_purged().map(|(_, bytes)| decode(&bytes)).transpose()
+        self.log.last_purged().map(|bytes| decode(&bytes)).transpose()
     }
 
     /// Hands entries to the log. `callback` is told when they are durable; while too many bytes
@@ -92,7 +88,8 @@ impl LogStore {
         let callback = Arc::new(Mutex::new(Some(callback)));
         loop {
             let overloaded = Arc::new(AtomicBool::new(false));
-            let (told, waiting) = (Arc::clone(&overloaded), Arc::clone(&callback));
+            let told = Arc::clone(&overloaded);
+            let waiting = Arc::clone(&callback);
             let done = move |outcome: Result<(), StorageError>| match outcome {
                 // Called before `append` returns; nothing was appended.
                 Err(StorageError::Overloaded { .. }) => told.store(true, Ordering::Relaxed),
@@ -149,7 +146,7 @@ fn encode_entry(entry: &Entry) -> LogEntry {
 }
 
 /// Waits for a write that the log's own thread does.
-async fn written(submit: impl FnOnce(strongroom_storage::Done)) -> io::Result<()> {
+pub(super) async fn written(submit: impl FnOnce(strongroom_storage::Done)) -> io::Result<()> {
     let (done, result) = oneshot::channel();
     submit(Box::new(move |outcome| {
         // The receiver is gone only when the core is gone.
@@ -238,10 +235,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let last_purged_log_id = self.last_purged()?;
-        let log = self.log.clone();
-        let last = blocking(move || log.last()).await?;
-        let last_log_id = last.map(|last| decode_entry(&last)).transpose()?;
-        let last_log_id = last_log_id.map(|entry| entry.log_id);
+        // The library asks only at its start, when nothing truncates the log.
+        let last_log_id = match self.log.last_index() {
+            Some(index) => self.log_id(index).await?,
+            None => None,
+        };
         Ok(LogState { last_purged_log_id, last_log_id: last_log_id.max(last_purged_log_id) })
     }
 
@@ -315,28 +313,19 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, to: LogId) -> io::Result<()> {
-        let state = self.state.clone();
-        blocking(move || flush_state_to(&state, to.index)).await?;
-        written(|done| self.log.purge_to(to.index, codec::encode(&to), done)).await
+        self.log.purge_to(to.index, codec::encode(&to)).await
     }
-}
-
-/// Makes the state durable up to `index`, unless it is.
-fn flush_state_to(state: &StateDb, index: u64) -> Result<(), StorageError> {
-    if state.flushed_index().is_some_and(|flushed| flushed >= LogIndex(index)) {
-        return Ok(());
-    }
-    state.flush()
 }
 
 #[cfg(test)]
 mod tests {
     use openraft::{EntryPayload, vote::RaftLeaderId as _};
     use strongroom_base::{ClusterId, NodeId};
-    use strongroom_storage::{DataDir, FatalHook, LogOptions, StateOptions};
+    use strongroom_storage::{DataDir, FatalHook, LogOptions, RaftLog, StateDb, StateOptions};
     use tempfile::TempDir;
 
     use super::*;
+    use crate::store::log_io::DiskLog;
 
     fn log_id(index: u64) -> LogId {
         LogId::new(openraft::alias::LeaderIdOf::<TypeConfig>::new(1, 1), index)
@@ -350,7 +339,7 @@ mod tests {
         let fatal: FatalHook = Arc::new(|error: &StorageError| panic!("storage failed: {error}"));
         let log = RaftLog::open(&directory, LogOptions::default(), Arc::clone(&fatal)).unwrap();
         let state = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
-        (root, LogStore::new(log, state))
+        (root, LogStore::new(Arc::new(DiskLog { log, state })))
     }
 
     #[tokio::test]

@@ -6,13 +6,11 @@
 
 use std::{
     collections::VecDeque,
-    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    task::{Context, Poll, Waker},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -24,13 +22,21 @@ use openraft::{
 use parking_lot::Mutex;
 use strongroom_base::{Incarnation, NodeId};
 use strongroom_wire::peer::{RaftRequest, RaftResponse};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::Instant,
+};
 use tonic::Status;
 
 use crate::{
-    codec, link,
-    network::{CallError, Client, Remember, decode, refused, require_credible},
-    peers::{CONNECT_TIMEOUT, PeerPool},
+    codec,
+    transport::{
+        dial::CONNECT_TIMEOUT,
+        link,
+        messages::StreamAnswer,
+        network::{CallError, Client, PeerRecorder, decode, refused, require_credible},
+        peers::PeerPool,
+    },
     types::{AppendRequest, AppendResult, TypeConfig},
 };
 
@@ -65,9 +71,9 @@ impl InFlight {
         self.sent.lock().push_back(Sent { at: Instant::now(), _bytes: permit });
     }
 
-    /// Returns when the answered request was sent.
-    fn leave(&self) -> Option<Instant> {
-        self.sent.lock().pop_front().map(|sent| sent.at)
+    /// The oldest request was answered.
+    fn leave(&self) {
+        self.sent.lock().pop_front();
     }
 
     fn is_empty(&self) -> bool {
@@ -114,13 +120,12 @@ pub(crate) async fn open<'s, S>(
     input: S,
     patience: Duration,
     timeout: Timeout<TypeConfig>,
-    remember: Remember,
+    remember: PeerRecorder,
 ) -> Result<BoxStream<'s, Result<AppendResult, CallError>>, CallError>
 where
     S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
 {
     let in_flight = InFlight::new();
-    let (input, lease) = Input::lend(input);
     let requests = requests(input, Arc::clone(&in_flight));
     let opened = tokio::time::timeout(CONNECT_TIMEOUT + patience, to.send(requests));
     let answers = match opened.await {
@@ -128,8 +133,7 @@ where
         Ok(Err(status)) => return Err(refused(&status)),
         Err(_) => return Err(timeout.into()),
     };
-    let answers =
-        Answers { stream: answers, in_flight, patience, timeout, remember, _input: lease };
+    let answers = AnswerStream { stream: answers, in_flight, patience, timeout, remember };
     Ok(Box::pin(stream::unfold(Some(answers), |answers| async {
         let mut answers = answers?;
         let answer = answers.next().await?;
@@ -139,7 +143,7 @@ where
 }
 
 fn requests<S>(
-    input: Input<S>,
+    input: S,
     in_flight: Arc<InFlight>,
 ) -> impl Stream<Item = RaftRequest> + Send + 'static
 where
@@ -156,81 +160,24 @@ where
     })
 }
 
-/// The requests, lent to the connection.
-///
-/// The connection drops them at some later time, but they hold a lock that the library needs for
-/// its next stream. So they are taken back as soon as the answers are no longer read.
-struct Input<S>(Arc<Mutex<Lent<S>>>);
-
-struct Lent<S> {
-    stream: Option<S>,
-    /// The task that waits for the next request.
-    waiting: Option<Waker>,
-}
-
-/// Takes the requests back when dropped.
-struct Lease(Box<dyn Fn() + Send + Sync>);
-
-impl<S: Send + 'static> Input<S> {
-    fn lend(stream: S) -> (Self, Lease) {
-        let lent = Arc::new(Mutex::new(Lent { stream: Some(stream), waiting: None }));
-        let back = Arc::clone(&lent);
-        let take_back = move || {
-            let Lent { stream, waiting } = &mut *back.lock();
-            let (stream, waiting) = (stream.take(), waiting.take());
-            drop(stream);
-            if let Some(waker) = waiting {
-                waker.wake();
-            }
-        };
-        (Self(lent), Lease(Box::new(take_back)))
-    }
-}
-
-impl Drop for Lease {
-    fn drop(&mut self) {
-        (self.0)();
-    }
-}
-
-impl<S: Stream + Unpin> Stream for Input<S> {
-    type Item = S::Item;
-
-    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<S::Item>> {
-        let mut lent = self.0.lock();
-        let Some(stream) = &mut lent.stream else { return Poll::Ready(None) };
-        let next = stream.poll_next_unpin(cx);
-        if next.is_pending() {
-            lent.waiting = Some(cx.waker().clone());
-        }
-        next
-    }
-}
-
-struct Answers {
+struct AnswerStream {
     stream: Responses,
     in_flight: Arc<InFlight>,
     patience: Duration,
     timeout: Timeout<TypeConfig>,
-    remember: Remember,
-    _input: Lease,
+    remember: PeerRecorder,
 }
 
-impl Answers {
+impl AnswerStream {
     /// Remembers what an answer says about the peer, unless it can't be true.
-    fn take(&self, answer: AppendResult, sent: Option<Instant>) -> Result<AppendResult, CallError> {
+    fn take(&self, answer: StreamAnswer) -> Result<AppendResult, CallError> {
         let term = self.in_flight.term.load(Ordering::Relaxed);
         match &answer {
             Ok(last) => self.remember.acknowledged(term, *last),
             Err(StreamAppendError::HigherVote(vote)) => require_credible(term, vote)?,
             Err(StreamAppendError::Conflict(_)) => {}
         }
-        if let Some(sent) =
-            sent.filter(|_| !matches!(answer, Err(StreamAppendError::HigherVote(_))))
-        {
-            self.remember.followed(term, sent);
-        }
-        Ok(answer)
+        Ok(answer.map_err(Into::into))
     }
 
     /// The next answer; `None` once all requests are sent and answered.
@@ -238,8 +185,8 @@ impl Answers {
         loop {
             match tokio::time::timeout(self.patience, self.stream.try_next()).await {
                 Ok(Ok(Some(response))) => {
-                    let sent = self.in_flight.leave();
-                    return Some(decode(&response).and_then(|answer| self.take(answer, sent)));
+                    self.in_flight.leave();
+                    return Some(decode(&response).and_then(|answer| self.take(answer)));
                 }
                 Ok(Ok(None)) if self.in_flight.is_empty() => return None,
                 Ok(Ok(None)) => {
@@ -280,7 +227,7 @@ mod tests {
         assert!(in_flight.enter(1).now_or_never().is_none());
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_the_oldest_unanswered_request_counts_as_waiting() {
         let in_flight = InFlight::new();
         assert_eq!(in_flight.oldest_waits(), Duration::ZERO);
@@ -290,20 +237,5 @@ mod tests {
         assert!(in_flight.oldest_waits() >= Duration::from_millis(20));
         in_flight.leave();
         assert!(in_flight.oldest_waits() < Duration::from_millis(20));
-    }
-
-    #[tokio::test]
-    async fn requests_are_taken_back_when_nobody_reads_answers() {
-        struct Held(Arc<()>);
-        let held = Arc::new(());
-        let guard = Held(Arc::clone(&held));
-        let pending = stream::pending::<u8>().map(move |item| (item, &guard.0).0);
-        let (mut input, lease) = Input::lend(Box::pin(pending));
-        let waiting = tokio::spawn(async move { input.next().await });
-        tokio::task::yield_now().await;
-        assert_eq!(Arc::strong_count(&held), 2);
-        drop(lease);
-        assert_eq!(Arc::strong_count(&held), 1);
-        assert_eq!(waiting.await.unwrap(), None);
     }
 }

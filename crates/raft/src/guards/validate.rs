@@ -12,7 +12,7 @@ use strongroom_base::limits::{STAMP_AHEAD_MS_MAX, TERMS_AHEAD_MAX};
 use tonic::Status;
 
 use crate::{
-    known_members::KnownMembers,
+    guards::known_members::KnownMembers,
     types::{AppendRequest, LogId, Members, SnapshotMeta, Vote},
 };
 
@@ -48,7 +48,7 @@ pub(crate) enum Invalid {
         /// The newest one known.
         known: u64,
     },
-    /// A membership without a quorum, or with a voter that has no address.
+    /// A membership without a quorum. One with a voter that has no address can't even be decoded.
     #[error("the membership at index {index} has no majority that can be reached")]
     Members {
         /// Index of its entry, or of the last entry of the snapshot that contains it.
@@ -121,7 +121,7 @@ pub(crate) fn append(request: &AppendRequest) -> Result<(), Invalid> {
             return Err(Invalid::Order { index });
         }
         if let EntryPayload::Membership(members) = &entry.payload
-            && !(has_quorum(members) && are_known(members))
+            && !has_quorum(members)
         {
             return Err(Invalid::Members { index });
         }
@@ -200,16 +200,13 @@ pub(crate) fn members<'m>(
 
 /// Checks the description of a snapshot: its last entry is of no later leader than the sender. If
 /// that entry is newer than `committed`, the newest entry known to be committed here, it also has a
-/// higher index. The voters have addresses.
+/// higher index.
 pub(crate) fn snapshot(
     vote: &Vote,
     meta: &SnapshotMeta,
     committed: Option<LogId>,
 ) -> Result<(), Invalid> {
     sent_by(vote, meta.last_log_id)?;
-    if !are_known(meta.last_membership.membership()) {
-        return Err(Invalid::Members { index: meta.last_log_id.map_or(0, |last| last.index) });
-    }
     match (meta.last_log_id, committed) {
         (Some(last), Some(committed)) if last > committed && last.index <= committed.index => {
             Err(Invalid::Contradiction { index: last.index })
@@ -222,12 +219,6 @@ pub(crate) fn snapshot(
 fn has_quorum(members: &Members) -> bool {
     let configs = members.get_joint_config();
     !configs.is_empty() && configs.iter().all(|voters| !voters.is_empty())
-}
-
-/// Whether each voter has an address: the library assumes this when it campaigns, and a log without
-/// one would end it at each start.
-fn are_known(members: &Members) -> bool {
-    members.voter_ids().all(|voter| members.get_node(&voter).is_some())
 }
 
 /// A leader's log, of which `last` is the newest entry sent, contains no entries of later leaders:
@@ -254,9 +245,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        authority::Authority,
         codec,
-        types::{Entry, Membership, PeerNode, TypeConfig},
+        guards::authority::Authority,
+        types::{Entry, PeerNode, TypeConfig},
     };
 
     type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
@@ -408,16 +399,17 @@ mod tests {
     #[test]
     fn memberships_without_a_quorum_that_can_be_called_are_refused() {
         let members = |bytes: &[u8]| -> Members { codec::from_peer(1, bytes).unwrap() };
-        // No set of voters; an empty set; node 7 without any details.
-        for bytes in [&[0, 0][..], &[1, 0, 0], &[1, 1, 7, 0]] {
+        // No set of voters; an empty set.
+        for bytes in [&[0, 0][..], &[1, 0, 0]] {
             let mut request = request(None, &[log_id(1, 0)]);
             request.entries[0].payload = EntryPayload::Membership(members(bytes));
             assert_eq!(append(&request), Err(Invalid::Members { index: 0 }));
         }
-        let last_membership = Membership::new(None, members(&[1, 1, 7, 0]));
-        let meta = SnapshotMeta { last_log_id: Some(log_id(1, 9)), last_membership };
-        let refused = snapshot(&Vote::new_committed(3, 2), &meta, None);
-        assert_eq!(refused, Err(Invalid::Members { index: 9 }));
+        // Node 7 votes, but has no address. openraft must refuse that, or it would end at each start.
+        assert_eq!(
+            codec::from_peer::<Members>(1, &[1, 1, 7, 0]),
+            Err(codec::DecodeError::Malformed)
+        );
     }
 
     #[test]

@@ -2,19 +2,27 @@
 //!
 //! A follower whose link ends dials the leader. If that fails at once, it ends its own lease, and asks for pre-votes. Only
 //! members that have seen the same grant them, so it takes a majority to replace a leader.
+//!
+//! # What this assumes of openraft
+//!
+//! - A transfer from the leader to itself ends the lease of its receiver for the rest of the term,
+//!   and does nothing else. Test:
+//!   `a_transfer_from_the_leader_to_itself_ends_only_the_lease_of_its_receiver`.
+//! - A refused pre-vote is enough to protect a leader that has no lease. Test:
+//!   `followers_that_suspect_their_leader_wrongly_one_after_the_other_keep_it`.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use openraft::raft::TransferLeaderRequest;
 use parking_lot::Mutex;
 use strongroom_base::NodeId;
+use tokio::time::Instant;
 
 use crate::{
-    config::RaftConfig, node::Library, peers::PeerPool, service::Heard,
-    snapshot_receive::known_here, types::Vote,
+    config::RaftConfig,
+    node::Library,
+    transport::{peers::PeerPool, service::LeaderHeardAt, snapshot_receive::known_here},
+    types::Vote,
 };
 
 /// Before each request for pre-votes. The others may notice later.
@@ -22,28 +30,29 @@ const PAUSES_MS: [u64; 7] = [0, 10, 15, 25, 50, 100, 200];
 
 /// Clones share their state.
 #[derive(Clone)]
-pub(crate) struct Failover {
-    heard: Heard,
+pub(crate) struct FastFailover {
+    heard: LeaderHeardAt,
     heartbeat: Duration,
     lease: Duration,
     /// The leader whose lease was ended here last, and when.
     suspected: Arc<Mutex<Option<(Vote, Instant)>>>,
 }
 
-impl Failover {
-    pub(crate) fn new(config: &RaftConfig, heard: Heard) -> Self {
-        let [heartbeat, lease] =
-            [config.heartbeat_ms, config.election_max_ms].map(Duration::from_millis);
-        Self { heard, heartbeat, lease, suspected: Arc::default() }
+impl FastFailover {
+    pub(crate) fn new(config: &RaftConfig, heard: LeaderHeardAt) -> Self {
+        Self {
+            heard,
+            heartbeat: Duration::from_millis(config.heartbeat_ms),
+            lease: Duration::from_millis(config.election_max_ms),
+            suspected: Arc::default(),
+        }
     }
 
     /// Whether this leader was suspected wrongly, and is heard now. The library gives it no new lease in its term, so
     /// this must refuse pre-votes in its place.
     pub(crate) fn is_back(&self, leader: &Vote) -> bool {
-        let (Some((suspected, since)), Some(heard)) = (*self.suspected.lock(), *self.heard.lock())
-        else {
-            return false;
-        };
+        let Some((suspected, since)) = *self.suspected.lock() else { return false };
+        let Some(heard) = *self.heard.lock() else { return false };
         // Its last messages can be read after its death.
         suspected == *leader && heard > since + self.heartbeat && heard.elapsed() < self.lease
     }
@@ -52,7 +61,8 @@ impl Failover {
     pub(crate) async fn run(self, raft: Library, pool: PeerPool) {
         let mut ended = pool.links().ended();
         while ended.changed().await.is_ok() {
-            let (node, (vote, _)) = (*ended.borrow_and_update(), known_here(&raft));
+            let node = *ended.borrow_and_update();
+            let (vote, _) = known_here(&raft);
             let leads =
                 |node: &NodeId| vote.is_committed() && vote.leader_id.node_id == node.value();
             if let Some(leader) = node.filter(leads)

@@ -8,7 +8,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use strongroom_base::NodeId;
 use strongroom_store_proto::store;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 use tonic::metadata::{Binary, MetadataValue};
 
 use crate::errors::node_id;
@@ -103,7 +103,8 @@ impl MemberLists {
     /// Knows no list yet.
     #[must_use]
     pub fn new(proofs: impl MemberListProofs + 'static) -> Self {
-        let (newest, seen) = (watch::Sender::new(None), Mutex::default());
+        let newest = watch::Sender::new(None);
+        let seen = Mutex::default();
         let other_directory = Mutex::default();
         Self(Arc::new(Inner { proofs: Box::new(proofs), newest, seen, other_directory }))
     }
@@ -225,7 +226,8 @@ mod tests {
 
     #[test]
     fn a_member_whose_removal_came_later_may_still_lead() {
-        let (list, left) = (list(), NodeId::new(2).unwrap());
+        let list = list();
+        let left = NodeId::new(2).unwrap();
         assert!(list.may_remain(left, 1099) && !list.may_remain(left, 1100));
         assert!(!list.may_remain(NodeId::new(6).unwrap(), 0));
     }

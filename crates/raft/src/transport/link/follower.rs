@@ -8,7 +8,7 @@ use futures::{
 };
 use parking_lot::Mutex;
 use strongroom_base::limits::PEER_MESSAGE_BYTES_MAX;
-use strongroom_net::TlsConn;
+use strongroom_net::ConnectInfo;
 use strongroom_wire::peer::{ProposeResponse, RaftRequest, RaftResponse};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot},
@@ -23,31 +23,38 @@ use super::{
     frame::{Frame, Frames},
 };
 use crate::{
-    identity::{PeerGuard, PeerOrigin},
-    service::RaftService,
+    guards::identity::{PeerGuard, PeerOrigin},
+    transport::{dial::PeerConnection, service::RaftService},
 };
 
 /// Kibibytes of appends that may wait for Raft. A leader sends less, so its verdicts never wait for
 /// this node's disk.
 const WAITING_KIB: usize = 2 * PEER_MESSAGE_BYTES_MAX / 1024;
 
-type Link = Framed<TlsConn, Frames>;
+type Link = Framed<PeerConnection, Frames>;
 /// An append, and its part of [`WAITING_KIB`].
 type Append = (RaftRequest, OwnedSemaphorePermit);
 /// Senders for the answers to batches, by their numbers.
 type Waiting = Mutex<BTreeMap<u64, oneshot::Sender<ProposeResponse>>>;
 
 /// Serves a link that another member opened, until it ends.
-pub(crate) async fn serve(connection: TlsConn, guard: PeerGuard, raft: RaftService, links: Links) {
-    let remote = connection.info().remote;
-    if let Err(error) = run(Framed::new(connection, Frames::default()), guard, &raft, &links).await
-    {
+pub(crate) async fn serve(
+    connection: PeerConnection,
+    caller: ConnectInfo,
+    guard: PeerGuard,
+    raft: RaftService,
+    links: Links,
+) {
+    let remote = caller.remote;
+    let link = Framed::new(connection, Frames::default());
+    if let Err(error) = run(link, caller, guard, &raft, &links).await {
         tracing::debug!(%remote, %error, "a link broke");
     }
 }
 
 async fn run(
     mut link: Link,
+    caller: ConnectInfo,
     mut guard: PeerGuard,
     raft: &RaftService,
     links: &Links,
@@ -55,7 +62,7 @@ async fn run(
     let Some(Frame::Hello(metadata)) = next(&mut link).await? else { return Err(unexpected()) };
     let mut hello = Request::new(());
     *hello.metadata_mut() = MetadataMap::from_headers(metadata);
-    hello.extensions_mut().insert(link.get_ref().info().clone());
+    hello.extensions_mut().insert(caller);
     let (appended, appends) = mpsc::unbounded_channel::<Append>();
     let appends = UnboundedReceiverStream::new(appends).map(|(request, _room)| Ok(request));
     let accepted = guard.call(hello).and_then(|hello| {
@@ -69,7 +76,9 @@ async fn run(
     };
     link.send(Frame::Ping).await?;
 
-    let (replaced, waiting, mut number) = (CancellationToken::new(), Waiting::default(), 0);
+    let replaced = CancellationToken::new();
+    let waiting = Waiting::default();
+    let mut number = 0;
     let batches =
         ReceiverStream::new(links.accept(leader, replaced.clone())).map(|(batch, answer)| {
             number += 1;
@@ -102,7 +111,8 @@ async fn receive(
     appended: mpsc::UnboundedSender<Append>,
     waiting: &Waiting,
 ) -> io::Result<()> {
-    let (mut appended, room) = (Some(appended), Arc::new(Semaphore::new(WAITING_KIB)));
+    let mut appended = Some(appended);
+    let room = Arc::new(Semaphore::new(WAITING_KIB));
     while let Some(frame) = next(frames).await? {
         match (frame, &appended) {
             (Frame::Append(request), Some(appended)) => {

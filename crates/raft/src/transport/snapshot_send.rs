@@ -17,8 +17,8 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::{
     codec,
-    log_store::blocking,
-    network::{Client, decode, refused},
+    store::log_store::blocking,
+    transport::network::{Client, decode, refused},
     types::{TypeConfig, Vote},
 };
 
@@ -108,7 +108,8 @@ async fn feed(
 }
 
 async fn read(snapshot: &SnapshotDir, name: &str, offset: u64) -> Result<Vec<u8>, FeedError> {
-    let (snapshot, name) = (snapshot.clone(), name.to_owned());
+    let snapshot = snapshot.clone();
+    let name = name.to_owned();
     match blocking(move || snapshot.read_chunk(&name, offset)).await {
         Ok(data) if data.is_empty() => {
             Err(FeedError::Read(std::io::ErrorKind::UnexpectedEof.into()))

@@ -1,0 +1,280 @@
+//! Puts a node's Raft together, and starts its tasks.
+
+use std::{
+    error::Error as StdError,
+    io,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
+
+use futures::future::BoxFuture;
+use openraft::{
+    RaftLogReader as _, async_runtime::WatchReceiver as _, storage::RaftLogStorage as _,
+    vote::RaftLeaderId as _,
+};
+use strongroom_net::CertStore;
+use strongroom_storage::{RaftLog, StateDb};
+use tokio::sync::{mpsc, watch};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+use super::{DiskThreads, Inner, Library, RaftNode};
+use crate::{
+    config::RaftConfig,
+    errors::RaftError,
+    extensions::{group_commit, retention::Transfers},
+    guards::{
+        authority::Authority,
+        identity::{LocalIdentity, PeerGuard},
+        known_members::KnownMembers,
+        memory::{PeerMemory, Position, position},
+    },
+    monitor::{Bounds, Monitor},
+    status::RaftStatus,
+    store::{
+        apply::ApplyObserver,
+        gate::LogGate,
+        log_io::{DiskLog, LogIo},
+        log_store::LogStore,
+        state_machine::{StateIo, StateMachine},
+        state_thread::{StateThread, ThreadEnd},
+        watchdog::{DiskHangs, Exit, ExitHook, Watchdog},
+    },
+    transport::{
+        dial::{Dial, TlsDialer},
+        network::Network,
+        peers::PeerPool,
+        service::{LeaderHeardAt, RaftService},
+        snapshot_receive::Receiver,
+    },
+    types::LeaderId,
+};
+
+/// Everything by which Raft reaches disks and networks.
+pub struct NodeIo {
+    /// The Raft log.
+    pub log: Arc<dyn LogIo>,
+    /// The replicated state.
+    pub state: Arc<dyn StateIo>,
+    /// Connections to the other members.
+    pub dialer: Arc<dyn Dial>,
+    /// Without it, the node receives no snapshots and does not watch its disk.
+    pub disk: Option<RealDisk>,
+}
+
+/// The databases behind log and state.
+pub struct RealDisk {
+    log: RaftLog,
+    state: StateDb,
+    state_thread: ThreadEnd,
+}
+
+impl RaftNode {
+    /// Starts Raft on a log and the state built from it. A node without a
+    /// membership waits to be formed into a cluster or added to one.
+    ///
+    /// `authority` decides which batches and snapshots may change the state; `exit` is called,
+    /// once, when the process must end.
+    ///
+    /// # Errors
+    ///
+    /// [`RaftError::Config`], and [`RaftError::Storage`] if log and state can't be read or
+    /// contradict each other.
+    // Boxed: otherwise, each crate that awaits this compiles openraft once more.
+    #[inline(never)]
+    pub fn start(
+        config: RaftConfig,
+        log: RaftLog,
+        state: StateDb,
+        store: Arc<CertStore>,
+        observer: Arc<dyn ApplyObserver>,
+        authority: Authority,
+        exit: ExitHook,
+    ) -> BoxFuture<'static, Result<Self, RaftError>> {
+        Box::pin(async move {
+            config.validate()?;
+            state.check_against(&log).map_err(unusable)?;
+            let gate = LogGate::new(log.clone());
+            let proposers = authority.proposers.clone();
+            let thread = StateThread::start(state.clone(), gate, proposers, Arc::clone(&observer))
+                .map_err(unusable)?;
+            let io = NodeIo {
+                log: Arc::new(DiskLog { log: log.clone(), state: state.clone() }),
+                disk: Some(RealDisk { log, state, state_thread: thread.end() }),
+                state: Arc::new(thread),
+                dialer: Arc::new(TlsDialer(store)),
+            };
+            Self::start_on(config, io, observer, authority, exit).await
+        })
+    }
+
+    /// The same on any disk and network. `config` must be valid.
+    #[doc(hidden)]
+    #[inline(never)]
+    pub fn start_on(
+        config: RaftConfig,
+        io: NodeIo,
+        observer: Arc<dyn ApplyObserver>,
+        authority: Authority,
+        exit: ExitHook,
+    ) -> BoxFuture<'static, Result<Self, RaftError>> {
+        Box::pin(open(config, io, observer, authority, Arc::new(Exit::new(exit))))
+    }
+}
+
+async fn open(
+    config: RaftConfig,
+    io: NodeIo,
+    observer: Arc<dyn ApplyObserver>,
+    authority: Authority,
+    exit: Arc<Exit>,
+) -> Result<RaftNode, RaftError> {
+    let node = config.node.value();
+    let local = LocalIdentity {
+        cluster: config.cluster,
+        node: config.node,
+        incarnation: config.incarnation,
+    };
+    let members = KnownMembers::new(authority.members);
+    let progress = io.state.progress();
+
+    let network = Network {
+        node,
+        pool: PeerPool::new(local, io.dialer, config.addresses.clone(), members.clone()),
+        memory: Arc::new(PeerMemory::default()),
+        transfers: Transfers::default(),
+        waiters: progress.waiters.clone(),
+        stopping: CancellationToken::new(),
+        snapshots: Arc::clone(&authority.snapshots),
+        patience: Duration::from_millis(config.election_max_ms) * 2,
+    };
+    let machine = StateMachine::new(io.state);
+    let snapshots = machine.snapshots();
+    let mut log_store = LogStore::new(Arc::clone(&io.log));
+    // Before the library runs, which may vote.
+    let position_at_start = stored_position(&mut log_store, node).await.map_err(unusable)?;
+
+    let settings = Arc::new(config.library().validate().expect("stricter checks have passed"));
+    let raft = Library::new(node, settings, network.clone(), log_store.clone(), machine).await;
+    let raft =
+        raft.map_err(|error| error.into_fatal().expect("the sizes of channels are constants"))?;
+    let Network { pool, memory, transfers, stopping, .. } = network;
+    // The guards must know the members before the first call arrives.
+    let membership =
+        raft.with_raft_state(|state| state.membership_state.effective().clone()).await?;
+    pool.learn(&membership);
+
+    let heard = LeaderHeardAt::default();
+    let receiver = io
+        .disk
+        .as_ref()
+        .map(|disk| Receiver::new(disk.state.clone(), members.clone(), authority.snapshots));
+    let service = RaftService::new(
+        raft.clone(),
+        log_store,
+        receiver,
+        members.clone(),
+        Arc::clone(&memory),
+        Arc::clone(&heard),
+        &config,
+    );
+    let (report_hang, hangs) = mpsc::channel(1);
+    let threads = io.disk.map(|disk| disk.watch(&raft, &config, report_hang, Arc::clone(&exit)));
+    let (publish, status) = watch::channel(RaftStatus::of(&raft.metrics().borrow_watched(), None));
+    let (proposals, groups) = group_commit::proposals();
+    let inner = Inner {
+        raft: raft.clone(),
+        config,
+        pool: pool.clone(),
+        guard: PeerGuard::new(local, members),
+        service,
+        memory,
+        position_at_start,
+        heard: Arc::clone(&heard),
+        progress,
+        status,
+        proposals,
+        stopping: AtomicBool::new(false),
+        cancel: stopping,
+        tasks: TaskTracker::new(),
+        transfers,
+        snapshots,
+        threads: threads.transpose().map_err(unusable)?,
+    };
+    inner.spawn(inner.monitor(io.log, observer, hangs, exit).run());
+    inner.spawn(groups.run(raft.clone()));
+    inner.spawn(inner.service.failover.clone().run(raft.clone(), pool.clone()));
+    inner.spawn(follow(raft, pool, heard, publish));
+    Ok(RaftNode(Arc::new(inner)))
+}
+
+fn unusable(error: impl StdError + Send + Sync + 'static) -> RaftError {
+    RaftError::Storage(Box::new(error))
+}
+
+async fn stored_position(log: &mut LogStore, node: u64) -> io::Result<Position> {
+    let vote = log.read_vote().await?;
+    // A node that never voted counts as having voted for itself, as in the library.
+    let leader = vote.map_or_else(|| LeaderId::new(0, node), |vote| vote.leader_id);
+    Ok(position(leader, log.get_log_state().await?.last_log_id))
+}
+
+impl RealDisk {
+    fn watch(
+        self,
+        raft: &Library,
+        config: &RaftConfig,
+        hangs: mpsc::Sender<DiskHangs>,
+        exit: Arc<Exit>,
+    ) -> io::Result<DiskThreads> {
+        let lag_max = Duration::from_millis(config.flush_lag_max_ms);
+        let watchdog = Watchdog::start(raft, self.log, lag_max, hangs, exit)?;
+        Ok(DiskThreads { watchdog, state: self.state_thread })
+    }
+}
+
+impl Inner {
+    pub(super) fn monitor(
+        &self,
+        log: Arc<dyn LogIo>,
+        observer: Arc<dyn ApplyObserver>,
+        hangs: mpsc::Receiver<DiskHangs>,
+        exit: Arc<Exit>,
+    ) -> Monitor {
+        Monitor {
+            raft: self.raft.clone(),
+            log,
+            bounds: Bounds {
+                heard_within: self.heard_within(),
+                log_bytes: self.config.snapshot_log_bytes,
+                keep_after_snapshot: self.config.keep_after_snapshot,
+            },
+            observer,
+            transfers: self.transfers.clone(),
+            hangs,
+            exit,
+            shutdown: self.cancel.clone(),
+        }
+    }
+
+    fn spawn(&self, task: impl Future<Output: Send> + Send + 'static) {
+        let cancel = self.cancel.clone();
+        self.tasks.spawn(async move { drop(cancel.run_until_cancelled(task).await) });
+    }
+}
+
+/// Adopts each change of membership and leadership, until the core stops.
+async fn follow(
+    raft: Library,
+    pool: PeerPool,
+    heard: LeaderHeardAt,
+    publish: watch::Sender<RaftStatus>,
+) {
+    let mut server = raft.server_metrics();
+    let metrics = raft.metrics();
+    while server.changed().await.is_ok() {
+        let server = server.borrow_and_update().clone();
+        pool.learn(&server.membership_config);
+        let heard = heard.lock().map(|at| at.elapsed());
+        publish.send_replace(RaftStatus::changed(&metrics.borrow_watched(), &server, heard));
+    }
+}

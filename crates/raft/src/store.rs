@@ -1,0 +1,9 @@
+//! The log and the replicated state, with the interfaces that openraft needs.
+
+pub(crate) mod apply;
+pub(crate) mod gate;
+pub(crate) mod log_io;
+pub(crate) mod log_store;
+pub(crate) mod state_machine;
+pub(crate) mod state_thread;
+pub(crate) mod watchdog;

@@ -1,0 +1,292 @@
+//! Applies committed entries to the replicated state, and tells those who wait for them.
+//!
+//! The entries of a chunk, the last applied log id and the membership go into one write. Then each
+//! entry is reported to the observer, the applied index is published, and the proposers get their
+//! answers, in this order.
+
+use std::{error::Error as StdError, io, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use openraft::{EntryPayload, storage::ApplyResponder};
+use strongroom_base::LogIndex;
+use strongroom_state::{Applied, Proposers, Table, Tables, TablesError, TablesReader};
+use strongroom_storage::{SnapshotError, StorageError};
+use tokio::{sync::watch, time::Instant};
+
+use crate::{
+    codec::{self, DecodeError},
+    extensions::commit_notices::CommitWaiters,
+    types::{Entry, LogId, Membership, Outcome, Reply, SnapshotMeta, TypeConfig},
+};
+
+/// Key of the last applied log id in table `Raft`.
+pub(crate) const LAST_APPLIED: &[u8] = b"last_applied";
+
+/// An entry and, on the leader that proposed it, the sender for its outcome.
+pub type Item = (Entry, Option<ApplyResponder<TypeConfig>>);
+
+/// Receives the changes of the replicated state, on the thread that makes them.
+pub trait ApplyObserver: Send + Sync {
+    /// An entry was applied; its changes can be read. Called in the order of the log, before the
+    /// applied index that covers it is published.
+    fn applied(&self, index: LogIndex, applied: &Applied);
+
+    /// The whole state was replaced by a snapshot's: everything remembered of the old one is
+    /// invalid. Called before the applied index is published.
+    fn installed(&self);
+
+    /// Entries that arrived together are applied and published, `took` after this node knew that
+    /// they were committed; this includes the wait for the node's own log. For measurements.
+    fn published(&self, took: Duration) {
+        let _ = took;
+    }
+
+    /// The entry after which the log must not be purged, while it has `log_bytes`. Asked on
+    /// another thread.
+    fn needs_log_after(&self, log_bytes: u64) -> Option<LogIndex> {
+        let _ = log_bytes;
+        None
+    }
+}
+
+/// Why the state could not be changed. Each ends Raft on this node.
+#[derive(Debug, thiserror::Error)]
+pub enum StateError {
+    /// The database failed.
+    #[error("the state database failed")]
+    Storage(#[from] StorageError),
+    /// A snapshot does not match its description, or could not be installed.
+    #[error("can't install the snapshot")]
+    Snapshot(#[from] SnapshotError),
+    /// A table could not be read or written, or is damaged.
+    #[error("can't change the replicated state")]
+    Tables(#[from] TablesError),
+    /// Raft's data in the state is damaged.
+    #[error("Raft's record {record} in the state is damaged")]
+    Record {
+        /// Which one.
+        record: &'static str,
+        /// How.
+        source: DecodeError,
+    },
+    /// An entry that doesn't follow the last applied one: the log has a hole, or was applied twice,
+    /// and continuing would fork this replica.
+    #[error("entry {got} does not follow the last applied entry {last}")]
+    NotNext {
+        /// Index of the last applied entry.
+        last: u64,
+        /// Index given.
+        got: u64,
+    },
+    /// A copied entry is not the one that was applied at its index.
+    #[error("entry {0} is not the one that was applied before: it is from another log")]
+    OtherEntry(u64),
+    /// An entry of the log is damaged.
+    #[error("can't read an entry of the Raft log")]
+    Log(#[source] io::Error),
+    /// The log has stopped, so entries never become durable.
+    #[error("the Raft log has stopped")]
+    LogStopped,
+    /// The thread has ended.
+    #[error("the state thread has ended")]
+    Ended,
+}
+
+impl From<StateError> for io::Error {
+    fn from(error: StateError) -> Self {
+        Self::other(error)
+    }
+}
+
+/// The only writer of the replicated state.
+pub struct Applier {
+    proposers: Proposers,
+    observer: Arc<dyn ApplyObserver>,
+    applied: watch::Sender<LogIndex>,
+    waiters: CommitWaiters,
+    last_applied: Option<LogId>,
+    /// Only for openraft's storage suite, which skips entries.
+    pub(super) allows_gaps: bool,
+}
+
+/// How the rest of the node follows an [`Applier`].
+#[derive(Clone)]
+pub struct ApplyProgress {
+    /// Newest index whose effects are in the state and were reported to the observer.
+    pub(crate) applied: watch::Receiver<LogIndex>,
+    /// The entries that followers should apply at once.
+    pub(crate) waiters: CommitWaiters,
+}
+
+/// An entry that was written, and of which nobody was told yet.
+pub struct WrittenEntry {
+    index: LogIndex,
+    /// `None` for Raft's own entries.
+    effect: Option<Applied>,
+    responder: Option<ApplyResponder<TypeConfig>>,
+}
+
+impl Applier {
+    /// Continues after the last entry that `tables` have.
+    ///
+    /// # Errors
+    ///
+    /// If the tables can't be read.
+    pub fn new(
+        tables: &impl TablesReader,
+        proposers: Proposers,
+        observer: Arc<dyn ApplyObserver>,
+    ) -> Result<Self, StateError> {
+        let (last_applied, _) = applied_state(tables)?;
+        Ok(Self {
+            proposers,
+            observer,
+            applied: watch::Sender::new(index_of(last_applied)),
+            waiters: CommitWaiters::default(),
+            last_applied,
+            allows_gaps: false,
+        })
+    }
+
+    /// Follows this applier until it is dropped.
+    #[must_use]
+    pub fn progress(&self) -> ApplyProgress {
+        ApplyProgress { applied: self.applied.subscribe(), waiters: self.waiters.clone() }
+    }
+
+    /// Writes entries that are committed, and durable in this node's own log.
+    ///
+    /// # Errors
+    ///
+    /// After an error, the changes must be thrown away, and Raft must stop.
+    pub fn write(
+        &mut self,
+        tables: &mut impl Tables,
+        items: Vec<Item>,
+    ) -> Result<Vec<WrittenEntry>, StateError> {
+        let mut written = Vec::with_capacity(items.len());
+        for (entry, responder) in items {
+            let log_id = entry.log_id;
+            self.require_next(log_id.index)?;
+            let effect = apply_entry(tables, &self.proposers, entry)?;
+            written.push(WrittenEntry { index: LogIndex(log_id.index), effect, responder });
+            self.last_applied = Some(log_id);
+        }
+        if let Some(last) = &self.last_applied {
+            tables.put(Table::Raft, LAST_APPLIED, &codec::encode(last))?;
+        }
+        Ok(written)
+    }
+
+    /// Tells everybody of entries whose changes can be read now. `committed` is when this node
+    /// learned of their commit.
+    pub fn publish(&self, written: Vec<WrittenEntry>, committed: Instant) {
+        for entry in &written {
+            if let Some(effect) = &entry.effect {
+                self.observer.applied(entry.index, effect);
+            }
+        }
+        let last = index_of(self.last_applied);
+        self.applied.send_replace(last);
+        if !written.iter().all(|entry| entry.effect.as_ref().is_some_and(changes_only_audit)) {
+            self.waiters.everywhere(last);
+        }
+        for WrittenEntry { effect, responder, .. } in written {
+            if let Some(responder) = responder {
+                let outcome =
+                    effect.map_or_else(Bytes::new, |effect| effect.outcome.encode().into());
+                responder.send(Reply { outcome: Outcome(outcome), committed: Some(committed) });
+            }
+        }
+        self.observer.published(committed.elapsed());
+    }
+
+    /// Tells everybody that a snapshot has replaced the state.
+    pub(super) fn installed(&mut self, meta: &SnapshotMeta) {
+        self.last_applied = meta.last_log_id;
+        self.observer.installed();
+        self.applied.send_replace(index_of(meta.last_log_id));
+    }
+
+    fn require_next(&self, got: u64) -> Result<(), StateError> {
+        match self.last_applied {
+            Some(LogId { index: last, .. })
+                if !self.allows_gaps && got != last.saturating_add(1) =>
+            {
+                Err(StateError::NotNext { last, got })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The index published for a last applied log id. Index 0 is the membership that formed the
+/// cluster, so 0 can stand for "nothing".
+pub(crate) fn index_of(last_applied: Option<LogId>) -> LogIndex {
+    LogIndex(last_applied.map_or(0, |log_id| log_id.index))
+}
+
+/// Raft's data in the state: the last applied log id and the membership.
+pub fn applied_state(
+    tables: &impl TablesReader,
+) -> Result<(Option<LogId>, Membership), StateError> {
+    let record = |record| move |source| StateError::Record { record, source };
+    let last_applied = tables
+        .get(Table::Raft, LAST_APPLIED)?
+        .map(|bytes| codec::decode(&bytes).map_err(record("last_applied")))
+        .transpose()?;
+    let membership = strongroom_state::membership(tables)?
+        .map(|bytes| codec::decode(&bytes).map_err(record("membership")))
+        .transpose()?;
+    Ok((last_applied, membership.unwrap_or_default()))
+}
+
+/// The description of a snapshot of the present state.
+pub(crate) fn snapshot_meta(tables: &impl TablesReader) -> Result<SnapshotMeta, StateError> {
+    let (last_log_id, last_membership) = applied_state(tables)?;
+    Ok(SnapshotMeta { last_log_id, last_membership })
+}
+
+/// Whether a state is the one that `meta` describes. False if the state can't be read.
+pub(crate) fn is_described_by(tables: &impl TablesReader, meta: &SnapshotMeta) -> bool {
+    match snapshot_meta(tables) {
+        Ok(found) => found == *meta,
+        Err(error) => {
+            tracing::warn!(%error, "can't read the state of a snapshot");
+            false
+        }
+    }
+}
+
+fn changes_only_audit(applied: &Applied) -> bool {
+    matches!(applied.outcome, strongroom_state::Outcome::Batch(_))
+        && applied.rows_changed.is_empty()
+        && applied.plain_changed.is_empty()
+}
+
+/// Applies one entry. Raft's own entries have no effect on the state except for the membership.
+pub(crate) fn apply_entry(
+    batch: &mut impl Tables,
+    proposers: &Proposers,
+    entry: Entry,
+) -> Result<Option<Applied>, StateError> {
+    match entry.payload {
+        EntryPayload::Blank => Ok(None),
+        EntryPayload::Normal(command) => {
+            let index = LogIndex(entry.log_id.index);
+            Ok(Some(strongroom_state::apply(batch, proposers, index, &command.0)?))
+        }
+        EntryPayload::Membership(members) => {
+            let stored = Membership::new(Some(entry.log_id), members);
+            strongroom_state::put_membership(batch, &codec::encode(&stored))?;
+            Ok(None)
+        }
+    }
+}
+
+impl StateError {
+    /// Boxed, for errors that don't name this crate's internals.
+    pub(crate) fn boxed(self) -> Box<dyn StdError + Send + Sync> {
+        Box::new(self)
+    }
+}

@@ -1,0 +1,121 @@
+//! What the Raft log needs of a disk: RocksDB, or memory in a simulation.
+
+use std::{io, time::Duration};
+
+use bytes::Bytes;
+use strongroom_base::LogIndex;
+use strongroom_storage::{Done, LogEntry, RaftLog, StateDb};
+
+use super::log_store::{blocking, written};
+
+/// The operations of [`RaftLog`], with its contract: a write is readable when its call returns,
+/// and durable when `done` is called. Writes become durable in their order.
+#[tonic::async_trait]
+pub trait LogIo: Send + Sync {
+    /// Appends entries that follow the last one.
+    fn append(&self, entries: Vec<LogEntry>, done: Done);
+
+    /// Replaces the vote.
+    fn save_vote(&self, vote: Vec<u8>, done: Done);
+
+    /// Removes the entries from `index` on.
+    fn truncate_from(&self, index: u64, done: Done);
+
+    /// Makes the state durable through `index`, and then removes the entries through it.
+    async fn purge_to(&self, index: u64, last_purged: Vec<u8>) -> io::Result<()>;
+
+    /// Notes the commit index. It becomes durable with the next write.
+    fn note_committed(&self, index: u64);
+
+    /// Entries of `[from, to)`: at least one if there is one, and apart from the first no more than
+    /// `bytes_max` bytes.
+    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>>;
+
+    /// The vote that was saved last.
+    fn vote(&self) -> Option<Bytes>;
+
+    /// The highest commit index that was noted.
+    fn committed(&self) -> Option<u64>;
+
+    /// The bytes that were given with the last purge.
+    fn last_purged(&self) -> Option<Bytes>;
+
+    /// Index of the last entry.
+    fn last_index(&self) -> Option<u64>;
+
+    /// Age of the oldest write that is not durable yet.
+    fn flush_lag(&self) -> Duration;
+
+    /// Size of the log on disk.
+    fn bytes(&self) -> u64;
+}
+
+/// The log in RocksDB.
+pub struct DiskLog {
+    /// The log.
+    pub log: RaftLog,
+    /// The state that is built from it. It is written without a log of its own.
+    pub state: StateDb,
+}
+
+#[tonic::async_trait]
+impl LogIo for DiskLog {
+    fn append(&self, entries: Vec<LogEntry>, done: Done) {
+        self.log.append(entries, done);
+    }
+
+    fn save_vote(&self, vote: Vec<u8>, done: Done) {
+        self.log.save_vote(vote, done);
+    }
+
+    fn truncate_from(&self, index: u64, done: Done) {
+        self.log.truncate_from(index, done);
+    }
+
+    async fn purge_to(&self, index: u64, last_purged: Vec<u8>) -> io::Result<()> {
+        let state = self.state.clone();
+        let flush = move || {
+            let is_durable = state.flushed_index() >= Some(LogIndex(index));
+            if is_durable { Ok(()) } else { state.flush() }
+        };
+        blocking(flush).await?;
+        written(|done| self.log.purge_to(index, last_purged, done)).await
+    }
+
+    fn note_committed(&self, index: u64) {
+        self.log.note_committed(index);
+    }
+
+    async fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<LogEntry>> {
+        // Most reads are of recently appended entries: no thread is woken for them.
+        if let Some(entries) = self.log.read_newest(from, to, bytes_max) {
+            return Ok(entries);
+        }
+        let log = self.log.clone();
+        blocking(move || log.read(from, to, bytes_max)).await
+    }
+
+    fn vote(&self) -> Option<Bytes> {
+        self.log.vote()
+    }
+
+    fn committed(&self) -> Option<u64> {
+        self.log.committed()
+    }
+
+    fn last_purged(&self) -> Option<Bytes> {
+        self.log.last_purged().map(|(_, bytes)| bytes)
+    }
+
+    fn last_index(&self) -> Option<u64> {
+        self.log.last_index()
+    }
+
+    fn flush_lag(&self) -> Duration {
+        self.log.flush_lag()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.log.stats().table_bytes
+    }
+}

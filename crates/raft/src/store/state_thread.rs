@@ -1,0 +1,279 @@
+//! The one thread that changes the replicated state.
+//!
+//! A database may stall, but the async runtime must not, so this has its own thread. For a
+//! snapshot, it only freezes the files: reading them all would delay `apply`.
+
+use std::{io, sync::Arc, thread, time::Duration};
+
+use parking_lot::Mutex;
+use strongroom_base::LogIndex;
+use strongroom_state::{Proposers, TablesError};
+use strongroom_storage::{Checkpoint, SnapshotDir, StateDb};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::Instant,
+};
+
+use crate::{
+    codec,
+    store::{
+        apply::{
+            Applier, ApplyObserver, ApplyProgress, Item, StateError, applied_state,
+            is_described_by, snapshot_meta,
+        },
+        gate::ApplyGate,
+        log_store::blocking,
+        state_machine::StateIo,
+    },
+    types::{LogId, Membership, SnapshotMeta},
+};
+
+enum Job {
+    Apply { items: Vec<Item>, committed: Instant, done: oneshot::Sender<Result<(), StateError>> },
+    Freeze { done: oneshot::Sender<Result<(SnapshotMeta, Checkpoint), StateError>> },
+    Install { meta: SnapshotMeta, dir: SnapshotDir, done: oneshot::Sender<Result<(), StateError>> },
+}
+
+/// Gives work to the thread. The thread ends when the last handle is dropped.
+#[derive(Clone)]
+pub struct StateThread {
+    state: StateDb,
+    jobs: mpsc::Sender<Job>,
+    progress: ApplyProgress,
+    thread: Arc<Mutex<Option<thread::JoinHandle<()>>>>,
+}
+
+/// Jobs that may wait. The library has one job of each kind in progress at a time.
+const JOBS_MAX: usize = 8;
+
+impl StateThread {
+    /// Starts the thread.
+    ///
+    /// # Errors
+    ///
+    /// If the present state can't be read.
+    pub fn start<G: ApplyGate>(
+        state: StateDb,
+        gate: G,
+        proposers: Proposers,
+        observer: Arc<dyn ApplyObserver>,
+    ) -> Result<Self, StateError> {
+        let mut applier = Applier::new(&state.latest(), proposers, observer)?;
+        applier.allows_gaps = !G::CONSECUTIVE;
+        let progress = applier.progress();
+        let (jobs, queue) = mpsc::channel(JOBS_MAX);
+        let worker = Worker { state: state.clone(), gate, applier };
+        let thread = thread::Builder::new()
+            .name("strongroom-state".to_owned())
+            .spawn(move || worker.run(queue))
+            .map_err(|error| StateError::Tables(TablesError::database(error)))?;
+        let thread = Arc::new(Mutex::new(Some(thread)));
+        Ok(Self { state, jobs, progress, thread })
+    }
+
+    /// Freezes the state between two chunks of entries. The caller finishes the checkpoint, away
+    /// from this thread.
+    async fn freeze(&self) -> Result<(SnapshotMeta, Checkpoint), StateError> {
+        self.run(|done| Job::Freeze { done }).await
+    }
+
+    /// By which the thread's end is awaited.
+    pub(crate) fn end(&self) -> ThreadEnd {
+        ThreadEnd(Arc::clone(&self.thread))
+    }
+
+    async fn run<T>(
+        &self,
+        job: impl FnOnce(oneshot::Sender<Result<T, StateError>>) -> Job,
+    ) -> Result<T, StateError> {
+        let (done, result) = oneshot::channel();
+        self.jobs.send(job(done)).await.map_err(|_| StateError::Ended)?;
+        result.await.map_err(|_| StateError::Ended)?
+    }
+}
+
+#[tonic::async_trait]
+impl StateIo for StateThread {
+    fn progress(&self) -> ApplyProgress {
+        self.progress.clone()
+    }
+
+    async fn applied_state(&self) -> io::Result<(Option<LogId>, Membership)> {
+        let state = self.state.clone();
+        blocking(move || applied_state(&state.latest())).await
+    }
+
+    async fn apply(&self, items: Vec<Item>) -> Result<(), StateError> {
+        let committed = Instant::now();
+        self.run(|done| Job::Apply { items, committed, done }).await
+    }
+
+    async fn take_snapshot(&self) -> io::Result<(SnapshotMeta, SnapshotDir)> {
+        // Most of the data is written to disk while `apply` continues. So freezing blocks it only
+        // briefly, and hashing not at all.
+        let state = self.state.clone();
+        blocking(move || state.flush().and_then(|()| state.merge_small_files())).await?;
+        let (meta, checkpoint) = self.freeze().await?;
+        Ok((meta, blocking(move || checkpoint.finish()).await?))
+    }
+
+    fn newest_snapshot(&self) -> Option<SnapshotDir> {
+        self.state.newest_snapshot()
+    }
+
+    async fn install(&self, meta: SnapshotMeta, dir: SnapshotDir) -> Result<(), StateError> {
+        self.run(|done| Job::Install { meta, dir, done }).await
+    }
+}
+
+/// Waits for the thread; doesn't keep it running.
+pub(crate) struct ThreadEnd(Arc<Mutex<Option<thread::JoinHandle<()>>>>);
+
+impl ThreadEnd {
+    /// Waits until the thread has ended, but no longer than `timeout`. The thread ends when no
+    /// handle is left that could give it work.
+    pub(crate) async fn wait(&self, timeout: Duration) {
+        let Some(thread) = self.0.lock().take() else { return };
+        let joined = tokio::task::spawn_blocking(move || thread.join().is_ok());
+        match tokio::time::timeout(timeout, joined).await {
+            Ok(Ok(true)) => {}
+            Ok(_) => tracing::error!("the state thread panicked"),
+            Err(_) => tracing::warn!("the state thread did not end in time"),
+        }
+    }
+}
+
+struct Worker<G> {
+    state: StateDb,
+    gate: G,
+    applier: Applier,
+}
+
+impl<G: ApplyGate> Worker<G> {
+    fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+        while let Some(job) = jobs.blocking_recv() {
+            // If the receiver of a job's result is gone, the core has ended.
+            match job {
+                Job::Apply { items, committed, done } => {
+                    drop(done.send(self.apply(items, committed)));
+                }
+                Job::Freeze { done } => drop(done.send(self.freeze())),
+                Job::Install { meta, dir, done } => drop(done.send(self.install(&meta, &dir))),
+            }
+        }
+    }
+
+    fn apply(&mut self, items: Vec<Item>, committed: Instant) -> Result<(), StateError> {
+        let Some((last, _)) = items.last() else { return Ok(()) };
+        let last = last.log_id;
+        if !self.gate.wait_durable(last.index) {
+            return Err(StateError::LogStopped);
+        }
+        let mut batch = self.state.begin();
+        let written = self.applier.write(&mut batch, items)?;
+        batch.commit(LogIndex(last.index))?;
+        self.applier.publish(written, committed);
+        Ok(())
+    }
+
+    fn freeze(&self) -> Result<(SnapshotMeta, Checkpoint), StateError> {
+        let meta = snapshot_meta(&self.state.latest())?;
+        let checkpoint = self.state.freeze(codec::encode(&meta))?;
+        Ok((meta, checkpoint))
+    }
+
+    fn install(&mut self, meta: &SnapshotMeta, dir: &SnapshotDir) -> Result<(), StateError> {
+        self.state.install(dir, |state| is_described_by(state, meta))?;
+        self.applier.installed(meta);
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{EntryPayload, vote::RaftLeaderId as _};
+    use strongroom_base::{ClusterId, NodeId};
+    use strongroom_state::Applied;
+    use strongroom_storage::{DataDir, FatalHook, SnapshotError, StateOptions, StorageError};
+    use tempfile::TempDir;
+
+    use super::*;
+    use crate::{
+        store::gate::NoGate,
+        types::{Entry, TypeConfig},
+    };
+
+    type LeaderId = openraft::alias::LeaderIdOf<TypeConfig>;
+
+    struct Nobody;
+
+    impl ApplyObserver for Nobody {
+        fn applied(&self, _index: LogIndex, _applied: &Applied) {}
+
+        fn installed(&self) {}
+    }
+
+    fn log_id(index: u64) -> LogId {
+        LogId::new(LeaderId::new(1, 1), index)
+    }
+
+    fn items(indexes: std::ops::RangeInclusive<u64>) -> Vec<Item> {
+        let blank = |index| Entry { log_id: log_id(index), payload: EntryPayload::Blank };
+        indexes.map(|index| (blank(index), None)).collect()
+    }
+
+    /// An empty state and its thread. Storage may not fail.
+    fn start() -> (TempDir, StateDb, StateThread) {
+        let root = tempfile::tempdir().unwrap();
+        let cluster = ClusterId::from_bytes([1; 16]);
+        let node = NodeId::new(1).unwrap();
+        let directory = DataDir::open(&root.path().join("node"), cluster, node, [2; 16]).unwrap();
+        let fatal: FatalHook = Arc::new(|error: &StorageError| panic!("storage failed: {error}"));
+        let state = StateDb::open(&directory, StateOptions::default(), fatal).unwrap();
+        let thread =
+            StateThread::start(state.clone(), NoGate, Proposers::Anyone, Arc::new(Nobody)).unwrap();
+        (root, state, thread)
+    }
+
+    #[tokio::test]
+    async fn entries_are_applied_while_a_snapshot_is_not_finished() {
+        let (_root, state, thread) = start();
+        thread.apply(items(1..=3)).await.unwrap();
+        let (meta, checkpoint) = thread.freeze().await.unwrap();
+        thread.apply(items(4..=6)).await.unwrap();
+        assert_eq!(*thread.progress.applied.borrow(), LogIndex(6));
+        assert!(state.newest_snapshot().is_none());
+
+        let snapshot = blocking(move || checkpoint.finish()).await.unwrap();
+        assert_eq!(meta.last_log_id, Some(log_id(3)));
+        assert_eq!(snapshot.manifest().applied_index, 3);
+        assert_eq!(state.newest_snapshot().unwrap().manifest(), snapshot.manifest());
+    }
+
+    #[tokio::test]
+    async fn a_snapshot_of_another_state_than_described_replaces_nothing() {
+        let (_root, state, thread) = start();
+        thread.apply(items(1..=3)).await.unwrap();
+        let (meta, checkpoint) = thread.freeze().await.unwrap();
+        let snapshot = blocking(move || checkpoint.finish()).await.unwrap();
+        thread.apply(items(4..=6)).await.unwrap();
+
+        let other_entry = SnapshotMeta { last_log_id: Some(log_id(9)), ..meta.clone() };
+        let last_membership = Membership::new(Some(log_id(2)), openraft::Membership::default());
+        let other_members = SnapshotMeta { last_membership, ..meta.clone() };
+        for described in [other_entry, other_members] {
+            let refused = thread.install(described, snapshot.clone()).await;
+            assert!(
+                matches!(refused, Err(StateError::Snapshot(SnapshotError::Mismatch))),
+                "{refused:?}"
+            );
+            assert_eq!(state.applied_index(), Some(LogIndex(6)));
+        }
+        thread.apply(items(7..=7)).await.unwrap();
+        assert_eq!(*thread.progress.applied.borrow(), LogIndex(7));
+
+        thread.install(meta, snapshot).await.unwrap();
+        assert_eq!(*thread.progress.applied.borrow(), LogIndex(3));
+        assert_eq!(state.applied_index(), Some(LogIndex(3)));
+    }
+}

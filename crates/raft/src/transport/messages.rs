@@ -1,0 +1,121 @@
+//! Messages whose types in openraft differ from what members send each other.
+//!
+//! postcard writes neither names nor lengths. So the order of the fields and variants here is the
+//! protocol, which members of every release must understand.
+
+use openraft::raft::{AppendError, VoteRequest};
+use serde::{Deserialize, Serialize};
+
+use crate::types::{AppendRequest, AppendResult, LogId, TypeConfig, Vote};
+
+/// The answer to one request of a link, or of `StreamAppend`.
+pub(crate) type StreamAnswer = openraft::raft::StreamAppendResult<TypeConfig>;
+
+/// The answer to the call `AppendEntries`.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum AppendAnswer {
+    Success,
+    /// No member sends this, but it keeps the numbers of the other variants.
+    PartialSuccess(Option<LogId>),
+    Conflict,
+    HigherVote(Vote),
+}
+
+impl From<AppendResult> for AppendAnswer {
+    fn from(result: AppendResult) -> Self {
+        match result {
+            // A follower takes all entries of a request, or none.
+            Ok(_) => Self::Success,
+            Err(AppendError::Conflict { log_id: _, hint: _ }) => Self::Conflict,
+            Err(AppendError::HigherVote(vote)) => Self::HigherVote(vote),
+        }
+    }
+}
+
+impl AppendAnswer {
+    /// `None` if no member answers `request` like this.
+    pub(crate) fn into_result(self, request: &AppendRequest) -> Option<AppendResult> {
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        match self {
+            Self::Success => Some(Ok(last)),
+            Self::PartialSuccess(_) => None,
+            Self::Conflict => {
+                Some(Err(AppendError::Conflict { log_id: request.prev_log_id?, hint: None }))
+            }
+            Self::HigherVote(vote) => Some(Err(AppendError::HigherVote(vote))),
+        }
+    }
+}
+
+/// The request of the calls `Vote` and `PreVote`.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct VoteMessage {
+    pub(crate) vote: Vote,
+    last_log_id: Option<LogId>,
+    /// The leader of the term before has asked the candidate to take over.
+    is_handover: bool,
+}
+
+impl From<VoteRequest<TypeConfig>> for VoteMessage {
+    fn from(request: VoteRequest<TypeConfig>) -> Self {
+        let VoteRequest { vote, last_log_id, leadership_transfer_from } = request;
+        Self { vote, last_log_id, is_handover: leadership_transfer_from.is_some() }
+    }
+}
+
+impl VoteMessage {
+    /// `own` is the receiver's vote. A handover overrides the lease of that leader only if it leads
+    /// the term before the candidate's. A wrong guess costs an election; no read depends on a lease.
+    pub(crate) fn into_request(self, own: Vote) -> VoteRequest<TypeConfig> {
+        let Self { vote, last_log_id, is_handover } = self;
+        let follows_own = vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+        VoteRequest {
+            vote,
+            last_log_id,
+            leadership_transfer_from: (is_handover && follows_own).then_some(own),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::raft::{StreamAppendError, TransferLeaderRequest, VoteResponse};
+
+    use super::*;
+    use crate::codec::{body, from_peer};
+
+    #[test]
+    fn the_layouts_of_messages_are_frozen() {
+        let vote = Vote::new_committed(3, 2);
+        let log_id = LogId::new(vote.leader_id, 9);
+        assert_eq!(*body(&AppendAnswer::Success), [0]);
+        assert_eq!(*body(&AppendAnswer::Conflict), [2]);
+        assert_eq!(*body(&AppendAnswer::HigherVote(vote)), [3, 3, 2, 1]);
+        assert_eq!(*body(&StreamAnswer::Ok(Some(log_id))), [0, 1, 3, 2, 9]);
+        assert_eq!(*body(&StreamAnswer::Err(StreamAppendError::Conflict(log_id))), [1, 0, 3, 2, 9]);
+        assert_eq!(*body(&StreamAnswer::Err(StreamAppendError::HigherVote(vote))), [1, 1, 3, 2, 1]);
+        assert_eq!(*body(&VoteResponse::<TypeConfig>::new(vote, None, true)), [3, 2, 1, 1, 0]);
+        assert_eq!(
+            *body(&TransferLeaderRequest::<TypeConfig>::new(vote, 5, None)),
+            [3, 2, 1, 5, 0]
+        );
+    }
+
+    #[test]
+    fn a_handover_overrides_only_the_lease_of_the_term_before() {
+        let bytes = [4, 1, 0, 0, 1];
+        let received_with = |own| from_peer::<VoteMessage>(1, &bytes).unwrap().into_request(own);
+        let leader = Vote::new_committed(3, 2);
+        assert_eq!(received_with(leader).leadership_transfer_from, Some(leader));
+        assert_eq!(received_with(Vote::new_committed(4, 2)).leadership_transfer_from, None);
+        assert_eq!(*body(&VoteMessage::from(received_with(leader))), bytes);
+    }
+
+    #[test]
+    fn a_conflict_with_the_start_of_the_log_is_not_believed() {
+        let vote = Vote::new_committed(3, 2);
+        let request =
+            AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        assert_eq!(AppendAnswer::Conflict.into_result(&request), None);
+    }
+}
