@@ -75,6 +75,7 @@ Tasks:
                  --release (with servers of the release profile)
   simulate       builds the workspace and runs a million short simulations of the pure
                  crates: --lives N; --seed N repeats one simulation and prints its steps
+  simulate raft  simulates Raft under faults for an hour; FIRST..END chooses the seeds
   fuzz [target]  runs libFuzzer on each parser of untrusted bytes, or only one, for a minute:
                  --seconds N, --seed N, --list
   record         adds new items to the recorded interfaces, `interface/*.txt`

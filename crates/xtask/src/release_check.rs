@@ -82,6 +82,7 @@ fn tasks() -> Vec<String> {
         "upgrade",
         "boot",
         "simulate",
+        "simulate raft",
         "fuzz",
         "jepsen --prove",
         "jepsen --all",

@@ -1,0 +1,127 @@
+//! The process of one node: a runtime with a paused clock. Dropping it is a crash.
+
+use std::{io, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use strongroom_base::LogIndex;
+use strongroom_raft::{
+    ApplyObserver, Authority, ExitHook, PeerPool, RaftConfig, RaftNode, RaftStatus,
+    conformance::{Applier, NodeIo},
+};
+use strongroom_state::{Applied, Proposers};
+use strongroom_wire::peer::{ReportRequest, node_client::NodeClient};
+use tokio::{runtime::Runtime, sync::mpsc};
+use tokio_stream::wrappers::UnboundedReceiverStream;
+use tonic::transport::{Server, server::Connected as _};
+
+use crate::{
+    Millis,
+    cluster::Cluster,
+    disk::{MemoryLog, MemoryState},
+    members::{self, CLUSTER, id, incarnation},
+    register,
+    stream::{SimulatedDialer, SimulatedStream},
+};
+
+pub(crate) struct Process {
+    pub(crate) runtime: Runtime,
+    pub(crate) raft: RaftNode,
+    pub(crate) state: Arc<MemoryState>,
+    pub(crate) is_paused: bool,
+    /// Time that has passed during a pause.
+    missed: Millis,
+}
+
+struct NoObserver;
+
+impl ApplyObserver for NoObserver {
+    fn applied(&self, _: LogIndex, _: &Applied) {}
+
+    fn installed(&self) {}
+}
+
+impl Process {
+    /// Starts a node with the default settings, on what its disk has.
+    pub(crate) fn start(cluster: &Cluster, node: u64) -> Self {
+        let mut builder = tokio::runtime::Builder::new_current_thread();
+        let runtime = builder.enable_time().start_paused(true).build().unwrap();
+        let _entered = runtime.enter();
+
+        let disk = &cluster.disks[&node];
+        let log = MemoryLog::open(Arc::clone(disk));
+        let content = disk.lock().state.clone();
+        let applier = Applier::new(&content.tables, Proposers::Anyone, Arc::new(NoObserver));
+        let state = Arc::new(MemoryState {
+            log: Arc::clone(&log),
+            content: Mutex::new(content),
+            applier: Mutex::new(applier.unwrap()),
+            history: Arc::clone(&cluster.history),
+        });
+        let dialer = Arc::new(SimulatedDialer { network: Arc::clone(&cluster.network), node });
+        let io = NodeIo { log, state: state.clone(), dialer, disk: None };
+        let config = RaftConfig::new(CLUSTER, id(node), incarnation(node));
+        let lists = cluster.wanted.lists.clone();
+        let authority = Authority { members: lists.clone(), ..Authority::anyone() };
+        let exit: ExitHook = Arc::new(move |reason| panic!("node {node} ends: {reason}"));
+        let starting = RaftNode::start_on(config, io, Arc::new(NoObserver), authority, exit);
+        let raft = runtime.block_on(starting).unwrap();
+
+        let (listener, connections) = mpsc::unbounded_channel();
+        cluster.network.lock().listeners.insert(node, listener);
+        runtime.spawn(serve(raft.clone(), connections));
+        runtime.spawn(members::reconcile(raft.clone(), lists));
+        runtime.spawn(call_peers(raft.peers()));
+        register::answer_followers(&raft);
+        Self { runtime, raft, state, is_paused: false, missed: 0 }
+    }
+
+    pub(crate) fn run_for(&mut self, time: Millis) {
+        if self.is_paused {
+            self.missed += time;
+            return;
+        }
+        let missed = std::mem::take(&mut self.missed);
+        self.runtime.block_on(async {
+            if missed > 0 {
+                tokio::time::advance(Duration::from_millis(missed)).await;
+            }
+            tokio::time::sleep(Duration::from_millis(time)).await;
+        });
+    }
+
+    pub(crate) fn status(&self) -> RaftStatus {
+        // Ages are measured by the node's own clock.
+        let _entered = self.runtime.enter();
+        self.raft.status()
+    }
+}
+
+async fn serve(raft: RaftNode, mut connections: mpsc::UnboundedReceiver<SimulatedStream>) {
+    let (for_tonic, incoming) = mpsc::unbounded_channel::<io::Result<SimulatedStream>>();
+    let incoming = UnboundedReceiverStream::new(incoming);
+    tokio::spawn(Server::builder().add_service(raft.peer_service()).serve_with_incoming(incoming));
+    while let Some(mut connection) = connections.recv().await {
+        let serve_link = raft.link_server();
+        let for_tonic = for_tonic.clone();
+        tokio::spawn(async move {
+            let caller = connection.connect_info();
+            match connection.accept().await {
+                Ok(true) => serve_link(Box::new(connection), caller),
+                Ok(false) => for_tonic.send(Ok(connection)).unwrap(),
+                Err(_) => {}
+            }
+        });
+    }
+}
+
+/// Keeps connections open, as the daemon does by asking for reports. Nobody serves this call here.
+async fn call_peers(peers: PeerPool) {
+    const EVERY: Duration = Duration::from_secs(1);
+    loop {
+        let call =
+            |channel| async { NodeClient::new(channel).report(ReportRequest::default()).await };
+        let channels = peers.nodes().into_iter().filter_map(|node| peers.channel(node));
+        let calls = tokio::time::timeout(EVERY, futures::future::join_all(channels.map(call)));
+        drop(tokio::join!(calls, tokio::time::sleep(EVERY)));
+    }
+}
