@@ -315,7 +315,22 @@ impl Confirmer {
     }
 
     async fn ask(&self) -> Option<ReadPoint> {
-        let leader = self.raft.status().leader?;
+        let mut changes = self.raft.watch();
+        loop {
+            let leader = changes.borrow_and_update().leader?;
+            // A leader that hangs, or is cut off, does not answer. Don't wait for the timeout if
+            // there is a new leader.
+            let replaced =
+                changes.wait_for(|status| status.leader.is_some_and(|newer| newer != leader));
+            tokio::select! {
+                biased;
+                point = self.confirm_with(leader) => return point,
+                replaced = replaced => drop(replaced.ok()?),
+            }
+        }
+    }
+
+    async fn confirm_with(&self, leader: NodeId) -> Option<ReadPoint> {
         let point = if leader == self.node {
             let index = self.raft.read_index().await.ok()?;
             ReadPoint { index, stamp: self.admission.cluster_time() }
