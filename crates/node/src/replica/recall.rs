@@ -30,10 +30,11 @@ const REMEDY: &str = "Remedy: replace this node: remove it, move its data direct
 const EVERY: Duration = Duration::from_millis(100);
 /// A member that takes longer is asked again.
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Once a majority has answered, the others have this much time left.
-const GRACE: Duration = Duration::from_millis(500);
+/// Once a majority has answered, the others have this much time left. A distant member needs three
+/// round trips, because its connection is new.
+const GRACE: Duration = Duration::from_millis(1500);
 /// The only member waits this long for calls of others.
-const ALONE: Duration = Duration::from_secs(1);
+const ALONE: Duration = Duration::from_millis(1500);
 /// Between two log lines that say that a majority is missing.
 const SAY_EVERY: Duration = Duration::from_secs(10);
 

@@ -29,7 +29,7 @@ use crate::{
 /// What the key pair is used for.
 const ABOUT: &[u8] = b"root key in a maintenance window";
 /// A member answers within this time.
-const PATIENCE: Duration = Duration::from_secs(3);
+const PATIENCE: Duration = Duration::from_secs(6);
 
 /// Whether asking is worth it. The others decide.
 pub(super) fn admits_this_node(core: &Core, records: &Records) -> bool {
