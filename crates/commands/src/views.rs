@@ -377,6 +377,13 @@ pub(crate) struct NodeStatus<'a> {
     warnings: Vec<Warning<'a>>,
     key_versions_in_no_backup: Option<u64>,
     oldest_in_no_backup_ms: Option<u64>,
+    round_trips: Vec<RoundTrip>,
+}
+
+#[derive(Serialize)]
+struct RoundTrip {
+    node_id: u64,
+    round_trip_us: u64,
 }
 
 #[derive(Serialize)]
@@ -393,7 +400,14 @@ impl<'a> From<&'a proto::Warning> for Warning<'a> {
 
 impl<'a> From<&'a proto::NodeStatusResponse> for NodeStatus<'a> {
     fn from(status: &'a proto::NodeStatusResponse) -> Self {
+        let measured = status.members.iter().filter(|member| member.round_trip_us > 0);
         Self {
+            round_trips: measured
+                .map(|member| RoundTrip {
+                    node_id: member.node_id,
+                    round_trip_us: member.round_trip_us,
+                })
+                .collect(),
             seal: status.seal.as_ref().map(SealStatus::from),
             role: &status.role,
             term: status.term,

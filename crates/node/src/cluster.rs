@@ -9,6 +9,7 @@ pub mod leadership;
 pub mod members;
 pub(crate) mod peers;
 pub(crate) mod reports;
+mod round_trips;
 pub mod versions;
 
 use std::sync::Arc;

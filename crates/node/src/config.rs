@@ -1,5 +1,7 @@
 //! Configuration of a node.
 
+mod raft;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
@@ -22,6 +24,7 @@ use strongroom_server_common::{
     logging::Lines,
 };
 
+pub use self::raft::{RaftConfig, RaftTimes};
 use crate::commit::callers::Rates;
 
 /// Prefix of environment variables: `STRONGROOM_SERVER__LISTEN__CLIENT` is
@@ -188,40 +191,6 @@ fn optional_address<'de, D: serde::Deserializer<'de>>(
     text: D,
 ) -> Result<Option<SocketAddr>, D::Error> {
     listen_address(text).map(Some)
-}
-
-/// Timing of Raft, as multiples of the append latency (Raft paper, section 5.6).
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct RaftConfig {
-    /// Between heartbeats, milliseconds.
-    pub heartbeat_ms: u64,
-    /// Least election timeout, milliseconds.
-    pub election_min_ms: u64,
-    /// Largest election timeout, milliseconds.
-    pub election_max_ms: u64,
-    /// Entries between snapshots.
-    pub snapshot_every: u64,
-    /// Entries kept behind a snapshot for followers that lag.
-    pub keep_after_snapshot: u64,
-    /// With continuous backup, entries that are not copied yet stay until the log has this size.
-    pub uncopied_bytes_max: u64,
-    /// If a leader's own log sync takes longer, it hands over leadership, milliseconds.
-    pub flush_lag_max_ms: u64,
-}
-
-impl Default for RaftConfig {
-    fn default() -> Self {
-        Self {
-            heartbeat_ms: 100,
-            election_min_ms: 500,
-            election_max_ms: 1000,
-            snapshot_every: 10_000,
-            keep_after_snapshot: 1000,
-            uncopied_bytes_max: 1 << 30,
-            flush_lag_max_ms: 3000,
-        }
-    }
 }
 
 /// Bounds that depend on the machine.
@@ -427,7 +396,7 @@ impl Config {
 
     fn check(&self) -> Result<(), ConfigError> {
         self.check_members()?;
-        self.check_raft()?;
+        self.raft.check()?;
         self.check_regions()?;
         self.check_unsealers()?;
         let region = &self.cluster.region;
@@ -517,32 +486,6 @@ impl Config {
             require_address("cluster.members.address", &member.address)?;
         }
         self.check_join()
-    }
-
-    fn check_raft(&self) -> Result<(), ConfigError> {
-        let raft = &self.raft;
-        require((10..=10_000).contains(&raft.heartbeat_ms), "raft.heartbeat_ms", || {
-            "must be from 10 to 10000".to_owned()
-        })?;
-        require(raft.election_min_ms >= 3 * raft.heartbeat_ms, "raft.election_min_ms", || {
-            format!("must be at least three heartbeats ({} ms)", 3 * raft.heartbeat_ms)
-        })?;
-        require(
-            raft.election_max_ms >= raft.election_min_ms.saturating_add(raft.heartbeat_ms)
-                && raft.election_max_ms <= 60_000,
-            "raft.election_max_ms",
-            || "must be at least election_min_ms plus heartbeat_ms, and at most 60000".into(),
-        )?;
-        require((20..=10_000_000).contains(&raft.snapshot_every), "raft.snapshot_every", || {
-            "must be from 20 to 10000000".to_owned()
-        })?;
-        require(raft.keep_after_snapshot <= 10_000_000, "raft.keep_after_snapshot", || {
-            "must be at most 10000000".to_owned()
-        })?;
-        let flush_lag = raft.election_max_ms..=600_000;
-        require(flush_lag.contains(&raft.flush_lag_max_ms), "raft.flush_lag_max_ms", || {
-            format!("must be from election_max_ms ({}) to 600000", raft.election_max_ms)
-        })
     }
 }
 

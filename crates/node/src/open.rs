@@ -80,12 +80,13 @@ fn raft_config(config: &Config, data: &DataDir) -> RaftConfig {
     let mut raft = RaftConfig::new(config.cluster.id, config.node.id, data.incarnation());
     raft.addresses =
         config.cluster.members.iter().map(|member| (member.id, member.address.clone())).collect();
-    raft.heartbeat_ms = config.raft.heartbeat_ms;
-    raft.election_min_ms = config.raft.election_min_ms;
-    raft.election_max_ms = config.raft.election_max_ms;
+    let times = config.raft.times();
+    raft.heartbeat_ms = times.heartbeat_ms;
+    raft.election_min_ms = times.election_min_ms;
+    raft.election_max_ms = times.election_max_ms;
     raft.snapshot_every = config.raft.snapshot_every;
     raft.keep_after_snapshot = config.raft.keep_after_snapshot;
-    raft.flush_lag_max_ms = config.raft.flush_lag_max_ms;
+    raft.flush_lag_max_ms = times.flush_lag_max_ms;
     // Until its peers have reported what they remember of this node (`recall`).
     raft.silent = true;
     raft

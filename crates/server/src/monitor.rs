@@ -80,6 +80,7 @@ async fn state(State(node): State<Arc<Running>>) -> Json<Value> {
                 "applied_index": member.applied.0,
                 "heard_ms_ago": member.heard_ms_ago,
                 "clock_offset_ms": member.clock_offset_ms,
+                "round_trip_us": member.round_trip_us,
             })
         })
         .collect();

@@ -12,7 +12,7 @@ use strongroom_wire::peer::{self, node_server::Node};
 use tonic::{Request, Response, Status};
 
 use strongroom_node::{
-    cluster::{certificates, clock, form, members},
+    cluster::{certificates, clock, form, leadership, members},
     commit::admission::Admitted,
     core::Core,
     monitoring::warnings,
@@ -191,6 +191,7 @@ impl Node for PeerService {
             applied_index: core.cluster.raft.applied().0,
             initialised: core.cluster.raft.is_initialised(),
             verified: core.seal.verification.is_complete(),
+            wants_to_lead: leadership::wants_to_lead(core),
             disk_low: core.replica.disk.is_low(),
             version: strongroom_node::VERSION.to_owned(),
             cluster_version_max: Cluster::VERSION_KNOWN,

@@ -254,6 +254,7 @@ impl Cluster for ClusterService {
                 .iter()
                 .filter(|member| member.change != v1::MemberChange::Awaited)
                 .map(|member| v1::MemberState {
+                    round_trip_us: member.round_trip_us,
                     node_id: member.node.value(),
                     state: member.phase.map_or(0, |phase| phase as i32),
                 })

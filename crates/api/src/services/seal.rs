@@ -162,7 +162,9 @@ impl SealService {
     /// refuses shares that a repeated `init` made invalid. If no quorum reports in time, the seal
     /// that this node knows is used, because shares are also accepted without a quorum.
     async fn hear_of_seal(&self, caller: &Caller) {
-        let deadline = caller.deadline().0.min(Instant::now() + SEAL_CONFIRMED);
+        // A read takes three round trips, and may wait for another one.
+        let patience = SEAL_CONFIRMED + 6 * self.core.cluster.reports.longest_round_trip();
+        let deadline = caller.deadline().0.min(Instant::now() + patience);
         if let Err(error) = self.core.replica.reads.wait(deadline).await {
             tracing::debug!(
                 %error,

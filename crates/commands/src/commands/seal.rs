@@ -23,8 +23,9 @@ use super::{
 };
 use crate::{connect::Session, progress::waiting};
 
-/// Sealing waits at most this long for the cluster's mark.
+/// Sealing waits at most this long for the cluster's mark, and so many round trips between the members.
 const MARKING: Duration = Duration::from_secs(2);
+const MARKING_ROUND_TRIPS: u32 = 12;
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -65,7 +66,12 @@ pub(crate) async fn seal(args: SealArgs, session: Session) -> anyhow::Result<u8>
 /// Asks all nodes at once, so that a dead one delays nothing.
 async fn mark_cluster(nodes: &[Node]) -> MarkClusterSealedResponse {
     let request = MarkClusterSealedRequest { seal_nodes: true };
-    let mark = async |node: &Node| node.with_timeout(MARKING).mark_cluster_sealed(request).await;
+    let mark = async |node: &Node| {
+        let members = node.with_timeout(MARKING).status().await?.members;
+        let longest_us = members.iter().map(|member| member.round_trip_us).max().unwrap_or(0);
+        let patience = MARKING + MARKING_ROUND_TRIPS * Duration::from_micros(longest_us);
+        node.with_timeout(patience).mark_cluster_sealed(request).await
+    };
     let mut answers: FuturesUnordered<_> = nodes.iter().map(mark).collect();
     while let Some(answer) = answers.next().await {
         if let Ok(mark @ MarkClusterSealedResponse { marked: true, .. }) = answer {

@@ -171,6 +171,7 @@ fn show_table(output: Output, answers: &[Answer<'_>]) -> anyhow::Result<()> {
     let answered: Vec<_> = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).collect();
     let lines = [
         other_members(&answered),
+        answered.iter().filter_map(|status| round_trips(status)).collect(),
         versions(&answered),
         custody(&answered),
         ceremonies(&answered),
@@ -223,6 +224,17 @@ fn other_members(answered: &[&NodeStatusResponse]) -> Vec<String> {
         )
     };
     unasked_members(answered).into_iter().map(line).collect()
+}
+
+fn round_trips(status: &NodeStatusResponse) -> Option<String> {
+    let measured = status.members.iter().filter(|member| member.round_trip_us > 0);
+    let times: Vec<_> = measured
+        .map(|member| {
+            format!("{:.1} ms to node {}", member.round_trip_us as f64 / 1000.0, member.node_id)
+        })
+        .collect();
+    let name = printable(&status.seal.as_ref()?.node_name);
+    (!times.is_empty()).then(|| format!("Round trips from {name}: {}", times.join(", ")))
 }
 
 /// What is in no backup, by the node that has applied the most.

@@ -18,15 +18,15 @@ use strongroom_raft::{PeerChannel, PeerPool};
 use strongroom_wire::peer::{self, node_client::NodeClient};
 
 use crate::{
-    cluster::{clock, peers},
+    cluster::{clock, peers, round_trips::RoundTrips},
     config::Config,
     seal::lifecycle::Phase,
 };
 
 /// Between two requests to a member.
 const EVERY: Duration = Duration::from_millis(500);
-/// If a member takes longer, this report is skipped.
-const TIMEOUT: Duration = Duration::from_secs(1);
+/// If a member takes longer, this report is skipped. On a new connection it takes three round trips.
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// A report older than this says nothing about the present.
 pub(crate) const FRESH: Duration = Duration::from_secs(3);
 
@@ -63,6 +63,10 @@ pub struct Report {
     pub disk_low: bool,
     /// What fails there in the background, or is about to expire.
     pub(crate) warnings: Vec<peer::Warning>,
+    /// Whether it is preferred as the leader, and could serve as one.
+    pub(crate) wants_to_lead: bool,
+    /// How long this report and those before it took.
+    pub(crate) round_trips: RoundTrips,
     /// When the report arrived.
     pub(crate) heard: Instant,
 }
@@ -72,6 +76,12 @@ impl Report {
     #[must_use]
     pub fn is_fresh(&self) -> bool {
         self.heard.elapsed() < FRESH
+    }
+
+    /// The round trip to the member; `None` if it did not report lately.
+    #[must_use]
+    pub fn round_trip(&self) -> Option<Duration> {
+        self.is_fresh().then(|| self.round_trips.shortest())
     }
 
     /// Whether it can verify batches as a leader.
@@ -124,6 +134,12 @@ impl Reports {
             .collect()
     }
 
+    /// Of the members that reported lately.
+    #[must_use]
+    pub fn longest_round_trip(&self) -> Duration {
+        self.newest.read().values().filter_map(Report::round_trip).max().unwrap_or_default()
+    }
+
     /// The wall clocks of the members that reported lately, including this node's. Each is
     /// independent: if this node's clock jumps, the others don't.
     fn clocks(&self) -> Vec<UnixMillis> {
@@ -164,6 +180,7 @@ impl Reports {
         node: NodeId,
     ) -> Result<Report, tonic::Status> {
         let sent = clock::wall_now();
+        let began = Instant::now();
         let answer = self.call(peers::node_client(peers, node)?).await;
         if let Err(status) = &answer
             && status.code() == tonic::Code::PermissionDenied
@@ -179,6 +196,8 @@ impl Reports {
         }
         let back = clock::wall_now();
         let middle = sent.0.midpoint(back.0);
+        let mut round_trips = self.of(node).map(|last| last.round_trips).unwrap_or_default();
+        round_trips.note(began.elapsed());
         let report = Report {
             phase: Phase::from_number(answer.state),
             incarnation: Incarnation::from_slice(&answer.incarnation)
@@ -197,6 +216,8 @@ impl Reports {
             client_address: answer.client_address,
             certificate_not_after: UnixMillis(answer.certificate_not_after_ms),
             warnings: answer.warnings,
+            wants_to_lead: answer.wants_to_lead,
+            round_trips,
             heard: Instant::now(),
         };
         self.newest.write().insert(node, report.clone());

@@ -53,7 +53,22 @@ fn a_node_that_is_no_member_is_refused() {
 
 #[test]
 fn an_election_shorter_than_three_heartbeats_is_refused() {
-    assert!(refusal(GOOD, &[("raft.heartbeat_ms", "400")]).starts_with("raft.election_min_ms"));
+    let settings = [("raft.heartbeat_ms", "400"), ("raft.election_min_ms", "1000")];
+    assert!(refusal(GOOD, &settings).starts_with("raft.election_min_ms"));
+}
+
+#[test]
+fn unset_times_keep_their_defaults_unless_those_are_too_short() {
+    let times = |key, value| {
+        let times = load(GOOD, &[(key, value)]).unwrap().raft.times();
+        [times.heartbeat_ms, times.election_min_ms, times.election_max_ms, times.flush_lag_max_ms]
+    };
+    assert_eq!(times("raft.heartbeat_ms", "166"), [166, 500, 1000, 3000]);
+    assert_eq!(times("raft.election_min_ms", "900"), [100, 900, 1000, 3000]);
+    assert_eq!(times("raft.election_max_ms", "3000"), [100, 500, 3000, 3000]);
+    assert_eq!(times("raft.heartbeat_ms", "200"), [200, 1000, 2000, 3000]);
+    assert_eq!(times("raft.election_min_ms", "2000"), [100, 2000, 4000, 12_000]);
+    assert_eq!(times("raft.heartbeat_ms", "10000"), [10_000, 50_000, 60_000, 180_000]);
 }
 
 #[test]
@@ -110,8 +125,13 @@ fn the_example_names_every_key_and_what_it_comments_out_are_the_defaults() {
         _ => line,
     };
     let spelt_out = example.lines().map(uncommented).collect::<Vec<&str>>().join("\n");
-    let shown = format!("{:?}", load(example, &[]).unwrap());
-    assert_eq!(shown, format!("{:?}", load(&spelt_out, &[]).unwrap()));
+    let show = |text| {
+        let mut config = load(text, &[]).unwrap();
+        config.raft = config.raft.with_all_times_set();
+        format!("{config:?}")
+    };
+    let shown = show(example);
+    assert_eq!(shown, show(&spelt_out));
     // No file can set `fixed_keys`.
     let keys = shown.split_whitespace().filter_map(|word| word.strip_suffix(':'));
     for key in keys.filter(|key| *key != "fixed_keys") {

@@ -70,7 +70,7 @@ fn memory() -> [Finding; 2] {
 }
 
 fn sync_latency(config: &Config, mean: Duration) -> Finding {
-    let is_well = mean * 10 <= Duration::from_millis(config.raft.election_min_ms);
+    let is_well = mean * 10 <= Duration::from_millis(config.raft.times().election_min_ms);
     let advice =
         "every use of a key waits for a sync: take a faster disk, or raise the times in [raft]";
     finding(
@@ -129,6 +129,7 @@ pub fn running(core: &Core) -> Vec<Finding> {
         ),
         certificates(core.cluster.certificates.not_after(), &core.cluster.certificates.notices()),
     ]);
+    findings.extend(round_trips(core));
     findings.extend(memory());
     findings.extend(of_recovery(core));
     let is_told =
@@ -139,6 +140,18 @@ pub fn running(core: &Core) -> Vec<Finding> {
         findings.push(finding(&warning.kind.name().replace('_', " "), message, false, advice));
     }
     findings
+}
+
+/// Of the links that are fast enough. Each of the others is a warning.
+fn round_trips(core: &Core) -> Option<Finding> {
+    let mut times = Vec::new();
+    for (node, report) in core.cluster.reports.fresh() {
+        if report.round_trips.warning(node, core.config.raft.times()).is_none() {
+            let ms = report.round_trips.shortest().as_secs_f64() * 1000.0;
+            times.push(format!("{ms:.1} ms to node {node}"));
+        }
+    }
+    (!times.is_empty()).then(|| finding("round trips", times.join(", "), true, ""))
 }
 
 fn of_members(core: &Core, members: &[MemberView]) -> Vec<Finding> {

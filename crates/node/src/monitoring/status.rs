@@ -26,6 +26,8 @@ pub struct MemberView {
     pub heard_ms_ago: u64,
     /// Its clock minus this node's, milliseconds.
     pub clock_offset_ms: i64,
+    /// The round trip to it, microseconds; 0 for this node, and if it did not report lately.
+    pub round_trip_us: u64,
     /// How its membership is about to change.
     pub change: MemberChange,
     /// Version of its program; empty: not known.
@@ -52,6 +54,7 @@ impl MemberView {
             applied: LogIndex(0),
             heard_ms_ago: 0,
             clock_offset_ms: 0,
+            round_trip_us: 0,
             change: MemberChange::Unspecified,
             version: String::new(),
             client_address: String::new(),
@@ -99,6 +102,8 @@ pub fn members(core: &Core) -> Vec<MemberView> {
                 view.applied = report.applied;
                 view.heard_ms_ago = u64::try_from(elapsed).unwrap_or(u64::MAX);
                 view.clock_offset_ms = report.clock_offset_ms;
+                let round_trip = report.round_trip().unwrap_or_default();
+                view.round_trip_us = u64::try_from(round_trip.as_micros()).unwrap_or(u64::MAX);
                 view.version = report.version;
                 view.client_address = report.client_address;
                 view.certificate_not_after = report.certificate_not_after;

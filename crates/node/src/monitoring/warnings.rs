@@ -88,6 +88,8 @@ kinds! {
     MemberUnreachable = "member_unreachable",
     /// An operator's certificate expires.
     OperatorCertificateExpiry = "operator_certificate_expiry",
+    /// A preferred member does not take leadership over.
+    PreferredLeader = "preferred_leader",
     /// Another region is not told about its keys.
     Regions = "regions",
     /// This node is no member any more.
@@ -96,6 +98,8 @@ kinds! {
     Rewrite = "rewrite",
     /// A deletion or rotation fails.
     ScheduledTasks = "scheduled_tasks",
+    /// The round trip to a member is long for the times of Raft.
+    SlowLink = "slow_link",
     /// The state approaches the number of files that a snapshot can have.
     SnapshotFiles = "snapshot_files",
     /// Summaries of keys are not saved.
@@ -135,6 +139,7 @@ const FAILURES: &[(Kind, u64, &str)] = &[
     (Kind::Erasure, 900, "it can't erase deleted key material from its files"),
     (Kind::ExpiredTokens, 90, "it can't delete expired tokens"),
     (Kind::MemberChange, QUICK, "a change of the members waits"),
+    (Kind::PreferredLeader, 330, "it could not hand leadership to a preferred member"),
     (Kind::Regions, 120, "it can't tell another region about a multi-Region key"),
     (Kind::Rewrite, QUICK, "it can't rewrite rows under the newest barrier epoch"),
     (Kind::ScheduledTasks, QUICK, "a scheduled deletion or rotation of a key fails"),
@@ -264,6 +269,11 @@ pub fn of(core: &Core) -> Vec<Warning> {
         let advice = "correct its node.address and listen.peer, or the firewall";
         let message = format!("node {node} is running, but unreachable at {address}: {advice}");
         warn(Kind::MemberUnreachable, message);
+    }
+    for (node, report) in core.cluster.reports.fresh() {
+        if let Some(message) = report.round_trips.warning(node, core.config.raft.times()) {
+            warn(Kind::SlowLink, message);
+        }
     }
     if let Some(message) = of_copied_log(&core.replica.backups.progress()) {
         warn(Kind::BackupLog, message);

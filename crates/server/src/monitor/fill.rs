@@ -240,6 +240,14 @@ fn fill_surroundings(core: &Core, raft: &RaftStatus, gauges: &Gauges) {
             gauges.clock_offset.with_label_values(&[to]).set(seconds(offset_ms));
         }
     }
+    gauges.round_trip.reset();
+    for node in raft.members.iter().map(|status| status.member.node) {
+        if let Some(round_trip) =
+            core.cluster.reports.of(node).and_then(|report| report.round_trip())
+        {
+            gauges.round_trip.with_label_values(&[node.to_string()]).set(round_trip.as_secs_f64());
+        }
+    }
     gauges.cluster_time_ahead.set(seconds(whole(core.cluster.ahead.ms())));
     let arena = strongroom_secmem::arena_status();
     gauges.secret_bytes.set(whole(arena.bytes_in_use));

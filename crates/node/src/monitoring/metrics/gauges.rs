@@ -73,6 +73,7 @@ pub struct Gauges {
     pub certificate_not_after: Gauge,
     pub certificate_reloads: IntCounterVec,
     pub clock_offset: GaugeVec,
+    pub round_trip: GaugeVec,
     pub cluster_time_ahead: Gauge,
     pub secret_bytes: IntGauge,
     pub secret_memory_locked: IntGauge,
@@ -133,11 +134,22 @@ impl Gauges {
                 "When the holder of a share last proved to have it; 0: never",
                 &["share", "holder"],
             ),
-            unsealer_works: r.gauges("strongroom_unsealer_works", "1 if this node's last use of an unsealer has succeeded", &["unsealer"]),
-            window_ends: r.seconds("strongroom_maintenance_window_end_timestamp_seconds", "When the maintenance window ends; 0: none is open"),
-            log_lines_dropped: r.counter("strongroom_log_lines_dropped_total", "Lines that were dropped because the log was read too slowly"),
-spans: r.counter("strongroom_spans_total", "Spans of calls"),
-spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the receiver has taken"),
+            unsealer_works: r.gauges(
+                "strongroom_unsealer_works",
+                "1 if this node's last use of an unsealer has succeeded",
+                &["unsealer"],
+            ),
+            window_ends: r.seconds(
+                "strongroom_maintenance_window_end_timestamp_seconds",
+                "When the maintenance window ends; 0: none is open",
+            ),
+            log_lines_dropped: r.counter(
+                "strongroom_log_lines_dropped_total",
+                "Lines that were dropped because the log was read too slowly",
+            ),
+            spans: r.counter("strongroom_spans_total", "Spans of calls"),
+            spans_exported: r
+                .counter("strongroom_spans_exported_total", "Spans that the receiver has taken"),
             state_verified: r.gauge(
                 "strongroom_state_verified",
                 "1 if the whole state was checked and compared with a majority's",
@@ -222,14 +234,20 @@ spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the rec
                 "strongroom_schedule_due_tasks",
                 "Scheduled tasks that are due but not done; 100,000 means as many or more",
             ),
-            audit_retained: r.gauge("strongroom_audit_retained_records", "Audit records that the node has"),
-            audit_retained_bytes: r.gauge("strongroom_audit_retained_bytes", "About what they take on its disk"),
+            audit_retained: r
+                .gauge("strongroom_audit_retained_records", "Audit records that the node has"),
+            audit_retained_bytes: r
+                .gauge("strongroom_audit_retained_bytes", "About what they take on its disk"),
             audit_unarchived: r.gauge(
                 "strongroom_audit_unarchived_records",
                 "Audit records that wait for the archive; 0 without one",
             ),
-            feed_lag: r.gauge("strongroom_audit_feed_lag_records", "Audit records that wait for the slowest feed"),
-            feed_lag_time: r.seconds("strongroom_audit_feed_lag_seconds", "Age of the oldest of them"),
+            feed_lag: r.gauge(
+                "strongroom_audit_feed_lag_records",
+                "Audit records that wait for the slowest feed",
+            ),
+            feed_lag_time: r
+                .seconds("strongroom_audit_feed_lag_seconds", "Age of the oldest of them"),
             disk_full_in: r.seconds(
                 "strongroom_disk_full_in_seconds",
                 "Time until the audit log has filled the data disk up to its reserve; +Inf: never",
@@ -284,7 +302,8 @@ spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the rec
 
             certificate_not_after: r.seconds(
                 "strongroom_certificate_not_after_timestamp_seconds",
-                "When the node's certificate expires, or the first one on the way to its CA, Unix time",
+                "When the node's certificate expires, or the first one on the way to its CA, \
+                 Unix time",
             ),
             certificate_reloads: r.counters(
                 "strongroom_certificate_reloads_total",
@@ -296,6 +315,11 @@ spans_exported: r.counter("strongroom_spans_exported_total", "Spans that the rec
                 "This node's wall clock minus another one; only if this node heard from it \
                  recently",
                 &["to"],
+            ),
+            round_trip: r.seconds_by(
+                "strongroom_peer_round_trip_seconds",
+                "Shortest round trip to another member in the last few seconds",
+                &["node_id"],
             ),
             cluster_time_ahead: r.seconds(
                 "strongroom_cluster_time_ahead_seconds",

@@ -1,0 +1,78 @@
+//! Returns leadership to a member with `raft.preferred_leader` (ADR 0073).
+//!
+//! A preferred leader never hands over for this reason, so no two settings can fight.
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use strongroom_base::{LogIndex, NodeId};
+use strongroom_raft::{MemberStatus, RaftRole, RaftStatus};
+
+use crate::{core::Core, monitoring::warnings::Kind};
+
+/// For this long a member must want to lead, and keep up with the log.
+const STEADY_FOR: Duration = Duration::from_secs(10);
+/// A member keeps up if it acknowledges entries within this time.
+const LAG_MAX: Duration = Duration::from_secs(2);
+/// Each handover holds up requests, so one that has failed is not tried again sooner.
+const AFTER_FAILURE: Duration = Duration::from_secs(300);
+
+/// What a leader has seen of the preferred members.
+#[derive(Default)]
+pub(super) struct LeaderPreference {
+    /// Since when each has been fit without a break.
+    fit_since: BTreeMap<NodeId, Instant>,
+    /// When the members were checked last, and the end of the log at that time.
+    checked: Option<(Instant, Option<LogIndex>)>,
+    failed_at: Option<Instant>,
+}
+
+impl LeaderPreference {
+    /// Hands leadership over if that is due.
+    pub(super) async fn follow(&mut self, core: &Core) {
+        let raft = &core.cluster.raft;
+        let status = raft.status();
+        let is_resting = self.failed_at.is_some_and(|at| at.elapsed() < AFTER_FAILURE);
+        if status.role != RaftRole::Leader || core.config.raft.preferred_leader || is_resting {
+            self.fit_since.clear();
+            return;
+        }
+        let Some(to) = self.steady_member(core, &status) else { return };
+        tracing::info!(%to, "handing leadership to a preferred member");
+        let result = raft.transfer_leader(to).await;
+        self.fit_since.clear();
+        let leader = raft.watch().borrow().leader;
+        if leader != Some(to) {
+            tracing::warn!(%to, ?leader, ?result, "the preferred member did not become the leader");
+            self.failed_at = Some(Instant::now());
+            core.monitoring.warnings.failed(Kind::PreferredLeader);
+        }
+    }
+
+    fn steady_member(&mut self, core: &Core, status: &RaftStatus) -> Option<NodeId> {
+        let now = Instant::now();
+        if self.checked.is_some_and(|(at, _)| now - at < LAG_MAX) {
+            return None;
+        }
+        // Under load, a distant member never has the newest entries.
+        let (_, earlier_end) = self.checked.replace((now, status.last_log))?;
+        let is_fit = |member: &&MemberStatus| {
+            let report = core.cluster.reports.of(member.member.node);
+            report.is_some_and(|report| report.is_fresh() && report.wants_to_lead)
+                && member.voter
+                && member.matched >= earlier_end
+                && member.heard_ago.is_some_and(|ago| ago < LAG_MAX + 2 * heartbeat(core))
+        };
+        let fit = status.members.iter().filter(is_fit).map(|member| member.member.node);
+        self.fit_since =
+            fit.map(|node| (node, *self.fit_since.get(&node).unwrap_or(&now))).collect();
+        let (node, _) = self.fit_since.iter().find(|(_, since)| now - **since >= STEADY_FOR)?;
+        (!status.changing && !status.joint).then_some(*node)
+    }
+}
+
+fn heartbeat(core: &Core) -> Duration {
+    Duration::from_millis(core.config.raft.times().heartbeat_ms)
+}
