@@ -181,7 +181,16 @@ impl Cluster {
     ///
     /// As of [`Cluster::set_pairs`].
     pub fn heal(&self) -> anyhow::Result<()> {
-        self.set_pairs(self.pairs(), Link::Open)
+        self.set_all_links(Link::Open)
+    }
+
+    /// Sets the links between all members.
+    ///
+    /// # Errors
+    ///
+    /// As for [`Cluster::set_pairs`].
+    pub fn set_all_links(&self, link: Link) -> anyhow::Result<()> {
+        self.set_pairs(self.pairs(), link)
     }
 
     /// The links from the first to the second node of each pair. With a proxy these are the

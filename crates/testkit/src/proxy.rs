@@ -9,8 +9,9 @@ use tokio::{
         TcpListener, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
-    sync::watch,
+    sync::{mpsc, watch},
     task::JoinHandle,
+    time::Instant,
 };
 
 /// State of a link.
@@ -28,6 +29,9 @@ pub enum Link {
     /// Data is delayed: each part, of 64 KiB at most, waits for this long, and the next one waits
     /// behind it.
     Slow(Duration),
+    /// A long way, with this round trip. Data takes half of it, give or take a fifth, and does not hold up
+    /// what follows. A new connection takes a whole round trip first, as the handshake of TCP does.
+    Distant(Duration),
 }
 
 /// One directed link: it listens on its own port and forwards to a target that may change.
@@ -117,6 +121,10 @@ async fn forward(from: TcpStream, target: SocketAddr, link: watch::Receiver<Link
     if !pass(&mut gate, Way::There).await {
         return;
     }
+    let state = *link.borrow();
+    if let Link::Distant(round_trip) = state {
+        tokio::time::sleep(round_trip).await;
+    }
     let Ok(to) = TcpStream::connect(target).await else { return };
     // Latency would otherwise be Nagle's, not the product's.
     if from.set_nodelay(true).is_err() || to.set_nodelay(true).is_err() {
@@ -131,9 +139,45 @@ async fn forward(from: TcpStream, target: SocketAddr, link: watch::Receiver<Link
     }
 }
 
+/// Parts that may be on their way in one direction of a connection.
+const PARTS_MAX: usize = 1024;
+
+/// Bytes that were read together, and when they arrive.
+struct Part {
+    bytes: Vec<u8>,
+    due: Option<Instant>,
+}
+
 async fn pump(
-    mut read: OwnedReadHalf,
+    read: OwnedReadHalf,
     mut write: OwnedWriteHalf,
+    mut link: watch::Receiver<Link>,
+    way: Way,
+) {
+    let (parts, mut on_their_way) = mpsc::channel(PARTS_MAX);
+    let reading = read_parts(read, parts, link.clone(), way);
+    let writing = async {
+        while let Some(Part { bytes, due }) = on_their_way.recv().await {
+            if let Some(due) = due {
+                tokio::time::sleep_until(due).await;
+            }
+            if !pass(&mut link, way).await || write.write_all(&bytes).await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::pin!(writing);
+    tokio::select! {
+        biased;
+        // What was read before the end still arrives.
+        () = reading => writing.await,
+        () = &mut writing => {}
+    }
+}
+
+async fn read_parts(
+    mut read: OwnedReadHalf,
+    parts: mpsc::Sender<Part>,
     mut link: watch::Receiver<Link>,
     way: Way,
 ) {
@@ -153,14 +197,16 @@ async fn pump(
                 Ok(count) => count,
             },
         };
-        let delay = match *link.borrow() {
-            Link::Slow(delay) => delay,
-            _ => Duration::ZERO,
-        };
-        if !delay.is_zero() {
-            tokio::time::sleep(delay).await;
+        let state = *link.borrow();
+        let mut part = Part { bytes: buffer[..count].to_vec(), due: None };
+        match state {
+            Link::Slow(delay) => tokio::time::sleep(delay).await,
+            Link::Distant(round_trip) => {
+                part.due = Some(Instant::now() + round_trip.mul_f64(rand::random_range(0.4..0.6)));
+            }
+            _ => {}
         }
-        if !pass(&mut link, way).await || write.write_all(&buffer[..count]).await.is_err() {
+        if parts.send(part).await.is_err() {
             return;
         }
     }
@@ -171,7 +217,7 @@ async fn pass(link: &mut watch::Receiver<Link>, way: Way) -> bool {
     let holds = |link: &Link| match link {
         Link::Stalled => true,
         Link::Unanswered => way == Way::Back,
-        Link::Open | Link::Cut | Link::Slow(_) => false,
+        Link::Open | Link::Cut | Link::Slow(_) | Link::Distant(_) => false,
     };
     let link = link.wait_for(|link| !holds(link)).await.map(|link| *link);
     link.is_ok_and(|link| link != Link::Cut)

@@ -67,6 +67,7 @@ mod scheduled_work;
 mod sealed_restart;
 mod service_keys;
 mod services;
+mod sites;
 mod spread;
 mod ssh;
 mod stolen_certificate;

@@ -99,6 +99,7 @@ pub(crate) const ALL: &[LongTest] = &[
             "late_member::",
             "leader_kills::",
             "no_quorum::",
+            "sites::",
             "partitions::",
             "service_keys::",
         ],
