@@ -49,6 +49,8 @@ pub enum Fault {
     Bridge,
     /// Links to all others pass bytes late.
     Slow,
+    /// All links have the round trip of distant sites.
+    SlowAll,
     /// The node is sealed; healed by an unsealing.
     Seal,
     /// All nodes are sealed; healed by unsealing all.
@@ -126,7 +128,7 @@ pub struct Schedule {
 
 impl Fault {
     /// Every kind.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         Self::Kill,
         Self::Restart,
         Self::KillAll,
@@ -141,6 +143,7 @@ impl Fault {
         Self::Ring,
         Self::Bridge,
         Self::Slow,
+        Self::SlowAll,
         Self::Seal,
         Self::SealAll,
         Self::TransferLeader,
@@ -177,6 +180,7 @@ impl Fault {
             Self::Ring => "ring",
             Self::Bridge => "bridge",
             Self::Slow => "slow",
+            Self::SlowAll => "slow-all",
             Self::Seal => "seal",
             Self::SealAll => "seal-all",
             Self::TransferLeader => "transfer-leader",

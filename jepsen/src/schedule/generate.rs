@@ -99,6 +99,7 @@ impl Plan {
             | Fault::RestartAll
             | Fault::RollingRestart
             | Fault::Ring
+            | Fault::SlowAll
             | Fault::SealAll
             | Fault::LoseWrites
             | Fault::RotateBarrier

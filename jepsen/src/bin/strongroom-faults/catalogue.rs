@@ -140,6 +140,7 @@ fn about(fault: Fault) -> &'static str {
         Fault::Ring => "each node reaches a majority, but no two nodes reach the same one",
         Fault::Bridge => "two halves cannot reach each other; one node reaches both",
         Fault::Slow => "links to a minority delay each chunk of data by 60 ms",
+        Fault::SlowAll => "all links have a round trip of 300 or 90 ms, with jitter",
         Fault::Seal => "the leader or a minority is sealed",
         Fault::SealAll => "all nodes are sealed",
         Fault::TransferLeader => "the leader hands leadership over",

@@ -182,7 +182,8 @@ async fn strike(
         | Fault::Split
         | Fault::Ring
         | Fault::Bridge
-        | Fault::Slow => {}
+        | Fault::Slow
+        | Fault::SlowAll => {}
     }
     Ok(Installed::Installed)
 }

@@ -22,7 +22,9 @@ impl Network {
     pub(crate) fn missing(self, faults: &[Fault]) -> Option<String> {
         match self {
             Self::Auto | Self::Proxy => None,
-            Self::Namespaces if faults.contains(&Fault::Slow) => {
+            Self::Namespaces
+                if faults.contains(&Fault::Slow) || faults.contains(&Fault::SlowAll) =>
+            {
                 Some("only the network `proxy` supports slow links".to_owned())
             }
             Self::Namespaces if faults.contains(&Fault::SiteLost) => {

@@ -30,6 +30,10 @@ pub(super) fn link(kind: Fault, number: u64) -> Option<Link> {
         Fault::Cut | Fault::Flap => Some(Link::Cut),
         Fault::Stall | Fault::OneWay => Some(Link::Stalled),
         Fault::Slow => Some(Link::Slow(DELAY)),
+        Fault::SlowAll => {
+            let round_trip_ms = if number.is_multiple_of(2) { 300 } else { 90 };
+            Some(Link::Distant(Duration::from_millis(round_trip_ms)))
+        }
         Fault::Split | Fault::Ring | Fault::Bridge if number.is_multiple_of(2) => {
             Some(Link::Stalled)
         }
@@ -100,6 +104,7 @@ fn broken(kind: Fault, struck: &[u64], nodes: &[u64]) -> BTreeSet<(u64, u64)> {
     let first_half = |node: usize| others[..others.len() / 2].contains(&node);
     let breaks = |from: usize, to: usize| match kind {
         Fault::Cut | Fault::Stall | Fault::Flap | Fault::Slow => is_struck(from) || is_struck(to),
+        Fault::SlowAll => true,
         Fault::OneWay => is_struck(from),
         Fault::Split => is_struck(from) != is_struck(to),
         Fault::Bridge => !is_struck(from) && !is_struck(to) && first_half(from) != first_half(to),
