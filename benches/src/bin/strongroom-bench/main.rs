@@ -33,6 +33,7 @@ mod report;
 mod rights;
 mod searches;
 mod serving;
+mod sites;
 mod size;
 mod soak;
 mod spread;
@@ -74,6 +75,8 @@ enum What {
     Peers(peers::Peers),
     /// Compare uses at all nodes, at the leader, and where the client library sends them
     Spread(spread::Spread),
+    /// Measure latency, elections and failover with long round trips between all nodes
+    Sites(sites::Sites),
     /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
     Objects(objects::Objects),
     /// Make ten million audit events under a retention, with an archive and a feed
@@ -97,6 +100,7 @@ async fn main() -> anyhow::Result<()> {
         What::Peers(peers) => peers.run().await.map(listed)?,
         What::Spread(spread) => spread.run().await.map(listed)?,
         What::Backup(backup) => backup.run().await.map(listed)?,
+        What::Sites(sites) => sites.run().await.map(listed)?,
         What::Soak(soak) => soak.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };

@@ -1,0 +1,140 @@
+//! Three nodes with the default settings, and the same round trip on all links between them.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use strongroom_testkit::{Cluster, Explain as _, Link, Node, Tenant, load::Load};
+use strongroom_wire::v1::DescribeKeyRequest;
+use tokio::time::sleep;
+
+use crate::report::Figures;
+
+/// Lone calls of each kind.
+const LONE_CALLS: usize = 15;
+const RECOVERY: Duration = Duration::from_secs(60);
+
+#[derive(Args)]
+pub(crate) struct Sites {
+    /// Round trips, in milliseconds
+    #[arg(long, value_delimiter = ',', default_value = "2,30,90,300")]
+    round_trips: Vec<u64>,
+    /// Seconds without load, and then as many under load
+    #[arg(long, default_value_t = 300)]
+    seconds: u64,
+    /// Callers of the load, spread over the nodes
+    #[arg(long, default_value_t = 24)]
+    callers: usize,
+    /// How often the leader is killed, and how often it is paused
+    #[arg(long, default_value_t = 5)]
+    losses: usize,
+}
+
+impl Sites {
+    pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
+        let mut figures = Figures::default();
+        for ms in &self.round_trips {
+            let cluster = Cluster::builder("sites").serving().await?;
+            let tenant = cluster.tenant().await?;
+            cluster.set_all_links(Link::Distant(Duration::from_millis(*ms)))?;
+            let mut run = SitesRun {
+                cluster: &cluster,
+                tenant,
+                label: format!("{ms} ms"),
+                figures: &mut figures,
+            };
+            run.steady(self).await?;
+            run.lose_leaders("killed", Node::kill, self.losses).await?;
+            run.lose_leaders("silent", Node::pause, self.losses).await?;
+            cluster.heal()?;
+            cluster.finish().await?;
+        }
+        Ok(figures)
+    }
+}
+
+/// The measurements at one round trip.
+struct SitesRun<'a> {
+    cluster: &'a Cluster,
+    tenant: Tenant,
+    label: String,
+    figures: &'a mut Figures,
+}
+
+impl SitesRun<'_> {
+    async fn steady(&mut self, settings: &Sites) -> anyhow::Result<()> {
+        let leader = self.cluster.leader().await?;
+        let first_term = leader.status().await?.raft.term;
+        sleep(Duration::from_secs(settings.seconds)).await;
+        self.lone_calls("the leader", &leader).await?;
+        self.lone_calls("a follower", &*self.cluster.follower().await?).await?;
+
+        let load = Load::start(self.cluster, &self.tenant, settings.callers);
+        sleep(Duration::from_secs(settings.seconds)).await;
+        let history = load.stop().await?;
+        let label = &self.label;
+        self.figures.add(format!("{label}: successful calls"), history.released(), "");
+        self.figures.add(
+            format!("{label}: failed calls"),
+            history.failures().values().sum::<usize>(),
+            "",
+        );
+        self.figures.add(
+            format!("{label}: elections"),
+            leader.status().await?.raft.term - first_term,
+            "",
+        );
+        Ok(())
+    }
+
+    async fn lone_calls(&mut self, place: &str, node: &Node) -> anyhow::Result<()> {
+        let caller = node.caller().with_token(&self.tenant.user);
+        let key_id = &self.tenant.key_id;
+        let mut operations = Vec::new();
+        let mut reads = Vec::new();
+        for _ in 0..LONE_CALLS {
+            let began = Instant::now();
+            caller.data_key(key_id, &[]).await.explain("a data key")?;
+            operations.push(ms_since(began));
+
+            let began = Instant::now();
+            let request = DescribeKeyRequest { key_id: key_id.clone() };
+            caller.keys().describe_key(request).await.explain("a read")?;
+            reads.push(ms_since(began));
+        }
+        self.figures.rounds(&format!("{}: a data key at {place}", self.label), operations, 0, "ms");
+        self.figures.rounds(&format!("{}: a read at {place}", self.label), reads, 0, "ms");
+        Ok(())
+    }
+
+    /// Measures from the loss of the leader to the next data key at another node.
+    async fn lose_leaders(
+        &mut self,
+        how: &str,
+        lose: fn(&Node) -> anyhow::Result<()>,
+        count: usize,
+    ) -> anyhow::Result<()> {
+        let mut outages = Vec::new();
+        for _ in 0..count {
+            self.cluster.caught_up().await?;
+            let leader = self.cluster.leader().await?;
+            let caller = self.cluster.follower().await?.caller().with_token(&self.tenant.user);
+            let began = Instant::now();
+            lose(&leader)?;
+            while let Err(status) = caller.data_key(&self.tenant.key_id, &[]).await {
+                anyhow::ensure!(began.elapsed() < RECOVERY, "no new leader serves: {status}");
+                sleep(Duration::from_millis(10)).await;
+            }
+            outages.push(ms_since(began));
+            if leader.is_running() {
+                leader.kill()?;
+            }
+            self.cluster.revive(&leader).await?;
+        }
+        self.figures.rounds(&format!("{}: failover, leader {how}", self.label), outages, 0, "ms");
+        Ok(())
+    }
+}
+
+fn ms_since(began: Instant) -> f64 {
+    began.elapsed().as_secs_f64() * 1000.0
+}
