@@ -76,7 +76,7 @@ impl Monitor {
                 self.hand_over(&status, lag).await;
                 continue;
             }
-            let log_bytes = self.log.bytes();
+            let log_bytes = self.log.size_on_disk();
             let needed_after = self.observer.needs_log_after(log_bytes);
             self.purge(&status, log_bytes, needed_after).await;
             if needed_after.is_some() && needed_after < status.snapshot {

@@ -46,8 +46,8 @@ pub trait LogIo: Send + Sync {
     /// Age of the oldest write that is not durable yet.
     fn flush_lag(&self) -> Duration;
 
-    /// Size of the log on disk.
-    fn bytes(&self) -> u64;
+    /// In bytes.
+    fn size_on_disk(&self) -> u64;
 }
 
 /// The log in RocksDB.
@@ -115,7 +115,7 @@ impl LogIo for DiskLog {
         self.log.flush_lag()
     }
 
-    fn bytes(&self) -> u64 {
+    fn size_on_disk(&self) -> u64 {
         self.log.stats().table_bytes
     }
 }

@@ -157,7 +157,7 @@ impl LogIo for MemoryLog {
         self.sync_began.lock().map(|began| began.elapsed()).unwrap_or_default()
     }
 
-    fn bytes(&self) -> u64 {
+    fn size_on_disk(&self) -> u64 {
         0
     }
 }
