@@ -10,7 +10,7 @@ use std::{
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use rand::random;
 use strongroom_base::RequestId;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::debug;
 
 use super::{
@@ -269,7 +269,7 @@ struct Course<'a> {
     wait: Option<Duration>,
     /// The next attempt is taken out of the budget.
     owes: bool,
-    /// The newest failure at each address.
+    /// The newest failure at each address and, if that is a timeout, the one before it.
     failures: Vec<Error>,
     /// How many attempts failed.
     failed: u32,
@@ -345,7 +345,11 @@ impl<'a> Course<'a> {
         if self.plan.changes && self.doubt.is_none() && !error.is_surely_not_executed() {
             self.doubt = Some(Doubt { error: error.clone(), number: self.failed });
         }
-        self.failures.retain(|other| other.address() != error.address());
+        // The last attempt may have had almost no time. The answer before it says more.
+        let is_late = |error: &Error| error.code() == Code::DeadlineExceeded;
+        self.failures.retain(|other| {
+            other.address() != error.address() || (is_late(&error) && !is_late(other))
+        });
         self.failures.push(error);
         next
     }

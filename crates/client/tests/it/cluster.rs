@@ -158,6 +158,19 @@ async fn an_unknown_outcome_is_repeated_under_the_same_request_id_or_not_at_all(
 }
 
 #[tokio::test]
+async fn a_timeout_keeps_the_answer_before_it() {
+    let ca = Ca::new();
+    let no_quorum = Answer::Refuse(Code::Unavailable, reason::NO_QUORUM, None);
+    let late = Answer::Refuse(Code::DeadlineExceeded, reason::DEADLINE_EXCEEDED, None);
+    let server = Server::node(&ca, CLUSTER, [vec![no_quorum], vec![late; 64]].concat()).await;
+    let config = config(&ca, &[&server.address]).with_timeout(Duration::from_secs(5));
+    let error = Client::new(&config).unwrap().describe_key(describe()).await.unwrap_err();
+    assert_eq!(error.reason(), reason::DEADLINE_EXCEEDED);
+    let earlier: Vec<_> = error.others().iter().map(|other| other.reason.as_str()).collect();
+    assert_eq!(earlier, [reason::NO_QUORUM]);
+}
+
+#[tokio::test]
 async fn an_unknown_outcome_is_never_hidden_behind_another_refusal() {
     let ca = Ca::new();
     let unknown = Answer::Refuse(Code::Unavailable, reason::OUTCOME_UNKNOWN, None);
