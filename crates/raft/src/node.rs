@@ -231,10 +231,11 @@ impl RaftNode {
         if let openraft::errors::RaftError::Fatal(fatal) = error {
             return Err(fatal.into());
         }
-        // Of Raft itself: the published status follows it.
-        let present =
-            self.0.raft.with_raft_state(|state| state.membership_state.effective().clone()).await?;
-        let same = present.nodes().eq(peers.iter());
+        // A node has no members for a moment if it voted for another that forms the cluster, or if
+        // its own first entry is being replaced by that one's.
+        let wait = self.0.raft.wait(Some(Duration::from_secs(5)));
+        let formed = wait.metrics(|now| now.membership_config.nodes().next().is_some(), "members");
+        let same = formed.await.is_ok_and(|now| now.membership_config.nodes().eq(peers.iter()));
         if same { Ok(()) } else { Err(RaftError::AlreadyFormed) }
     }
 

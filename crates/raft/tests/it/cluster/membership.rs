@@ -46,7 +46,7 @@ async fn forming_may_be_repeated_anywhere_with_the_same_members_only() {
             assert!(matches!(refused.await, Err(RaftError::AlreadyFormed)));
         }
     }
-    let status = cluster.raft(1).status();
+    let status = cluster.raft(cluster.leader().await).status();
     assert_eq!(status.members.len(), 3);
     assert!(status.members.iter().all(|member| member.voter));
 }
