@@ -9,6 +9,7 @@ pub(crate) mod messages;
 pub(crate) mod network;
 pub(crate) mod peers;
 pub(crate) mod pipeline;
+mod probe;
 pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod snapshot_receive;

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, future::Future, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use openraft::{
     OptionalSend, RPCTypes, RaftNetworkFactory, RaftNetworkV2,
     base::{BoxFuture, BoxStream},
@@ -33,7 +33,7 @@ use crate::{
         messages::{AppendAnswer, VoteMessage},
         peers::{Lane, PeerChannel, PeerPool},
         pipeline::{self, Destination},
-        snapshot_send,
+        probe, snapshot_send,
     },
     types::{AppendRequest, AppendResult, LeaderId, LogId, PeerNode, TypeConfig, Vote},
 };
@@ -152,6 +152,21 @@ impl Peer {
         Timeout { action, id: self.network.node, target: self.target, timeout }
     }
 
+    async fn probe(
+        &mut self,
+        request: AppendRequest,
+        option: RPCOption,
+    ) -> Result<AppendResult, CallError> {
+        let term = request.vote.leader_id.term;
+        let stopping = self.network.stopping.clone();
+        let answer = stopping.run_until_cancelled(self.append_entries(request, option)).await;
+        let answer = answer.ok_or_else(|| unreachable("this node stops"))??;
+        if let Ok(last) = &answer {
+            self.remember()?.acknowledged(term, *last);
+        }
+        Ok(answer)
+    }
+
     /// One request and one answer.
     ///
     /// The library proposes less than one interval of heartbeats as the timeout, which a distant peer
@@ -233,6 +248,12 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             return openraft::network::stream_append_sequential(self, input, option);
         }
         Box::pin(async move {
+            let input = match probe::take(input).await {
+                Ok(probe) => {
+                    return Ok(stream::iter([Ok(self.probe(probe, option).await?)]).boxed());
+                }
+                Err(input) => input,
+            };
             let timeout = self.timeout(RPCTypes::AppendEntries, self.network.patience);
             let remember = self.remember()?;
             let PeerRecorder { peer, incarnation, .. } = remember;

@@ -89,7 +89,7 @@ fn leadership_is_handed_to_the_node_that_was_named() {
         let successor = leader % 3 + 1;
         let handover =
             cluster.spawn(leader, |raft| async move { raft.transfer_leader(id(successor)).await });
-        assert!(time_to_commit(&mut cluster, leader) < 11 * FAR);
+        assert!(time_to_commit(&mut cluster, leader) < 8 * FAR);
         cluster.finish(handover).unwrap();
         assert_eq!(cluster.leader(), Some(successor));
     });
