@@ -26,6 +26,8 @@ use crate::{connect::Session, progress::waiting};
 /// Sealing waits at most this long for the cluster's mark, and so many round trips between the members.
 const MARKING: Duration = Duration::from_secs(2);
 const MARKING_ROUND_TRIPS: u32 = 12;
+/// No cluster works with a longer one. A node in an attacker's hands could report any, to delay sealing.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -69,7 +71,8 @@ async fn mark_cluster(nodes: &[Node]) -> MarkClusterSealedResponse {
     let mark = async |node: &Node| {
         let members = node.with_timeout(MARKING).status().await?.members;
         let longest_us = members.iter().map(|member| member.round_trip_us).max().unwrap_or(0);
-        let patience = MARKING + MARKING_ROUND_TRIPS * Duration::from_micros(longest_us);
+        let round_trip = Duration::from_micros(longest_us).min(ROUND_TRIP_MAX);
+        let patience = MARKING + MARKING_ROUND_TRIPS * round_trip;
         node.with_timeout(patience).mark_cluster_sealed(request).await
     };
     let mut answers: FuturesUnordered<_> = nodes.iter().map(mark).collect();
