@@ -25,7 +25,7 @@ async fn distant_nodes_keep_their_leader_show_their_round_trips_and_warn_of_long
     let tenant = cluster.tenant().await.unwrap();
     let term = cluster.leader().await.unwrap().status().await.unwrap().raft.term;
     set_round_trip(&cluster, 300);
-    // Only heartbeats keep the leader of an idle cluster.
+    // Only heartbeats keep the leader of an idle cluster. Nothing must happen for eight leases.
     tokio::time::sleep(Duration::from_secs(8)).await;
     let load = Load::start(&cluster, &tenant, 6);
     for caller in cluster.callers(&tenant.user) {
@@ -99,6 +99,7 @@ async fn a_read_does_not_wait_for_a_leader_that_was_replaced() {
     // The leader still reaches the follower, but gets none of its calls.
     cluster.set_link(follower.id, leader.id, Link::Stalled).unwrap();
     let hand_over = async {
+        // Lets the read reach the stalled link. No state shows that it waits there.
         tokio::time::sleep(Duration::from_millis(100)).await;
         leader.stop(PATIENCE).await.unwrap();
     };
