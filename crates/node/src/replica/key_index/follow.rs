@@ -22,6 +22,8 @@ const PAUSE_MIN: Duration = Duration::from_millis(5);
 const AGAIN: Duration = Duration::from_secs(5);
 /// Between two times that zones are saved. Each time writes at most 68 bytes for each key.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
+/// Saving may take a fiftieth of the time, but a disk that stalls once must not put it off for long.
+const SAVE_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// Keeps the index up to date while the node is unsealed, for ever.
 pub async fn run(core: Arc<Core>) {
@@ -129,7 +131,7 @@ async fn save(core: &Arc<Core>) {
             }
             Err(_) => return,
         }
-        pause = SAVE_EVERY.max(begin.elapsed() * 50);
+        pause = (begin.elapsed() * 50).clamp(SAVE_EVERY, SAVE_PAUSE_MAX);
     }
 }
 
