@@ -6,6 +6,7 @@
 //! not have, and those of `ssh` and `kmip` for these protocols.
 
 mod operations;
+mod iam;
 mod set;
 mod table;
 
@@ -47,7 +48,10 @@ pub enum Resource {
     Role,
     /// A bucket or an object: `arn:<partition>:s3:::<bucket>[/<name>]`.
     Object,
-    /// None. Only statements with the resource `*` apply.
+    /// A user, role, group, policy or provider, whose ARN has one of these beginnings after the
+/// account. Only identity-based policies decide about it.
+Iam(&'static [&'static str]),
+/// None. Only statements with the resource `*` apply.
     Any,
 }
 
@@ -57,6 +61,7 @@ pub(crate) struct Row {
     pub(crate) access: AccessLevel,
     pub(crate) resource: Resource,
     pub(crate) keys: &'static [&'static [Key]],
+pub(crate) counterparts: &'static [Action],
 }
 
 /// Condition keys that describe a KMS key, whatever the action.
@@ -74,6 +79,9 @@ const OF_KEYS: &[Key] = &[
 
 /// Condition keys that describe a role.
 const OF_ROLES: &[Key] = &[Key::ResourceTag, Key::RoleResourceTag];
+
+/// Condition keys that describe a user or role that is managed.
+const OF_PRINCIPALS: &[Key] = &[Key::PermissionsBoundary, Key::ResourceTag, Key::RoleResourceTag];
 
 impl Action {
     /// Its name in policies, such as `kms:Decrypt`.
@@ -106,7 +114,9 @@ impl Action {
             Resource::Key | Resource::AliasAndKey => OF_KEYS,
             Resource::Role => OF_ROLES,
             Resource::Object => &[Key::S3AuthType, Key::S3SignatureVersion],
-            Resource::Any => &[],
+            Resource::Iam([.., "role/" | "user/"]) => OF_PRINCIPALS,
+Resource::Iam(_) => &[Key::ResourceTag],
+Resource::Any => &[],
         };
         self.row().keys.iter().copied().chain([of_resource]).flatten().copied()
     }

@@ -180,7 +180,7 @@ fn needs_policy(request: &Request<'_>) -> bool {
             let name = request.resource.splitn(6, ':').nth(5).unwrap_or_default();
             !name.starts_with("alias/")
         }
-        Resource::Object | Resource::Any => false,
+        Resource::Object | Resource::Iam(_) | Resource::Any => false,
     }
 }
 

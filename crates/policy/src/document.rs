@@ -79,6 +79,8 @@ pub struct Document {
     pub(crate) size: usize,
     /// Whether `${…}` are variables in it.
     pub(crate) variables: bool,
+/// Whether its actions of `iam` count for advice.
+pub(crate) has_iam: bool,
 }
 
 impl Document {
@@ -99,7 +101,17 @@ impl Document {
         }
     }
 
-    /// Its `Id`.
+    /// The document as a cluster without IAM permissions reads it, for advice and refusals.
+#[must_use]
+pub fn without_iam(&self) -> Self {
+let mut document = Self { has_iam: false, ..self.clone() };
+for statement in &mut document.statements {
+statement.actions = statement.actions.without_iam();
+}
+document
+}
+
+/// Its `Id`.
     #[must_use]
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()

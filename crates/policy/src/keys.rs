@@ -176,8 +176,13 @@ condition_keys! {
     SshLifetimeSeconds = "ssh:LifetimeSeconds": Number;
     SshPrincipal = "ssh:Principal": Text;
 
+    AliasPrefix = "strongroom:AliasPrefix": Text;
+    FilterTag = "strongroom:FilterTag/": Text;
     IsOwnGrant = "strongroom:IsOwnGrant": Bool;
+    PathPrefix = "strongroom:PathPrefix": Text;
 
+    PermissionsBoundary = "iam:PermissionsBoundary": Arn;
+    PolicyArn = "iam:PolicyARN": Arn;
     RoleResourceTag = "iam:ResourceTag/": Text;
     AwsServiceName = "sts:AWSServiceName": Text;
     DurationSeconds = "sts:DurationSeconds": Number;

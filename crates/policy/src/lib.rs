@@ -80,6 +80,8 @@
 //! ```
 
 mod actions;
+mod reused_names;
+mod team;
 mod compact;
 mod condition;
 mod decide;
@@ -114,12 +116,14 @@ pub use explain::{Decision, Denial, Grounds, Layer, Place};
 pub use grant::{Constraint, Grant, GrantError, Pairs};
 pub use keys::{Key, Type};
 pub use lint::{
-    Advice, Concern, Gap, Never, changed_by_strict_permissions, changed_by_upgrade,
+    Advice, Concern, Gap, Never, changed_by_iam_permissions, conditions_on_name, changed_by_strict_permissions, changed_by_upgrade,
     denies_for_other_keys, lint, refusal,
 };
 pub use lockout::{LockedOut, keeps_control};
 pub use managed::{MANAGED, Managed, default_key_policy};
 pub use principal::Caller;
+pub use reused_names::with_principal_ids;
+pub use team::Team;
 pub use trace::{Finding, Outcome, cause, trace};
 pub use values::{Value, Values};
 pub use ways::{Way, ways};

@@ -1,6 +1,7 @@
 //! Advice about documents that are valid, but probably not what their author wants.
 
 mod concern;
+mod iam;
 mod gaps;
 mod reach;
 mod strict;
@@ -9,6 +10,7 @@ mod web_identity;
 
 pub use concern::{Advice, Concern, Gap, Never};
 pub use gaps::{denies_for_other_keys, refusal};
+pub use iam::{changed_by_iam_permissions, conditions_on_name};
 pub use strict::changed_by_strict_permissions;
 pub use upgrade::changed_by_upgrade;
 
@@ -33,8 +35,7 @@ pub fn lint(document: &Document) -> Vec<Advice> {
         let never = reach::never(statement);
         effective |= never.is_none();
         everything |= never.is_none() && allows_all(statement) && !document.kind.is_of_resource();
-        let concerns = of_actions(statement)
-            .chain(statement.conditions.iter().flat_map(|it| of_condition(statement, it)))
+        let concerns = of_actions(statement).chain(iam::without_effect(document, statement)).chain(statement.conditions.iter().flat_map(|it| of_condition(statement, it)))
             .chain(of_variables(statement))
             .chain(of_allow(document, statement))
             .chain(web_identity::without_subject(document, statement))
@@ -82,7 +83,8 @@ fn of_condition(statement: &Statement, condition: &Condition) -> Vec<Concern> {
         return vec![no_such_key(text)];
     }
     let mut concerns = Vec::new();
-    if !statement.actions.is_empty() && !is_taken {
+    let is_on_key = statement.effect == Effect::Allow && statement.actions.iter().any(|action| action.has_on_key(key));
+if !statement.actions.is_empty() && !is_taken && !is_on_key {
         concerns.push(Concern::KeyOfOtherActions { key: text.clone() });
     } else if is_taken && !reach::has_value(statement, statement.actions, key, &condition.name) {
         concerns.push(Concern::NoValueHere { key: text.clone() });
@@ -132,7 +134,7 @@ fn allows_all(statement: &Statement) -> bool {
     let resources = statement.resources.as_ref();
     statement.effect == Effect::Allow
         && statement.conditions.is_empty()
-        && statement.actions.unless_named() == ActionSet::all().unless_named()
+        && ActionSet::all().unless_named().without_iam().without(statement.actions).is_empty()
         && resources.is_none_or(|it| !it.except && it.list.iter().any(Text::is_any))
 }
 

@@ -2,6 +2,8 @@
 //!
 //! Source: the page on the element `Principal` of the IAM User Guide.
 
+use strongroom_base::PrincipalId;
+
 use crate::{error::Problem, keys::Key, values::Value};
 
 /// A caller, with the ARNs under which policies can name it.
@@ -137,7 +139,9 @@ impl Principal {
     pub(crate) fn parse(kind: &str, text: &str) -> Result<Self, Problem> {
         let problem = |hint| Problem::Principal { principal: text.to_owned(), hint };
         match kind {
-            "AWS" => Self::parse_aws(text).map_err(problem),
+            // A cluster shows a deleted principal by its id, which is no caller's ARN.
+"AWS" if text.parse::<PrincipalId>().is_ok() => Ok(Self::Arn(text.into())),
+"AWS" => Self::parse_aws(text).map_err(problem),
             "Service" | "Federated" => {
                 if text.is_empty() || text.contains(['*', '?', ' ']) {
                     return Err(problem("write the whole name, without wildcards"));

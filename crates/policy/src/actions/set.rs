@@ -2,7 +2,7 @@
 
 use super::Action;
 
-const WORDS: usize = 4;
+const WORDS: usize = 5;
 const _: () = assert!(Action::ALL.len() <= WORDS * 64, "the set has no bit for some actions");
 
 /// A set of actions.
@@ -42,7 +42,14 @@ impl ActionSet {
         self
     }
 
-    /// The actions of the table that are not in it.
+    /// Its actions that are not in `other`.
+#[must_use]
+pub fn without(mut self, other: Self) -> Self {
+self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= !other);
+self
+}
+
+/// The actions of the table that are not in it.
     #[must_use]
     pub fn complement(self) -> Self {
         Action::ALL.iter().copied().filter(|action| !self.contains(*action)).collect()

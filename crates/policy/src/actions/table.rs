@@ -2,16 +2,19 @@
 
 use super::{
     AccessLevel::{List, PermissionsManagement, Read, Tagging, Write},
-    Resource::{AliasAndKey, Any, Key as KmsKey, Object, Role},
+    Resource::{self, AliasAndKey, Any, Key as KmsKey, Object, Role},
     Row,
 };
 use crate::keys::Key;
 
 macro_rules! actions {
-    ($($name:ident = $text:literal: $access:ident, $resource:ident [$($keys:ident),*];)*) => {
+    ($(
+        $name:ident = $text:literal: $access:ident, $resource:ident [$($keys:ident),*]
+        $(for $first:ident $(+ $further:ident)*)?;
+    )*) => {
         /// An action, as policies name it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[repr(u8)]
+        #[repr(u16)]
         #[non_exhaustive]
         pub enum Action {
             $(#[doc = concat!("`", $text, "`.")] $name,)*
@@ -27,6 +30,7 @@ macro_rules! actions {
                     access: $access,
                     resource: $resource,
                     keys: &[$($keys),*],
+                    counterparts: &[$(Action::$first $(, Action::$further)*)?],
                 },)*];
                 &ROWS[self as usize]
             }
@@ -34,11 +38,22 @@ macro_rules! actions {
     };
 }
 
+const GROUP: Resource = Resource::Iam(&["group/"]);
+const MEMBERSHIP: Resource = Resource::Iam(&["group/", "user/"]);
+const POLICY: Resource = Resource::Iam(&["policy/"]);
+const PRINCIPAL: Resource = Resource::Iam(&["role/", "user/"]);
+const PROVIDER: Resource = Resource::Iam(&["oidc-provider/"]);
+const ROLE: Resource = Resource::Iam(&["role/"]);
+const USER: Resource = Resource::Iam(&["user/"]);
+
 const ACCOUNT: &[Key] = &[Key::CallerAccount];
 const ACL: &[Key] = &[Key::S3Acl];
 const AGREEMENT: &[Key] = &[Key::KeyAgreementAlgorithm];
+const ATTACHED: &[Key] = &[Key::PolicyArn];
 const ATTESTATION: &[Key] = &[Key::RecipientAttestation];
 const BEARER: &[Key] = &[Key::AwsServiceName, Key::DurationSeconds];
+const BY_ALIAS: &[Key] = &[Key::AliasPrefix];
+const BY_TAG: &[Key] = &[Key::FilterTag];
 const CALL: &[Key] = &[Key::CallerAccount, Key::ViaService];
 const CIPHER: &[Key] =
     &[Key::EncryptionAlgorithm, Key::EncryptionContext, Key::EncryptionContextKeys];
@@ -75,6 +90,7 @@ const NEW_KEY: &[Key] = &[
     Key::MultiRegionKeyType,
 ];
 const PAIR: &[Key] = &[Key::DataKeyPairSpec];
+const PATH: &[Key] = &[Key::PathPrefix];
 const PRIMARY: &[Key] = &[Key::PrimaryRegion];
 const PROVIDED: &[Key] = &[Key::RequestContext, Key::RequestContextProviders];
 const REPLICA: &[Key] = &[Key::ReplicaRegion];
@@ -135,11 +151,11 @@ actions! {
     GetParametersForImport = "kms:GetParametersForImport": Read, KmsKey [CALL, WRAPPING];
     GetPublicKey = "kms:GetPublicKey": Read, KmsKey [USE];
     ImportKeyMaterial = "kms:ImportKeyMaterial": Write, KmsKey [CALL, EXPIRY];
-    ListAliases = "kms:ListAliases": List, Any [];
+    ListAliases = "kms:ListAliases": List, Any [BY_ALIAS];
     ListGrants = "kms:ListGrants": List, KmsKey [CALL, FOR_SERVICE];
     ListKeyPolicies = "kms:ListKeyPolicies": List, KmsKey [CALL];
     ListKeyRotations = "kms:ListKeyRotations": List, KmsKey [CALL];
-    ListKeys = "kms:ListKeys": List, Any [];
+    ListKeys = "kms:ListKeys": List, Any [BY_ALIAS, BY_TAG];
     ListResourceTags = "kms:ListResourceTags": List, KmsKey [CALL];
     ListRetirableGrants = "kms:ListRetirableGrants": List, Any [];
     PutKeyPolicy = "kms:PutKeyPolicy": PermissionsManagement, KmsKey [CALL, LOCKOUT];
@@ -242,6 +258,7 @@ actions! {
     ListEvents = "strongroom:ListEvents": List, Any [];
     ListGroups = "strongroom:ListGroups": List, Any [];
     ListIdentityProviders = "strongroom:ListIdentityProviders": List, Any [];
+    ListKeyUsers = "strongroom:ListKeyUsers": List, Any [];
     ListKmipObjects = "strongroom:ListKmipObjects": List, Any [];
     ListMembers = "strongroom:ListMembers": List, Any [];
     ListPendingChanges = "strongroom:ListPendingChanges": List, Any [];
@@ -272,6 +289,7 @@ actions! {
     SetBackupSchedule = "strongroom:SetBackupSchedule": Write, Any [];
     SetCertificateAuthority = "strongroom:SetCertificateAuthority": Write, Any [];
     SetCertificateLogin = "strongroom:SetCertificateLogin": PermissionsManagement, Any [];
+    SetIamPermissions = "strongroom:SetIamPermissions": PermissionsManagement, Any [];
     SetPermissionsBoundary = "strongroom:SetPermissionsBoundary": PermissionsManagement, Any [];
     SetStrictPermissions = "strongroom:SetStrictPermissions": PermissionsManagement, Any [];
     SimulatePrincipalPolicy = "strongroom:SimulatePrincipalPolicy": Read, Any [];
@@ -284,6 +302,125 @@ actions! {
     UpdateKmipObject = "strongroom:UpdateKmipObject": Write, Any [];
     UpdateRole = "strongroom:UpdateRole": PermissionsManagement, Any [];
     WhoAmI = "strongroom:WhoAmI": Read, Any [];
+
+    IamAddClientIdToProvider = "iam:AddClientIDToOpenIDConnectProvider":
+        PermissionsManagement, PROVIDER [] for PutIdentityProvider;
+    IamAddUserToGroup = "iam:AddUserToGroup":
+        PermissionsManagement, MEMBERSHIP [] for AddUserToGroup;
+    IamAttachGroupPolicy = "iam:AttachGroupPolicy":
+        PermissionsManagement, GROUP [ATTACHED] for AttachPolicy;
+    IamAttachRole = "iam:AttachRole": PermissionsManagement, USER [] for AttachRole;
+    IamAttachRolePolicy = "iam:AttachRolePolicy":
+        PermissionsManagement, ROLE [ATTACHED] for AttachPolicy;
+    IamAttachUserPolicy = "iam:AttachUserPolicy":
+        PermissionsManagement, USER [ATTACHED] for AttachPolicy;
+    IamCreateAccessKey = "iam:CreateAccessKey": PermissionsManagement, USER [] for CreateAccessKey;
+    IamCreateGroup = "iam:CreateGroup": PermissionsManagement, GROUP [TAGS] for CreateGroup;
+    IamCreateProvider = "iam:CreateOpenIDConnectProvider":
+        PermissionsManagement, PROVIDER [TAGS] for PutIdentityProvider;
+    IamCreatePolicy = "iam:CreatePolicy": PermissionsManagement, POLICY [TAGS] for PutPolicy;
+    IamCreatePolicyVersion = "iam:CreatePolicyVersion":
+        PermissionsManagement, POLICY [] for PutPolicy;
+    IamCreateRole = "iam:CreateRole": PermissionsManagement, ROLE [TAGS] for CreateRole;
+    IamCreateToken = "iam:CreateToken": PermissionsManagement, USER [] for CreateToken;
+    IamCreateUser = "iam:CreateUser": PermissionsManagement, USER [TAGS] for CreateUser;
+    IamDeleteAccessKey = "iam:DeleteAccessKey": PermissionsManagement, USER [] for DeleteAccessKey;
+    IamDeleteGroup = "iam:DeleteGroup": PermissionsManagement, GROUP [] for DeleteGroup;
+    IamDeleteGroupPolicy = "iam:DeleteGroupPolicy":
+        PermissionsManagement, GROUP [] for DetachPolicy;
+    IamDeleteProvider = "iam:DeleteOpenIDConnectProvider":
+        PermissionsManagement, PROVIDER [] for DeleteIdentityProvider;
+    IamDeletePolicy = "iam:DeletePolicy": PermissionsManagement, POLICY [] for DeletePolicy;
+    IamDeletePolicyVersion = "iam:DeletePolicyVersion":
+        PermissionsManagement, POLICY [] for PutPolicy;
+    IamDeleteRole = "iam:DeleteRole": PermissionsManagement, ROLE [] for DeleteRole;
+    IamDeleteRolePermissionsBoundary = "iam:DeleteRolePermissionsBoundary":
+        PermissionsManagement, ROLE [] for SetPermissionsBoundary;
+    IamDeleteRolePolicy = "iam:DeleteRolePolicy": PermissionsManagement, ROLE [] for DetachPolicy;
+    IamDeleteUser = "iam:DeleteUser": PermissionsManagement, USER [] for DeleteUser;
+    IamDeleteUserPermissionsBoundary = "iam:DeleteUserPermissionsBoundary":
+        PermissionsManagement, USER [] for SetPermissionsBoundary;
+    IamDeleteUserPolicy = "iam:DeleteUserPolicy": PermissionsManagement, USER [] for DetachPolicy;
+    IamDetachGroupPolicy = "iam:DetachGroupPolicy":
+        PermissionsManagement, GROUP [ATTACHED] for DetachPolicy;
+    IamDetachRole = "iam:DetachRole": PermissionsManagement, USER [] for DetachRole;
+    IamDetachRolePolicy = "iam:DetachRolePolicy":
+        PermissionsManagement, ROLE [ATTACHED] for DetachPolicy;
+    IamDetachUserPolicy = "iam:DetachUserPolicy":
+        PermissionsManagement, USER [ATTACHED] for DetachPolicy;
+    IamGetAccessKeyLastUsed = "iam:GetAccessKeyLastUsed": Read, USER [] for ListAccessKeys;
+    IamGetGroup = "iam:GetGroup": Read, GROUP [] for GetGroup;
+    IamGetGroupPolicy = "iam:GetGroupPolicy": Read, GROUP [] for GetPolicy;
+    IamGetProvider = "iam:GetOpenIDConnectProvider": Read, PROVIDER [] for ListIdentityProviders;
+    IamGetPolicy = "iam:GetPolicy": Read, POLICY [] for GetPolicy;
+    IamGetPolicyVersion = "iam:GetPolicyVersion": Read, POLICY [] for GetPolicy;
+    IamGetRole = "iam:GetRole": Read, ROLE [] for GetRole;
+    IamGetRolePolicy = "iam:GetRolePolicy": Read, ROLE [] for GetPolicy;
+    IamGetUser = "iam:GetUser": Read, USER [] for GetUser;
+    IamGetUserPolicy = "iam:GetUserPolicy": Read, USER [] for GetPolicy;
+    IamListAccessKeys = "iam:ListAccessKeys": List, USER [] for ListAccessKeys;
+    IamListAttachedGroupPolicies = "iam:ListAttachedGroupPolicies": List, GROUP [] for GetGroup;
+    IamListAttachedRolePolicies = "iam:ListAttachedRolePolicies": List, ROLE [] for GetRole;
+    IamListAttachedUserPolicies = "iam:ListAttachedUserPolicies": List, USER [] for GetUser;
+    IamListEntitiesForPolicy = "iam:ListEntitiesForPolicy":
+        List, POLICY [] for ListUsers + ListRoles + ListGroups;
+    IamListGroupPolicies = "iam:ListGroupPolicies": List, GROUP [] for GetGroup;
+    IamListGroups = "iam:ListGroups": List, Any [PATH] for ListGroups;
+    IamListGroupsForUser = "iam:ListGroupsForUser": List, USER [] for GetUser;
+    IamListProviderTags = "iam:ListOpenIDConnectProviderTags":
+        List, PROVIDER [] for ListIdentityProviders;
+    IamListProviders = "iam:ListOpenIDConnectProviders": List, Any [] for ListIdentityProviders;
+    IamListPolicies = "iam:ListPolicies": List, Any [PATH] for ListPolicies;
+    IamListPolicyTags = "iam:ListPolicyTags": List, POLICY [] for GetPolicy;
+    IamListPolicyVersions = "iam:ListPolicyVersions": List, POLICY [] for GetPolicy;
+    IamListRolePolicies = "iam:ListRolePolicies": List, ROLE [] for GetRole;
+    IamListRoleTags = "iam:ListRoleTags": List, ROLE [] for GetRole;
+    IamListRoles = "iam:ListRoles": List, Any [PATH] for ListRoles;
+    IamListTokens = "iam:ListTokens": List, Any [PATH] for ListTokens;
+    IamListUserPolicies = "iam:ListUserPolicies": List, USER [] for GetUser;
+    IamListUserTags = "iam:ListUserTags": List, USER [] for GetUser;
+    IamListUsers = "iam:ListUsers": List, Any [PATH] for ListUsers;
+    IamPutGroupPolicy = "iam:PutGroupPolicy":
+        PermissionsManagement, GROUP [] for PutPolicy + AttachPolicy;
+    IamPutRolePermissionsBoundary = "iam:PutRolePermissionsBoundary":
+        PermissionsManagement, ROLE [] for SetPermissionsBoundary;
+    IamPutRolePolicy = "iam:PutRolePolicy":
+        PermissionsManagement, ROLE [] for PutPolicy + AttachPolicy;
+    IamPutUserPermissionsBoundary = "iam:PutUserPermissionsBoundary":
+        PermissionsManagement, USER [] for SetPermissionsBoundary;
+    IamPutUserPolicy = "iam:PutUserPolicy":
+        PermissionsManagement, USER [] for PutPolicy + AttachPolicy;
+    IamRemoveClientIdFromProvider = "iam:RemoveClientIDFromOpenIDConnectProvider":
+        PermissionsManagement, PROVIDER [] for PutIdentityProvider;
+    IamRemoveUserFromGroup = "iam:RemoveUserFromGroup":
+        PermissionsManagement, MEMBERSHIP [] for RemoveUserFromGroup;
+    IamRevokeSessions = "iam:RevokeSessions":
+        PermissionsManagement, PRINCIPAL [] for RevokeSessions;
+    IamRevokeToken = "iam:RevokeToken": PermissionsManagement, USER [] for RevokeToken;
+    IamSetCertificateLogin = "iam:SetCertificateLogin":
+        PermissionsManagement, USER [] for SetCertificateLogin;
+    IamSetDefaultPolicyVersion = "iam:SetDefaultPolicyVersion":
+        PermissionsManagement, POLICY [] for PutPolicy;
+    IamSimulatePrincipalPolicy = "iam:SimulatePrincipalPolicy":
+        Read, PRINCIPAL [] for SimulatePrincipalPolicy;
+    IamTagProvider = "iam:TagOpenIDConnectProvider":
+        Tagging, PROVIDER [TAGS] for PutIdentityProvider;
+    IamTagPolicy = "iam:TagPolicy": Tagging, POLICY [TAGS] for PutPolicy;
+    IamTagRole = "iam:TagRole": Tagging, ROLE [TAGS] for TagUser;
+    IamTagUser = "iam:TagUser": Tagging, USER [TAGS] for TagUser;
+    IamUntagProvider = "iam:UntagOpenIDConnectProvider":
+        Tagging, PROVIDER [TAG_KEYS] for PutIdentityProvider;
+    IamUntagPolicy = "iam:UntagPolicy": Tagging, POLICY [TAG_KEYS] for PutPolicy;
+    IamUntagRole = "iam:UntagRole": Tagging, ROLE [TAG_KEYS] for UntagUser;
+    IamUntagUser = "iam:UntagUser": Tagging, USER [TAG_KEYS] for UntagUser;
+    IamUpdateAccessKey = "iam:UpdateAccessKey": PermissionsManagement, USER [] for UpdateAccessKey;
+    IamUpdateAssumeRolePolicy = "iam:UpdateAssumeRolePolicy":
+        PermissionsManagement, ROLE [] for UpdateRole;
+    IamUpdateProviderThumbprint = "iam:UpdateOpenIDConnectProviderThumbprint":
+        PermissionsManagement, PROVIDER [] for PutIdentityProvider;
+    IamUpdateRole = "iam:UpdateRole": PermissionsManagement, ROLE [] for UpdateRole;
+    IamUpdateRoleDescription = "iam:UpdateRoleDescription":
+        PermissionsManagement, ROLE [] for UpdateRole;
 
     SignSshCertificate = "ssh:SignCertificate": Write, KmsKey [USE, SSH];
 

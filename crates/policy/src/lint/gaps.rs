@@ -103,7 +103,8 @@ fn of_actions(document: &Document, statement: &Statement) -> Option<Gap> {
                 let nearest = nearest(pattern, Action::ALL.iter().map(|action| action.name()));
                 Some(Gap::Action { action: pattern.to_string(), nearest })
             }
-            "iam" if !document.kind.is_of_resource() => {
+            "iam" if document.kind.is_of_resource() => None,
+"iam" if !document.has_iam => {
                 let own = counterpart(document, statement.effect, name)?.name();
                 Some(Gap::ActionOfIam { action: pattern.to_string(), own })
             }
