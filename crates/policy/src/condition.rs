@@ -3,6 +3,8 @@
 //! AWS documents what a missing key means, and this follows it. If a value can't be compared, it
 //! never helps a caller: an `Allow` does not apply, and a `Deny` does.
 
+mod mismatch;
+
 use std::{borrow::Cow, net::IpAddr, ops::ControlFlow};
 
 use ipnet::IpNet;

@@ -13,6 +13,14 @@ impl From<i64> for Number {
     }
 }
 
+impl std::fmt::Display for Number {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let sign = if self.0 < 0 { "-" } else { "" };
+        let digits = format!("{sign}{}.{:0DIGITS$}", self.0.abs() / ONE, self.0.abs() % ONE);
+        f.write_str(digits.trim_end_matches('0').trim_end_matches('.'))
+    }
+}
+
 impl Number {
     /// Reads `-12.5`, `7` or `+0.25`. `None` for everything else.
     pub(crate) fn parse(text: &str) -> Option<Self> {

@@ -77,13 +77,9 @@ pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>)
         Layer::Session => policies.session,
         Layer::Resource | Layer::Trust => policies.resource.as_slice(),
     };
-    let mut statements = sources.iter().flat_map(|source| {
-        source.document.statements.iter().enumerate().map(|(index, statement)| {
-            (Place { document: source.name, index, sid: statement.sid.as_deref() }, statement)
-        })
-    });
+
     if let Denial::Explicit { place, .. } = denial {
-        let denying = statements.find(|(own, _)| *own == place);
+        let denying = statements(sources).find(|(own, _)| *own == place);
         let conditions = denying.map_or(&[][..], |(_, statement)| &statement.conditions);
         let keys: Vec<_> = conditions.iter().map(Condition::key_text).collect();
         if !keys.is_empty() {
@@ -93,24 +89,52 @@ pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>)
     }
     // One budget for all statements, as in the decision.
     let scope = Scope { values: request.values, steps: Steps::default() };
-    let mut near: Vec<_> = statements
-        .filter(|(_, statement)| statement.effect == Effect::Allow)
-        .map(|(place, statement)| (place, outcome(request, policies, statement, &scope)))
-        .filter(|(_, outcome)| {
-            matches!(outcome, Outcome::Condition { .. } | Outcome::OtherResource)
-        })
-        .collect();
-    near.sort_by_key(|(_, outcome)| *outcome == Outcome::OtherResource);
-    for (place, outcome) in near.iter().take(NEAR_MISSES_MAX) {
-        let _ = write!(text, "; {place}: {outcome}");
+    // A grant takes the place of both kinds of policy. Whoever considers one must see the conditions
+    // that it would get around.
+    let others = match layer {
+        Layer::Identity => policies.resource.as_slice(),
+        Layer::Resource => policies.identity,
+        _ => &[],
+    };
+    let mut near = Vec::new();
+    let mut elsewhere = Vec::new();
+    for (place, statement) in statements(sources).chain(statements(others)) {
+        match outcome(request, policies, statement, &scope) {
+            _ if statement.effect == Effect::Deny => {}
+            outcome @ Outcome::Condition { .. } => {
+                let mismatch = false_condition(statement, &scope)
+                    .and_then(|condition| condition.mismatch(request.values));
+                near.push(match mismatch {
+                    Some(mismatch) => format!("{place}: {outcome}: {mismatch}"),
+                    None => format!("{place}: {outcome}"),
+                });
+            }
+            outcome @ Outcome::OtherResource => elsewhere.push(format!("{place}: {outcome}")),
+            _ => {}
+        }
     }
     let mut grants = policies.grants.iter();
-    if let Some(grant) =
-        grants.find(|grant| grant.is_too_narrow(request.caller, request.action, request.values))
-    {
-        let _ = write!(text, "; grant {}: it is for another encryption context", grant.id());
+    let narrow =
+        grants.find(|grant| grant.is_too_narrow(request.caller, request.action, request.values));
+    near.extend(
+        narrow.map(|grant| format!("grant {}: it is for another encryption context", grant.id())),
+    );
+    for miss in near.iter().chain(&elsewhere).take(NEAR_MISSES_MAX) {
+        let _ = write!(text, "; {miss}");
     }
     text
+}
+
+fn statements<'a>(sources: &[Source<'a>]) -> impl Iterator<Item = (Place<'a>, &'a Statement)> {
+    sources.iter().flat_map(|source| {
+        source.document.statements.iter().enumerate().map(|(index, statement)| {
+            (Place { document: source.name, index, sid: statement.sid.as_deref() }, statement)
+        })
+    })
+}
+
+fn false_condition<'a>(statement: &'a Statement, scope: &Scope<'_>) -> Option<&'a Condition> {
+    statement.conditions.iter().find(|condition| !condition.holds(statement.effect, scope))
 }
 
 fn outcome(
@@ -128,8 +152,8 @@ fn outcome(
     if !statement.covers(request.resource, scope) {
         return Outcome::OtherResource;
     }
-    let fails = statement.conditions.iter().find(|it| !it.holds(statement.effect, scope));
-    fails.map_or(Outcome::Applies, |condition| Outcome::Condition { key: condition.key_text() })
+    false_condition(statement, scope)
+        .map_or(Outcome::Applies, |condition| Outcome::Condition { key: condition.key_text() })
 }
 
 impl fmt::Display for Outcome {
