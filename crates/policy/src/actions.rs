@@ -5,8 +5,8 @@
 //! follow from the parameters of the operations. Actions of `strongroom` are for what AWS KMS does
 //! not have, and those of `ssh` and `kmip` for these protocols.
 
-mod operations;
 mod iam;
+mod operations;
 mod set;
 mod table;
 
@@ -49,9 +49,9 @@ pub enum Resource {
     /// A bucket or an object: `arn:<partition>:s3:::<bucket>[/<name>]`.
     Object,
     /// A user, role, group, policy or provider, whose ARN has one of these beginnings after the
-/// account. Only identity-based policies decide about it.
-Iam(&'static [&'static str]),
-/// None. Only statements with the resource `*` apply.
+    /// account. Only identity-based policies decide about it.
+    Iam(&'static [&'static str]),
+    /// None. Only statements with the resource `*` apply.
     Any,
 }
 
@@ -61,7 +61,7 @@ pub(crate) struct Row {
     pub(crate) access: AccessLevel,
     pub(crate) resource: Resource,
     pub(crate) keys: &'static [&'static [Key]],
-pub(crate) counterparts: &'static [Action],
+    pub(crate) counterparts: &'static [Action],
 }
 
 /// Condition keys that describe a KMS key, whatever the action.
@@ -115,8 +115,8 @@ impl Action {
             Resource::Role => OF_ROLES,
             Resource::Object => &[Key::S3AuthType, Key::S3SignatureVersion],
             Resource::Iam([.., "role/" | "user/"]) => OF_PRINCIPALS,
-Resource::Iam(_) => &[Key::ResourceTag],
-Resource::Any => &[],
+            Resource::Iam(_) => &[Key::ResourceTag],
+            Resource::Any => &[],
         };
         self.row().keys.iter().copied().chain([of_resource]).flatten().copied()
     }

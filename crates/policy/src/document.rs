@@ -79,8 +79,8 @@ pub struct Document {
     pub(crate) size: usize,
     /// Whether `${…}` are variables in it.
     pub(crate) variables: bool,
-/// Whether its actions of `iam` count for advice.
-pub(crate) has_iam: bool,
+    /// Whether its actions of `iam` count for advice.
+    pub(crate) has_iam: bool,
 }
 
 impl Document {
@@ -102,16 +102,16 @@ impl Document {
     }
 
     /// The document as a cluster without IAM permissions reads it, for advice and refusals.
-#[must_use]
-pub fn without_iam(&self) -> Self {
-let mut document = Self { has_iam: false, ..self.clone() };
-for statement in &mut document.statements {
-statement.actions = statement.actions.without_iam();
-}
-document
-}
+    #[must_use]
+    pub fn without_iam(&self) -> Self {
+        let mut document = Self { has_iam: false, ..self.clone() };
+        for statement in &mut document.statements {
+            statement.actions = statement.actions.without_iam();
+        }
+        document
+    }
 
-/// Its `Id`.
+    /// Its `Id`.
     #[must_use]
     pub fn id(&self) -> Option<&str> {
         self.id.as_deref()
@@ -122,6 +122,12 @@ document
     #[must_use]
     pub const fn size(&self) -> usize {
         self.size
+    }
+
+    /// Whether taking it away can give somebody rights.
+    #[must_use]
+    pub fn has_deny(&self) -> bool {
+        self.statements.iter().any(|statement| statement.effect == Effect::Deny)
     }
 
     /// Whether a statement with the effect `Allow` names an action, whatever its conditions.

@@ -80,8 +80,6 @@
 //! ```
 
 mod actions;
-mod reused_names;
-mod team;
 mod compact;
 mod condition;
 mod decide;
@@ -102,6 +100,8 @@ mod number;
 mod operator;
 mod parse;
 mod principal;
+mod reused_names;
+mod team;
 mod text;
 mod trace;
 mod values;
@@ -116,8 +116,8 @@ pub use explain::{Decision, Denial, Grounds, Layer, Place};
 pub use grant::{Constraint, Grant, GrantError, Pairs};
 pub use keys::{Key, Type};
 pub use lint::{
-    Advice, Concern, Gap, Never, changed_by_iam_permissions, conditions_on_name, changed_by_strict_permissions, changed_by_upgrade,
-    denies_for_other_keys, lint, refusal,
+    Advice, Concern, Gap, Never, changed_by_iam_permissions, changed_by_strict_permissions,
+    changed_by_upgrade, conditions_on_name, denies_for_other_keys, lint, refusal,
 };
 pub use lockout::{LockedOut, keeps_control};
 pub use managed::{MANAGED, Managed, default_key_policy};

@@ -1,8 +1,8 @@
 //! Advice about documents that are valid, but probably not what their author wants.
 
 mod concern;
-mod iam;
 mod gaps;
+mod iam;
 mod reach;
 mod strict;
 mod upgrade;
@@ -35,7 +35,9 @@ pub fn lint(document: &Document) -> Vec<Advice> {
         let never = reach::never(statement);
         effective |= never.is_none();
         everything |= never.is_none() && allows_all(statement) && !document.kind.is_of_resource();
-        let concerns = of_actions(statement).chain(iam::without_effect(document, statement)).chain(statement.conditions.iter().flat_map(|it| of_condition(statement, it)))
+        let concerns = of_actions(statement)
+            .chain(iam::without_effect(document, statement))
+            .chain(statement.conditions.iter().flat_map(|it| of_condition(statement, it)))
             .chain(of_variables(statement))
             .chain(of_allow(document, statement))
             .chain(web_identity::without_subject(document, statement))
@@ -83,8 +85,9 @@ fn of_condition(statement: &Statement, condition: &Condition) -> Vec<Concern> {
         return vec![no_such_key(text)];
     }
     let mut concerns = Vec::new();
-    let is_on_key = statement.effect == Effect::Allow && statement.actions.iter().any(|action| action.has_on_key(key));
-if !statement.actions.is_empty() && !is_taken && !is_on_key {
+    let is_on_key = statement.effect == Effect::Allow
+        && statement.actions.iter().any(|action| action.has_on_key(key));
+    if !statement.actions.is_empty() && !is_taken && !is_on_key {
         concerns.push(Concern::KeyOfOtherActions { key: text.clone() });
     } else if is_taken && !reach::has_value(statement, statement.actions, key, &condition.name) {
         concerns.push(Concern::NoValueHere { key: text.clone() });

@@ -77,7 +77,15 @@ impl Document {
         let statements = statements.map_err(|error| error.within("Statement"))?;
         let actions = statements.iter().fold(ActionSet::default(), |all, one| all.or(one.actions));
         let id = id.map(Into::into);
-        Ok(Self { kind, id, statements: statements.into(), actions, size, variables, has_iam: true })
+        Ok(Self {
+            kind,
+            id,
+            statements: statements.into(),
+            actions,
+            size,
+            variables,
+            has_iam: true,
+        })
     }
 }
 
@@ -133,7 +141,7 @@ fn statement(kind: Kind, json: &Json, variables: bool) -> Result<Statement, Pars
     let patterns = select(object, "Action", "NotAction", |json| strings(json, action))?;
     let patterns = patterns.ok_or_else(|| missing("Action"))?;
     let actions = actions(&patterns, effect, who.as_ref().filter(|_| kind == Kind::Key));
-let actions = if kind.is_of_resource() { actions.without_iam() } else { actions };
+    let actions = if kind.is_of_resource() { actions.without_iam() } else { actions };
 
     let resource = |text: &str| resource(text, variables);
     let resources = select(object, "Resource", "NotResource", |json| strings(json, resource))?;
@@ -166,7 +174,7 @@ fn actions(
         all => all,
     });
     let is_forbidden = (effect == Effect::Deny) != patterns.except;
-let mut actions = match named.fold(ActionSet::default(), ActionSet::or).with_iam(is_forbidden) {
+    let mut actions = match named.fold(ActionSet::default(), ActionSet::or).with_iam(is_forbidden) {
         named if !patterns.except => named,
         named if effect == Effect::Allow => named.complement().unless_named(),
         named => named.complement(),

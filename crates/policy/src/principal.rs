@@ -140,8 +140,8 @@ impl Principal {
         let problem = |hint| Problem::Principal { principal: text.to_owned(), hint };
         match kind {
             // A cluster shows a deleted principal by its id, which is no caller's ARN.
-"AWS" if text.parse::<PrincipalId>().is_ok() => Ok(Self::Arn(text.into())),
-"AWS" => Self::parse_aws(text).map_err(problem),
+            "AWS" if text.parse::<PrincipalId>().is_ok() => Ok(Self::Arn(text.into())),
+            "AWS" => Self::parse_aws(text).map_err(problem),
             "Service" | "Federated" => {
                 if text.is_empty() || text.contains(['*', '?', ' ']) {
                     return Err(problem("write the whole name, without wildcards"));

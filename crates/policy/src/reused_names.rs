@@ -7,62 +7,70 @@ use std::collections::BTreeMap;
 
 use serde_json::Value;
 
-use crate::{document::{Document, Effect, Statement}, glob::matches, principal::{Caller, Principal}};
+use crate::{
+    document::{Document, Effect, Statement},
+    principal::{Caller, Principal},
+};
 
 impl Statement {
-fn favours_whom_it_names(&self) -> bool {
-self.who.as_ref().is_some_and(|who| who.except || self.effect == Effect::Allow)
-}
+    fn favours_whom_it_names(&self) -> bool {
+        self.who.as_ref().is_some_and(|who| who.except || self.effect == Effect::Allow)
+    }
 }
 
 impl Document {
-/// The document for a caller who got its name after the document was written. `None` if that
-/// changes nothing.
-#[must_use]
-pub fn without_favours_for(&self, caller: Caller<'_>) -> Option<Self> {
-let is_caller = |principal: &Principal| matches!(principal, Principal::Arn(_)) && principal.names(caller).is_some();
-let favours = |statement: &Statement| {
-statement.favours_whom_it_names() && statement.who.iter().flat_map(|who| &who.list).any(is_caller)
-};
-if !self.statements.iter().any(favours) {
-return None;
-}
-let mut document = self.clone();
-let favouring = document.statements.iter_mut().filter(|statement| favours(statement));
-for who in favouring.filter_map(|statement| statement.who.as_mut()) {
-who.list = who.list.iter().filter(|principal| !is_caller(principal)).cloned().collect();
-}
-Some(document)
-}
+    /// The document for a caller who got its name after the document was written. `None` if that
+    /// changes nothing.
+    #[must_use]
+    pub fn without_favours_for(&self, caller: Caller<'_>) -> Option<Self> {
+        let is_caller = |principal: &Principal| {
+            matches!(principal, Principal::Arn(_)) && principal.names(caller).is_some()
+        };
+        let favours = |statement: &Statement| {
+            statement.favours_whom_it_names()
+                && statement.who.iter().flat_map(|who| &who.list).any(is_caller)
+        };
+        if !self.statements.iter().any(favours) {
+            return None;
+        }
+        let mut document = self.clone();
+        let favouring = document.statements.iter_mut().filter(|statement| favours(statement));
+        for who in favouring.filter_map(|statement| statement.who.as_mut()) {
+            who.list = who.list.iter().filter(|principal| !is_caller(principal)).cloned().collect();
+        }
+        Some(document)
+    }
 
-/// An id that stands in the place of a deleted principal. No such document may be stored.
-#[must_use]
-pub fn deleted_principal(&self) -> Option<&str> {
-self.principal_arns().find(|arn| !arn.starts_with("arn:"))
-}
+    /// An id that stands in the place of a deleted principal. No such document may be stored.
+    #[must_use]
+    pub fn deleted_principal(&self) -> Option<&str> {
+        self.principal_arns().find(|arn| !arn.starts_with("arn:"))
+    }
 }
 
 /// The text of a valid document, with ids in the place of some ARNs that it favours.
 #[must_use]
 pub fn with_principal_ids(text: &str, ids: &BTreeMap<&str, String>) -> String {
-let mut document: Value = serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
-let mut is_changed = false;
-for statement in one_or_many(document.get_mut("Statement")) {
-let place = if statement["Effect"] == "Allow" { "/Principal/AWS" } else { "/NotPrincipal/AWS" };
-for principal in one_or_many(statement.pointer_mut(place)) {
-if let Some(id) = principal.as_str().and_then(|arn| ids.get(arn)) {
-*principal = id.as_str().into();
-is_changed = true;
-}
-}
-}
-if is_changed { document.to_string() } else { text.to_owned() }
+    let mut document: Value =
+        serde_json::from_str(text.trim_start_matches('\u{feff}')).unwrap_or_default();
+    let mut is_changed = false;
+    for statement in one_or_many(document.get_mut("Statement")) {
+        let place =
+            if statement["Effect"] == "Allow" { "/Principal/AWS" } else { "/NotPrincipal/AWS" };
+        for principal in one_or_many(statement.pointer_mut(place)) {
+            if let Some(id) = principal.as_str().and_then(|arn| ids.get(arn)) {
+                *principal = id.as_str().into();
+                is_changed = true;
+            }
+        }
+    }
+    if is_changed { document.to_string() } else { text.to_owned() }
 }
 
 fn one_or_many(value: Option<&mut Value>) -> &mut [Value] {
-match value {
-Some(Value::Array(all)) => all,
-Some(one) => std::slice::from_mut(one),
-None => &mut [],
-}
+    match value {
+        Some(Value::Array(all)) => all,
+        Some(one) => std::slice::from_mut(one),
+        None => &mut [],
+    }
 }

@@ -5,76 +5,91 @@
 pub struct Team(String);
 
 impl Team {
-/// Path of the policies of all teams. The path of each team lies below it.
-pub const ROOT: &str = "/teams/";
-/// Key of the tag that says whose a key is.
-pub const TAG: &str = "team";
-/// Which names are valid.
-pub const FORM: &str = "1 to 32 of a-z 0-9 _, and neither aws nor strongroom";
+    /// Path of the policies of all teams. The path of each team lies below it.
+    pub const ROOT: &str = "/teams/";
+    /// Key of the tag that says whose a key is.
+    pub const TAG: &str = "team";
+    /// Which names are valid.
+    pub const FORM: &str = "1 to 32 of a-z 0-9 _, and neither aws nor strongroom";
 
-/// `None` unless the name has the right [form](Team::FORM). With a hyphen, the names of one team
-/// could begin like those of another.
-#[must_use]
-pub fn new(name: &str) -> Option<Self> {
-let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
-let is_reserved = matches!(name, "aws" | "strongroom");
-let is_valid = (1..=32).contains(&name.len()) && name.bytes().all(fits) && !is_reserved;
-is_valid.then(|| Self(name.to_owned()))
-}
+    /// `None` unless the name has the right [form](Team::FORM). With a hyphen, the names of one team
+    /// could begin like those of another.
+    #[must_use]
+    pub fn new(name: &str) -> Option<Self> {
+        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'_';
+        let is_reserved = matches!(name, "aws" | "strongroom");
+        let is_valid = (1..=32).contains(&name.len()) && name.bytes().all(fits) && !is_reserved;
+        is_valid.then(|| Self(name.to_owned()))
+    }
 
-/// The team that would own a path, such as `/teams/shop/`.
-#[must_use]
-pub fn of_path(path: &str) -> Option<Self> {
-Self::new(path.strip_prefix(Self::ROOT)?.split_once('/')?.0)
-}
+    /// The team that would own a path, such as `/teams/shop/`.
+    #[must_use]
+    pub fn of_path(path: &str) -> Option<Self> {
+        Self::new(path.strip_prefix(Self::ROOT)?.split_once('/')?.0)
+    }
 
-/// The team whose policy would have this name.
-#[must_use]
-pub fn of_policy(name: &str) -> Option<Self> { Self::new(name.strip_prefix("team.")?) }
+    /// The team whose policy would have this name.
+    #[must_use]
+    pub fn of_policy(name: &str) -> Option<Self> {
+        Self::new(name.strip_prefix("team.")?)
+    }
 
-/// Its name, which is also the value of its tag.
-#[must_use]
-pub fn name(&self) -> &str { &self.0 }
+    /// Its name, which is also the value of its tag.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        &self.0
+    }
 
-/// Path of its users, roles, groups and policies.
-#[must_use]
-pub fn path(&self) -> String { format!("{}{}/", Self::ROOT, self.0) }
+    /// Path of its users, roles, groups and policies.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("{}{}/", Self::ROOT, self.0)
+    }
 
-/// What their names begin with.
-#[must_use]
-pub fn name_prefix(&self) -> String { format!("{}-", self.0) }
+    /// What their names begin with.
+    #[must_use]
+    pub fn name_prefix(&self) -> String {
+        format!("{}-", self.0)
+    }
 
-/// What its aliases begin with.
-#[must_use]
-pub fn alias_prefix(&self) -> String { format!("alias/{}/", self.0) }
+    /// What its aliases begin with.
+    #[must_use]
+    pub fn alias_prefix(&self) -> String {
+        format!("alias/{}/", self.0)
+    }
 
-/// Name of its policy: the boundary of its members, and the rights of its leads.
-#[must_use]
-pub fn policy_name(&self) -> String { format!("team.{}", self.0) }
+    /// Name of its policy: the boundary of its members, and the rights of its leads.
+    #[must_use]
+    pub fn policy_name(&self) -> String {
+        format!("team.{}", self.0)
+    }
 
-/// The first document of that policy.
-#[must_use]
-pub fn policy(&self, partition: &str, account: &str) -> String {
-let template = include_str!("../policies/team.json");
-template.replace("PARTITION", partition).replace("ACCOUNT", account).replace("TEAM", &self.0)
-}
+    /// The first document of that policy.
+    #[must_use]
+    pub fn policy(&self, partition: &str, account: &str) -> String {
+        let template = include_str!("../policies/team.json");
+        template
+            .replace("PARTITION", partition)
+            .replace("ACCOUNT", account)
+            .replace("TEAM", &self.0)
+    }
 }
 
 #[cfg(test)]
 mod tests {
-use super::*;
-use crate::{Document, Kind, lint};
+    use super::*;
+    use crate::{Document, Kind, lint};
 
-#[test]
-fn the_policy_of_the_longest_name_fits_and_needs_no_advice() {
-let text = Team::new(&"a".repeat(32)).unwrap().policy("aws-us-gov", "111122223333");
-assert_eq!(lint(&Document::parse(Kind::Managed, text.as_bytes()).unwrap()), []);
-}
+    #[test]
+    fn the_policy_of_the_longest_name_fits_and_needs_no_advice() {
+        let text = Team::new(&"a".repeat(32)).unwrap().policy("aws-us-gov", "111122223333");
+        assert_eq!(lint(&Document::parse(Kind::Managed, text.as_bytes()).unwrap()), []);
+    }
 
-#[test]
-fn no_name_can_reach_into_another_team() {
-for name in ["", "shop-eu", "shop/eu", "shop*", "Shop", "aws", "${aws:username}"] {
-assert_eq!(Team::new(name), None, "{name}");
-}
-}
+    #[test]
+    fn no_name_can_reach_into_another_team() {
+        for name in ["", "shop-eu", "shop/eu", "shop*", "Shop", "aws", "${aws:username}"] {
+            assert_eq!(Team::new(name), None, "{name}");
+        }
+    }
 }

@@ -6,50 +6,54 @@
 
 use std::sync::LazyLock;
 
-use crate::{glob::matches, keys::Key};
 use super::{Action, ActionSet, OF_KEYS};
+use crate::keys::Key;
 
 static OF_IAM: LazyLock<ActionSet> = LazyLock::new(|| ActionSet::matching("iam:*"));
 
 impl Action {
-/// For an action of `iam`: those of `strongroom` that do the same together. Otherwise none.
-#[must_use]
-pub fn counterparts(self) -> &'static [Self] { self.row().counterparts }
+    /// For an action of `iam`: those of `strongroom` that do the same together. Otherwise none.
+    #[must_use]
+    pub fn counterparts(self) -> &'static [Self] {
+        self.row().counterparts
+    }
 
-/// The actions of `iam` that this action of `strongroom` has a part in.
-pub fn iam_actions(self) -> impl Iterator<Item = Self> {
-OF_IAM.iter().filter(move |action| action.counterparts().contains(&self))
-}
+    /// The actions of `iam` that this action of `strongroom` has a part in.
+    pub fn iam_actions(self) -> impl Iterator<Item = Self> {
+        OF_IAM.iter().filter(move |action| action.counterparts().contains(&self))
+    }
 
-/// Whether a caller who lacks it on `*` can have it on one key. A `Deny` on a key takes nothing
-/// from a caller who has it on `*`.
-#[must_use]
-pub const fn can_be_allowed_on_key(self) -> bool {
-matches!(self, Self::ListEvents | Self::ListKeyUsers | Self::TailEvents)
-}
+    /// Whether a caller who lacks it on `*` can have it on one key. A `Deny` on a key takes nothing
+    /// from a caller who has it on `*`.
+    #[must_use]
+    pub const fn can_be_allowed_on_key(self) -> bool {
+        matches!(self, Self::ListEvents | Self::ListKeyUsers | Self::TailEvents)
+    }
 
-/// Whether it has a value of a condition key when it is decided on one key.
-pub(crate) fn has_on_key(self, key: Key) -> bool {
-self.can_be_allowed_on_key() && OF_KEYS.contains(&key)
-}
+    /// Whether it has a value of a condition key when it is decided on one key.
+    pub(crate) fn has_on_key(self, key: Key) -> bool {
+        self.can_be_allowed_on_key() && OF_KEYS.contains(&key)
+    }
 }
 
 impl ActionSet {
-/// Adds the actions of `iam` that its actions stand for. A list of forbidden actions needs only
-/// one counterpart of an action, a list of allowed ones needs all.
-pub(crate) fn with_iam(self, is_forbidden: bool) -> Self {
-let is_named = |action: &Action| {
-let mut counterparts = action.counterparts().iter();
-if is_forbidden {
-counterparts.any(|own| self.contains(*own))
-} else {
-counterparts.all(|own| self.contains(*own))
-}
-};
-self.or(OF_IAM.iter().filter(is_named).collect())
-}
+    /// Adds the actions of `iam` that its actions stand for. A list of forbidden actions needs only
+    /// one counterpart of an action, a list of allowed ones needs all.
+    pub(crate) fn with_iam(self, is_forbidden: bool) -> Self {
+        let is_named = |action: &Action| {
+            let mut counterparts = action.counterparts().iter();
+            if is_forbidden {
+                counterparts.any(|own| self.contains(*own))
+            } else {
+                counterparts.all(|own| self.contains(*own))
+            }
+        };
+        self.or(OF_IAM.iter().filter(is_named).collect())
+    }
 
-/// Its actions that are not of `iam`.
-#[must_use]
-pub fn without_iam(self) -> Self { self.without(*OF_IAM) }
+    /// Its actions that are not of `iam`.
+    #[must_use]
+    pub fn without_iam(self) -> Self {
+        self.without(*OF_IAM)
+    }
 }

@@ -45,17 +45,21 @@ pub fn needs(operation: &str) -> Option<Needs> {
             &[Action::ListEvents]
         }
         "UpdateAuditFeed" => &[Action::CreateAuditFeed],
-        "CreatePolicy" | "CreatePolicyVersion" | "DeletePolicyVersion" | "SetDefaultPolicyVersion" | "TagPolicy" => &[Action::PutPolicy],
-"GetInlinePolicy" | "GetPolicyVersion" => &[Action::GetPolicy],
-"PutInlinePolicy" => &[Action::PutPolicy, Action::AttachPolicy],
-"DeleteInlinePolicy" => &[Action::DetachPolicy],
-"ListPolicyHolders" => &[Action::ListUsers, Action::ListRoles, Action::ListGroups],
-"ListGroupMembers" => &[Action::GetGroup],
-"ListPrincipalGrants" => &[Action::GetUser],
-"GetAccessKey" => &[Action::ListAccessKeys],
-"CreateIdentityProvider" | "UpdateIdentityProvider" => &[Action::PutIdentityProvider],
-"GetIdentityProvider" => &[Action::ListIdentityProviders],
-"GetOverview" => &[Action::ListKeys],
+        "CreatePolicy"
+        | "CreatePolicyVersion"
+        | "DeletePolicyVersion"
+        | "SetDefaultPolicyVersion"
+        | "TagPolicy" => &[Action::PutPolicy],
+        "GetInlinePolicy" | "GetPolicyVersion" => &[Action::GetPolicy],
+        "PutInlinePolicy" => &[Action::PutPolicy, Action::AttachPolicy],
+        "DeleteInlinePolicy" => &[Action::DetachPolicy],
+        "ListPolicyHolders" => &[Action::ListUsers, Action::ListRoles, Action::ListGroups],
+        "ListGroupMembers" => &[Action::GetGroup],
+        "ListPrincipalGrants" => &[Action::GetUser],
+        "GetAccessKey" => &[Action::ListAccessKeys],
+        "CreateIdentityProvider" | "UpdateIdentityProvider" => &[Action::PutIdentityProvider],
+        "GetIdentityProvider" => &[Action::ListIdentityProviders],
+        "GetOverview" => &[Action::ListKeys],
         "ReEncrypt" => &[Action::ReEncryptFrom, Action::ReEncryptTo],
         // These are permissions without an operation of their own.
         "ReEncryptFrom" | "ReEncryptTo" => return None,
@@ -63,7 +67,7 @@ pub fn needs(operation: &str) -> Option<Needs> {
             let is_own = |action: &Action| match action.name().split_once(':') {
                 Some(("kmip", name)) => operation.strip_prefix("Kmip") == Some(name),
                 Some(("iam" | "ssh", _)) | None => false,
-Some((_, name)) => name == operation,
+                Some((_, name)) => name == operation,
             };
             let at = Action::ALL.iter().position(is_own)?;
             &Action::ALL[at..=at]

@@ -43,13 +43,13 @@ impl ActionSet {
     }
 
     /// Its actions that are not in `other`.
-#[must_use]
-pub fn without(mut self, other: Self) -> Self {
-self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= !other);
-self
-}
+    #[must_use]
+    pub fn without(mut self, other: Self) -> Self {
+        self.0.iter_mut().zip(other.0).for_each(|(word, other)| *word &= !other);
+        self
+    }
 
-/// The actions of the table that are not in it.
+    /// The actions of the table that are not in it.
     #[must_use]
     pub fn complement(self) -> Self {
         Action::ALL.iter().copied().filter(|action| !self.contains(*action)).collect()

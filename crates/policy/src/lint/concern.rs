@@ -32,18 +32,20 @@ pub enum Concern {
         action: String,
     },
     /// An action of `iam`, in a cluster without IAM permissions.
-#[error("`{action}` has no effect until you run `strongroom policy iam on`")]
-NeedsIamPermissions {
-/// The text in the document.
-action: String,
-},
-/// A condition on a name that a deleted user or role had, too.
-#[error("a condition matches {name}, whose name was somebody else's before: check who is meant")]
-ReusedName {
-/// The name.
-name: String,
-},
-/// No request ever has this key.
+    #[error("`{action}` has no effect until you run `strongroom policy iam on`")]
+    NeedsIamPermissions {
+        /// The text in the document.
+        action: String,
+    },
+    /// A condition on a name that a deleted user or role had, too.
+    #[error(
+        "a condition matches {name}, whose name was somebody else's before: check who is meant"
+    )]
+    ReusedName {
+        /// The name.
+        name: String,
+    },
+    /// No request ever has this key.
     #[error("there is no condition key `{key}`{}", meant(*.nearest))]
     NoSuchKey {
         /// The text in the document.

@@ -104,7 +104,7 @@ fn of_actions(document: &Document, statement: &Statement) -> Option<Gap> {
                 Some(Gap::Action { action: pattern.to_string(), nearest })
             }
             "iam" if document.kind.is_of_resource() => None,
-"iam" if !document.has_iam => {
+            "iam" if !document.has_iam => {
                 let own = counterpart(document, statement.effect, name)?.name();
                 Some(Gap::ActionOfIam { action: pattern.to_string(), own })
             }

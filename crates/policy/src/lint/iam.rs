@@ -2,12 +2,12 @@
 
 use super::{Advice, Concern, reach};
 use crate::{
-actions::{Action, ActionSet, Resource},
-condition::{Condition, Expected},
-document::{Document, Effect, Statement},
-glob::{self, Steps},
-keys::Key,
-text::Text,
+    actions::{Action, ActionSet, Resource},
+    condition::{Condition, Expected},
+    document::{Document, Effect, Statement},
+    glob::{self, Steps},
+    keys::Key,
+    text::Text,
 };
 
 /// Actions that one piece of advice names.
@@ -16,81 +16,104 @@ const ACTIONS_SHOWN: usize = 3;
 /// The statements of a document that decide differently with IAM permissions than without.
 #[must_use]
 pub fn changed_by_iam_permissions(document: &Document) -> Vec<Advice> {
-if document.kind.is_of_resource() {
-return Vec::new();
-}
-let mut advice = Vec::new();
-for (index, statement) in document.statements.iter().enumerate() {
-let verb = if statement.effect == Effect::Allow { "allows" } else { "denies" };
-let before = statement.actions.without_iam().with_iam(statement.effect == Effect::Deny);
-let added = statement.actions.without(before);
-let narrowed = statement.actions.without(added).iter().filter(|action| depends_on_resource(statement, *action)).collect();
-let changes = [
-(format!("also {verb}"), added),
-(format!("no longer {verb}"), before.without(statement.actions)),
-("compares single resources for".to_owned(), narrowed),
-];
-for (change, actions) in changes.iter().filter(|(_, actions)| !actions.is_empty()) {
-let text = format!("with IAM permissions, it {change} {}", list(*actions));
-advice.push(Advice { statement: Some(index), concern: Concern::ChangedByUpgrade(text) });
-}
-}
-advice
+    if document.kind.is_of_resource() {
+        return Vec::new();
+    }
+    let mut advice = Vec::new();
+    for (index, statement) in document.statements.iter().enumerate() {
+        let verb = if statement.effect == Effect::Allow { "allows" } else { "denies" };
+        let before = statement.actions.without_iam().with_iam(statement.effect == Effect::Deny);
+        let added = statement.actions.without(before);
+        let narrowed = statement
+            .actions
+            .without(added)
+            .iter()
+            .filter(|action| depends_on_resource(statement, *action))
+            .collect();
+        let changes = [
+            (format!("also {verb}"), added),
+            (format!("no longer {verb}"), before.without(statement.actions)),
+            ("compares single resources for".to_owned(), narrowed),
+        ];
+        for (change, actions) in changes.iter().filter(|(_, actions)| !actions.is_empty()) {
+            let text = format!("with IAM permissions, it {change} {}", list(*actions));
+            advice
+                .push(Advice { statement: Some(index), concern: Concern::ChangedByUpgrade(text) });
+        }
+    }
+    advice
 }
 
 /// Whether a statement can tell the ARN of an action's resource from `*`.
 fn depends_on_resource(statement: &Statement, action: Action) -> bool {
-let resource = match action.counterparts() {
-_ if action.can_be_allowed_on_key() => Resource::Key,
-[] => return false,
-_ => action.resource(),
-};
-let texts = statement.resources.as_ref().map_or(&[][..], |resources| &resources.list);
-let names_some = !texts.iter().any(Text::is_any) && texts.iter().any(|text| reach::can_name(text, resource));
-let gets_value = |key| action.has_on_key(key) || action.condition_keys().any(|own| own == key);
-let variables = super::texts(statement).flat_map(Text::variables).map(|(key, _)| key);
-names_some || statement.conditions.iter().map(|condition| condition.key).chain(variables).any(gets_value)
+    let resource = match action.counterparts() {
+        _ if action.can_be_allowed_on_key() => Resource::Key,
+        [] => return false,
+        _ => action.resource(),
+    };
+    let texts = statement.resources.as_ref().map_or(&[][..], |resources| &resources.list);
+    let names_some =
+        !texts.iter().any(Text::is_any) && texts.iter().any(|text| reach::can_name(text, resource));
+    let gets_value = |key| action.has_on_key(key) || action.condition_keys().any(|own| own == key);
+    let variables = super::texts(statement).flat_map(Text::variables).map(|(key, _)| key);
+    names_some
+        || statement
+            .conditions
+            .iter()
+            .map(|condition| condition.key)
+            .chain(variables)
+            .any(gets_value)
 }
 
 fn list(actions: ActionSet) -> String {
-let names: Vec<_> = actions.iter().map(|action| format!("`{action}`")).collect();
-match names.split_at_checked(ACTIONS_SHOWN) {
-Some((first, rest)) if !rest.is_empty() => format!("{} and {} more", first.join(", "), rest.len()),
-_ => names.join(", "),
-}
+    let names: Vec<_> = actions.iter().map(|action| format!("`{action}`")).collect();
+    match names.split_at_checked(ACTIONS_SHOWN) {
+        Some((first, rest)) if !rest.is_empty() => {
+            format!("{} and {} more", first.join(", "), rest.len())
+        }
+        _ => names.join(", "),
+    }
 }
 
 pub(super) fn without_effect(document: &Document, statement: &Statement) -> Option<Concern> {
-if document.has_iam {
-return None;
-}
-let pattern = statement.patterns.list.iter().find(|pattern| {
-let actions = ActionSet::matching(pattern);
-!actions.is_empty() && actions.without_iam().is_empty()
-})?;
-Some(Concern::NeedsIamPermissions { action: pattern.to_string() })
+    if document.has_iam {
+        return None;
+    }
+    let pattern = statement.patterns.list.iter().find(|pattern| {
+        let actions = ActionSet::matching(pattern);
+        !actions.is_empty() && actions.without_iam().is_empty()
+    })?;
+    Some(Concern::NeedsIamPermissions { action: pattern.to_string() })
 }
 
 /// The statements with a condition that matches the user or role with this ARN by its name. Unlike
 /// `Principal`, such a condition can't tell it from an earlier one of that name.
 #[must_use]
 pub fn conditions_on_name(document: &Document, arn: &str) -> Vec<Advice> {
-let name = arn.rsplit('/').next().unwrap_or_default();
-let matches = |condition: &Condition| {
-let value = match condition.key {
-Key::Username if arn.contains(":user/") => name,
-Key::PrincipalArn => arn,
-_ => return false,
-};
-let (Expected::Text(_, texts) | Expected::Arn(texts)) = &condition.expected else { return false };
-texts.iter().any(|text| match text {
-Text::Fixed(pattern) => {
-pattern.eq_ignore_ascii_case(value.as_bytes()) || glob::matches(pattern, value.as_bytes(), &Steps::default()).unwrap_or(true)
-}
-Text::Template(_) => false,
-})
-};
-let statements = document.statements.iter().enumerate();
-let matching = statements.filter(|(_, statement)| statement.conditions.iter().any(matches));
-matching.map(|(index, _)| Advice { statement: Some(index), concern: Concern::ReusedName { name: name.to_owned() } }).collect()
+    let name = arn.rsplit('/').next().unwrap_or_default();
+    let matches = |condition: &Condition| {
+        let value = match condition.key {
+            Key::Username if arn.contains(":user/") => name,
+            Key::PrincipalArn => arn,
+            _ => return false,
+        };
+        let (Expected::Text(_, texts) | Expected::Arn(texts)) = &condition.expected else {
+            return false;
+        };
+        texts.iter().any(|text| match text {
+            Text::Fixed(pattern) => {
+                pattern.eq_ignore_ascii_case(value.as_bytes())
+                    || glob::matches(pattern, value.as_bytes(), &Steps::default()).unwrap_or(true)
+            }
+            Text::Template(_) => false,
+        })
+    };
+    let statements = document.statements.iter().enumerate();
+    let matching = statements.filter(|(_, statement)| statement.conditions.iter().any(matches));
+    matching
+        .map(|(index, _)| Advice {
+            statement: Some(index),
+            concern: Concern::ReusedName { name: name.to_owned() },
+        })
+        .collect()
 }

@@ -1,7 +1,15 @@
 //! Whether a statement can apply to any request.
 
-use crate::{actions::{Action, ActionSet, Resource}, condition::{Condition, Expected}, document::{Effect, Selection, Statement}, glob::{MANY, ONE}, keys::Key, operator::Quantifier, text::{Part, Text}};
 use super::{Never, web_identity};
+use crate::{
+    actions::{Action, ActionSet, Resource},
+    condition::{Condition, Expected},
+    document::{Effect, Selection, Statement},
+    glob::{MANY, ONE},
+    keys::Key,
+    operator::Quantifier,
+    text::{Part, Text},
+};
 
 /// Why a statement never applies; `None` if it can.
 pub(super) fn never(statement: &Statement) -> Option<Never> {
@@ -9,17 +17,23 @@ pub(super) fn never(statement: &Statement) -> Option<Never> {
         return Some(Never::Action);
     }
     let is_allow = statement.effect == Effect::Allow;
-if let Some(Selection { except: false, list }) = &statement.resources {
+    if let Some(Selection { except: false, list }) = &statement.resources {
         let names = |resource| list.iter().any(|text| can_name(text, resource));
-let fits = |action: Action| {
-names(action.resource()) || (is_allow && action.can_be_allowed_on_key() && names(Resource::Key))
-};
+        let fits = |action: Action| {
+            names(action.resource())
+                || (is_allow && action.can_be_allowed_on_key() && names(Resource::Key))
+        };
         if !statement.actions.iter().any(fits) {
             let without = |action: Action| action.resource() == Resource::Any;
             return Some(Never::Resource(statement.actions.iter().any(without)));
         }
     }
-    let has = |key: Key| statement.actions.iter().any(|action| action.takes(key) || (is_allow && action.has_on_key(key)));
+    let has = |key: Key| {
+        statement
+            .actions
+            .iter()
+            .any(|action| action.takes(key) || (is_allow && action.has_on_key(key)))
+    };
     for condition in statement.conditions.iter().filter(|condition| needs_value(condition)) {
         if !has(condition.key) {
             return Some(Never::Condition(condition.key_text()));
@@ -61,7 +75,7 @@ pub(super) fn can_name(text: &Text, resource: Resource) -> bool {
         Resource::AliasAndKey => ("kms", &["alias/", "key/"]),
         Resource::Role => ("iam", &["role/"]),
         Resource::Iam(kinds) => ("iam", kinds),
-Resource::Object => ("s3", &[""]),
+        Resource::Object => ("s3", &[""]),
     };
     // A variable can have any value.
     let pattern: Vec<u8> = match text {
