@@ -16,6 +16,7 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.AccessObjectResponse",
     "strongroom.v1.AssumeRoleResponse",
     "strongroom.v1.AssumeRoleWithWebIdentityRequest",
+    "strongroom.v1.ListAssumableRolesRequest",
     "strongroom.v1.BeginEmergencyAccessRequest",
     "strongroom.v1.BeginRekeyRequest",
     "strongroom.v1.BeginRekeyResponse",

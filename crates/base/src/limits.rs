@@ -103,6 +103,8 @@ pub const TAG_FILTER_VALUES_MAX: usize = 20;
 pub const POLICY_NAME_BYTES_MAX: usize = 128;
 /// Policies of one principal or group: twice AWS IAM's quota. Each decision reads all of them.
 pub const POLICIES_OF_ONE_MAX: usize = 20;
+/// Versions of one policy (AWS IAM).
+pub const POLICY_VERSIONS_MAX: usize = 5;
 /// Groups of one principal (AWS IAM, quotas).
 pub const GROUPS_OF_PRINCIPAL_MAX: usize = 10;
 /// Documents up to this size are kept as their author wrote them. The longest of any kind fits a row
@@ -417,6 +419,8 @@ pub const PROVIDER_KEYS_BYTES_MAX: usize = 24 * 1024;
 pub const ROLE_DESCRIPTION_CHARS_MAX: usize = 1000;
 /// Changes that can wait for a second person at a time: a list of them fits one answer.
 pub const PENDING_CHANGES_MAX: usize = 100;
+/// The same of one team, so that it leaves places for the others.
+pub const PENDING_CHANGES_OF_TEAM_MAX: usize = 15;
 /// Longest time that such a change can wait, in hours: a week.
 pub const APPROVAL_HOURS_MAX: u32 = 168;
 /// Default of that time.

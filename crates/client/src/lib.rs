@@ -43,6 +43,7 @@ pub mod envelope;
 mod error;
 pub mod esdk;
 mod fill;
+mod iam;
 mod import;
 mod node;
 mod repeats;

@@ -394,7 +394,7 @@ operations! {
     /// Says what a user may do, and why.
     SimulatePrincipalPolicy = 281: Administration, roles(READERS), any_node("Policies/SimulatePrincipalPolicy", Reads);
     /// Creates a user.
-    CreateUser = 282: Administration, roles(ADMINISTRATOR), any_node("Policies/CreateUser", Changes);
+    CreateUser = 282: Administration, second_person(ADMINISTRATOR), any_node("Policies/CreateUser", Changes);
     /// Deletes a user.
     DeleteUser = 283: Administration, second_person(ADMINISTRATOR), any_node("Policies/DeleteUser", Changes);
     /// Says whether a client certificate is enough for a user's calls.
@@ -495,6 +495,61 @@ operations! {
     ConfirmInit = 340: Ceremony, SHARES, one_node("Seal/ConfirmInit");
     /// Ends a ceremony that waits for shares.
     CancelCeremony = 341: Ceremony, SHARES, one_node("Seal/CancelCeremony");
+
+    /// Says whether policies decide about single users, roles, groups and policies.
+    SetIamPermissions = 352: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/SetIamPermissions", Changes);
+    /// Creates a policy whose name is free.
+    CreatePolicy = 353: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/CreatePolicy", Changes);
+    /// Adds tags to a policy, and removes others.
+    TagPolicy = 354: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/TagPolicy", Changes);
+    /// Gives a policy another version. It can have five.
+    CreatePolicyVersion = 355: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/CreatePolicyVersion", Changes);
+    /// Returns a version of a policy.
+    GetPolicyVersion = 356: Administration, roles(READERS),
+        any_node("Iam/GetPolicyVersion", Reads);
+    /// Puts a version of a policy in force.
+    SetDefaultPolicyVersion = 357: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/SetDefaultPolicyVersion", Changes);
+    /// Deletes a version that is not in force.
+    DeletePolicyVersion = 358: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/DeletePolicyVersion", Changes);
+    /// Creates or replaces a policy that belongs to one user, role or group.
+    PutInlinePolicy = 359: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/PutInlinePolicy", Changes);
+    /// Returns an inline policy.
+    GetInlinePolicy = 360: Administration, roles(READERS),
+        any_node("Iam/GetInlinePolicy", Reads);
+    /// Deletes an inline policy.
+    DeleteInlinePolicy = 361: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/DeleteInlinePolicy", Changes);
+    /// Lists the users, roles and groups that have a policy.
+    ListPolicyHolders = 362: Administration, roles(READERS),
+        any_node("Iam/ListPolicyHolders", Reads);
+    /// Lists the users of a group.
+    ListGroupMembers = 363: Administration, roles(READERS),
+        any_node("Iam/ListGroupMembers", Reads);
+    /// Lists the grants whose grantee is a user or role.
+    ListPrincipalGrants = 364: Administration, roles(READERS),
+        any_node("Iam/ListPrincipalGrants", Reads);
+    /// Lists the users and roles that can use a key. Needs IAM permissions.
+    ListKeyUsers = 365: Administration, roles(READERS),
+        any_node("Iam/ListKeyUsers", Reads);
+    /// Returns an access key without its secret.
+    GetAccessKey = 366: Administration, roles(READERS),
+        any_node("Iam/GetAccessKey", Reads);
+    /// Creates an identity provider whose URL is free. Nodes get its keys from there.
+    CreateIdentityProvider = 367: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/CreateIdentityProvider", Changes);
+    /// Returns an identity provider.
+    GetIdentityProvider = 368: Administration, roles(READERS),
+        any_node("Iam/GetIdentityProvider", Reads);
+    /// Changes audiences, thumbprints or tags of an identity provider.
+    UpdateIdentityProvider = 369: Administration, second_person(ADMINISTRATOR),
+        any_node("Iam/UpdateIdentityProvider", Changes);
 }
 
 /// Calls that leave no event.
@@ -505,6 +560,7 @@ pub(crate) const UNRECORDED: &[Call] = &[
     Call { name: "Cluster/Diagnose", effect: Reads, place: Place::OneNode },
     Call { name: "Cluster/GetDebugFiles", effect: Reads, place: Place::OneNode },
     Call { name: "Cluster/SetLogLevel", effect: Changes, place: Place::OneNode },
+    Call { name: "Iam/ListAssumableRoles", effect: Reads, place: Place::AnyNode },
     Call { name: "Seal/GetTerms", effect: Reads, place: Place::OneNode },
     Call { name: "Seal/TestUnsealers", effect: Reads, place: Place::OneNode },
     Call { name: "Seal/SealStatus", effect: Reads, place: Place::OneNode },

@@ -71,7 +71,7 @@ mod tests {
         let ca = CertificateAuthorityRow { private_key: b"canary".to_vec(), ..Default::default() };
         let runs = BackupRunsRow { problem: "canary".into(), ..BackupRunsRow::default() };
         let document = || "canary".to_owned();
-        let key_policy = KeyPolicyRow { document: document() };
+        let key_policy = KeyPolicyRow { document: document(), name_generation: 0 };
         let policy = PolicyRow { document: document(), ..PolicyRow::default() };
         let group = GroupRow { name: "canary".into(), ..GroupRow::default() };
         let roles = RolesRow { groups: vec!["canary".into()], ..RolesRow::default() };

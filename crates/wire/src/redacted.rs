@@ -25,6 +25,7 @@ redacted!(
     AccessObjectResponse,
     AssumeRoleResponse,
     AssumeRoleWithWebIdentityRequest,
+    ListAssumableRolesRequest,
     BeginEmergencyAccessRequest,
     BeginRekeyRequest,
     BeginRekeyResponse,
