@@ -7,17 +7,24 @@
 pub(crate) mod access_keys;
 pub(crate) mod approvals;
 pub(crate) mod certificates;
+pub(crate) mod creation;
+pub(crate) mod entities;
 pub(crate) mod grants;
 pub(crate) mod groups;
+pub(crate) mod iam;
 pub(crate) mod identity_providers;
 pub(crate) mod key_policies;
+pub(crate) mod listing;
 pub(crate) mod objects;
 pub(crate) mod policies;
 pub(crate) mod principals;
+pub(crate) mod reused_names;
+pub(crate) mod review;
 pub(crate) mod rights;
 pub(crate) mod sessions;
 pub(crate) mod simulate;
 pub(crate) mod strict;
+pub(crate) mod teams;
 pub(crate) mod tokens;
 pub(crate) mod trust;
 pub(crate) mod unrecorded_detach;
@@ -31,6 +38,7 @@ use strongroom_crypto::{AccessKey, AccessKeyId, AccessKeySecret};
 use crate::{
     Role,
     access::{
+        iam::IamCall,
         identity_providers::{WebIdentity, by_web_identity},
         principals::{PrincipalName, by_name},
         sessions::Session,
@@ -127,6 +135,8 @@ pub struct Authenticated {
     pub(crate) via: Option<Arc<str>>,
     /// What all this rests on.
     pub(crate) reads: ReadSet,
+    /// The request of AWS IAM that the call stands for.
+    pub iam_call: Option<Arc<IamCall>>,
 }
 
 impl Authenticated {
@@ -307,6 +317,7 @@ pub(crate) fn authenticate_after(
         attachments,
         address,
         via: None,
+        iam_call: None,
         reads,
     }))
 }

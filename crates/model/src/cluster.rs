@@ -128,7 +128,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 16;
+    pub const VERSION_KNOWN: u32 = 17;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -170,6 +170,8 @@ impl Cluster {
     pub const VERSION_WITH_REVOCATIONS: u32 = 16;
     /// Version from which on events have their request, token and certificate (ADR 0071).
     pub const VERSION_WITH_REQUESTS: u32 = 16;
+    /// From this version on, there are IAM permissions, inline policies, versions and reused names.
+    pub const VERSION_WITH_IAM: u32 = 17;
 
     /// The history to which the row with this revision is bound.
     #[must_use]
@@ -257,7 +259,8 @@ impl Cluster {
     }
 
     /// ARN of an identity provider: `arn:<partition>:iam::<account>:oidc-provider/<name>`.
-    pub(crate) fn provider_arn(&self, name: &str) -> String {
+    #[must_use]
+    pub fn provider_arn(&self, name: &str) -> String {
         self.identity_arn(&format!("oidc-provider/{name}"))
     }
 

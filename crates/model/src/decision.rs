@@ -18,7 +18,6 @@ use strongroom_store_proto::store::{AuditStep, EpochKind, PlainName};
 use crate::{
     access::{
         Authenticated,
-        policies::PolicyName,
         principals::{PrincipalName, PrincipalReference, by_name, look_up},
         rights::Explanation,
     },
@@ -192,8 +191,37 @@ pub struct Decided<R> {
     pub result: Result<R, Refusal>,
 }
 
+impl<R> Decided<R> {
+    /// The same decision with another form of its result.
+    pub fn map<T>(self, change: impl FnOnce(R) -> T) -> Decided<T> {
+        Decided { decision: self.decision, result: self.result.map(change) }
+    }
+}
+
 /// A read of the state that changes nothing and is not recorded individually.
 pub type Viewed<R> = Result<Result<R, Refusal>, ReadError>;
+
+/// The value of a step. If the step is refused, the function returns the decision against the call.
+macro_rules! or_refuse {
+    ($reading:ident, $event:ident, $step:expr) => {
+        match $step {
+            Ok(value) => value,
+            Err(refusal) => return Ok($reading.refuse($event, refusal)),
+        }
+    };
+}
+
+/// The value of a step. If the step is refused, the function returns that refusal as a [`Viewed`].
+macro_rules! or_return {
+    ($step:expr) => {
+        match $step {
+            Ok(value) => value,
+            Err(refusal) => return Ok(Err(refusal)),
+        }
+    };
+}
+
+pub(crate) use {or_refuse, or_return};
 
 /// The first half of deciding: reading.
 pub(crate) struct Reading<'a> {
@@ -282,9 +310,9 @@ impl<'a> Reading<'a> {
         look_up(&mut self.reads, self.basis, reference)
     }
 
-    /// Whether a policy has this name.
-    pub(crate) fn has_policy(&mut self, name: &str) -> Result<bool, ReadError> {
-        PolicyName::exists(&mut self.reads, self.basis, name)
+    /// The users and roles that were read so far, also deleted ones.
+    pub(crate) fn principals_read(&self) -> impl Iterator<Item = &Principal> {
+        self.reads.all_seen()
     }
 
     /// Resolves a reference to a key. If it is an alias, its row is read, and the record names

@@ -191,15 +191,10 @@ pub enum Refusal {
     #[error("the principal already exists")]
     PrincipalExists,
     /// A principal had the name.
-    #[error(
-        "a deleted principal had this name, and key policies or grants may still contain it: choose \
-         another name"
-    )]
+    #[error("a deleted principal had this name: choose another one, or finish the upgrade first")]
     PrincipalDeleted,
     /// The principal has something that must be taken away first.
-    #[error(
-        "the principal has policies, groups, a permissions boundary or access keys: remove them first"
-    )]
+    #[error("the principal has policies, groups or access keys: remove them first")]
     PrincipalInUse,
     /// Nobody else could ever reach these objects.
     #[error("the user has KMIP objects: schedule their deletion, and wait for it")]
@@ -429,6 +424,29 @@ pub enum Refusal {
         /// The key.
         key: KeyId,
     },
+    /// A policy has this name.
+    #[error("the policy already exists")]
+    PolicyExists,
+    /// No such version of a policy.
+    #[error("the policy has no such version")]
+    PolicyVersionNotFound,
+    /// No such inline policy.
+    #[error("this user, role or group has no inline policy of that name")]
+    InlinePolicyNotFound,
+    /// The version is in force.
+    #[error("this is the default version: make another one the default, or delete the policy")]
+    PolicyVersionInUse,
+    /// A provider has this URL.
+    #[error("the identity provider already exists")]
+    IdentityProviderExists,
+    /// The call needs a setting of the cluster, with this name in `strongroom policy`.
+    #[error(
+        "this needs {0} permissions: see `strongroom policy lint`, then run `strongroom policy {0} on`"
+    )]
+    SettingIsOff(&'static str),
+    /// The change would let a team reach beyond itself.
+    #[error("{0}")]
+    BeyondTeam(Box<str>),
 }
 
 /// What there may be no more of.
@@ -464,7 +482,7 @@ pub enum Limit {
     Tags,
     /// Tags of a principal.
     #[error(
-        "a principal can have at most {max} tags, with at most {bytes} bytes in total",
+        "a principal or policy can have at most {max} tags, with at most {bytes} bytes in total",
         max = limits::TAGS_OF_KEY_MAX,
         bytes = limits::TAGS_OF_KEY_BYTES_MAX
     )]
@@ -503,6 +521,12 @@ pub enum Limit {
         max = limits::SERVICE_KEYS_OF_PRINCIPAL_MAX
     )]
     ServiceKeysOfPrincipal,
+    /// Versions of a policy.
+    #[error("a policy can have at most {max} versions: delete one first", max = limits::POLICY_VERSIONS_MAX)]
+    PolicyVersions,
+    /// Size of an identity provider.
+    #[error("the identity provider would be too large: remove tags or audiences")]
+    IdentityProvider,
 }
 
 /// How a change would leave no administrator.
@@ -555,9 +579,14 @@ impl Refusal {
             Self::Unauthenticated => Reason::Unauthenticated,
             Self::AccessDenied { .. } | Self::NotAuthorised { .. } => Reason::AccessDenied,
             Self::MalformedPolicy(_) => Reason::MalformedPolicy,
-            Self::MalformedGrant(_) => Reason::InvalidArgument,
-            Self::PolicyNotFound => Reason::PolicyNotFound,
-            Self::PolicyInUse { .. } => Reason::PolicyInUse,
+            Self::MalformedGrant(_) | Self::BeyondTeam(_) => Reason::InvalidArgument,
+            Self::PolicyExists => Reason::PolicyExists,
+            Self::IdentityProviderExists => Reason::IdentityProviderExists,
+            Self::SettingIsOff(_) => Reason::Unsupported,
+            Self::PolicyNotFound | Self::PolicyVersionNotFound | Self::InlinePolicyNotFound => {
+                Reason::PolicyNotFound
+            }
+            Self::PolicyInUse { .. } | Self::PolicyVersionInUse => Reason::PolicyInUse,
             Self::BoundaryExists => Reason::BoundaryExists,
             Self::GroupNotFound => Reason::GroupNotFound,
             Self::GroupExists => Reason::GroupExists,
@@ -628,6 +657,7 @@ impl Refusal {
             Self::InvalidArgument { .. }
             | Self::MalformedPolicy(_)
             | Self::MalformedGrant(_)
+            | Self::BeyondTeam(_)
             | Self::InvalidCiphertext
             | Self::IncorrectKey
             | Self::InvalidSignature
@@ -649,6 +679,8 @@ impl Refusal {
             | Self::ChangeNotFound
             | Self::FeedNotFound
             | Self::PolicyNotFound
+            | Self::PolicyVersionNotFound
+            | Self::InlinePolicyNotFound
             | Self::GroupNotFound
             | Self::GrantNotFound
             | Self::AliasNotFound
@@ -660,6 +692,8 @@ impl Refusal {
             | Self::IdempotencyMismatch
             | Self::MemberExists { .. }
             | Self::GroupExists
+            | Self::PolicyExists
+            | Self::IdentityProviderExists
             | Self::PrincipalExists
             | Self::PrincipalDeleted
             | Self::BoundaryExists
@@ -685,6 +719,8 @@ impl Refusal {
             | Self::EpochInUse { .. }
             | Self::PolicyInUse { .. }
             | Self::GroupInUse
+            | Self::PolicyVersionInUse
+            | Self::SettingIsOff(_)
             | Self::PrincipalInUse
             | Self::PrincipalHasObjects
             | Self::ApprovalRequired { .. }
@@ -820,6 +856,8 @@ mod tests {
             Refusal::ChangeNotFound,
             Refusal::FeedNotFound,
             Refusal::FeedExists,
+            Refusal::PolicyExists,
+            Refusal::IdentityProviderExists,
             Refusal::OwnChange,
             Refusal::SharedCredentials,
             Refusal::ReplicaExists,

@@ -136,6 +136,10 @@ impl EventDraft {
             principal: Some(caller.principal.clone()),
             ..Self::new(operation.kind(), operation)
         };
+        let draft = match &caller.iam_call {
+            Some(call) => draft.parameter("iam_action", call.action()),
+            None => draft,
+        };
         match &caller.login {
             Login::Token { id, .. } => Self { token: Some(*id), ..draft },
             Login::Certificate => draft.parameter(CALLER_LOGIN, "certificate"),

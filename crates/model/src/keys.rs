@@ -27,13 +27,11 @@ use strongroom_base::{
 };
 use strongroom_crypto::{Entropy, KeyMaterial, KeySpec, KeyUsage};
 
-pub use description::{Description, update_key_description};
-pub use reference::{KeyReference, resolve_key};
-
 use crate::{
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
+        iam::has_iam_permissions,
         key_policies::NewKeyPolicy,
         rights::{Ask, Detail, NewKey, Target, permit, permitted_key, view_key},
     },
@@ -56,6 +54,9 @@ use crate::{
         tables::{RowId, RowTable},
     },
 };
+
+pub use description::{Description, update_key_description};
+pub use reference::{KeyReference, resolve_key};
 
 /// Metadata of a key (AWS KMS, `KeyMetadata`). No `Debug`: the description is private to its owner.
 #[derive(Clone, PartialEq, Eq)]
@@ -383,7 +384,8 @@ pub fn create_key(
         reading.expect_absent(RowTable::KeyTags, RowId::key(id));
     }
 
-    let own_policy = request.policy.as_ref().and_then(|policy| policy.row(basis.cluster));
+    let own_policy =
+        request.policy.as_ref().map(|policy| policy.row(&mut reading)).transpose()?.flatten();
     // The request keeps the other copy, until it is answered.
     let material =
         (request.origin == Origin::AwsKms).then(|| request.make(&mut entropy).duplicate());
@@ -408,7 +410,17 @@ pub fn create_key(
         multi_region: request.multi_region.then(|| MultiRegion::new(basis.cluster.region.as_str())),
     };
     if let Some(policy) = &request.policy {
-        let ask = Ask { details: &[policy.detail()], ..Operation::CreateKey.into() };
+        // Its tags are not written yet, but can decide whether the caller keeps control.
+        let mut details = vec![policy.detail()];
+        if has_iam_permissions(&mut reading)? {
+            details.extend(
+                request
+                    .details()
+                    .into_iter()
+                    .filter(|detail| detail.key == strongroom_policy::Key::ResourceTag),
+            );
+        }
+        let ask = Ask { details: &details, ..Operation::CreateKey.into() };
         // The key has no policy yet that could decide.
         let key = Key { has_policy: false, ..key.clone() };
         if let Err(refusal) = policy.check(&mut reading, caller, ask, &key)? {

@@ -21,8 +21,8 @@ mod rows;
 mod transaction;
 
 pub use access::access_keys::{
-    AccessKeyView, access_key_field, create_access_key, delete_access_key, list_access_keys,
-    record_access_key_uses, set_access_key_active,
+    AccessKeyView, access_key_field, create_access_key, delete_access_key, get_access_key,
+    list_access_keys, record_access_key_uses, set_access_key_active,
 };
 pub use access::approvals::{
     Approvals, approval_rule, approve_change, pending_changes, reject_change, set_approval_rule,
@@ -31,6 +31,8 @@ pub use access::certificates::{
     RevocationChange, RevokedCertificates, change_revocation, find_certificate,
     update_certificate_list,
 };
+pub use access::creation::EntityOptions;
+pub use access::entities::EntityView;
 pub use access::grants::{
     CreateGrant, CreatedGrant, GrantView, create_grant, list_grants, parse_grant_token,
     retirable_grants, retire_grant, revoke_grant,
@@ -38,26 +40,39 @@ pub use access::grants::{
 pub use access::groups::{
     GroupName, GroupView, change_membership, create_group, delete_group, get_group, view_group,
 };
+pub use access::iam::{IamCall, iam_permissions, set_iam_permissions};
 pub use access::identity_providers::{
-    WebIdentity, delete_identity_provider, find_identity_provider, provider_name,
-    put_identity_provider, view_identity_provider,
+    WebIdentity,
+    changes::{
+        ProviderChange, create_identity_provider, delete_identity_provider,
+        may_put_identity_provider, put_identity_provider, update_identity_provider,
+    },
+    find_identity_provider, get_identity_provider, provider_name, view_identity_provider,
 };
 pub use access::key_policies::{NewKeyPolicy, get_key_policy, list_key_policies, put_key_policy};
+pub use access::listing::{KeyScope, ListScope, permitted_key_filter};
 pub use access::objects::{
     ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object,
 };
 pub use access::policies::{
-    CheckedDocument, PolicyHolder, PolicyName, PolicyView, attach_policy, delete_policy,
-    get_policy, managed_policies, put_policy, set_permissions_boundary, view_policy,
+    CheckedDocument, PolicyName,
+    changes::{CreatedPolicy, NewPolicy, create_policy, delete_policy, put_policy, tag_policy},
+    holders::{PolicyHolder, attach_policy, set_permissions_boundary},
+    inline::{InlineName, get_inline_policy, set_inline_policy},
+    versions::{
+        CreatedVersion, create_policy_version, delete_policy_version, set_default_policy_version,
+    },
+    views::{PolicyView, get_policy, get_policy_version, managed_policies, view_policy},
 };
 pub use access::principals::{
-    PrincipalName, PrincipalReference, attach_role, detach_role, resolve_principal,
+    PrincipalName, PrincipalReference, attach_role, detach_role, resolve_principals,
 };
+pub use access::review::{GrantSearch, HolderSearch, HolderView, KeyUserSearch, KeyUserView};
 pub use access::rights::never_allowed;
-pub use access::rights::{allows, deny};
+pub use access::rights::{allows, deny, record_denial};
 pub use access::sessions::{
-    AssumeRole, GetSessionToken, NewSession, Session, SessionLabels, SessionName, assume_role,
-    get_session_token, role_reference, user_id,
+    Applicant, AssumableRole, AssumeRole, GetSessionToken, NewSession, Session, SessionLabels,
+    SessionName, assume_role, get_session_token, role_reference, user_id,
 };
 pub use access::simulate::{Simulate, Simulated, simulate};
 pub use access::strict::{set_strict_permissions, strict_permissions};
@@ -71,8 +86,8 @@ pub use access::trust::{
 };
 pub use access::unrecorded_detach::find_unrecorded_detach;
 pub use access::users::{
-    UserView, create_user, delete_user, get_user, revoke_user_sessions, set_certificate_login,
-    tag_user, untag_user, view_user,
+    RuleArns, UserView, create_user, delete_user, get_user, revoke_user_sessions,
+    set_certificate_login, tag_user, untag_user, view_user,
 };
 pub use access::{AccessKeyProof, Authenticated, Login, Presented, Rejection, authenticate};
 pub use cluster::audit::{
@@ -139,7 +154,7 @@ pub use keys::schedule::carry_out;
 pub use keys::search::{KeyFilter, KeyListing, KeySummary, find_key};
 pub use keys::services::{ServiceName, service_key};
 pub use keys::states::{StateRule, state_after, state_rules};
-pub use keys::tags::{TagKeys, Tags, list_resource_tags, tag_resource, untag_resource};
+pub use keys::tags::{TagChange, TagKeys, Tags, list_resource_tags, tag_resource, untag_resource};
 pub use keys::usage::ssh::{
     SshCertificate, SshCertificateRequest, SshMessage, sign_ssh_certificate, sign_ssh_message,
 };
@@ -165,12 +180,13 @@ pub use rows::tables::{RowId, RowIdError, RowTable};
 pub use rows::{
     AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, AuditArchive, AuditFeed,
     AuditSettings, BackupRuns, BackupSchedule, CallerCertificate, CertificateAuthority,
-    ClientToken, Deletion, FeedProgress, FeedTarget, Grant, Grantee, Group, IdentityProvider,
-    ImportParameters, ImportedMaterial, Invitation, Key, KeyAliases, KeyGrants, KeyImports,
-    KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin, LastBackup, OpenImport, Origin,
-    PendingChange, PendingChanges, Policy, Principal, PrincipalByName, PrincipalKind, Retention,
-    RoleState, RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys,
-    StoreAccess, StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
+    ClientToken, Deletion, FeedProgress, FeedTarget, Grant, Grantee, Group, IamPermissions,
+    IdentityProvider, ImportParameters, ImportedMaterial, InlinePolicy, Invitation, Key,
+    KeyAliases, KeyGrants, KeyImports, KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin,
+    LastBackup, NameGeneration, OpenImport, Origin, PendingChange, PendingChanges, Policy,
+    PolicyDetails, PolicyVersion, Principal, PrincipalByName, PrincipalKind, Retention, RoleState,
+    RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
+    StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
 };
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;

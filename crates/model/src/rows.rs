@@ -10,6 +10,7 @@ mod backups;
 mod certificates;
 mod feeds;
 mod grants;
+mod iam;
 mod identities;
 mod import;
 mod key;
@@ -33,6 +34,7 @@ pub use backups::{BackupRuns, BackupSchedule, LastBackup, StoreAccess};
 pub use certificates::{CallerCertificate, CertificateAuthority, Invitation};
 pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, Grantee, KeyGrants};
+pub use iam::{IamPermissions, InlinePolicy, NameGeneration, PolicyDetails, PolicyVersion};
 pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, OpenImport};
 pub use key::{ClientToken, Deletion, Key, KeyManager, KeyState, Origin, Rotation};
@@ -140,6 +142,16 @@ pub enum TypedRow {
     KmipCount(KmipCount),
     /// Of [`RowTable::Certificates`].
     CallerCertificate(CallerCertificate),
+    /// Of [`RowTable::IamPermissions`].
+    IamPermissions(IamPermissions),
+    /// Of [`RowTable::NameGeneration`].
+    NameGeneration(NameGeneration),
+    /// Of [`RowTable::PolicyDetails`].
+    PolicyDetails(PolicyDetails),
+    /// Of [`RowTable::PolicyVersions`].
+    PolicyVersion(PolicyVersion),
+    /// Of [`RowTable::InlinePolicies`].
+    InlinePolicy(InlinePolicy),
 }
 
 /// A type that is the row of one table.
@@ -228,6 +240,11 @@ rows! {
     KmipName => KmipName of KmipNames,
     KmipCount => KmipCount of KmipCounts,
     CallerCertificate => CallerCertificate of Certificates,
+    IamPermissions => IamPermissions of IamPermissions,
+    NameGeneration => NameGeneration of NameGeneration,
+    PolicyDetails => PolicyDetails of PolicyDetails,
+    PolicyVersion => PolicyVersion of PolicyVersions,
+    InlinePolicy => InlinePolicy of InlinePolicies,
 }
 
 impl TypedRow {
@@ -289,6 +306,11 @@ impl TypedRow {
             RowTable::Certificates => {
                 Self::CallerCertificate(CallerCertificate::decode(plaintext)?)
             }
+            RowTable::IamPermissions => Self::IamPermissions(IamPermissions::decode(plaintext)?),
+            RowTable::NameGeneration => Self::NameGeneration(NameGeneration::decode(plaintext)?),
+            RowTable::PolicyDetails => Self::PolicyDetails(PolicyDetails::decode(plaintext)?),
+            RowTable::PolicyVersions => Self::PolicyVersion(PolicyVersion::decode(plaintext)?),
+            RowTable::InlinePolicies => Self::InlinePolicy(InlinePolicy::decode(plaintext)?),
             RowTable::KmipCounts => Self::KmipCount(KmipCount::decode(plaintext)?),
             RowTable::AuditSettings => Self::AuditSettings(AuditSettings::decode(plaintext)?),
             RowTable::StrictPermissions => {
@@ -326,6 +348,11 @@ impl TypedRow {
             Self::KmipSecret(row) => row.encode(),
             Self::KmipName(row) => SecretBytes::take_from(row.encode()),
             Self::CallerCertificate(row) => SecretBytes::take_from(row.encode()),
+            Self::IamPermissions(row) => SecretBytes::take_from(row.encode()),
+            Self::NameGeneration(row) => SecretBytes::take_from(row.encode()),
+            Self::PolicyDetails(row) => SecretBytes::take_from(row.encode()),
+            Self::PolicyVersion(row) => SecretBytes::take_from(row.encode()),
+            Self::InlinePolicy(row) => SecretBytes::take_from(row.encode()),
             Self::KmipCount(row) => SecretBytes::take_from(row.encode()),
             Self::BackupRuns(row) => SecretBytes::take_from(row.encode()),
             Self::CertificateAuthority(row) => row.encode(),

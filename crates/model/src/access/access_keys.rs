@@ -4,15 +4,18 @@
 use strongroom_audit::Operation;
 use strongroom_base::{UnixMillis, limits};
 use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
+use strongroom_policy::Action;
 
 use crate::{
     access::{
         Authenticated, access_key_row,
         approvals::{ChangeRequest, second_person},
-        principals::{PrincipalReference, find_principal, find_user},
-        rights::{permit_call, view},
+        entities::{Entity, permitted_principal, permitted_user},
+        iam::{permit_iam, require_no_iam_denial},
+        principals::PrincipalReference,
+        rights::Ask,
     },
-    decision::{Approval, Basis, Decided, Decision, Reading, Viewed},
+    decision::{Approval, Basis, Decided, Decision, Reading, Viewed, or_refuse, or_return},
     errors::{Limit, Problem, Refusal},
     events::{EventDraft, facts},
     rows::{
@@ -52,13 +55,8 @@ pub fn create_access_key(
     const OPERATION: Operation = Operation::CreateAccessKey;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let user = match find_user(&mut reading, user)? {
-        Ok(user) => user,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
+    let ask = Ask::new(OPERATION, Action::IamCreateAccessKey);
+    let user = or_refuse!(reading, event, permitted_user(&mut reading, caller, ask, user)?);
     let event = event.fact(facts::principal(user.id));
     if user.access_keys.len() >= limits::ACCESS_KEYS_OF_USER_MAX {
         return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::AccessKeys)));
@@ -99,11 +97,24 @@ struct Owned {
     user: Found<Principal>,
 }
 
-fn owned(reading: &mut Reading<'_>, id: AccessKeyId) -> Result<Option<Owned>, ReadError> {
-    let row = access_key_row(reading.basis, id);
-    let Some(key) = reading.find::<UserAccessKey>(row)? else { return Ok(None) };
+/// The access key with an id, if the caller may do this with its user.
+fn permitted(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    id: AccessKeyId,
+) -> Viewed<Owned> {
+    let Some(key) = reading.find::<UserAccessKey>(access_key_row(reading.basis, id))? else {
+        or_return!(permit_iam(reading, caller, ask, Entity::Missing("user", "*"))?);
+        return Ok(Err(Refusal::AccessKeyNotFound));
+    };
     let user = reading.must_find::<Principal>(RowId::principal(key.principal))?;
-    Ok(Some(Owned { key, user }))
+    or_return!(permit_iam(reading, caller, ask, Entity::Owner(&user))?);
+    Ok(if caller.names_other_user(&user) {
+        Err(Refusal::AccessKeyNotFound)
+    } else {
+        Ok(Owned { key, user })
+    })
 }
 
 /// Activates an access key, or deactivates it: no call with it succeeds any more. Doing so again changes
@@ -121,12 +132,8 @@ pub fn set_access_key_active(
     const OPERATION: Operation = Operation::UpdateAccessKey;
     let event = EventDraft::by(caller, OPERATION).parameter(KEY, id.as_str());
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let Some(Owned { key, user }) = owned(&mut reading, id)? else {
-        return Ok(reading.refuse(event, Refusal::AccessKeyNotFound));
-    };
+    let ask = Ask::new(OPERATION, Action::IamUpdateAccessKey);
+    let Owned { key, user } = or_refuse!(reading, event, permitted(&mut reading, caller, ask, id)?);
     let event = event.fact(facts::principal(user.id));
     if key.active == active {
         return Ok(reading.allow(event, ()));
@@ -165,12 +172,8 @@ pub fn delete_access_key(
     const OPERATION: Operation = Operation::DeleteAccessKey;
     let event = EventDraft::by(caller, OPERATION).parameter(KEY, id.as_str());
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let Some(Owned { user, .. }) = owned(&mut reading, id)? else {
-        return Ok(reading.refuse(event, Refusal::AccessKeyNotFound));
-    };
+    let ask = Ask::new(OPERATION, Action::IamDeleteAccessKey);
+    let Owned { user, .. } = or_refuse!(reading, event, permitted(&mut reading, caller, ask, id)?);
     let event = event.fact(facts::principal(user.id));
     let mut access_keys = user.access_keys.clone();
     access_keys.remove(&id);
@@ -243,19 +246,39 @@ pub fn list_access_keys(
     caller: &Authenticated,
     user: &PrincipalReference,
 ) -> Viewed<Vec<AccessKeyView>> {
-    view(basis, caller, Operation::ListAccessKeys, || {
-        let mut reading = Reading::by_itself(basis);
-        let Some(user) = find_principal(&mut reading, user)? else {
-            return Ok(Err(Refusal::PrincipalNotFound));
-        };
-        let mut keys = Vec::with_capacity(user.access_keys.len());
-        for id in &user.access_keys {
-            let row = access_key_row(basis, *id);
-            let key = reading.must_find::<UserAccessKey>(row)?;
-            let last_used = reading.find::<AccessKeyUse>(row)?.map(|used| used.last_used);
-            let (active, created) = (key.active, key.created);
-            keys.push(AccessKeyView { id: *id, active, created, last_used });
-        }
-        Ok(Ok(keys))
-    })
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::ListAccessKeys, Action::IamListAccessKeys);
+    let user = or_return!(permitted_principal(&mut reading, caller, ask, None, user)?);
+    let parts = [Action::IamGetAccessKeyLastUsed];
+    or_return!(require_no_iam_denial(
+        &mut reading,
+        caller,
+        ask.operation,
+        &parts,
+        Entity::Principal(&user)
+    )?);
+    user.access_keys.iter().map(|id| shown(&mut reading, *id)).collect::<Result<_, _>>().map(Ok)
+}
+
+/// An access key, and the name of its user.
+///
+/// # Errors
+///
+/// A row can't be read.
+pub fn get_access_key(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    id: AccessKeyId,
+) -> Viewed<(AccessKeyView, String)> {
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::GetAccessKey, Action::IamGetAccessKeyLastUsed);
+    let Owned { user, .. } = or_return!(permitted(&mut reading, caller, ask, id)?);
+    Ok(Ok((shown(&mut reading, id)?, user.name.clone())))
+}
+
+fn shown(reading: &mut Reading<'_>, id: AccessKeyId) -> Result<AccessKeyView, ReadError> {
+    let row = access_key_row(reading.basis, id);
+    let key = reading.must_find::<UserAccessKey>(row)?;
+    let last_used = reading.find::<AccessKeyUse>(row)?.map(|used| used.last_used);
+    Ok(AccessKeyView { id, active: key.active, created: key.created, last_used })
 }

@@ -7,6 +7,8 @@
 //! What gives access, destroys something, weakens a protection or changes the members needs a second person. What
 //! only disables, revokes or seals does not, so that one person can stop a leak at once.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::{ChangeId, PrincipalId, limits};
@@ -16,6 +18,7 @@ use crate::{
     access::{
         Authenticated,
         rights::{permit_call, view},
+        teams::team_of_path,
     },
     decision::{Approval, Basis, Decided, Reading, RowChange, Viewed},
     errors::{Limit, Problem, Refusal},
@@ -53,6 +56,20 @@ impl ChangeRequest {
         self
     }
 
+    /// With one more part for each value.
+    pub(crate) fn with_each(
+        self,
+        name: &str,
+        values: impl IntoIterator<Item = impl ToString>,
+    ) -> Self {
+        values.into_iter().fold(self, |request, value| request.with(name, value))
+    }
+
+    /// With one more part for each tag.
+    pub(crate) fn with_tags(self, tags: &BTreeMap<String, String>) -> Self {
+        tags.iter().fold(self, |request, (key, value)| request.with(&format!("tag {key}"), value))
+    }
+
     /// With a part that nobody may read: the approval is for this secret only.
     pub(crate) fn with_secret(self, basis: &Basis<'_>, name: &str, secret: &[u8]) -> Self {
         let keyed = basis.index.name(RowTable::PendingChanges, secret);
@@ -61,14 +78,24 @@ impl ChangeRequest {
     }
 
     /// The id of the change if `person` asks for it: the same for each repetition.
-    fn id(&self, basis: &Basis<'_>, person: PrincipalId) -> ChangeId {
+    fn id(&self, reading: &Reading<'_>, person: PrincipalId) -> ChangeId {
         let mut digest = Sha256::new_with_prefix(person.as_bytes());
         digest.update(self.operation.number().to_be_bytes());
         for text in self.parts.iter().flat_map(|(name, value)| [name, value]) {
             digest.update(u64::try_from(text.len()).unwrap_or(u64::MAX).to_be_bytes());
             digest.update(text);
         }
-        let name = basis.index.name(RowTable::PendingChange, &digest.finalize());
+        // Parts have names. An approval must not pass to the next holder of one.
+        let namesakes = reading
+            .principals_read()
+            .filter(|principal| principal.deleted || principal.predecessor.is_some());
+        let namesakes: BTreeSet<_> =
+            namesakes.map(|principal| (principal.id, principal.deleted)).collect();
+        for (id, is_deleted) in namesakes {
+            digest.update(id.as_bytes());
+            digest.update([u8::from(is_deleted)]);
+        }
+        let name = reading.basis.index.name(RowTable::PendingChange, &digest.finalize());
         ChangeId::from_random(*name.as_bytes().first_chunk().expect("an HMAC has 32 bytes"))
     }
 }
@@ -95,7 +122,7 @@ pub(crate) fn second_person(
     };
     let (basis, now) = (reading.basis, reading.basis.cluster_time);
     let Some(person) = caller.person() else { return Ok(Err(Refusal::OwnChange)) };
-    let id = request.id(basis, person);
+    let id = request.id(reading, person);
     let known = reading.find::<PendingChange>(RowId::change(id))?;
     let waiting = reading.find::<PendingChanges>(RowId::only())?;
     let mut waiting = waiting.map(|waiting| PendingChanges::clone(&waiting)).unwrap_or_default();
@@ -110,9 +137,13 @@ pub(crate) fn second_person(
         return Ok(Ok(()));
     }
     let mut writes = forget_expired(reading, &mut waiting, id)?;
-    // A program must not take the places of administrators.
-    let share = if request.operation.is_of_kmip() { 2 } else { 1 };
-    if waiting.0.len() >= limits::PENDING_CHANGES_MAX / share {
+    // A program or a team must not take the places of administrators.
+    let team = team_of_path(reading, &caller.principal.path)?;
+    let share = if request.operation.is_of_kmip() || team.is_some() { 2 } else { 1 };
+    let of_team = team.map_or(Ok(0), |team| count_of_team(basis, &waiting, &team))?;
+    if waiting.0.len() >= limits::PENDING_CHANGES_MAX / share
+        || of_team >= limits::PENDING_CHANGES_OF_TEAM_MAX
+    {
         return Ok(Err(Refusal::LimitExceeded(Limit::PendingChanges)));
     }
     let expires = now.plus_ms(u64::from(rule.valid_hours) * HOUR_MS);
@@ -125,6 +156,23 @@ pub(crate) fn second_person(
     writes.extend([listed(waiting), written(RowId::change(id), change)]);
     reading.approval(Approval::Needed(id, writes));
     Ok(Err(Refusal::ApprovalRequired { change: id }))
+}
+
+fn count_of_team(
+    basis: &Basis<'_>,
+    waiting: &PendingChanges,
+    team: &strongroom_policy::Team,
+) -> Result<usize, ReadError> {
+    // The ARN of a session has no path.
+    let marks = [team.path(), format!(":assumed-role/{}", team.name_prefix())];
+    let mut count = 0;
+    for id in waiting.0.keys() {
+        let change = Reading::by_itself(basis).find::<PendingChange>(RowId::change(*id))?;
+        count += usize::from(
+            change.is_some_and(|change| marks.iter().any(|mark| change.caller.contains(mark))),
+        );
+    }
+    Ok(count)
 }
 
 /// Who approved a change, unless that user was deleted or has lost all rights since.

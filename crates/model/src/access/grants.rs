@@ -14,6 +14,7 @@ use crate::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
         principals::{PrincipalReference, find_principal},
+        reused_names::{former_holder, latest_holder, name_generation},
         rights::{
             Ask, CallerNames, Detail, Target, permit_retirement_for_account, require_no_denial,
             require_role, view, view_key,
@@ -130,6 +131,28 @@ impl CreateGrant {
             .map_err(|error| Refusal::MalformedGrant(error.to_string().into()))
     }
 
+    /// What a second person sees.
+    fn describe(&self, key_arn: &str, grantee: &str) -> ChangeRequest {
+        let mut change = ChangeRequest::new(Operation::CreateGrant)
+            .with("key", key_arn)
+            .with("name", &self.name)
+            .with("grantee", grantee)
+            .with("operations", self.operations.join(", "));
+        if let Some(retiring) = &self.retiring {
+            change = change.with("retiring_principal", retiring);
+        }
+        if let Some(constraint) = &self.constraint {
+            let (name, pairs) = match constraint {
+                Constraint::Equals(pairs) => ("context_equals", pairs),
+                Constraint::Subset(pairs) => ("context_subset", pairs),
+            };
+            for (key, value) in pairs {
+                change = change.with(name, format!("{key}={value}"));
+            }
+        }
+        change
+    }
+
     /// Whether a grant is the one that this request asks for, by name and content.
     fn made(&self, grant: &Grant, retiring: Option<&str>) -> bool {
         !self.name.is_empty()
@@ -173,7 +196,7 @@ pub fn parse_grant_token(token: &str) -> Result<(KeyReference, GrantId), Refusal
 }
 
 /// Row of the grants of one grantee for one key.
-fn grantee_row(basis: &Basis<'_>, key: KeyId, grantee: &str) -> RowId {
+pub(crate) fn grantee_row(basis: &Basis<'_>, key: KeyId, grantee: &str) -> RowId {
     let name = [key.as_bytes().as_slice(), grantee.as_bytes()].concat();
     basis.index.name(RowTable::Grantees, &name)
 }
@@ -277,7 +300,14 @@ pub fn create_grant(
     let row = grantee_row(basis, key.id, &grantee);
     let before = reading.find::<Grantee>(row)?;
     let known = before.iter().flat_map(|before| &before.grants);
-    let same = known.clone().find(|grant| request.made(grant, retiring.as_deref()));
+    let mut since = 0;
+    for arn in [&grantee].into_iter().chain(&retiring) {
+        since =
+            since.max(latest_holder(&mut reading, arn)?.map_or(0, |holder| holder.name_generation));
+    }
+    let same = known
+        .clone()
+        .find(|grant| grant.name_generation >= since && request.made(grant, retiring.as_deref()));
     if let Some(same) = same.filter(|_| !request.dry_run) {
         let same = CreatedGrant::new(key.id, same.id);
         return Ok(reading.allow(event.parameter(GRANT, &same.id.to_string()).unchanged(), same));
@@ -290,6 +320,7 @@ pub fn create_grant(
         constraint: request.constraint.clone(),
         created: basis.node_time,
         created_by: caller.principal_id(),
+        name_generation: name_generation(&mut reading)?,
         rule,
     };
     let mut grants: Vec<Grant> = known.cloned().chain([grant]).collect();
@@ -307,23 +338,7 @@ pub fn create_grant(
     if request.dry_run {
         return Ok(reading.refuse(event, Refusal::DryRun));
     }
-    let mut change = ChangeRequest::new(OPERATION)
-        .with("key", basis.cluster.arn(key.id))
-        .with("name", &request.name)
-        .with("grantee", &after.grantee)
-        .with("operations", request.operations.join(", "));
-    if let Some(retiring) = &request.retiring {
-        change = change.with("retiring_principal", retiring);
-    }
-    if let Some(constraint) = &request.constraint {
-        let (name, pairs) = match constraint {
-            Constraint::Equals(pairs) => ("context_equals", pairs),
-            Constraint::Subset(pairs) => ("context_subset", pairs),
-        };
-        for (key, value) in pairs {
-            change = change.with(name, format!("{key}={value}"));
-        }
-    }
+    let change = request.describe(&basis.cluster.arn(key.id), &after.grantee);
     if let Err(refusal) = second_person(&mut reading, caller, change)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -496,7 +511,8 @@ pub fn retire_grant(
         return Ok(reading.refuse(event, Refusal::GrantNotFound));
     };
     let grant = &place.grantee.grants[place.at];
-    let is_own = grant.rule.can_be_retired_by(CallerNames::of(basis.cluster, caller).caller());
+    let is_own = grant.name_generation >= caller.principal.name_generation
+        && grant.rule.can_be_retired_by(CallerNames::of(basis.cluster, caller).caller());
     let mut details = of_constraint(grant.constraint.as_ref());
     details.push(Detail::of(policy::Key::IsOwnGrant, policy::Value::Bool(is_own)));
     let ask = Ask { details: &details, ..OPERATION.into() };
@@ -519,6 +535,24 @@ pub struct GrantView {
     pub grantee: String,
     /// The grant.
     pub grant: Grant,
+}
+
+impl GrantView {
+    /// A principal that is gone appears by its id.
+    pub(crate) fn new(basis: &Basis<'_>, row: &Grantee, grant: &Grant) -> Result<Self, ReadError> {
+        let shown = |arn: &String| {
+            former_holder(basis, arn, grant.name_generation)
+                .map(|id| id.unwrap_or_else(|| arn.clone()))
+        };
+        Ok(Self {
+            key_arn: basis.cluster.arn(row.key),
+            grantee: shown(&row.grantee)?,
+            grant: Grant {
+                retiring: grant.retiring.as_ref().map(shown).transpose()?,
+                ..grant.clone()
+            },
+        })
+    }
 }
 
 /// The grants of a key by ascending id: all of them, or those of one grantee.
@@ -557,11 +591,9 @@ fn grants_in(
     let grantees = reads.find::<KeyGrants>(basis.rows, RowId::key(key))?;
     for row in grantees.iter().flat_map(|grantees| &grantees.0).filter(|row| is_wanted(row)) {
         let Some(of) = reads.find::<Grantee>(basis.rows, *row)? else { continue };
-        all.extend(of.grants.iter().map(|grant| GrantView {
-            key_arn: basis.cluster.arn(key),
-            grantee: of.grantee.clone(),
-            grant: grant.clone(),
-        }));
+        for grant in &of.grants {
+            all.push(GrantView::new(basis, &of, grant)?);
+        }
     }
     Ok(all)
 }

@@ -1,22 +1,30 @@
 //! Groups of principals. The policies of a group apply to all its members.
 
+use std::collections::BTreeSet;
+
 use strongroom_audit::Operation;
-use strongroom_base::{UnixMillis, limits};
+use strongroom_base::limits;
+use strongroom_policy::Action;
 
 use crate::{
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
-        policies::{Uses, check_name, group_row},
-        principals::{PrincipalReference, find_user},
-        rights::{permit_call, view},
+        creation::EntityOptions,
+        entities::{Entity, EntityView, permitted_group, permitted_user},
+        iam::require_no_iam_denial,
+        listing::ListScope,
+        policies::{Uses, check_name, group_row, policy_arn},
+        principals::PrincipalReference,
+        rights::Ask,
+        teams::require_same_team,
     },
-    decision::{Basis, Decided, Reading, Viewed},
+    decision::{Basis, Decided, Reading, Viewed, or_refuse, or_return},
     errors::{Limit, Refusal},
     events::{EventDraft, facts},
     rows::{
-        Attachments, Group, Users,
-        read::{ReadError, ReadSet},
+        Attachments, Group,
+        read::ReadError,
         tables::{RowId, RowTable},
     },
 };
@@ -56,21 +64,29 @@ pub fn create_group(
     basis: &Basis<'_>,
     caller: &Authenticated,
     name: &GroupName,
-) -> Result<Decided<()>, ReadError> {
+    options: &EntityOptions,
+) -> Result<Decided<EntityView>, ReadError> {
     let operation = Operation::CreateGroup;
     let event = name.record(EventDraft::by(caller, operation));
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
-    }
+    let entity = options.permitted(&mut reading, caller, operation, &name.0)?;
+    let entity = or_refuse!(reading, event, entity);
     let row = group_row(basis, &name.0);
     if reading.find::<Group>(row)?.is_some() {
         return Ok(reading.refuse(event, Refusal::GroupExists));
     }
-    let (policies, created) = (Default::default(), basis.node_time);
+    let group = Group {
+        name: name.0.clone(),
+        path: entity.path,
+        policies: BTreeSet::new(),
+        inline: BTreeSet::new(),
+        tags: entity.tags,
+        created: basis.node_time,
+    };
+    let created = EntityView::of_group(basis.cluster, &group);
     let mut writing = reading.settle();
-    writing.put(row, Group { name: name.0.clone(), policies, created });
-    Ok(writing.allow(event, ()))
+    writing.put(row, group);
+    Ok(writing.allow(event, created))
 }
 
 /// Deletes a group that has neither members nor policies.
@@ -86,15 +102,11 @@ pub fn delete_group(
     let operation = Operation::DeleteGroup;
     let event = name.record(EventDraft::by(caller, operation));
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
-    }
+    let ask = Ask::new(operation, Action::IamDeleteGroup);
+    let group = or_refuse!(reading, event, permitted_group(&mut reading, caller, ask, name)?);
     let row = group_row(basis, &name.0);
-    let Some(group) = reading.find::<Group>(row)? else {
-        return Ok(reading.refuse(event, Refusal::GroupNotFound));
-    };
     let uses = Uses::read(&mut reading, row)?;
-    if uses.count > 0 || !group.policies.is_empty() {
+    if uses.count > 0 || !group.policies.is_empty() || !group.inline.is_empty() {
         return Ok(reading.refuse(event, Refusal::GroupInUse));
     }
     let mut writing = reading.settle();
@@ -118,17 +130,16 @@ pub fn change_membership(
     let operation = if add { Operation::AddUserToGroup } else { Operation::RemoveUserFromGroup };
     let event = name.record(EventDraft::by(caller, operation));
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
+    let ask = Ask::new(
+        operation,
+        if add { Action::IamAddUserToGroup } else { Action::IamRemoveUserFromGroup },
+    );
+    let group = or_refuse!(reading, event, permitted_group(&mut reading, caller, ask, name)?);
+    let found = permitted_user(&mut reading, caller, ask, principal)?;
+    let principal = or_refuse!(reading, event, found);
+    if add {
+        or_refuse!(reading, event, require_same_team(&mut reading, &group.path, &principal.path)?);
     }
-    let group = group_row(basis, &name.0);
-    if reading.find::<Group>(group)?.is_none() {
-        return Ok(reading.refuse(event, Refusal::GroupNotFound));
-    }
-    let principal = match find_user(&mut reading, principal)? {
-        Ok(principal) => principal,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
     let event = event.fact(facts::principal(principal.id));
     let row = RowId::principal(principal.id);
     let attachments = reading.must_find::<Attachments>(row)?;
@@ -141,7 +152,7 @@ pub fn change_membership(
     if groups.len() > limits::GROUPS_OF_PRINCIPAL_MAX {
         return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Groups)));
     }
-    let uses = Uses::read(&mut reading, group)?;
+    let uses = Uses::read(&mut reading, group_row(basis, &name.0))?;
     let request = ChangeRequest::new(operation)
         .with("group", &name.0)
         .with("principal", basis.cluster.principal_arn(&principal));
@@ -157,48 +168,63 @@ pub fn change_membership(
 /// A group, as callers see it. No `Debug`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct GroupView {
-    /// Name.
-    pub name: String,
-    /// Names of its policies, ascending.
-    pub policies: Vec<String>,
+    /// Its row.
+    pub group: Group,
+    /// Its ARN and id.
+    pub entity: EntityView,
+    /// ARNs of its attached policies; empty in lists.
+    pub policy_arns: Vec<String>,
     /// Number of its members.
     pub members: u64,
-    /// Creation, by the deciding node's clock.
-    pub created: UnixMillis,
 }
 
-fn read(basis: &Basis<'_>, row: RowId) -> Result<Option<GroupView>, ReadError> {
-    let mut reads = ReadSet::default();
-    let Some(group) = reads.find::<Group>(basis.rows, row)? else { return Ok(None) };
-    let users = reads.find::<Users>(basis.rows, row)?;
-    Ok(Some(GroupView {
-        name: group.name.clone(),
-        policies: group.policies.iter().cloned().collect(),
-        members: users.map_or(0, |users| users.count),
-        created: group.created,
-    }))
+impl GroupView {
+    fn new(reading: &mut Reading<'_>, group: &Group) -> Result<Self, ReadError> {
+        let basis = reading.basis;
+        Ok(Self {
+            group: group.clone(),
+            entity: EntityView::of_group(basis.cluster, group),
+            policy_arns: Vec::new(),
+            members: Uses::read(reading, group_row(basis, &group.name))?.count,
+        })
+    }
 }
 
 /// Shows a group.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if a row can't be read.
+/// A row can't be read.
 pub fn get_group(basis: &Basis<'_>, caller: &Authenticated, name: &GroupName) -> Viewed<GroupView> {
-    view(basis, caller, Operation::GetGroup, || {
-        Ok(read(basis, group_row(basis, &name.0))?.ok_or(Refusal::GroupNotFound))
-    })
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::GetGroup, caller.iam_action_or(Action::IamGetGroup));
+    let group = or_return!(permitted_group(&mut reading, caller, ask, name)?);
+    let parts = [Action::IamListAttachedGroupPolicies, Action::IamListGroupPolicies];
+    or_return!(require_no_iam_denial(
+        &mut reading,
+        caller,
+        ask.operation,
+        &parts,
+        Entity::Group(&group)
+    )?);
+    let mut view = GroupView::new(&mut reading, &group)?;
+    for name in &group.policies {
+        view.policy_arns.push(policy_arn(&mut reading, name)?);
+    }
+    Ok(Ok(view))
 }
 
 /// The group in a row, for lists; `None` if it no longer exists.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if the row can't be read.
+/// A row can't be read.
 pub fn view_group(
     basis: &Basis<'_>,
-    caller: &Authenticated,
+    scope: &ListScope,
     row: RowId,
-) -> Viewed<Option<GroupView>> {
-    view(basis, caller, Operation::ListGroups, || read(basis, row).map(Ok))
+) -> Result<Option<GroupView>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let group = reading.find::<Group>(row)?.filter(|group| scope.has_path(&group.path));
+    group.map(|group| GroupView::new(&mut reading, &group)).transpose()
 }

@@ -3,25 +3,26 @@
 //! A node verifies the signature of a token before anything is decided. The provider's row is in the read set
 //! of the decision, so a provider that was deleted or changed lets nobody in any more.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+pub(crate) mod changes;
+
+use std::{collections::BTreeMap, sync::Arc};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, limits};
+use strongroom_policy::Action;
 
 use crate::{
     access::{
         Authenticated, Known, Login, Rejection,
-        approvals::{ChangeRequest, second_person},
+        entities::Entity,
+        iam::permit_iam,
+        listing::ListScope,
         principals::{PrincipalReference, look_up},
-        rights::{permit_call, view},
+        rights::Ask,
     },
-    decision::{Basis, Decided, Reading, Viewed},
+    decision::{Basis, Reading, Viewed, or_return},
     errors::{Problem, Refusal},
-    events::EventDraft,
     rows::{
         IdentityProvider, PrincipalKind,
         read::{ReadError, ReadSet},
@@ -57,85 +58,45 @@ pub(super) fn row(basis: &Basis<'_>, name: &str) -> RowId {
     basis.index.name(RowTable::IdentityProviders, name.as_bytes())
 }
 
-/// Creates a provider, or replaces its settings. The caller has checked the keys and the certificates.
-///
-/// # Errors
-///
-/// [`ReadError`] if a row can't be read.
-pub fn put_identity_provider(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    (name, issuer): (&str, &str),
-    audiences: &BTreeSet<String>,
-    (keys, ca): (&str, &str),
-) -> Result<Decided<()>, ReadError> {
-    const OPERATION: Operation = Operation::PutIdentityProvider;
-    let event = EventDraft::by(caller, OPERATION).parameter(PROVIDER, name);
-    let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let row = row(basis, name);
-    let before = reading.find::<IdentityProvider>(row)?;
-    let provider = IdentityProvider {
-        issuer: issuer.to_owned(),
-        audiences: audiences.clone(),
-        keys: keys.to_owned(),
-        ca: ca.to_owned(),
-        created: before.map_or(basis.node_time, |before| before.created),
-    };
-    let request = ChangeRequest::new(OPERATION)
-        .with("url", issuer)
-        .with("audiences", Vec::from_iter(audiences.iter().map(String::as_str)).join(", "))
-        .with("keys", keys)
-        .with("ca", ca);
-    if let Err(refusal) = second_person(&mut reading, caller, request)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let mut writing = reading.settle();
-    writing.put(row, provider);
-    Ok(writing.allow(event, ()))
-}
-
-/// Deletes a provider: its tokens let nobody in any more, and the sessions that they began end.
-///
-/// # Errors
-///
-/// [`ReadError`] if a row can't be read.
-pub fn delete_identity_provider(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    name: &str,
-) -> Result<Decided<()>, ReadError> {
-    const OPERATION: Operation = Operation::DeleteIdentityProvider;
-    let event = EventDraft::by(caller, OPERATION).parameter(PROVIDER, name);
-    let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let row = row(basis, name);
-    if reading.find::<IdentityProvider>(row)?.is_none() {
-        return Ok(reading.refuse(event, Refusal::IdentityProviderNotFound));
-    }
-    let mut writing = reading.settle();
-    writing.delete(RowTable::IdentityProviders, row);
-    Ok(writing.allow(event, ()))
-}
-
 /// The provider in a row, for lists; `None` if it no longer exists.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if the row can't be read.
+/// A row can't be read.
 pub fn view_identity_provider(
     basis: &Basis<'_>,
-    caller: &Authenticated,
+    _allowed: &ListScope,
     row: RowId,
+) -> Result<Option<IdentityProvider>, ReadError> {
+    Ok(ReadSet::default().find::<IdentityProvider>(basis.rows, row)?.as_deref().cloned())
+}
+
+/// Shows a provider.
+///
+/// # Errors
+///
+/// A row can't be read.
+pub fn get_identity_provider(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    name: &str,
+) -> Viewed<IdentityProvider> {
+    let ask =
+        Ask::new(Operation::GetIdentityProvider, caller.iam_action_or(Action::IamGetProvider));
+    let found = or_return!(permitted(&mut Reading::by(basis, caller), caller, ask, name)?);
+    Ok(found.ok_or(Refusal::IdentityProviderNotFound))
+}
+
+/// The provider with a name, if the caller may do this with it.
+fn permitted(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    ask: Ask<'_>,
+    name: &str,
 ) -> Viewed<Option<IdentityProvider>> {
-    view(basis, caller, Operation::ListIdentityProviders, || {
-        let found = ReadSet::default().find::<IdentityProvider>(basis.rows, row)?;
-        Ok(Ok(found.map(|found| IdentityProvider::clone(&found))))
-    })
+    let found = reading.find::<IdentityProvider>(row(reading.basis, name))?;
+    or_return!(permit_iam(reading, caller, ask, Entity::Provider(name, found.as_deref()))?);
+    Ok(Ok(found.as_deref().cloned()))
 }
 
 /// The provider with this name, to verify a token with; `None` if there is none.

@@ -10,6 +10,7 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         policies::CheckedDocument,
         principals::PrincipalReference,
+        reused_names::{latest_holder, name_generation, shown_document},
         rights::{Ask, Detail, Documents, Target, view_key},
         strict::if_strict,
     },
@@ -112,10 +113,12 @@ impl NewKeyPolicy {
     }
 
     /// The row that a key gets; `None` if it is the policy that keys have anyway.
-    pub(crate) fn row(&self, cluster: &Cluster) -> Option<KeyPolicy> {
-        let CheckedDocument { text, document } = &self.checked;
-        let is_default = *text == default_text(cluster);
-        (!is_default).then(|| KeyPolicy { text: text.clone(), document: document.clone() })
+    pub(crate) fn row(&self, reading: &mut Reading<'_>) -> Result<Option<KeyPolicy>, ReadError> {
+        if self.checked.text == default_text(reading.basis.cluster) {
+            return Ok(None);
+        }
+        let CheckedDocument { text, document } = self.checked.clone();
+        Ok(Some(KeyPolicy { text, document, name_generation: name_generation(reading)? }))
     }
 }
 
@@ -130,13 +133,15 @@ pub(crate) fn stranger<'a>(
 ) -> Result<Option<&'a str>, ReadError> {
     let ours = reading.basis.cluster.identity_arn("");
     for arn in document.principal_arns() {
+        // The role of a session need not exist, but an approval is only for its present holder.
+        latest_holder(reading, arn)?;
         if arn.starts_with(&ours)
             && reading.principal(&PrincipalReference::Arn(arn.into()))?.is_none()
         {
             return Ok(Some(arn));
         }
     }
-    Ok(None)
+    Ok(document.deleted_principal())
 }
 
 /// The policy of a key, as JSON.
@@ -153,7 +158,8 @@ pub fn get_key_policy(
         if !key.has_policy {
             return Ok(Ok(default_text(basis.cluster)));
         }
-        Ok(Ok(reading.must_find::<KeyPolicy>(RowId::key(key.id))?.text.clone()))
+        let policy = reading.must_find::<KeyPolicy>(RowId::key(key.id))?;
+        shown_document(basis, &policy.text, &policy.document, policy.name_generation).map(Ok)
     })
 }
 
@@ -192,7 +198,8 @@ pub fn put_key_policy(
     if let Err(refusal) = policy.check(&mut reading, caller, ask, &key)? {
         return Ok(reading.refuse(event, refusal));
     }
-    let (id, row) = (RowId::key(key.id), policy.row(basis.cluster));
+    let id = RowId::key(key.id);
+    let row = policy.row(&mut reading)?;
     let before = reading.find::<KeyPolicy>(id)?;
     if let Err(refusal) = policy.check_against(&mut reading, key.id, before.as_deref())? {
         return Ok(reading.refuse(event, refusal));

@@ -13,6 +13,7 @@ use strongroom_policy::{self as policy, Action, Document};
 use crate::{
     access::{
         AccessKeyProof, Authenticated, Presented, authenticate_after,
+        reused_names::{name_generation, shown_document},
         rights::{Ask, Detail, Target, permit_by_policies},
     },
     decision::{Basis, Decided, Decision, Reading},
@@ -47,6 +48,8 @@ pub struct ObjectAccess {
     pub object: String,
     /// The policy of the bucket.
     pub policy: Option<Document>,
+    /// The generation of names when that policy was written.
+    pub name_generation: u64,
     /// Values of condition keys.
     pub values: Vec<(policy::Key, String)>,
     /// The data keys that it needs.
@@ -91,6 +94,30 @@ impl ObjectDataKey {
 pub type ObjectVerdict = Result<Vec<ObjectDataKey>, Refusal>;
 
 impl ObjectAccess {
+    /// For `PutBucketPolicy`: the generation of names that the gateway stores with the policy. Read it
+    /// after [`access_object`], which has it in its read set.
+    ///
+    /// # Errors
+    ///
+    /// A row can't be read.
+    pub fn generation_to_store(&self, basis: &Basis<'_>) -> Result<u64, ReadError> {
+        if self.action == Action::PutBucketPolicy {
+            name_generation(&mut Reading::by_itself(basis))
+        } else {
+            Ok(0)
+        }
+    }
+
+    /// For `GetBucketPolicy`: the policy with this text, as readers see it.
+    ///
+    /// # Errors
+    ///
+    /// A row can't be read.
+    pub fn shown_policy(&self, basis: &Basis<'_>, text: &str) -> Result<Option<String>, ReadError> {
+        let policy = self.policy.as_ref().filter(|_| self.action == Action::GetBucketPolicy);
+        policy.map(|policy| shown_document(basis, text, policy, self.name_generation)).transpose()
+    }
+
     fn arn(&self, basis: &Basis<'_>, of_bucket: bool) -> String {
         let (partition, bucket) = (basis.cluster.partition.as_str(), &self.bucket);
         match (bucket.as_str(), self.object.as_str()) {
@@ -127,11 +154,19 @@ pub fn access_object(
 
     let mut reading = Reading::by(basis, &signer);
     decision.not_after.into_iter().for_each(|end| reading.until(end));
+    if request.action == Action::PutBucketPolicy {
+        // A node that lags would tell the gateway an old generation.
+        name_generation(&mut reading)?;
+    }
     let arn = request.arn(basis, false);
     let values = request.values.iter();
     let details: Vec<_> = values.map(|(key, value)| Detail::of(*key, value.as_str())).collect();
     let ask = Ask { action: Some(request.action), details: &details, ..OPERATION.into() };
-    let target = Target::Object { arn: &arn, policy: request.policy.as_ref() };
+    let target = Target::Object {
+        arn: &arn,
+        policy: request.policy.as_ref(),
+        name_generation: request.name_generation,
+    };
     let allowed = permit_by_policies(&mut reading, &signer, ask, target)?;
     let event = EventDraft::by(&signer, OPERATION)
         .parameter("action", request.action.name())

@@ -8,20 +8,23 @@ use std::{
 
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, limits};
-use strongroom_crypto::Entropy;
+use strongroom_policy::Action;
 
 use crate::{
     Role,
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
+        entities::permitted_user,
+        iam::permit_undelegated,
         must_find,
-        rights::permit_call,
+        policies::Uses,
+        reused_names::{latest_holder, predecessor},
+        rights::Ask,
     },
-    decision::{Basis, Decided, Reading, Writing},
+    decision::{Basis, Decided, Reading, or_refuse},
     errors::{LockOut, Problem, Refusal},
     events::{EventDraft, facts},
-    fresh::fresh_id,
     rows::{
         Attachments, Principal, PrincipalByName, PrincipalKind, RoleTrust,
         read::{Found, ReadError, ReadSet},
@@ -34,11 +37,9 @@ use crate::{
 #[derive(Clone, PartialEq, Eq)]
 pub struct PrincipalName {
     name: String,
-    /// For a new principal: as in [`Principal::path`].
-    path: String,
 }
 
-fn is_of_name(byte: u8) -> bool {
+pub(crate) fn is_of_name(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte)
 }
 
@@ -60,40 +61,9 @@ impl PrincipalName {
         } else if name.parse::<PrincipalId>().is_ok() {
             Problem::Malformed("a name, not a UUID")
         } else {
-            return Ok(Self { name: name.to_owned(), path: String::new() });
+            return Ok(Self { name: name.to_owned() });
         };
         Err(Refusal::invalid(field, problem))
-    }
-
-    /// The same for a new principal with a path, such as `/service-role/`; empty: `/`.
-    ///
-    /// # Errors
-    ///
-    /// [`Refusal::InvalidArgument`].
-    pub fn below(self, path: &str) -> Result<Self, Refusal> {
-        const FORM: &str = "like /team/, of slashes and A-Z a-z 0-9 + = , . @ _ - only";
-        let max = limits::PRINCIPAL_PATH_BYTES_MAX;
-        let fits = |byte: u8| byte == b'/' || is_of_name(byte);
-        let problem = match path.strip_prefix('/') {
-            _ if path.is_empty() => return Ok(self),
-            _ if path.len() > max => Problem::TooLong { max, unit: "bytes" },
-            Some(rest) if path.ends_with('/') && !path.contains("//") && rest.bytes().all(fits) => {
-                return Ok(Self { path: rest.to_owned(), ..self });
-            }
-            _ => Problem::Malformed(FORM),
-        };
-        Err(Refusal::invalid("path", problem))
-    }
-
-    /// Whether it has another path than `/`.
-    #[must_use]
-    pub fn has_path(&self) -> bool {
-        !self.path.is_empty()
-    }
-
-    /// Path and name, as in its ARN.
-    pub(crate) fn with_path(&self) -> String {
-        format!("{}{}", self.path, self.name)
     }
 
     /// The name.
@@ -145,11 +115,11 @@ impl PrincipalReference {
 }
 
 /// Row id of a name. Roles have names of their own.
-pub(crate) fn name_row(basis: &Basis<'_>, kind: PrincipalKind, name: &PrincipalName) -> RowId {
+pub(crate) fn name_row(basis: &Basis<'_>, kind: PrincipalKind, name: &str) -> RowId {
     let text = match kind {
-        PrincipalKind::User => Cow::Borrowed(name.as_str()),
+        PrincipalKind::User => Cow::Borrowed(name),
         // No name of a user contains a slash.
-        PrincipalKind::Role => Cow::Owned(format!("role/{}", name.name)),
+        PrincipalKind::Role => Cow::Owned(format!("role/{name}")),
     };
     basis.index.name(RowTable::PrincipalNames, text.as_bytes())
 }
@@ -161,7 +131,7 @@ pub(crate) fn by_name(
     kind: PrincipalKind,
     name: &PrincipalName,
 ) -> Result<Option<Found<Principal>>, ReadError> {
-    match reads.find::<PrincipalByName>(basis.rows, name_row(basis, kind, name))? {
+    match reads.find::<PrincipalByName>(basis.rows, name_row(basis, kind, name.as_str()))? {
         Some(found) => must_find(reads, basis, RowId::principal(found.0)).map(Some),
         None => Ok(None),
     }
@@ -208,99 +178,35 @@ pub(crate) fn find_principal(
     reading.principal(principal)
 }
 
-/// The same, only for users: roles have neither tokens, access keys nor groups.
-pub(crate) fn find_user(
-    reading: &mut Reading<'_>,
-    principal: &PrincipalReference,
-) -> Result<Result<Found<Principal>, Refusal>, ReadError> {
-    let problem = Problem::Malformed("a user, not a role");
-    Ok(match find_principal(reading, principal)? {
-        Some(found) if found.kind == PrincipalKind::User => Ok(found),
-        Some(_) => Err(Refusal::invalid("principal", problem)),
-        None => Err(Refusal::PrincipalNotFound),
-    })
-}
-
-/// The principal in a filter for the audit log or a list; `None` if there is none.
+/// The principals in a filter for the audit log: everybody who ever had the name.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if a row can't be read.
-pub fn resolve_principal(
+/// A row can't be read.
+pub fn resolve_principals(
     basis: &Basis<'_>,
     reference: &PrincipalReference,
-) -> Result<Option<PrincipalId>, ReadError> {
+) -> Result<BTreeSet<PrincipalId>, ReadError> {
     let mut reading = Reading::by_itself(basis);
-    let found = match reference {
+    let mut next = match reference {
         // An id needs no row: events outlive what they name.
-        PrincipalReference::Id(id) => return Ok(Some(*id)),
-        // Nor does the name of a deleted principal.
+        PrincipalReference::Id(id) => return Ok([*id].into()),
         PrincipalReference::Name(name) => reading.named(PrincipalKind::User, name)?,
         PrincipalReference::Role(name) => reading.named(PrincipalKind::Role, name)?,
-        PrincipalReference::Arn(_) => reading.principal(reference)?,
+        PrincipalReference::Arn(arn) => latest_holder(&mut reading, arn)?,
     };
-    Ok(found.map(|principal| principal.id))
-}
-
-/// Writes a new principal, with its first role if it has one. The three rows must be read.
-pub(crate) fn put_principal(
-    writing: &mut Writing,
-    basis: &Basis<'_>,
-    id: PrincipalId,
-    (kind, name): (PrincipalKind, &PrincipalName),
-    role: Option<Role>,
-) {
-    let since = writing.revision();
-    let row = RowId::principal(id);
-    writing.put(name_row(basis, kind, name), PrincipalByName(id));
-    writing.put(row, role.map_or_else(Attachments::none, |role| Attachments::first(role, since)));
-    writing.put(
-        row,
-        Principal {
-            id,
-            account: basis.cluster.account.clone(),
-            name: name.name.clone(),
-            path: name.path.clone(),
-            created: basis.node_time,
-            tags: BTreeMap::new(),
-            kind,
-            access_keys: BTreeSet::new(),
-            certificate_login: false,
-            only_certificates: None,
-            session_revocations: 0,
-            deleted: false,
-        },
-    );
-}
-
-/// Creates a user without rights, or a role. Its name must be free. `more` writes what else belongs to it.
-pub(crate) fn create_principal(
-    mut reading: Reading<'_>,
-    event: EventDraft,
-    (kind, name): (PrincipalKind, &PrincipalName),
-    entropy: &mut dyn Entropy,
-    more: impl FnOnce(&mut Writing, PrincipalId),
-) -> Result<Decided<PrincipalId>, ReadError> {
-    if let Some(found) = reading.named(kind, name)? {
-        let refusal =
-            if found.deleted { Refusal::PrincipalDeleted } else { Refusal::PrincipalExists };
-        return Ok(reading.refuse(event, refusal));
+    let mut ids = BTreeSet::new();
+    while let Some(holder) = next {
+        if !matches!(reference, PrincipalReference::Arn(arn) if **arn != basis.cluster.principal_arn(&holder))
+        {
+            ids.insert(holder.id);
+        }
+        next = predecessor(basis, &holder)?;
     }
-    let basis = reading.basis;
-    let id = PrincipalId::from_random(fresh_id(entropy));
-    reading.expect_absent(RowTable::Principals, RowId::principal(id));
-    reading.expect_absent(RowTable::PrincipalRoles, RowId::principal(id));
-    if kind == PrincipalKind::Role {
-        reading.expect_absent(RowTable::RoleTrusts, RowId::principal(id));
-    }
-    let mut writing = reading.settle();
-    put_principal(&mut writing, basis, id, (kind, name), None);
-    more(&mut writing, id);
-    Ok(writing.allow(event.fact(facts::principal(id)), id))
+    Ok(ids)
 }
 
-/// Deletes a user or role that has no policies, groups and access keys. Its tokens and sessions end. Its
-/// name stays taken: key policies and grants can still contain it.
+/// Deletes a user or role that has no policies, groups and access keys. Its tokens and sessions end.
 pub(crate) fn delete_principal(
     mut reading: Reading<'_>,
     caller: &Authenticated,
@@ -320,7 +226,7 @@ pub(crate) fn delete_principal(
     if let Some(lock_out) = lock_out {
         return Ok(reading.refuse(event, Refusal::LastAdministrator(lock_out)));
     }
-    if !attachments.rules.is_empty() || !principal.access_keys.is_empty() {
+    if attachments.rules.can_allow() || !principal.access_keys.is_empty() {
         return Ok(reading.refuse(event, Refusal::PrincipalInUse));
     }
     if reading.basis.cluster.version >= crate::Cluster::VERSION_WITH_KMIP_AND_SSH
@@ -337,7 +243,12 @@ pub(crate) fn delete_principal(
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }
+    let boundary_uses = Uses::of_policy(&mut reading, attachments.rules.boundary.as_deref())?;
     let mut writing = reading.settle();
+    if let Some(uses) = boundary_uses {
+        uses.write(&mut writing, false);
+    }
+
     writing.put(row, attachments.ended());
     writing.put(
         row,
@@ -392,13 +303,16 @@ fn change_role(
 ) -> Result<Decided<()>, ReadError> {
     let event = EventDraft::by(caller, operation).fact(facts::role(role));
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let principal = match find_user(&mut reading, principal)? {
-        Ok(principal) => principal,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
+    let action = if operation == Operation::AttachRole {
+        Action::IamAttachRole
+    } else {
+        Action::IamDetachRole
     };
+    let found = permitted_user(&mut reading, caller, Ask::new(operation, action), principal)?;
+    let principal = or_refuse!(reading, event, found);
+    if role != Role::Policy {
+        or_refuse!(reading, event, permit_undelegated(&mut reading, caller, operation)?);
+    }
     let event = event.fact(facts::principal(principal.id));
     let row = RowId::principal(principal.id);
     let attachments = reading.must_find::<Attachments>(row)?;
@@ -457,17 +371,6 @@ mod tests {
         }
         for name in ["a", "Ops+1=x,y.z@h_i-j", &"x".repeat(64)] {
             assert!(PrincipalName::new("principal_name", name).is_ok(), "{name}");
-        }
-    }
-
-    #[test]
-    fn a_path_has_a_slash_at_both_ends() {
-        let below = |path: &str| PrincipalName::new("role_name", "shop")?.below(path);
-        for (path, expected) in [("", "shop"), ("/", "shop"), ("/a/b.c/", "a/b.c/shop")] {
-            assert!(below(path).is_ok_and(|name| name.with_path() == expected), "{path}");
-        }
-        for path in ["a", "a/", "/a", "//", "/a*/", "/a b/", &format!("/{}/", "a".repeat(127))] {
-            assert!(below(path).is_err(), "{path}");
         }
     }
 

@@ -15,14 +15,15 @@ mod known;
 use strongroom_audit::Operation;
 use strongroom_policy::{Action, Document, actions_of};
 
-pub(crate) use ask::{Ask, Detail, NewKey};
-pub(crate) use documents::{CallerNames, Documents, Drafts};
-pub(crate) use judge::{Explanation, Permitted};
-
 use self::judge::{Need, judge};
 use crate::{
     Role,
-    access::{Authenticated, sessions::Trusted},
+    access::{
+        Authenticated,
+        entities::IamResource,
+        iam::{can_be_had_in_part, may_have_in_part},
+        sessions::Trusted,
+    },
     decision::{Basis, Decided, Reading, Viewed},
     errors::Refusal,
     events::EventDraft,
@@ -33,6 +34,10 @@ use crate::{
         tables::RowId,
     },
 };
+
+pub(crate) use ask::{Ask, Detail, NewKey};
+pub(crate) use documents::{CallerNames, Documents, Drafts};
+pub(crate) use judge::{Explanation, Permitted};
 
 /// What a call is about.
 #[derive(Clone, Copy)]
@@ -47,12 +52,16 @@ pub(crate) enum Target<'a> {
     NewKey,
     /// An alias by itself.
     Alias(&'a AliasName),
+    /// A user, role, group, policy or provider that is managed.
+    Iam(&'a IamResource),
     /// A bucket or an object of a gateway.
     Object {
         /// Its ARN.
         arn: &'a str,
         /// The policy of the bucket.
         policy: Option<&'a Document>,
+        /// The generation of names when that policy was written.
+        name_generation: u64,
     },
     /// A role that the caller wants to assume.
     Role {
@@ -181,7 +190,7 @@ pub(crate) fn permit_call(
 
 /// Whether no policy has a part in the decision: usually there is none. Policies never limit what the
 /// role administrator does to the cluster and to access, so that no policy can lock administrators out.
-fn role_decides(
+pub(super) fn role_decides(
     caller: &Authenticated,
     operation: Operation,
     target: Target<'_>,
@@ -260,6 +269,10 @@ pub fn never_allowed(
     let mut never = Vec::new();
     for operation in operations {
         let mut reading = Reading::by(basis, caller);
+        if may_have_in_part(&mut reading, caller, *operation)? {
+            continue;
+        }
+
         reading.explanations = Some(Vec::new());
         let is_denied = denied(&mut reading, caller, *operation, key)?.is_some();
         let last = reading.explanations.iter().flatten().next_back();
@@ -305,6 +318,23 @@ pub fn deny(
     let event = event.key(key.and_then(|key| key.within(basis.cluster)));
     let refusal = denied(&mut reading, caller, operation, key)?;
     Ok(refusal.map(|refusal| reading.refuse(event, refusal)))
+}
+
+/// The decision that records the denial of a read, if [`deny`] can't repeat that decision because it
+/// depends on more of the request than a key.
+#[must_use]
+pub fn record_denial(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    operation: Operation,
+    key: Option<&KeyReference>,
+    refusal: &Refusal,
+) -> Option<Decided<()>> {
+    actions_of(operation).iter().any(|action| can_be_had_in_part(*action)).then(|| {
+        let event =
+            EventDraft::by(caller, operation).key(key.and_then(|key| key.within(basis.cluster)));
+        Reading::by(basis, caller).refuse(event, refusal.clone())
+    })
 }
 
 /// A look at the state that is about no key, by a caller who must have the right to it.

@@ -4,6 +4,7 @@
 //! each call. A decision about a session reads the role's trust, which counts revocations, so revoked
 //! sessions end on every node once that is acknowledged.
 
+mod assumable;
 mod labels;
 mod of_user;
 mod record;
@@ -16,24 +17,21 @@ use strongroom_crypto::{AccessKey, AccessKeyId, Entropy};
 use strongroom_policy::{self as policy, Document, Kind};
 use strongroom_store_proto::store;
 
-pub(crate) use self::record::by_session;
 use self::record::sealed;
-pub use self::{
-    labels::SessionLabels,
-    of_user::{GetSessionToken, get_session_token},
-};
 use crate::{
     Role,
+    access::teams::{can_read, team_of_path},
     access::{
         Authenticated, Login,
-        policies::CheckedDocument,
+        identity_providers::WebIdentity,
+        policies::{CheckedDocument, PolicyName},
         principals::{PrincipalReference, find_principal},
         rights::{Ask, Detail, Permitted, permit_assumption},
         strict::if_strict,
         tokens::end_after,
     },
     cluster::Cluster,
-    decision::{Basis, Decided, Reading},
+    decision::{Basis, Decided, Reading, or_return},
     errors::{Problem, Refusal},
     events::{EventDraft, facts},
     rows::{
@@ -42,6 +40,13 @@ use crate::{
         stored_tags,
         tables::RowId,
     },
+};
+
+pub(crate) use self::record::by_session;
+pub use self::{
+    assumable::{Applicant, AssumableRole},
+    labels::SessionLabels,
+    of_user::{GetSessionToken, get_session_token},
 };
 
 /// Name of the parameter that is the new session's name.
@@ -224,22 +229,27 @@ impl AssumeRole {
     fn checked_limits(
         &self,
         reading: &mut Reading<'_>,
+        caller: &Authenticated,
     ) -> Result<Result<Vec<String>, Refusal>, ReadError> {
         // Nobody knows whether the document is new: a program may have sent it for years.
-        if let Some(policy) = &self.policy
-            && let Err(refusal) = if_strict(reading, policy.check_against(None))?
-        {
-            return Ok(Err(refusal));
+        if let Some(policy) = &self.policy {
+            let check = policy.check_in(reading, None)?.map(drop);
+            or_return!(if_strict(reading, check)?);
         }
         let prefix = reading.basis.cluster.identity_arn("policy/");
+        // The cause of a denial quotes the policy, and a team reads the events of its keys.
+        let team = team_of_path(reading, &caller.principal.path)?;
         let mut names = Vec::new();
         for arn in &self.policies {
-            let name = arn.strip_prefix(&prefix).unwrap_or(arn);
-            if !reading.has_policy(name)? {
+            let name = PolicyName::new("policy_arns", arn).ok();
+            let found = name.map(|name| name.find(reading)).transpose()?.flatten();
+            let Some(found) =
+                found.filter(|found| team.as_ref().is_none_or(|team| can_read(team, found)))
+            else {
                 let message = format!("the policy {arn} does not exist: write {prefix}NAME");
                 return Ok(Err(Refusal::MalformedPolicy(message.into())));
-            }
-            names.push(name.to_owned());
+            };
+            names.push(found.name().to_owned());
         }
         Ok(Ok(names))
     }
@@ -337,9 +347,7 @@ pub fn assume_role(
 ) -> Result<Decided<NewSession>, ReadError> {
     let (operation, claims) = match &caller.login {
         Login::WebIdentity(identity) => {
-            let name = |claim: &String| format!("{}:{claim}", identity.provider);
-            let claims = identity.claims.iter().map(|(claim, values)| (name(claim), values));
-            (Operation::AssumeRoleWithWebIdentity, claims.collect())
+            (Operation::AssumeRoleWithWebIdentity, claim_names(identity))
         }
         _ => (Operation::AssumeRole, Vec::new()),
     };
@@ -356,13 +364,8 @@ pub fn assume_role(
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
     let event = labels.record(event);
-    let mut details: Vec<_> = request.details().chain(labels.details()).collect();
-    for (name, values) in &claims {
-        details.extend(values.iter().map(|value| {
-            let value = value.as_str().into();
-            Detail { key: policy::Key::Claim, name, value }
-        }));
-    }
+    let details: Vec<_> =
+        request.details().chain(labels.details()).chain(claim_details(&claims)).collect();
     let ask = Ask { details: &details, ..operation.into() };
     let permitted = match permit_assumption(&mut reading, caller, ask, (&arn, found.as_ref()))? {
         Ok(permitted) => permitted,
@@ -379,7 +382,7 @@ pub fn assume_role(
     };
     let only_narrow = labels.only_narrow || permitted == Permitted::Leniently;
     let labels = SessionLabels { only_narrow, ..labels };
-    let begun = request.checked_limits(&mut reading)?.and_then(|policy_names| {
+    let begun = request.checked_limits(&mut reading, caller)?.and_then(|policy_names| {
         begin(basis, caller, &trusted, request, (policy_names, labels), entropy)
     });
     let event = match request.policies.is_empty() {
@@ -463,5 +466,24 @@ fn begin(
         arn: basis.cluster.session_arn(&role.name, &request.name.0),
         user_id: Some(user_id(role.id, &request.name.0)),
         source_identity: labels.source_identity,
+    })
+}
+
+/// The values of each claim, by the name of its condition key.
+fn claim_names(identity: &WebIdentity) -> Vec<(String, &[String])> {
+    identity
+        .claims
+        .iter()
+        .map(|(claim, values)| (format!("{}:{claim}", identity.provider), values.as_slice()))
+        .collect()
+}
+
+fn claim_details<'a>(claims: &'a [(String, &'a [String])]) -> impl Iterator<Item = Detail<'a>> {
+    claims.iter().flat_map(|(name, values)| {
+        values.iter().map(move |value| Detail {
+            key: policy::Key::Claim,
+            name,
+            value: value.as_str().into(),
+        })
     })
 }

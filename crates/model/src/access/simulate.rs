@@ -13,11 +13,14 @@ use crate::{
     Role,
     access::{
         Authenticated, Login,
-        principals::{PrincipalReference, find_principal},
-        rights::{Drafts, view},
+        entities::permitted_principal,
+        iam::permit_undelegated,
+        principals::PrincipalReference,
+        rights::{Ask, Drafts, permitted_key},
         sessions::Session,
+        trust::get_role,
     },
-    decision::{Basis, Reading, Viewed},
+    decision::{Basis, Reading, Viewed, or_return},
     errors::{Problem, Refusal},
     keys::KeyReference,
     rows::{
@@ -101,7 +104,7 @@ impl Simulate {
         Ok(Self { key, context, address, values, ..self })
     }
 
-    /// The same, about the bucket or object with this ARN, unless it is empty.
+    /// The same, about the bucket, object or entity with this ARN, unless it is empty.
     #[must_use]
     pub fn about_object(self, arn: String) -> Self {
         Self { object: Some(arn).filter(|arn| !arn.is_empty()), ..self }
@@ -161,34 +164,55 @@ pub fn simulate(
     caller: &Authenticated,
     request: &Simulate,
 ) -> Viewed<Vec<Simulated>> {
-    view(basis, caller, Operation::SimulatePrincipalPolicy, || {
-        let mut reading = Reading::by_itself(basis);
-        let Some(principal) = find_principal(&mut reading, &request.principal)? else {
-            return Ok(Err(Refusal::PrincipalNotFound));
-        };
-        let attachments = reading.must_find::<Attachments>(RowId::principal(principal.id))?;
-        let subjects = match Subjects::find(&mut reading, request)? {
-            Ok(subjects) => subjects,
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        let ways = match request.role {
-            Some(role) => vec![(role, String::new())],
-            None => ways_in(&principal, &attachments),
-        };
-        let mut all = Vec::with_capacity(request.actions.len());
-        for action in &request.actions {
-            let mut decisions = Vec::with_capacity(ways.len());
-            for (role, way) in &ways {
-                let by = pretended(basis, (&principal, &attachments), *role, request.address);
-                match subjects.decide(basis, &by, *action)? {
-                    Ok(decided) => decisions.push((way.as_str(), decided)),
-                    Err(refusal) => return Ok(Err(refusal)),
-                }
-            }
-            all.push(combined(decisions));
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::SimulatePrincipalPolicy, Action::IamSimulatePrincipalPolicy);
+    let principal =
+        or_return!(permitted_principal(&mut reading, caller, ask, None, &request.principal)?);
+
+    // The result tells about the resource, too. Who may not simulate everybody needs a right to read it.
+    if let Err(refusal) = permit_undelegated(&mut reading, caller, ask.operation)? {
+        if request.object.as_ref().is_some_and(|arn| arn.contains(":iam:")) {
+            return Ok(Err(refusal));
         }
-        Ok(Ok(all))
-    })
+        if let Some(key) = &request.key {
+            or_return!(permitted_key(&mut reading, caller, Operation::GetKeyPolicy.into(), key)?);
+        }
+        if let Some(role) = &request.assumed {
+            or_return!(get_role(basis, caller, role)?);
+        }
+    }
+    simulate_for(basis, &principal, request)
+}
+
+/// The same for this principal, whoever the request names.
+pub(crate) fn simulate_for(
+    basis: &Basis<'_>,
+    principal: &Found<Principal>,
+    request: &Simulate,
+) -> Viewed<Vec<Simulated>> {
+    let mut reading = Reading::by_itself(basis);
+    let attachments = reading.must_find::<Attachments>(RowId::principal(principal.id))?;
+    let subjects = match Subjects::find(&mut reading, request)? {
+        Ok(subjects) => subjects,
+        Err(refusal) => return Ok(Err(refusal)),
+    };
+    let ways = match request.role {
+        Some(role) => vec![(role, String::new())],
+        None => ways_in(principal, &attachments),
+    };
+    let mut all = Vec::with_capacity(request.actions.len());
+    for action in &request.actions {
+        let mut decisions = Vec::with_capacity(ways.len());
+        for (role, way) in &ways {
+            let by = pretended(basis, (principal, &attachments), *role, request.address);
+            match subjects.decide(basis, &by, *action)? {
+                Ok(decided) => decisions.push((way.as_str(), decided)),
+                Err(refusal) => return Ok(Err(refusal)),
+            }
+        }
+        all.push(combined(decisions));
+    }
+    Ok(Ok(all))
 }
 
 /// The credentials with which a principal can call: the role that each has, and what stands before its decisions.
@@ -236,6 +260,7 @@ fn pretended(
         attachments: attachments.clone(),
         address,
         via: None,
+        iam_call: None,
         reads: ReadSet::default(),
     }
 }

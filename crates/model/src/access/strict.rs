@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Whether the cluster is strict.
-fn is_strict(reading: &mut Reading<'_>) -> Result<bool, ReadError> {
+pub(crate) fn is_strict(reading: &mut Reading<'_>) -> Result<bool, ReadError> {
     Ok(reading.find::<StrictPermissions>(RowId::only())?.is_some())
 }
 

@@ -11,17 +11,24 @@
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, Revision, TokenId, UnixMillis, limits};
 use strongroom_crypto::{Entropy, TokenSecret};
+use strongroom_policy::Action;
 
 use crate::{
     Role,
     access::{
         Authenticated,
         approvals::{self, ChangeRequest, second_person},
-        principals::{PrincipalName, put_principal},
-        rights::{Target, permit_call, require_no_denial, view},
+        creation::{NewEntity, NewPrincipal},
+        entities::{Entity, IamResource},
+        iam::{permit_iam, permit_undelegated, require_no_iam_denial},
+        listing::ListScope,
+        principals::PrincipalName,
+        rights::{Ask, Target, require_no_denial},
         role_state,
     },
-    decision::{Approval, Basis, Decided, Decision, Reading, Viewed, Writing},
+    decision::{
+        Approval, Basis, Decided, Decision, Reading, Viewed, Writing, or_refuse, or_return,
+    },
     errors::{LockOut, Problem, Refusal},
     events::{EventDraft, facts},
     fresh::fresh_id,
@@ -115,31 +122,56 @@ enum Holder {
     /// A principal that exists.
     Known(Found<Principal>, Found<Attachments>),
     /// One that is made with the token.
-    New(PrincipalId),
+    New(Box<NewPrincipal>),
 }
 
 impl Holder {
     fn id(&self) -> PrincipalId {
         match self {
             Self::Known(principal, _) => principal.id,
-            Self::New(id) => *id,
+            Self::New(new) => new.principal.id,
         }
     }
 
-    /// Looks a principal up by its name; creates one if the name is free.
-    fn find(
+    /// The user of a request, if the caller may give it a token; a new one if the name is free.
+    fn permitted(
         reading: &mut Reading<'_>,
-        name: &PrincipalName,
+        caller: &Authenticated,
+        request: &CreateToken,
         entropy: &mut dyn Entropy,
-    ) -> Result<Self, ReadError> {
-        if let Some(principal) = reading.named(PrincipalKind::User, name)? {
-            let attachments = reading.must_find(RowId::principal(principal.id))?;
-            return Ok(Self::Known(principal, attachments));
+    ) -> Viewed<Self> {
+        const OPERATION: Operation = Operation::CreateToken;
+        let name = &request.name;
+        let found = reading.named(PrincipalKind::User, name)?.filter(|user| !user.deleted);
+        let entity =
+            found.as_deref().map_or(Entity::Missing("user", name.as_str()), Entity::Principal);
+        or_return!(permit_iam(
+            reading,
+            caller,
+            Ask::new(OPERATION, Action::IamCreateToken),
+            entity
+        )?);
+        if request.role != Role::Policy {
+            or_return!(permit_undelegated(reading, caller, OPERATION)?);
         }
-        let id = PrincipalId::from_random(fresh_id(entropy));
-        reading.expect_absent(RowTable::Principals, RowId::principal(id));
-        reading.expect_absent(RowTable::PrincipalRoles, RowId::principal(id));
-        Ok(Self::New(id))
+        if let Some(user) = &found {
+            let attachments = reading.must_find(RowId::principal(user.id))?;
+            return Ok(Ok(Self::Known(user.clone(), attachments)));
+        }
+        // Such a user has neither a path nor a boundary.
+        if permit_undelegated(reading, caller, OPERATION)?.is_err() {
+            return Ok(Err(Refusal::PrincipalNotFound));
+        }
+        let new = IamResource::new(reading.basis.cluster, "user", "", name.as_str());
+        or_return!(require_no_iam_denial(
+            reading,
+            caller,
+            OPERATION,
+            &[Action::IamCreateUser],
+            Entity::New(&new)
+        )?);
+        Ok(NewPrincipal::claim(reading, PrincipalKind::User, name, entropy)?
+            .map(|new| Self::New(Box::new(new))))
     }
 }
 
@@ -156,21 +188,16 @@ pub fn create_token(
 ) -> Result<Decided<CreatedToken>, ReadError> {
     let event = EventDraft::by(caller, Operation::CreateToken).fact(facts::role(request.role));
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, Operation::CreateToken)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let holder = Holder::find(&mut reading, &request.name, entropy)?;
-    if let Holder::Known(principal, attachments) = &holder {
-        let refusal = if principal.deleted {
-            Some(Refusal::PrincipalDeleted)
-        } else {
-            let is_attached = attachments.since(request.role).is_some();
-            let detached = attachments.is_detached(request.role);
-            (!is_attached).then_some(Refusal::RoleNotAttached { role: request.role, detached })
+    let holder = Holder::permitted(&mut reading, caller, request, entropy)?;
+    let holder = or_refuse!(reading, event, holder);
+    if let Holder::Known(principal, attachments) = &holder
+        && attachments.since(request.role).is_none()
+    {
+        let refusal = Refusal::RoleNotAttached {
+            role: request.role,
+            detached: attachments.is_detached(request.role),
         };
-        if let Some(refusal) = refusal {
-            return Ok(reading.refuse(event.fact(facts::principal(principal.id)), refusal));
-        }
+        return Ok(reading.refuse(event.fact(facts::principal(principal.id)), refusal));
     }
     let own = holder.id() == caller.principal_id();
     let expires = (request.ttl_seconds != 0).then(|| end_after(basis, request.ttl_seconds));
@@ -205,20 +232,20 @@ pub fn create_token(
         sole_holder: own && caller.passes_on_sole_holding(basis.cluster),
         handed_over_by: caller.hands_over(basis.cluster).filter(|_| !own),
     };
-    match &holder {
+    let is_of_new_user = matches!(holder, Holder::New(_));
+    match holder {
         Holder::Known(principal, attachments) => {
             writing.put(RowId::principal(principal.id), attachments.touched());
         }
-        Holder::New(id) => {
-            let named = (PrincipalKind::User, &request.name);
-            put_principal(&mut writing, basis, *id, named, Some(request.role));
+        Holder::New(new) => {
+            new.write(&mut writing, basis, NewEntity::default(), Some(request.role));
         }
     }
     writing.put(RowId::role(request.role), set.map_or(RoleTokens::default(), |set| *set).touched());
     let view = TokenView::new(&token, request.name.as_str(), true);
     put_token(&mut writing, row_id, token);
     let event = event.fact(facts::token(id)).fact(facts::principal(view.principal));
-    let is_of_new_user = matches!(holder, Holder::New(_));
+
     Ok(writing.allow(event, CreatedToken { token: secret, view, is_of_new_user }))
 }
 
@@ -315,24 +342,22 @@ pub(crate) fn end_after(basis: &Basis<'_>, seconds: u64) -> UnixMillis {
 /// [`ReadError`] if a row can't be read.
 pub fn view_token(
     basis: &Basis<'_>,
-    caller: &Authenticated,
+    scope: &ListScope,
     id: TokenId,
-) -> Viewed<Option<TokenView>> {
-    view(basis, caller, Operation::ListTokens, || {
-        let mut reads = ReadSet::default();
-        let Some(found) = reads.find::<TokenById>(basis.rows, RowId::token_id(id))? else {
-            return Ok(Ok(None));
-        };
-        let Some(token) = reads.find::<Token>(basis.rows, found.0)? else { return Ok(Ok(None)) };
-        let principal_row = RowId::principal(token.principal);
-        let attachments = reads.find::<Attachments>(basis.rows, principal_row)?;
-        let state = role_state(&mut reads, basis, token.role)?;
-        let valid = attachments.is_some_and(|attachments| token.grants(&attachments, &state))
-            && !token.expired(basis.cluster_time);
-        let principal = reads.find::<Principal>(basis.rows, principal_row)?;
-        let name = principal.as_deref().map_or("", |principal| principal.name.as_str());
-        Ok(Ok(Some(TokenView::new(&token, name, valid))))
-    })
+) -> Result<Option<TokenView>, ReadError> {
+    let mut reads = ReadSet::default();
+    let Some(found) = reads.find::<TokenById>(basis.rows, RowId::token_id(id))? else {
+        return Ok(None);
+    };
+    let Some(token) = reads.find::<Token>(basis.rows, found.0)? else { return Ok(None) };
+    let principal_row = RowId::principal(token.principal);
+    let attachments = reads.find::<Attachments>(basis.rows, principal_row)?;
+    let state = role_state(&mut reads, basis, token.role)?;
+    let valid = attachments.is_some_and(|attachments| token.grants(&attachments, &state))
+        && !token.expired(basis.cluster_time);
+    let principal = reads.find::<Principal>(basis.rows, principal_row)?;
+    let shown = principal.filter(|principal| scope.has_path(&principal.path));
+    Ok(shown.map(|principal| TokenView::new(&token, &principal.name, valid)))
 }
 
 /// Which tokens to revoke.
@@ -342,6 +367,24 @@ pub enum RevokeToken {
     One(TokenId),
     /// Every token issued so far for the role, except the caller's own.
     Role(Role),
+}
+
+impl RevokeToken {
+    fn permitted(self, reading: &mut Reading<'_>, caller: &Authenticated) -> Viewed<()> {
+        let ask = Ask::new(Operation::RevokeToken, Action::IamRevokeToken);
+        let Self::One(id) = self else {
+            or_return!(permit_iam(reading, caller, ask, Entity::All)?);
+            return permit_undelegated(reading, caller, ask.operation);
+        };
+        let Some(found) = reading.find::<TokenById>(RowId::token_id(id))? else {
+            return permit_iam(reading, caller, ask, Entity::Missing("user", "*"));
+        };
+        let token = reading.must_find::<Token>(found.0)?;
+        // Without a guard: the thief of a token must not delay its revocation by changing its user.
+        let owner = Reading::by_itself(reading.basis)
+            .must_find::<Principal>(RowId::principal(token.principal))?;
+        permit_iam(reading, caller, ask, Entity::Owner(&owner))
+    }
 }
 
 /// Revokes tokens: no call invoked after this is admitted succeeds with them.
@@ -359,9 +402,7 @@ pub fn revoke_token(
         RevokeToken::Role(role) => facts::role(role),
     });
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, Operation::RevokeToken)? {
-        return Ok(reading.refuse(event, refusal));
-    }
+    or_refuse!(reading, event, request.permitted(&mut reading, caller)?);
     match request {
         RevokeToken::One(token) => revoke_one(reading, caller, token, event),
         RevokeToken::Role(role) => revoke_role(reading, caller, role, event),

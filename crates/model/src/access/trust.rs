@@ -3,27 +3,33 @@
 //! Policies, boundary and tags of a role are those of its principal, as for users.
 
 use strongroom_audit::Operation;
-use strongroom_base::{AccountId, PrincipalId, limits};
+use strongroom_base::{AccountId, limits};
 use strongroom_crypto::Entropy;
-use strongroom_policy::Kind;
+use strongroom_policy::{Action, Kind};
 
 use crate::{
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
+        creation::{EntityOptions, NewPrincipal},
+        entities::{EntityView, permitted_role},
         key_policies::stranger,
+        listing::ListScope,
         policies::CheckedDocument,
-        principals::{
-            PrincipalName, PrincipalReference, create_principal, delete_principal, find_principal,
-        },
-        rights::{permit_call, view},
-        sessions::{Trusted, find_role},
+        principals::{PrincipalName, PrincipalReference, delete_principal},
+        reused_names::{name_generation, shown_document},
+        rights::Ask,
+        sessions::Trusted,
         users::UserView,
     },
-    decision::{Basis, Decided, Reading, Viewed},
+    decision::{Basis, Decided, Reading, Viewed, or_refuse, or_return},
     errors::{Problem, Refusal},
     events::{EventDraft, facts},
-    rows::{PrincipalKind, RoleTrust, read::ReadError, tables::RowId},
+    rows::{
+        Principal, PrincipalKind, RoleTrust,
+        read::ReadError,
+        tables::{RowId, RowTable},
+    },
 };
 
 /// Name of the parameter that is a role's name.
@@ -84,8 +90,21 @@ impl RoleSettings {
         }))
     }
 
+    /// The actions that a change needs: at least one.
+    fn actions(&self, caller: &Authenticated) -> impl Iterator<Item = Action> {
+        let of_trust = self.trust.is_some().then_some(Action::IamUpdateAssumeRolePolicy);
+        let has_more = self.session_seconds_max.is_some() || self.description.is_some();
+        let of_rest =
+            (has_more || of_trust.is_none()).then(|| caller.iam_action_or(Action::IamUpdateRole));
+        of_trust.into_iter().chain(of_rest)
+    }
+
     /// The row after the change.
-    fn applied_to(&self, before: Option<&RoleTrust>) -> Result<RoleTrust, Refusal> {
+    fn applied_to(
+        &self,
+        before: Option<&RoleTrust>,
+        generation: u64,
+    ) -> Result<RoleTrust, Refusal> {
         let missing = Refusal::invalid("trust_policy", Problem::Missing);
         let (text, document) = match (&self.trust, before) {
             (Some(trust), _) => (trust.text.clone(), trust.document.clone()),
@@ -100,6 +119,9 @@ impl RoleSettings {
             session_seconds_max: self.session_seconds_max.unwrap_or(seconds),
             description: self.description.clone().unwrap_or(description),
             revocations: before.map_or(0, |before| before.revocations),
+            name_generation: before
+                .filter(|_| self.trust.is_none())
+                .map_or(generation, |before| before.name_generation),
         })
     }
 }
@@ -113,33 +135,35 @@ pub fn create_role(
     basis: &Basis<'_>,
     caller: &Authenticated,
     name: &PrincipalName,
+    options: &EntityOptions,
     settings: &RoleSettings,
     entropy: &mut dyn Entropy,
-) -> Result<Decided<PrincipalId>, ReadError> {
+) -> Result<Decided<EntityView>, ReadError> {
     const OPERATION: Operation = Operation::CreateRole;
     let event = EventDraft::by(caller, OPERATION).parameter(ROLE, name.as_str());
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
+    let entity = options.permitted(&mut reading, caller, OPERATION, name.as_str())?;
+    let entity = or_refuse!(reading, event, entity);
     if let Some(refusal) = settings.check(&mut reading, None)? {
         return Ok(reading.refuse(event, refusal));
     }
-    let trust = match settings.applied_to(None) {
-        Ok(trust) => trust,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
+    let role = NewPrincipal::claim(&mut reading, PrincipalKind::Role, name, entropy)?;
+    let role = or_refuse!(reading, event, role);
+    let generation = name_generation(&mut reading)?.max(role.principal.name_generation);
+    let trust = or_refuse!(reading, event, settings.applied_to(None, generation));
     let request = ChangeRequest::new(OPERATION)
-        .with("role", name.with_path())
+        .with("role", format!("{}{}", entity.path, name.as_str()))
         .with("trust_policy", &trust.text)
         .with("max_session_seconds", trust.session_seconds_max)
         .with("description", &trust.description);
-    if let Err(refusal) = second_person(&mut reading, caller, request)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    create_principal(reading, event, (PrincipalKind::Role, name), entropy, |writing, id| {
-        writing.put(RowId::principal(id), trust);
-    })
+    or_refuse!(reading, event, second_person(&mut reading, caller, entity.describe(request))?);
+
+    let row = RowId::principal(role.principal.id);
+    reading.expect_absent(RowTable::RoleTrusts, row);
+    let mut writing = reading.settle();
+    let created = role.write(&mut writing, basis, entity, None);
+    writing.put(row, trust);
+    Ok(writing.allow(event.fact(facts::principal(created.id)), created))
 }
 
 /// Changes a role's trust policy, its longest session, or its description. Sessions that exist go on.
@@ -153,12 +177,33 @@ pub fn update_role(
     role: &PrincipalReference,
     settings: &RoleSettings,
 ) -> Result<Decided<()>, ReadError> {
-    change(basis, caller, Operation::UpdateRole, role, |reading, before| {
-        if let Some(refusal) = settings.check(reading, Some(before))? {
-            return Ok(Err(refusal));
-        }
-        Ok(settings.applied_to(Some(before)))
-    })
+    const OPERATION: Operation = Operation::UpdateRole;
+    let event = EventDraft::by(caller, OPERATION);
+    let mut reading = Reading::by(basis, caller);
+    let mut found = None;
+    for action in settings.actions(caller) {
+        let ask = Ask::new(OPERATION, action);
+        found = Some(or_refuse!(reading, event, permitted_role(&mut reading, caller, ask, role)?));
+    }
+    let Trusted { role, trust } = found.expect("a change needs at least one action");
+    let event = event.fact(facts::principal(role.id));
+    if let Some(refusal) = settings.check(&mut reading, Some(&trust))? {
+        return Ok(reading.refuse(event, refusal));
+    }
+    let generation = name_generation(&mut reading)?;
+    let after = or_refuse!(reading, event, settings.applied_to(Some(&trust), generation));
+
+    // Completing the change sends all parts. An old trust policy must not come to mean new namesakes.
+    let trust_policy = (settings.trust.is_some() || generation == 0).then_some(&after.text);
+    let request = ChangeRequest::new(OPERATION)
+        .with("role", &role.name)
+        .with_each("trust_policy", trust_policy)
+        .with("max_session_seconds", after.session_seconds_max)
+        .with("description", &after.description);
+    or_refuse!(reading, event, second_person(&mut reading, caller, request)?);
+    let mut writing = reading.settle();
+    writing.put(RowId::principal(role.id), after);
+    Ok(writing.allow(event, ()))
 }
 
 /// Ends all sessions of a role: no call with one of them succeeds any more.
@@ -171,47 +216,20 @@ pub fn revoke_sessions(
     caller: &Authenticated,
     role: &PrincipalReference,
 ) -> Result<Decided<()>, ReadError> {
-    change(basis, caller, Operation::RevokeSessions, role, |_, before| {
-        Ok(Ok(RoleTrust { revocations: before.revocations + 1, ..before.clone() }))
-    })
-}
-
-fn change(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    operation: Operation,
-    role: &PrincipalReference,
-    changed: impl FnOnce(&mut Reading<'_>, &RoleTrust) -> Result<Result<RoleTrust, Refusal>, ReadError>,
-) -> Result<Decided<()>, ReadError> {
-    let event = EventDraft::by(caller, operation);
+    let ask = Ask::new(Operation::RevokeSessions, Action::IamRevokeSessions);
+    let event = EventDraft::by(caller, ask.operation);
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let Some(Trusted { role, trust }) = find_role(&mut reading, role)? else {
-        return Ok(reading.refuse(event, Refusal::PrincipalNotFound));
-    };
-    let event = event.fact(facts::principal(role.id));
-    let after = match changed(&mut reading, &trust)? {
-        Ok(after) => after,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
-    if operation == Operation::UpdateRole {
-        let request = ChangeRequest::new(operation)
-            .with("role", &role.name)
-            .with("trust_policy", &after.text)
-            .with("max_session_seconds", after.session_seconds_max)
-            .with("description", &after.description);
-        if let Err(refusal) = second_person(&mut reading, caller, request)? {
-            return Ok(reading.refuse(event, refusal));
-        }
-    }
+    let found = permitted_role(&mut reading, caller, ask, role)?;
+    let Trusted { role, trust } = or_refuse!(reading, event, found);
     let mut writing = reading.settle();
-    writing.put(RowId::principal(role.id), after);
-    Ok(writing.allow(event, ()))
+    writing.put(
+        RowId::principal(role.id),
+        RoleTrust { revocations: trust.revocations + 1, ..RoleTrust::clone(&trust) },
+    );
+    Ok(writing.allow(event.fact(facts::principal(role.id)), ()))
 }
 
-/// Deletes a role without policies. Its sessions end, and its name stays taken.
+/// Deletes a role without policies. Its sessions end.
 ///
 /// # Errors
 ///
@@ -224,15 +242,9 @@ pub fn delete_role(
     const OPERATION: Operation = Operation::DeleteRole;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    match find_principal(&mut reading, role)? {
-        Some(found) if found.kind == PrincipalKind::Role => {
-            delete_principal(reading, caller, event, &found)
-        }
-        _ => Ok(reading.refuse(event, Refusal::PrincipalNotFound)),
-    }
+    let ask = Ask::new(OPERATION, Action::IamDeleteRole);
+    let found = or_refuse!(reading, event, permitted_role(&mut reading, caller, ask, role)?);
+    delete_principal(reading, caller, event, &found.role)
 }
 
 /// A role, as those who manage access see it. No `Debug`.
@@ -248,18 +260,20 @@ pub struct RoleView {
     pub description: String,
 }
 
-fn shown(basis: &Basis<'_>, reference: &PrincipalReference) -> Result<Option<RoleView>, ReadError> {
-    let mut reading = Reading::by_itself(basis);
-    let Some(Trusted { role, trust }) = find_role(&mut reading, reference)? else {
-        return Ok(None);
-    };
-    let attachments = reading.must_find(RowId::principal(role.id))?;
-    Ok(Some(RoleView {
-        principal: UserView::new(basis, &role, &attachments),
-        trust_policy: trust.text.clone(),
-        session_seconds_max: trust.session_seconds_max,
-        description: trust.description.clone(),
-    }))
+impl RoleView {
+    fn new(basis: &Basis<'_>, principal: UserView, trust: &RoleTrust) -> Result<Self, ReadError> {
+        Ok(Self {
+            principal,
+            trust_policy: shown_document(
+                basis,
+                &trust.text,
+                &trust.document,
+                trust.name_generation,
+            )?,
+            session_seconds_max: trust.session_seconds_max,
+            description: trust.description.clone(),
+        })
+    }
 }
 
 /// Shows a role.
@@ -272,20 +286,29 @@ pub fn get_role(
     caller: &Authenticated,
     role: &PrincipalReference,
 ) -> Viewed<RoleView> {
-    view(basis, caller, Operation::GetRole, || {
-        Ok(shown(basis, role)?.ok_or(Refusal::PrincipalNotFound))
-    })
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::GetRole, caller.iam_action_or(Action::IamGetRole));
+    let Trusted { role, trust } = or_return!(permitted_role(&mut reading, caller, ask, role)?);
+    let principal = or_return!(UserView::whole(&mut reading, caller, ask.operation, &role)?);
+    RoleView::new(basis, principal, &trust).map(Ok)
 }
 
-/// The role with this id, for lists; `None` if there is none.
+/// The role in a row, for lists; `None` if there is none.
 ///
 /// # Errors
 ///
-/// [`ReadError`] if a row can't be read.
+/// A row can't be read.
 pub fn view_role(
     basis: &Basis<'_>,
-    caller: &Authenticated,
-    id: PrincipalId,
-) -> Viewed<Option<RoleView>> {
-    view(basis, caller, Operation::ListRoles, || shown(basis, &PrincipalReference::Id(id)).map(Ok))
+    scope: &ListScope,
+    row: RowId,
+) -> Result<Option<RoleView>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let Some(trust) = reading.find::<RoleTrust>(row)? else { return Ok(None) };
+    let role = reading.must_find::<Principal>(row)?;
+    if !scope.has_path(&role.path) {
+        return Ok(None);
+    }
+    let attachments = reading.must_find(row)?;
+    RoleView::new(basis, UserView::new(basis, &role, &attachments), &trust).map(Some)
 }

@@ -5,25 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 use strongroom_audit::Operation;
 use strongroom_base::{CertificateId, PrincipalId, UnixMillis};
 use strongroom_crypto::Entropy;
+use strongroom_policy::Action;
 
 use crate::{
     Role,
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
-        principals::{
-            PrincipalName, PrincipalReference, create_principal, delete_principal, find_principal,
-            find_user,
-        },
-        rights::{permit_call, view},
+        creation::{EntityOptions, NewPrincipal},
+        entities::{Entity, EntityView, permitted_principal, permitted_user},
+        iam::{permit_undelegated, require_no_iam_denial},
+        listing::ListScope,
+        policies::{group_row, policy_arn},
+        principals::{PrincipalName, PrincipalReference, delete_principal},
+        rights::Ask,
     },
     cluster::Cluster,
-    decision::{Approval, Basis, Decided, Reading, Viewed},
+    decision::{Approval, Basis, Decided, Reading, Viewed, or_refuse, or_return},
     errors::{Limit, Problem, Refusal},
     events::{EventDraft, facts},
     keys::tags::{TagKeys, Tags, fit},
     rows::{
-        Attachments, Principal, PrincipalKind, Rules,
+        Attachments, Group, Principal, PrincipalKind, Rules,
         read::{Found, ReadError},
         tables::RowId,
     },
@@ -53,9 +56,58 @@ pub struct UserView {
     pub certificate_login: bool,
     /// Whether it was locked out, so that only named certificates log in.
     pub limits_certificates: bool,
+    /// Whether a deleted principal had its name.
+    pub has_reused_name: bool,
+    /// Empty in lists.
+    pub arns: RuleArns,
+}
+
+/// The policies and groups of a principal, by their ARNs.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct RuleArns {
+    /// Its attached policies.
+    pub policies: Vec<String>,
+    /// Its permissions boundary.
+    pub boundary: Option<String>,
+    /// Its groups.
+    pub groups: Vec<EntityView>,
 }
 
 impl UserView {
+    /// With the ARNs of its rules, if no policy denies the caller one of its parts.
+    pub(crate) fn whole(
+        reading: &mut Reading<'_>,
+        caller: &Authenticated,
+        operation: Operation,
+        principal: &Principal,
+    ) -> Viewed<Self> {
+        let whole =
+            if principal.kind == PrincipalKind::Role { Action::GetRole } else { Action::GetUser };
+        let parts: Vec<_> = whole.iam_actions().collect();
+        or_return!(require_no_iam_denial(
+            reading,
+            caller,
+            operation,
+            &parts,
+            Entity::Principal(principal)
+        )?);
+
+        let basis = reading.basis;
+        let attachments = reading.must_find::<Attachments>(RowId::principal(principal.id))?;
+        let rules = &attachments.rules;
+        let mut view = Self::new(basis, principal, &attachments);
+        view.arns.boundary =
+            rules.boundary.as_ref().map(|name| policy_arn(reading, name)).transpose()?;
+        for name in &rules.policies {
+            view.arns.policies.push(policy_arn(reading, name)?);
+        }
+        for name in &rules.groups {
+            let group = reading.must_find::<Group>(group_row(basis, name))?;
+            view.arns.groups.push(EntityView::of_group(basis.cluster, &group));
+        }
+        Ok(Ok(view))
+    }
+
     pub(crate) fn new(basis: &Basis<'_>, principal: &Principal, attachments: &Attachments) -> Self {
         Self {
             id: principal.id,
@@ -67,6 +119,8 @@ impl UserView {
             tags: principal.tags.clone(),
             certificate_login: principal.certificate_login,
             limits_certificates: principal.only_certificates.is_some(),
+            has_reused_name: principal.predecessor.is_some(),
+            arns: RuleArns::default(),
         }
     }
 }
@@ -81,35 +135,29 @@ pub fn get_user(
     caller: &Authenticated,
     principal: &PrincipalReference,
 ) -> Viewed<UserView> {
-    view(basis, caller, Operation::GetUser, || {
-        let mut reading = Reading::by_itself(basis);
-        let Some(found) = find_principal(&mut reading, principal)? else {
-            return Ok(Err(Refusal::PrincipalNotFound));
-        };
-        let attachments = reading.must_find::<Attachments>(RowId::principal(found.id))?;
-        Ok(Ok(UserView::new(basis, &found, &attachments)))
-    })
+    let mut reading = Reading::by(basis, caller);
+    let ask = Ask::new(Operation::GetUser, caller.iam_action_or(Action::IamGetUser));
+    let found = or_return!(permitted_principal(&mut reading, caller, ask, None, principal)?);
+    UserView::whole(&mut reading, caller, ask.operation, &found)
 }
 
-/// The principal with this id, for lists; `None` if there is none.
+/// The user in a row, for lists; `None` if there is none.
 ///
 /// # Errors
 ///
 /// [`ReadError`] if a row can't be read.
 pub fn view_user(
     basis: &Basis<'_>,
-    caller: &Authenticated,
-    id: PrincipalId,
-) -> Viewed<Option<UserView>> {
-    view(basis, caller, Operation::ListUsers, || {
-        let mut reading = Reading::by_itself(basis);
-        let row = RowId::principal(id);
-        let found = reading.find::<Principal>(row)?;
-        let is_user = |it: &Found<Principal>| it.kind == PrincipalKind::User && !it.deleted;
-        let Some(principal) = found.filter(is_user) else { return Ok(Ok(None)) };
-        let attachments = reading.must_find::<Attachments>(row)?;
-        Ok(Ok(Some(UserView::new(basis, &principal, &attachments))))
-    })
+    scope: &ListScope,
+    row: RowId,
+) -> Result<Option<UserView>, ReadError> {
+    let mut reading = Reading::by_itself(basis);
+    let is_shown = |it: &Found<Principal>| {
+        it.kind == PrincipalKind::User && !it.deleted && scope.has_path(&it.path)
+    };
+    let Some(principal) = reading.find::<Principal>(row)?.filter(is_shown) else { return Ok(None) };
+    let attachments = reading.must_find::<Attachments>(row)?;
+    Ok(Some(UserView::new(basis, &principal, &attachments)))
 }
 
 /// Creates a user without any rights.
@@ -121,18 +169,30 @@ pub fn create_user(
     basis: &Basis<'_>,
     caller: &Authenticated,
     name: &PrincipalName,
+    options: &EntityOptions,
     entropy: &mut dyn Entropy,
-) -> Result<Decided<PrincipalId>, ReadError> {
+) -> Result<Decided<EntityView>, ReadError> {
     const OPERATION: Operation = Operation::CreateUser;
     let event = EventDraft::by(caller, OPERATION).parameter("user", name.as_str());
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
+    let entity = options.permitted(&mut reading, caller, OPERATION, name.as_str())?;
+    let entity = or_refuse!(reading, event, entity);
+    let user = NewPrincipal::claim(&mut reading, PrincipalKind::User, name, entropy)?;
+    let user = or_refuse!(reading, event, user);
+    // Only tags can give a new user a right.
+    if entity.tags.is_empty() {
+        reading.approval(Approval::Unneeded);
+    } else {
+        let request =
+            ChangeRequest::new(OPERATION).with("user", format!("{}{}", entity.path, name.as_str()));
+        or_refuse!(reading, event, second_person(&mut reading, caller, entity.describe(request))?);
     }
-    create_principal(reading, event, (PrincipalKind::User, name), entropy, |_, _| {})
+    let mut writing = reading.settle();
+    let created = user.write(&mut writing, basis, entity, None);
+    Ok(writing.allow(event.fact(facts::principal(created.id)), created))
 }
 
-/// Deletes a user without policies, groups and access keys. Its tokens end, and its name stays taken.
+/// Deletes a user without policies, groups and access keys. Its tokens end.
 ///
 /// # Errors
 ///
@@ -145,10 +205,7 @@ pub fn delete_user(
     const OPERATION: Operation = Operation::DeleteUser;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    match find_user(&mut reading, user)? {
+    match permitted_user(&mut reading, caller, Ask::new(OPERATION, Action::IamDeleteUser), user)? {
         Ok(user) => delete_principal(reading, caller, event, &user),
         Err(refusal) => Ok(reading.refuse(event, refusal)),
     }
@@ -170,16 +227,20 @@ pub fn set_certificate_login(
     const OPERATION: Operation = Operation::SetCertificateLogin;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
-        return Ok(reading.refuse(event, refusal));
+    let ask = Ask::new(OPERATION, Action::IamSetCertificateLogin);
+    let user = or_refuse!(reading, event, permitted_user(&mut reading, caller, ask, user)?);
+    if allowed {
+        or_refuse!(reading, event, permit_undelegated(&mut reading, caller, OPERATION)?);
     }
-    let user = match find_user(&mut reading, user)? {
-        Ok(user) => user,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
     let event = event.fact(facts::principal(user.id));
     let mut only_certificates = user.only_certificates.clone();
     match (allowed, only) {
+        (true, None) if user.predecessor.is_some() => {
+            let problem = Problem::Malformed(
+                "given, because certificates of a deleted user can have this name",
+            );
+            return Ok(reading.refuse(event, Refusal::invalid("certificate_id", problem)));
+        }
         (true, None) => only_certificates = None,
         // All certificates log in already.
         (true, Some(_)) if user.certificate_login && only_certificates.is_none() => {}
@@ -228,14 +289,8 @@ pub fn revoke_user_sessions(
 ) -> Result<Decided<()>, ReadError> {
     let event = EventDraft::by(caller, Operation::RevokeSessions);
     let mut reading = Reading::by(basis, caller);
-    let user = match permit_call(&mut reading, caller, Operation::RevokeSessions)? {
-        Ok(()) => find_user(&mut reading, user)?,
-        Err(refusal) => Err(refusal),
-    };
-    let user = match user {
-        Ok(user) => user,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
+    let ask = Ask::new(Operation::RevokeSessions, Action::IamRevokeSessions);
+    let user = or_refuse!(reading, event, permitted_user(&mut reading, caller, ask, user)?);
     let changed =
         Principal { session_revocations: user.session_revocations + 1, ..Principal::clone(&user) };
     let mut writing = reading.settle();
@@ -255,7 +310,10 @@ pub fn tag_user(
     tags: &Tags,
 ) -> Result<Decided<()>, ReadError> {
     let event = tags.record(EventDraft::by(caller, Operation::TagUser));
-    change(basis, caller, Operation::TagUser, principal, event, |present| tags.added_to(present))
+    let ask = Ask { details: &tags.details(), ..Ask::new(Operation::TagUser, Action::IamTagUser) };
+    change(basis, caller, ask, Action::IamTagRole, principal, event, |present| {
+        tags.added_to(present)
+    })
 }
 
 /// Removes tags from a principal; tags that it doesn't have change nothing.
@@ -270,7 +328,9 @@ pub fn untag_user(
     keys: &TagKeys,
 ) -> Result<Decided<()>, ReadError> {
     let event = keys.record(EventDraft::by(caller, Operation::UntagUser));
-    change(basis, caller, Operation::UntagUser, principal, event, |present| {
+    let ask =
+        Ask { details: &keys.details(), ..Ask::new(Operation::UntagUser, Action::IamUntagUser) };
+    change(basis, caller, ask, Action::IamUntagRole, principal, event, |present| {
         keys.removed_from(present)
     })
 }
@@ -278,19 +338,15 @@ pub fn untag_user(
 fn change(
     basis: &Basis<'_>,
     caller: &Authenticated,
-    operation: Operation,
+    ask: Ask<'_>,
+    of_role: Action,
     principal: &PrincipalReference,
     event: EventDraft,
     change: impl FnOnce(&BTreeMap<String, String>) -> BTreeMap<String, String>,
 ) -> Result<Decided<()>, ReadError> {
     let mut reading = Reading::by(basis, caller);
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
-    }
-    let found: Option<Found<Principal>> = find_principal(&mut reading, principal)?;
-    let Some(principal) = found else {
-        return Ok(reading.refuse(event, Refusal::PrincipalNotFound));
-    };
+    let found = permitted_principal(&mut reading, caller, ask, Some(of_role), principal)?;
+    let principal = or_refuse!(reading, event, found);
     let event = event.fact(facts::principal(principal.id));
     let tags = change(&principal.tags);
     if tags == principal.tags {
@@ -299,10 +355,9 @@ fn change(
     if !fit(&tags) {
         return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::UserTags)));
     }
-    let request = tags.iter().fold(
-        ChangeRequest::new(operation).with("principal", basis.cluster.principal_arn(&principal)),
-        |request, (key, value)| request.with(&format!("tag {key}"), value),
-    );
+    let request = ChangeRequest::new(ask.operation)
+        .with("principal", basis.cluster.principal_arn(&principal))
+        .with_tags(&tags);
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }

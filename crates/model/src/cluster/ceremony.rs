@@ -15,7 +15,8 @@ use strongroom_store_proto::{
 use crate::{
     Role,
     access::{
-        principals::{PrincipalName, name_row, put_principal},
+        creation::{NewEntity, NewPrincipal},
+        principals::{PrincipalName, name_row},
         tokens::put_token,
     },
     cluster::{Cluster, RecordError},
@@ -24,7 +25,7 @@ use crate::{
     events::{EventDraft, facts},
     fresh::fresh_id,
     rows::{
-        PrincipalKind, RoleState, RoleTokens, StrictPermissions, Token,
+        IamPermissions, PrincipalKind, RoleState, RoleTokens, StrictPermissions, Token,
         read::{Opened, ReadError, ReadSet, Rows, Version},
         tables::{RowId, RowTable},
     },
@@ -241,7 +242,7 @@ pub fn form(
     }
     reads.expect_absent(
         RowTable::PrincipalNames,
-        name_row(&basis, PrincipalKind::User, formation.administrator),
+        name_row(&basis, PrincipalKind::User, formation.administrator.as_str()),
     );
     reads.expect_absent(RowTable::Principals, RowId::principal(principal));
     reads.expect_absent(RowTable::PrincipalRoles, RowId::principal(principal));
@@ -256,10 +257,18 @@ pub fn form(
         reads.expect_absent(RowTable::StrictPermissions, RowId::only());
     }
 
+    let has_iam = formation.cluster.version >= Cluster::VERSION_WITH_IAM;
+    if has_iam {
+        reads.expect_absent(RowTable::IamPermissions, RowId::only());
+    }
+
     let mut writing = Writing::new(reads, formation.applied, None);
     let issued = writing.revision();
     if is_strict {
         writing.put(RowId::only(), StrictPermissions { since: formation.node_time });
+    }
+    if has_iam {
+        writing.put(RowId::only(), IamPermissions { account: formation.cluster.account.clone() });
     }
     for role in Role::FIXED {
         let state = RoleState { role, tokens_revoked_through: Revision::ABSENT };
@@ -267,8 +276,12 @@ pub fn form(
         writing.put(RowId::role(role), RoleTokens::default().touched());
     }
     let role = Role::Administrator;
-    let administrator = (PrincipalKind::User, formation.administrator);
-    put_principal(&mut writing, &basis, principal, administrator, Some(role));
+    NewPrincipal::first(&basis, principal, PrincipalKind::User, formation.administrator).write(
+        &mut writing,
+        &basis,
+        NewEntity::default(),
+        Some(role),
+    );
     let row = Token {
         id: token,
         principal,

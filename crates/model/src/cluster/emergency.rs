@@ -2,16 +2,17 @@
 //! change access any more.
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, TokenId};
+use strongroom_base::TokenId;
 use strongroom_crypto::{Entropy, TokenSecret};
 
 use crate::{
     Role,
     access::{
-        principals::{PrincipalName, put_principal},
+        creation::{NewEntity, NewPrincipal},
+        principals::PrincipalName,
         tokens::put_token,
     },
-    decision::{Basis, Decision, Reading},
+    decision::{Basis, Decision, Reading, or_return},
     errors::{Problem, Refusal},
     events::{EventDraft, facts},
     fresh::fresh_id,
@@ -38,28 +39,26 @@ pub fn grant_emergency_access(
 ) -> Result<Result<Option<Decision>, Refusal>, ReadError> {
     let mut reading = Reading::by_itself(basis);
     let row = basis.index.token(new);
-    let known = reading.named(PrincipalKind::User, name)?;
+    let known = reading.named(PrincipalKind::User, name)?.filter(|user| !user.deleted);
     let token = reading.find::<Token>(row)?;
     match (known, token) {
         (None, None) => {}
         (Some(user), Some(token)) if token.principal == user.id => return Ok(Ok(None)),
-        (Some(user), _) if user.deleted => return Ok(Err(Refusal::PrincipalDeleted)),
+
         (Some(_), _) => return Ok(Err(Refusal::PrincipalExists)),
         (None, Some(_)) => {
             let problem = Problem::Malformed("a token that was never used");
             return Ok(Err(Refusal::invalid("new_token", problem)));
         }
     }
-    let principal = PrincipalId::from_random(fresh_id(entropy));
-    reading.expect_absent(RowTable::Principals, RowId::principal(principal));
-    reading.expect_absent(RowTable::PrincipalRoles, RowId::principal(principal));
+    let user = or_return!(NewPrincipal::claim(&mut reading, PrincipalKind::User, name, entropy)?);
     let id = TokenId::from_random(fresh_id(entropy));
     reading.expect_absent(RowTable::TokenIds, RowId::token_id(id));
     let role = Role::Administrator;
     let set = reading.find::<RoleTokens>(RowId::role(role))?;
 
     let mut writing = reading.settle();
-    put_principal(&mut writing, basis, principal, (PrincipalKind::User, name), Some(role));
+    let principal = user.write(&mut writing, basis, NewEntity::default(), Some(role)).id;
     writing.put(RowId::role(role), set.map_or(RoleTokens::default(), |set| *set).touched());
     let token = Token {
         id,

@@ -12,7 +12,8 @@ use crate::{
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
-        rights::{Target, permit, view},
+        listing::ListScope,
+        rights::{Target, permit},
     },
     decision::{Basis, Decided, Reading, Viewed},
     errors::{Limit, Problem, Refusal},
@@ -296,24 +297,22 @@ fn alike(one: &Key, other: &Key) -> bool {
 /// [`ReadError`] if a row can't be read.
 pub fn aliases_of_key(
     basis: &Basis<'_>,
-    caller: &Authenticated,
+    scope: &ListScope,
     reference: &KeyReference,
 ) -> Viewed<Vec<AliasView>> {
-    view(basis, caller, Operation::ListAliases, || {
-        let mut reads = ReadSet::default();
-        let id = reference.within(basis.cluster).map(RowId::key);
-        let key = id.map(|id| reads.find::<Key>(basis.rows, id)).transpose()?.flatten();
-        let Some(key) = key else { return Ok(Err(reference.missing(basis.cluster))) };
-        let names = reads.find::<KeyAliases>(basis.rows, RowId::key(key.id))?;
-        let mut aliases = Vec::new();
-        for name in names.iter().flat_map(|names| &names.0) {
-            // Changed or deleted, maybe, since its name was read.
-            let alias = reads.find::<Alias>(basis.rows, alias_row(basis, name))?;
-            let alias = alias.filter(|alias| alias.key == key.id);
-            aliases.extend(alias.map(|alias| AliasView::new(basis, &alias)));
-        }
-        Ok(Ok(aliases))
-    })
+    let mut reads = ReadSet::default();
+    let id = reference.within(basis.cluster).map(RowId::key);
+    let key = id.map(|id| reads.find::<Key>(basis.rows, id)).transpose()?.flatten();
+    let Some(key) = key else { return Ok(Err(reference.missing(basis.cluster))) };
+    let names = reads.find::<KeyAliases>(basis.rows, RowId::key(key.id))?;
+    let mut aliases = Vec::new();
+    for name in names.iter().flat_map(|names| &names.0).filter(|name| scope.has_alias(name)) {
+        // Changed or deleted, maybe, since its name was read.
+        let alias = reads.find::<Alias>(basis.rows, alias_row(basis, name))?;
+        let alias = alias.filter(|alias| alias.key == key.id);
+        aliases.extend(alias.map(|alias| AliasView::new(basis, &alias)));
+    }
+    Ok(Ok(aliases))
 }
 
 /// The alias in a row, for lists; `None` if it no longer exists.
@@ -323,11 +322,11 @@ pub fn aliases_of_key(
 /// [`ReadError`] if the row can't be read.
 pub fn view_alias(
     basis: &Basis<'_>,
-    caller: &Authenticated,
+    scope: &ListScope,
     row: RowId,
-) -> Viewed<Option<AliasView>> {
-    view(basis, caller, Operation::ListAliases, || {
-        let alias = ReadSet::default().find::<Alias>(basis.rows, row)?;
-        Ok(Ok(alias.map(|alias| AliasView::new(basis, &alias))))
-    })
+) -> Result<Option<AliasView>, ReadError> {
+    let alias = ReadSet::default().find::<Alias>(basis.rows, row)?;
+    Ok(alias
+        .filter(|alias| scope.has_alias(&alias.name))
+        .map(|alias| AliasView::new(basis, &alias)))
 }

@@ -9,13 +9,15 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, UnixMillis, limits};
 use strongroom_crypto::{KeySpec, KeyUsage};
+use strongroom_policy as policy;
 
 use crate::{
     access::{
         Authenticated,
-        rights::{Target, require_no_denial, view},
+        listing::ListScope,
+        rights::{Ask, Detail, Target, permit, require_no_denial},
     },
-    decision::{Basis, Reading, Viewed},
+    decision::{Basis, Reading, Viewed, or_return},
     errors::{Problem, Refusal},
     keys::{
         aliases::{AliasName, alias_row},
@@ -37,6 +39,8 @@ pub struct KeyFilter {
     alias: Option<AliasFilter>,
     tags: Vec<TagFilter>,
     words: Vec<Word>,
+    /// The alias of the request, also after [`KeyFilter::named_key`] has resolved it.
+    asked_alias: Option<String>,
 }
 
 /// An alias, or if it ends with `/`, any alias that begins with it.
@@ -73,6 +77,7 @@ impl KeyFilter {
         }
         let beginning = &name[..=name.rfind('/').unwrap_or_default()];
         let marks = Marks::of(&("alias", beginning));
+        self.asked_alias = Some(name.clone());
         self.alias = Some(AliasFilter { name, marks });
         Ok(self)
     }
@@ -135,6 +140,22 @@ impl KeyFilter {
         let alias = ReadSet::default().find::<Alias>(basis.rows, alias_row(basis, name))?;
         let rest = Self { alias: None, ..self.clone() };
         Ok(Some((alias.map(|alias| alias.key), rest)))
+    }
+
+    /// Whether a caller may list the keys that fit it.
+    pub(crate) fn permitted(&self, basis: &Basis<'_>, caller: &Authenticated) -> Viewed<()> {
+        let alias =
+            self.asked_alias.as_deref().map(|alias| Detail::of(policy::Key::AliasPrefix, alias));
+        let tags = self.tags.iter().flat_map(|tag| {
+            tag.values.iter().map(|(value, _)| Detail {
+                key: policy::Key::FilterTag,
+                name: &tag.key,
+                value: value.as_str().into(),
+            })
+        });
+        let details: Vec<_> = tags.chain(alias).collect();
+        let ask = Ask { details: &details, ..Operation::ListKeys.into() };
+        permit(&mut Reading::by(basis, caller), caller, ask, Target::Account)
     }
 
     /// Whether every key fits.
@@ -356,62 +377,64 @@ pub fn find_key(
     id: KeyId,
     filter: &KeyFilter,
 ) -> Viewed<Option<KeyListing>> {
-    view(basis, caller, Operation::ListKeys, || {
-        let (mut reads, row) = (ReadSet::default(), RowId::key(id));
-        if !filter.tags.is_empty() {
-            let tags = reads.find::<KeyTags>(basis.rows, row)?;
-            if !tags.is_some_and(|tags| filter.fits_tags(&tags)) {
-                return Ok(Ok(None));
-            }
-        }
-        let key = reads.find::<Key>(basis.rows, row)?;
-        let fits = |key: &Key| filter.fits_kind(key.state, key.spec, key.usage);
-        let Some(key) = key.filter(|key| fits(key)) else { return Ok(Ok(None)) };
-        let shows = |operation: Operation, target| {
-            let ask = operation.into();
-            require_no_denial(&mut Reading::by(basis, caller), caller, ask, target)
-                .map(|it| it.is_ok())
-        };
-        if !filter.tags.is_empty() && !shows(Operation::ListResourceTags, Target::Key(&key))? {
+    or_return!(filter.permitted(basis, caller)?);
+    let (mut reads, row) = (ReadSet::default(), RowId::key(id));
+    if !filter.tags.is_empty() {
+        let tags = reads.find::<KeyTags>(basis.rows, row)?;
+        if !tags.is_some_and(|tags| filter.fits_tags(&tags)) {
             return Ok(Ok(None));
         }
-        let mut aliases = reads.find::<KeyAliases>(basis.rows, row)?;
-        if aliases.is_some() && !shows(Operation::ListAliases, Target::Account)? {
-            aliases = None;
-        }
-        let is_described =
-            !key.description.is_empty() && shows(Operation::DescribeKey, Target::Key(&key))?;
-        let aliases = aliases.as_deref().cloned().unwrap_or_default();
-        if !filter.words.is_empty() {
-            let mut texts: Vec<_> =
-                aliases.0.iter().map(|name| folded(without_prefix(name))).collect();
-            texts.extend(is_described.then(|| folded(&key.description)));
-            if let Some(tags) = reads.find::<KeyTags>(basis.rows, row)?
-                && shows(Operation::ListResourceTags, Target::Key(&key))?
-            {
-                texts.extend(tags.0.iter().map(|(key, value)| folded(&format!("{key}={value}"))));
-            }
-            let id = id.to_string();
-            if !filter.words.iter().all(|word| word.fits(&id, &texts)) {
-                return Ok(Ok(None));
+    }
+    let key = reads.find::<Key>(basis.rows, row)?;
+    let fits = |key: &Key| filter.fits_kind(key.state, key.spec, key.usage);
+    let Some(key) = key.filter(|key| fits(key)) else { return Ok(Ok(None)) };
+    let shows = |operation: Operation, target| {
+        let ask = operation.into();
+        require_no_denial(&mut Reading::by(basis, caller), caller, ask, target).map(|it| it.is_ok())
+    };
+    if !filter.tags.is_empty() && !shows(Operation::ListResourceTags, Target::Key(&key))? {
+        return Ok(Ok(None));
+    }
+    let mut aliases =
+        reads.find::<KeyAliases>(basis.rows, row)?.as_deref().cloned().unwrap_or_default();
+    if !aliases.0.is_empty() && !shows(Operation::ListAliases, Target::Account)? {
+        for name in std::mem::take(&mut aliases.0) {
+            if ListScope::new(basis, caller, Operation::ListAliases, &name)?.is_ok() {
+                aliases.0.insert(name);
             }
         }
-        let listing = filter.fits_aliases(&aliases).then(|| KeyListing {
-            id,
-            state: key.state,
-            spec: key.spec,
-            usage: key.usage,
-            created: key.created,
-            manager: key.manager,
-            description: if is_described { key.description.clone() } else { String::new() },
-            aliases: aliases.0.into_iter().collect(),
-            origin: key.origin,
-            deletion: key.deletion.map(|deletion| deletion.date),
-            valid_to: key.valid_to,
-            is_multi_region: key.multi_region.is_some(),
-        });
-        Ok(Ok(listing))
-    })
+    }
+    let is_described =
+        !key.description.is_empty() && shows(Operation::DescribeKey, Target::Key(&key))?;
+
+    if !filter.words.is_empty() {
+        let mut texts: Vec<_> = aliases.0.iter().map(|name| folded(without_prefix(name))).collect();
+        texts.extend(is_described.then(|| folded(&key.description)));
+        if let Some(tags) = reads.find::<KeyTags>(basis.rows, row)?
+            && shows(Operation::ListResourceTags, Target::Key(&key))?
+        {
+            texts.extend(tags.0.iter().map(|(key, value)| folded(&format!("{key}={value}"))));
+        }
+        let id = id.to_string();
+        if !filter.words.iter().all(|word| word.fits(&id, &texts)) {
+            return Ok(Ok(None));
+        }
+    }
+    let listing = filter.fits_aliases(&aliases).then(|| KeyListing {
+        id,
+        state: key.state,
+        spec: key.spec,
+        usage: key.usage,
+        created: key.created,
+        manager: key.manager,
+        description: if is_described { key.description.clone() } else { String::new() },
+        aliases: aliases.0.into_iter().collect(),
+        origin: key.origin,
+        deletion: key.deletion.map(|deletion| deletion.date),
+        valid_to: key.valid_to,
+        is_multi_region: key.multi_region.is_some(),
+    });
+    Ok(Ok(listing))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_audit::Operation;
 use strongroom_base::limits;
-use strongroom_policy as policy;
+use strongroom_policy::{self as policy, Action};
 
 use crate::{
     access::{
@@ -135,8 +135,50 @@ impl TagKeys {
         left.map(|(key, value)| (key.clone(), value.clone())).collect()
     }
 
-    fn details(&self) -> Vec<Detail<'_>> {
+    pub(crate) fn details(&self) -> Vec<Detail<'_>> {
         self.0.iter().map(|key| Detail::of(policy::Key::TagKeys, key.as_str())).collect()
+    }
+}
+
+/// Tags to add and to remove in one request. No `Debug`.
+pub struct TagChange {
+    pub(crate) added: Tags,
+    pub(crate) removed: Option<TagKeys>,
+}
+
+impl TagChange {
+    /// Checks the keys of the request's `removed_tag_keys`.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::InvalidArgument`].
+    pub fn new(added: Tags, removed: Vec<String>) -> Result<Self, Refusal> {
+        let removed = (!removed.is_empty()).then(|| TagKeys::new("removed_tag_keys", removed));
+        Ok(Self { added, removed: removed.transpose()? })
+    }
+
+    /// Those of both actions that it needs, each with its values of condition keys.
+    pub(crate) fn actions(&self, tag: Action, untag: Action) -> Vec<(Action, Vec<Detail<'_>>)> {
+        let adding = (!self.added.is_empty()).then(|| (tag, self.added.details()));
+        adding
+            .into_iter()
+            .chain(self.removed.as_ref().map(|keys| (untag, keys.details())))
+            .collect()
+    }
+
+    pub(crate) fn apply(&self, tags: &mut BTreeMap<String, String>) -> Result<(), Refusal> {
+        if let Some(keys) = &self.removed {
+            *tags = keys.removed_from(tags);
+        }
+        *tags = self.added.added_to(tags);
+        if fit(tags) { Ok(()) } else { Err(Refusal::LimitExceeded(Limit::UserTags)) }
+    }
+
+    /// Adds it to what a second person sees.
+    pub(crate) fn describe(&self, request: ChangeRequest) -> ChangeRequest {
+        request
+            .with_tags(&self.added.0)
+            .with_each("removed_tag", self.removed.iter().flat_map(|keys| &keys.0))
     }
 }
 
@@ -252,10 +294,9 @@ fn change(
     if !changed.fits() {
         return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Tags)));
     }
-    let request = changed.0.iter().fold(
-        ChangeRequest::new(ask.operation).with("key", basis.cluster.arn(key.id)),
-        |request, (key, value)| request.with(&format!("tag {key}"), value),
-    );
+    let request = ChangeRequest::new(ask.operation)
+        .with("key", basis.cluster.arn(key.id))
+        .with_tags(&changed.0);
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }

@@ -43,8 +43,12 @@ pub struct Principal {
     pub only_certificates: Option<BTreeSet<CertificateId>>,
     /// How often the sessions that it began were revoked.
     pub session_revocations: u64,
-    /// Whether it was deleted. Nobody else gets its name.
+    /// Whether it was deleted.
     pub deleted: bool,
+    /// The deleted principal that had its name.
+    pub predecessor: Option<PrincipalId>,
+    /// Documents and grants of an older generation mean a predecessor by its name.
+    pub name_generation: u64,
 }
 
 /// What a principal is.
@@ -59,6 +63,14 @@ pub enum PrincipalKind {
 
 impl PrincipalKind {
     const ALL: [Self; 2] = [Self::User, Self::Role];
+
+    /// As in ARNs.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::User => "user",
+            Self::Role => "role",
+        }
+    }
 }
 
 impl Principal {
@@ -77,6 +89,8 @@ impl Principal {
             certificate_ids: self.only_certificates.iter().flatten().map(|id| id.0).collect(),
             session_revocations: self.session_revocations,
             deleted: self.deleted,
+            predecessor_id: self.predecessor.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
+            name_generation: self.name_generation,
         })
     }
 
@@ -101,6 +115,11 @@ impl Principal {
                 .then(|| row.certificate_ids.into_iter().map(CertificateId).collect()),
             session_revocations: row.session_revocations,
             deleted: row.deleted,
+            predecessor: match row.predecessor_id.as_slice() {
+                [] => None,
+                id => Some(format::principal_id("predecessor_id", id)?),
+            },
+            name_generation: row.name_generation,
         })
     }
 }
@@ -274,13 +293,20 @@ pub struct Rules {
     pub groups: BTreeSet<String>,
     /// Name of the policy that limits what all others can allow.
     pub boundary: Option<String>,
+    /// Names of its inline policies.
+    pub inline: BTreeSet<String>,
 }
 
 impl Rules {
     /// Whether no policy applies.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.policies.is_empty() && self.groups.is_empty() && self.boundary.is_none()
+        !self.can_allow() && self.boundary.is_none()
+    }
+
+    /// Whether it has more than a boundary.
+    pub(crate) fn can_allow(&self) -> bool {
+        !(self.policies.is_empty() && self.inline.is_empty() && self.groups.is_empty())
     }
 }
 
@@ -361,6 +387,7 @@ impl Attachments {
             generation: self.generation,
             since: self.roles.iter().map(|(_, since)| since.0).collect(),
             policies: self.rules.policies.iter().cloned().collect(),
+            inline_policies: self.rules.inline.iter().cloned().collect(),
             groups: self.rules.groups.iter().cloned().collect(),
             boundary: self.rules.boundary.clone().unwrap_or_default(),
             detached: self.detached.iter().map(|role| role.number()).collect(),
@@ -382,6 +409,7 @@ impl Attachments {
         }
         let rules = Rules {
             policies: names(ROW, "policies", row.policies)?,
+            inline: names(ROW, "inline_policies", row.inline_policies)?,
             groups: names(ROW, "groups", row.groups)?,
             boundary: Some(row.boundary).filter(|name| !name.is_empty()),
         };

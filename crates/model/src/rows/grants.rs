@@ -6,7 +6,7 @@ use strongroom_base::{GrantId, KeyId, PrincipalId, UnixMillis};
 use strongroom_policy::{self as policy, Constraint};
 use strongroom_store_proto::{self as format, store};
 
-use super::{field, row_id};
+use super::{Principal, field, row_id};
 use crate::{cluster::RecordError, rows::tables::RowId};
 
 /// The grantees of a key, by the ids of their rows.
@@ -60,9 +60,21 @@ pub struct Grant {
     pub created_by: PrincipalId,
     /// The same, ready to be evaluated.
     pub rule: policy::Grant,
+    /// The generation of names when it was written.
+    pub name_generation: u64,
 }
 
 impl Grantee {
+    /// Its grants without those that were made for an earlier holder of the principal's name.
+    pub(crate) fn meant_for<'a>(
+        &'a self,
+        principal: &'a Principal,
+    ) -> impl Iterator<Item = &'a Grant> {
+        self.grants.iter().filter(|grant| {
+            grant.name_generation >= principal.name_generation || self.grantee.ends_with(":root")
+        })
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::GranteeRow {
             key_id: self.key.as_bytes().to_vec(),
@@ -107,6 +119,7 @@ impl Grant {
             constraint,
             context: pairs.into_iter().flatten().map(pair).collect(),
             created_ms: self.created.0,
+            name_generation: self.name_generation,
             created_by: self.created_by.as_bytes().to_vec(),
         }
     }
@@ -137,6 +150,7 @@ impl Grant {
             operations,
             constraint,
             created: UnixMillis(stored.created_ms),
+            name_generation: stored.name_generation,
             created_by: format::principal_id("created_by", &stored.created_by)?,
             rule: rule.map_err(|_| field(ROW, "operations"))?,
         })

@@ -1,6 +1,6 @@
 //! Rows of access keys, and of the trust that lets callers assume roles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::{PrincipalId, UnixMillis, limits};
 use strongroom_crypto::{AccessKeyId, AccessKeySecret, SecretBytes};
@@ -11,7 +11,10 @@ use super::{
     field,
     policies::{document, names},
 };
-use crate::cluster::RecordError;
+use crate::{
+    cluster::RecordError,
+    rows::names::{stored_tags, tags},
+};
 
 /// An access key of a user. No `Debug`: it has a secret.
 pub struct UserAccessKey {
@@ -92,15 +95,26 @@ pub struct IdentityProvider {
     pub ca: String,
     /// Creation, by the deciding node's clock.
     pub created: UnixMillis,
+    /// Tags: values by keys.
+    pub tags: BTreeMap<String, String>,
+    /// What clients of AWS IAM have set. No certificate is trusted because of them.
+    pub thumbprints: Vec<String>,
 }
 
 impl IdentityProvider {
+    /// Its size as stored, before it is sealed.
+    pub(crate) fn size(&self) -> usize {
+        self.encode().len()
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::IdentityProviderRow {
             issuer: self.issuer.clone(),
             audiences: self.audiences.iter().cloned().collect(),
             keys: self.keys.clone(),
             ca: self.ca.clone(),
+            tags: stored_tags(&self.tags),
+            thumbprints: self.thumbprints.clone(),
             created_ms: self.created.0,
         })
     }
@@ -113,6 +127,8 @@ impl IdentityProvider {
             audiences: names(ROW, "audiences", row.audiences)?,
             keys: row.keys,
             ca: row.ca,
+            tags: tags(ROW, row.tags)?,
+            thumbprints: row.thumbprints,
             created: UnixMillis(row.created_ms),
         })
     }
@@ -131,6 +147,8 @@ pub struct RoleTrust {
     pub description: String,
     /// How often all sessions were revoked.
     pub revocations: u64,
+    /// The generation of names when it was written.
+    pub name_generation: u64,
 }
 
 impl RoleTrust {
@@ -140,6 +158,7 @@ impl RoleTrust {
             session_seconds_max: self.session_seconds_max,
             description: self.description.clone(),
             revocations: self.revocations,
+            name_generation: self.name_generation,
         })
     }
 
@@ -155,6 +174,7 @@ impl RoleTrust {
             session_seconds_max: row.session_seconds_max,
             description: row.description,
             revocations: row.revocations,
+            name_generation: row.name_generation,
         })
     }
 }

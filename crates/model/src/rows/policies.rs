@@ -1,13 +1,16 @@
 //! Rows of policies, groups, and their users.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_base::UnixMillis;
 use strongroom_policy::{Document, Kind};
 use strongroom_store_proto::{self as format, store};
 
 use super::field;
-use crate::cluster::RecordError;
+use crate::{
+    cluster::RecordError,
+    rows::names::{stored_tags, tags},
+};
 
 /// An identity-based policy, read when the row was opened. No `Debug`: names reach no trace.
 pub struct Policy {
@@ -21,6 +24,8 @@ pub struct Policy {
     pub created: UnixMillis,
     /// When the document was last replaced.
     pub updated: UnixMillis,
+    /// What stands before the name in its ARN, such as `team/`; empty for most.
+    pub path: String,
 }
 
 impl Policy {
@@ -29,6 +34,7 @@ impl Policy {
             name: self.name.clone(),
             document: self.text.clone(),
             created_ms: self.created.0,
+            path: self.path.clone(),
             updated_ms: self.updated.0,
         })
     }
@@ -41,6 +47,7 @@ impl Policy {
             name: row.name,
             text: row.document,
             created: UnixMillis(row.created_ms),
+            path: row.path,
             updated: UnixMillis(row.updated_ms),
         })
     }
@@ -52,17 +59,26 @@ pub struct KeyPolicy {
     pub text: String,
     /// The same, ready to be evaluated.
     pub document: Document,
+    /// The generation of names when it was written.
+    pub name_generation: u64,
 }
 
 impl KeyPolicy {
     pub(super) fn encode(&self) -> Vec<u8> {
-        format::encode(&store::KeyPolicyRow { document: self.text.clone() })
+        format::encode(&store::KeyPolicyRow {
+            document: self.text.clone(),
+            name_generation: self.name_generation,
+        })
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         const ROW: &str = "KeyPolicyRow";
         let row: store::KeyPolicyRow = format::decode(ROW, bytes)?;
-        Ok(Self { document: document(ROW, Kind::Key, &row.document)?, text: row.document })
+        Ok(Self {
+            document: document(ROW, Kind::Key, &row.document)?,
+            name_generation: row.name_generation,
+            text: row.document,
+        })
     }
 }
 
@@ -79,12 +95,21 @@ pub struct Group {
     pub policies: BTreeSet<String>,
     /// Creation, by the deciding node's clock.
     pub created: UnixMillis,
+    /// What stands before the name in its ARN, such as `team/`; empty for most.
+    pub path: String,
+    /// Names of its inline policies.
+    pub inline: BTreeSet<String>,
+    /// Tags: values by keys.
+    pub tags: BTreeMap<String, String>,
 }
 
 impl Group {
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::GroupRow {
             name: self.name.clone(),
+            path: self.path.clone(),
+            inline_policies: self.inline.iter().cloned().collect(),
+            tags: stored_tags(&self.tags),
             policies: self.policies.iter().cloned().collect(),
             created_ms: self.created.0,
         })
@@ -95,6 +120,9 @@ impl Group {
         let row: store::GroupRow = format::decode(ROW, bytes)?;
         Ok(Self {
             name: row.name,
+            path: row.path,
+            inline: names(ROW, "inline_policies", row.inline_policies)?,
+            tags: tags(ROW, row.tags)?,
             policies: names(ROW, "policies", row.policies)?,
             created: UnixMillis(row.created_ms),
         })
@@ -157,6 +185,7 @@ mod tests {
     fn a_row_with_a_document_that_is_none_is_refused() {
         let row = |document: &str| {
             Policy::decode(&format::encode(&store::PolicyRow {
+                path: String::new(),
                 name: "p".into(),
                 document: document.into(),
                 created_ms: 1,
@@ -167,7 +196,8 @@ mod tests {
         let read = row(text).unwrap_or_else(|error| panic!("{error}"));
         assert!(Policy::decode(&read.encode()).is_ok_and(|again| again.text == text));
         assert_eq!(row("{}").err(), Some(field("PolicyRow", "document")));
-        let key = format::encode(&store::KeyPolicyRow { document: text.into() });
+        let key =
+            format::encode(&store::KeyPolicyRow { document: text.into(), name_generation: 0 });
         // The policy of a key names principals.
         assert_eq!(KeyPolicy::decode(&key).err(), Some(field("KeyPolicyRow", "document")));
     }

@@ -243,6 +243,14 @@ impl ReadSet {
         }
     }
 
+    /// All rows of one table that were read and found.
+    pub(crate) fn all_seen<'a, T: Row + 'a>(&'a self) -> impl Iterator<Item = &'a T> {
+        self.rows.iter().filter_map(|read| match &read.seen {
+            Seen::Opened(opened) => T::of(&opened.row),
+            Seen::Absent | Seen::Sealed(_) => None,
+        })
+    }
+
     /// Reads a row that was not read before.
     pub(crate) fn open(
         &mut self,

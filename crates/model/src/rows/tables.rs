@@ -100,11 +100,21 @@ pub enum RowTable {
     KmipCounts = 51,
     /// Certificates of callers; row id: their id.
     Certificates = 52,
+    /// That policies decide about single identities; one row: [`RowId::only`].
+    IamPermissions = 53,
+    /// Orders documents and reused names; one row: [`RowId::only`].
+    NameGeneration = 54,
+    /// Descriptions, tags and lists of versions; row id: as in [`RowTable::Policies`].
+    PolicyDetails = 55,
+    /// Versions that are not in force; row id: HMAC of name and number.
+    PolicyVersions = 56,
+    /// Inline policies; row id: HMAC of the owner's row id and the name.
+    InlinePolicies = 57,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 43] = [
+    pub const ALL: [Self; 48] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -148,6 +158,11 @@ impl RowTable {
         Self::KmipNames,
         Self::KmipCounts,
         Self::Certificates,
+        Self::IamPermissions,
+        Self::NameGeneration,
+        Self::PolicyDetails,
+        Self::PolicyVersions,
+        Self::InlinePolicies,
     ];
 
     /// Tables whose rows are key material: deleted rows are also erased from the files.
@@ -215,6 +230,11 @@ impl RowTable {
             Self::KmipNames => "names of KMIP objects",
             Self::KmipCounts => "numbers of KMIP objects",
             Self::Certificates => "certificates",
+            Self::IamPermissions => "IAM permissions",
+            Self::NameGeneration => "the generation of names",
+            Self::PolicyDetails => "details of policies",
+            Self::PolicyVersions => "versions of policies",
+            Self::InlinePolicies => "inline policies",
         }
     }
 }

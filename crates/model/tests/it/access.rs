@@ -8,7 +8,7 @@ use strongroom_model::{
 };
 use strongroom_state::Verdict;
 
-use crate::world::{World, operations, token_of};
+use crate::world::{World, operations, token_of, whole_list};
 
 fn name(name: &str) -> PrincipalReference {
     PrincipalReference::parse("principal", name).unwrap()
@@ -93,7 +93,13 @@ fn a_revoked_token_is_nobody_and_its_attempt_in_flight_is_superseded() {
     let again = revoke_token(&world.now.basis(), &by, RevokeToken::One(token_of(&caller)));
     assert_eq!(world.commit(again), Err(Refusal::TokenNotFound));
     assert_eq!(
-        view_token(&world.now.basis(), &by, token_of(&caller)).unwrap().unwrap().map(|_| ()),
+        view_token(
+            &world.now.basis(),
+            &whole_list(&world.now.basis(), &by, Operation::ListTokens),
+            token_of(&caller)
+        )
+        .unwrap()
+        .map(|_| ()),
         None
     );
 }
@@ -144,8 +150,13 @@ fn revoking_the_administrators_tokens_spares_the_one_that_does_it() {
     world.commit(revoked).unwrap();
     assert_eq!(world.now.try_login(&root).err(), Some(Rejection::RevokedByRole));
     let spared = world.now.login(&second);
-    let view =
-        view_token(&world.now.basis(), &spared, token_of(&spared)).unwrap().unwrap().unwrap();
+    let view = view_token(
+        &world.now.basis(),
+        &whole_list(&world.now.basis(), &spared, Operation::ListTokens),
+        token_of(&spared),
+    )
+    .unwrap()
+    .unwrap();
     assert!(view.valid);
 }
 

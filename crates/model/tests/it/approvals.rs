@@ -5,14 +5,15 @@ use strongroom_base::{ChangeId, NodeId};
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
     AliasName, ApprovalRule, AssumeRole, Authenticated, Basis, CheckedDocument, Cluster,
-    CreateToken, Decided, GroupName, MemberChange, Members, NewKeyPolicy, PolicyHolder, PolicyName,
-    Presented, PrincipalName, PrincipalReference, ReadError, Refusal, Role, RoleSettings,
-    ScheduleKeyDeletion, SessionName, approval_rule, approve_change, assume_role, attach_policy,
-    attach_role, authenticate, change_members, change_membership, create_access_key, create_alias,
-    create_group, create_role, create_token, create_user, delete_policy, detach_role, disable_key,
-    grant_emergency_access, pending_changes, put_identity_provider, put_key_policy, put_policy,
-    reject_change, renew_token, revoke_sessions, schedule_key_deletion, set_approval_rule,
-    set_certificate_login, set_permissions_boundary, tag_resource, tag_user, update_role,
+    CreateToken, Decided, EntityOptions, GroupName, MemberChange, Members, NewKeyPolicy,
+    PolicyHolder, PolicyName, Presented, PrincipalName, PrincipalReference, ReadError, Refusal,
+    Role, RoleSettings, ScheduleKeyDeletion, SessionName, approval_rule, approve_change,
+    assume_role, attach_policy, attach_role, authenticate, change_members, change_membership,
+    create_access_key, create_alias, create_group, create_role, create_token, create_user,
+    delete_policy, detach_role, disable_key, grant_emergency_access, pending_changes,
+    put_identity_provider, put_key_policy, put_policy, reject_change, renew_token, revoke_sessions,
+    schedule_key_deletion, set_approval_rule, set_certificate_login, set_permissions_boundary,
+    tag_resource, tag_user, update_role,
 };
 use strongroom_policy::Kind;
 
@@ -187,7 +188,7 @@ fn a_session_counts_for_who_began_it() {
     let ops = named("ops");
     world
         .with_approval(&root, &ann, |basis, by, entropy| {
-            create_role(basis, by, &ops, &settings, entropy)
+            create_role(basis, by, &ops, &EntityOptions::default(), &settings, entropy)
         })
         .unwrap();
     let holder = PolicyHolder::User(principal("role/ops"));
@@ -328,13 +329,19 @@ fn whatever_gives_access_needs_a_second_person() {
         "Principal": {"AWS": "000000000000"}}}"#;
     let settings = || RoleSettings::new(Some(trust.to_owned()), None, None).unwrap();
     let group = GroupName::new("group", "g").unwrap_or_else(|it| panic!("{it}"));
-    world.administer(&root, |basis, by, _| create_group(basis, by, &group)).unwrap();
     world
-        .administer(&root, |basis, by, entropy| create_user(basis, by, &named("eve"), entropy))
+        .administer(&root, |basis, by, _| {
+            create_group(basis, by, &group, &EntityOptions::default())
+        })
+        .unwrap();
+    world
+        .administer(&root, |basis, by, entropy| {
+            create_user(basis, by, &named("eve"), &EntityOptions::default(), entropy)
+        })
         .unwrap();
     world
         .with_approval(&root, &ann, |basis, by, entropy| {
-            create_role(basis, by, &named("ops"), &settings(), entropy)
+            create_role(basis, by, &named("ops"), &EntityOptions::default(), &settings(), entropy)
         })
         .unwrap();
     let (eve, managed) = (principal("eve"), policy("strongroom/KeyUser"));
@@ -364,7 +371,7 @@ fn whatever_gives_access_needs_a_second_person() {
         (
             Operation::SetPermissionsBoundary,
             Box::new(|basis, by, _| {
-                refused(set_permissions_boundary(basis, by, &eve, Some(&managed)))
+                refused(set_permissions_boundary(basis, by, &eve, Some(&managed), false))
             }),
         ),
         (
@@ -440,7 +447,14 @@ fn whatever_gives_access_needs_a_second_person() {
         (
             Operation::CreateRole,
             Box::new(|basis, by, entropy| {
-                refused(create_role(basis, by, &named("more"), &settings(), entropy))
+                refused(create_role(
+                    basis,
+                    by,
+                    &named("more"),
+                    &EntityOptions::default(),
+                    &settings(),
+                    entropy,
+                ))
             }),
         ),
         (

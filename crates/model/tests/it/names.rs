@@ -11,7 +11,7 @@ use strongroom_model::{
 };
 use strongroom_state::Verdict;
 
-use crate::world::{World, alias, context, key_ref, tags};
+use crate::world::{World, alias, context, key_ref, tags, whole_list};
 
 fn reference(text: &str) -> KeyReference {
     KeyReference::parse("key_id", text).unwrap()
@@ -25,7 +25,12 @@ fn named(world: &mut World, root: &TokenSecret, name: &str, key: KeyId) -> Resul
 
 fn names(world: &World, root: &TokenSecret, key: KeyId) -> Vec<String> {
     let by = world.now.login(root);
-    let aliases = aliases_of_key(&world.now.basis(), &by, &key_ref(key)).unwrap();
+    let aliases = aliases_of_key(
+        &world.now.basis(),
+        &whole_list(&world.now.basis(), &by, Operation::ListAliases),
+        &key_ref(key),
+    )
+    .unwrap();
     aliases.unwrap().into_iter().map(|a| a.name).collect()
 }
 
@@ -170,10 +175,20 @@ fn an_alias_in_a_list_tells_when_it_was_made_and_last_given_a_key() {
     world.commit(updated).unwrap();
     let basis = world.now.basis();
     let row = basis.index.name(strongroom_model::RowTable::Aliases, b"alias/a");
-    let view = view_alias(&basis, &by, row).unwrap().unwrap().unwrap_or_else(|| panic!("gone"));
+    let view = view_alias(&basis, &whole_list(&basis, &by, Operation::ListAliases), row)
+        .unwrap()
+        .unwrap_or_else(|| panic!("gone"));
     assert_eq!((view.key, view.updated.0 - view.created.0), (two, 5));
     assert_eq!(view.arn, "arn:aws:kms:local:000000000000:alias/a");
-    assert!(view_alias(&basis, &by, RowId::hashed([9; 32])).unwrap().is_ok_and(|a| a.is_none()));
+    assert!(
+        view_alias(
+            &basis,
+            &whole_list(&basis, &by, Operation::ListAliases),
+            RowId::hashed([9; 32])
+        )
+        .unwrap()
+        .is_none()
+    );
 }
 
 #[test]

@@ -47,6 +47,7 @@ impl Case {
         });
         let (key_id, (blob, context, held)) = (key.to_string(), Default::default());
         let request = ObjectAccess {
+            name_generation: 0,
             proof: Arc::new(made.ok().unwrap()),
             address: [192, 0, 2, 1].into(),
             action: Action::PutObject,

@@ -4,11 +4,12 @@ use strongroom_audit::{Kind, Operation, Reason};
 use strongroom_base::{KeyId, PrincipalId};
 use strongroom_crypto::TokenSecret;
 use strongroom_model::{
-    CheckedDocument, CreateKey, DataKeys, DataKeysRequest, Decided, GroupName, KeyReference,
-    NewKeyPolicy, PolicyHolder, PolicyName, PrincipalReference, Refusal, Role, Simulate,
-    attach_policy, change_membership, create_alias, create_group, create_key, delete_group,
-    delete_policy, describe_key, detach_role, generate_data_keys, get_key_policy, get_policy,
-    list_resource_tags, put_key_policy, put_policy, set_permissions_boundary, simulate, tag_user,
+    CheckedDocument, CreateKey, DataKeys, DataKeysRequest, Decided, EntityOptions, GroupName,
+    KeyReference, NewKeyPolicy, PolicyHolder, PolicyName, PrincipalReference, Refusal, Role,
+    Simulate, attach_policy, change_membership, create_alias, create_group, create_key,
+    delete_group, delete_policy, describe_key, detach_role, generate_data_keys, get_key_policy,
+    get_policy, list_resource_tags, put_key_policy, put_policy, set_permissions_boundary, simulate,
+    tag_user,
 };
 use strongroom_policy::Kind as Document;
 use strongroom_state::Verdict;
@@ -172,7 +173,7 @@ fn a_right_that_is_taken_away_anywhere_ends_what_was_decided_with_it() {
         ("the boundary", |world, root| {
             let limit = policy("strongroom/Auditor");
             let limited = world.administer(root, |basis, by, _| {
-                set_permissions_boundary(basis, by, &user("app"), Some(&limit))
+                set_permissions_boundary(basis, by, &user("app"), Some(&limit), false)
             });
             limited.unwrap();
         }),
@@ -197,7 +198,11 @@ fn a_right_that_is_taken_away_anywhere_ends_what_was_decided_with_it() {
         let key = world.key(&root);
         let app = world.token(&root, "app", Role::Policy, 0);
         world.put(&root, "use", statement("Allow", "kms:GenerateDataKey", ""));
-        world.administer(&root, |basis, by, _| create_group(basis, by, &group("apps"))).unwrap();
+        world
+            .administer(&root, |basis, by, _| {
+                create_group(basis, by, &group("apps"), &EntityOptions::default())
+            })
+            .unwrap();
         world.attach(&root, "use", &PolicyHolder::Group(group("apps")));
         let joined = world.administer(&root, |basis, by, _| {
             change_membership(basis, by, &group("apps"), &user("app"), true)
@@ -288,7 +293,11 @@ fn a_policy_or_group_that_is_in_use_stays() {
     let (mut world, root) = World::new();
     world.token(&root, "app", Role::Policy, 0);
     world.put(&root, "use", statement("Allow", "kms:*", ""));
-    world.administer(&root, |basis, by, _| create_group(basis, by, &group("apps"))).unwrap();
+    world
+        .administer(&root, |basis, by, _| {
+            create_group(basis, by, &group("apps"), &EntityOptions::default())
+        })
+        .unwrap();
     world.attach(&root, "use", &PolicyHolder::Group(group("apps")));
     world.attach(&root, "use", &PolicyHolder::User(user("app")));
     let delete = |world: &mut World| {

@@ -9,19 +9,19 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_base::KeyId;
 use strongroom_crypto::{AccessKey, AccessKeyId, TokenSecret};
 use strongroom_model::{
-    AssumeRole, Authenticated, DataKeysRequest, NewSession, PolicyHolder, Presented, PrincipalName,
-    Refusal, Rejection, Role, RoleSettings, SessionName, WebIdentity, assume_role, attach_policy,
-    attach_role, authenticate, create_access_key, create_role, create_token, create_user,
-    delete_access_key, delete_identity_provider, delete_role, delete_user, detach_role,
-    find_identity_provider, generate_data_keys, list_access_keys, put_identity_provider,
-    revoke_sessions, role_reference, set_access_key_active, set_certificate_login, update_role,
-    view_role, view_user,
+    AssumeRole, Authenticated, DataKeysRequest, EntityOptions, NewSession, PolicyHolder, Presented,
+    PrincipalName, Refusal, Rejection, Role, RoleSettings, RowId, SessionName, WebIdentity,
+    assume_role, attach_policy, attach_role, authenticate, create_access_key, create_role,
+    create_token, create_user, delete_access_key, delete_identity_provider, delete_role,
+    delete_user, detach_role, find_identity_provider, generate_data_keys, list_access_keys,
+    put_identity_provider, revoke_sessions, role_reference, set_access_key_active,
+    set_certificate_login, update_role, view_role, view_user,
 };
 use strongroom_state::Verdict;
 
 use crate::{
     policies::{policy, statement, user},
-    world::{World, context, key_ref},
+    world::{World, context, key_ref, whole_list},
 };
 
 fn name(name: &str) -> PrincipalName {
@@ -66,7 +66,14 @@ impl World {
 
     fn role(&mut self, root: &TokenSecret, role: &str, trust: &str) {
         let made = self.administer(root, |basis, by, entropy| {
-            create_role(basis, by, &name(role), &settings(trust), entropy)
+            create_role(
+                basis,
+                by,
+                &name(role),
+                &EntityOptions::default(),
+                &settings(trust),
+                entropy,
+            )
         });
         made.unwrap_or_else(|refusal| panic!("{refusal}"));
     }
@@ -138,10 +145,18 @@ fn revoked_sessions_and_those_of_a_deleted_role_end_and_supersede_what_they_bega
     world.administer(&root, |basis, by, _| delete_role(basis, by, &role)).ok().unwrap();
     let gone = world.enter(Presented::AccessKey(&session.key));
     assert_eq!(gone.err(), Some(Rejection::Unknown));
-    let taken = world.administer(&root, |basis, by, entropy| {
-        create_role(basis, by, &name("worker"), &settings(&trust(APP, "")), entropy)
+    let reused = world.administer(&root, |basis, by, entropy| {
+        create_role(
+            basis,
+            by,
+            &name("worker"),
+            &EntityOptions::default(),
+            &settings(&trust(APP, "")),
+            entropy,
+        )
     });
-    assert_eq!(taken.unwrap_err(), Refusal::PrincipalDeleted);
+    reused.unwrap();
+    assert_eq!(world.enter(Presented::AccessKey(&session.key)).err(), Some(Rejection::Unknown));
 }
 
 #[test]
@@ -245,8 +260,9 @@ fn an_access_key_works_while_it_is_active_and_has_only_the_rights_of_policies() 
 #[test]
 fn a_certificate_is_enough_only_for_users_who_may_use_it_so() {
     let (mut world, root) = World::new();
-    let created =
-        world.administer(&root, |basis, by, entropy| create_user(basis, by, &name("app"), entropy));
+    let created = world.administer(&root, |basis, by, entropy| {
+        create_user(basis, by, &name("app"), &EntityOptions::default(), entropy)
+    });
     created.unwrap();
     let enter = |world: &World, name| world.enter(Presented::Certificate(name, None)).err();
     assert_eq!(enter(&world, "app"), Some(Rejection::Disabled));
@@ -284,16 +300,26 @@ fn a_deleted_user_is_gone_and_its_name_stays_taken() {
     assert_eq!(world.now.try_login(&app).err(), Some(Rejection::Detached));
     assert_eq!(delete(&mut world).unwrap_err(), Refusal::PrincipalNotFound);
     let by = world.now.login(&root);
-    assert!(view_user(&world.now.basis(), &by, id).unwrap().unwrap().is_none());
+    assert!(
+        view_user(
+            &world.now.basis(),
+            &whole_list(&world.now.basis(), &by, Operation::ListUsers),
+            RowId::principal(id)
+        )
+        .unwrap()
+        .is_none()
+    );
 
-    let again = strongroom_model::CreateToken::new("app", Role::User.number(), 0).ok().unwrap();
-    let again = world
-        .administer(&root, |basis, by, entropy| create_token(basis, by, &again, entropy))
-        .err();
-    assert_eq!(again, Some(Refusal::PrincipalDeleted));
     let attached =
         world.administer(&root, |basis, by, _| attach_role(basis, by, &user("app"), Role::User));
     assert_eq!(attached.unwrap_err(), Refusal::PrincipalNotFound);
+    let again = strongroom_model::CreateToken::new("app", Role::User.number(), 0).ok().unwrap();
+    assert!(
+        world
+            .administer(&root, |basis, by, entropy| create_token(basis, by, &again, entropy))
+            .is_ok()
+    );
+    assert_eq!(world.now.try_login(&app).err(), Some(Rejection::Detached));
     let own = world.administer(&root, |basis, by, _| delete_user(basis, by, &user("root")));
     assert_eq!(own.unwrap_err().reason(), Reason::LastAdministrator);
 }
@@ -305,8 +331,16 @@ fn roles_are_no_users() {
     let session = world.assume(&app, &asked("role/worker", 0, "", "")).ok().unwrap();
     let role = world.enter(Presented::AccessKey(&session.key)).unwrap().principal_id();
     let basis = world.now.basis();
-    assert!(view_user(&basis, &by, role).unwrap().unwrap().is_none());
-    assert!(view_role(&basis, &by, role).unwrap().unwrap().is_some());
+    assert!(
+        view_user(&basis, &whole_list(&basis, &by, Operation::ListUsers), RowId::principal(role))
+            .unwrap()
+            .is_none()
+    );
+    assert!(
+        view_role(&basis, &whole_list(&basis, &by, Operation::ListRoles), RowId::principal(role))
+            .unwrap()
+            .is_some()
+    );
     let id = user(&role.to_string());
     let refused = [
         attach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),

@@ -7,18 +7,18 @@ use strongroom_audit::Operation;
 use strongroom_base::KeyId;
 use strongroom_crypto::{SecretBytes, TokenSecret};
 use strongroom_model::{
-    DataKeysRequest, DecryptBatchRequest, DecryptRequest, Description, EnableKeyRotation,
-    EncryptRequest, KeyState, ListKeyRotations, ReEncryptRequest, Refusal, Role,
-    ScheduleKeyDeletion, StateRule, TagKeys, TypedRow, aliases_of_key, cancel_key_deletion,
-    create_alias, decrypt, decrypt_batch, delete_alias, describe_key, disable_key,
-    disable_key_rotation, enable_key, enable_key_rotation, encrypt, generate_data_keys,
-    key_for_last_usage, key_rotation_status, list_key_rotations, list_resource_tags, re_encrypt,
-    rotate_key_on_demand, schedule_key_deletion, state_after, state_rules, tag_resource,
-    untag_resource, update_alias, update_key_description,
+    Authenticated, Basis, DataKeysRequest, DecryptBatchRequest, DecryptRequest, Description,
+    EnableKeyRotation, EncryptRequest, KeyReference, KeyState, ListKeyRotations, ReEncryptRequest,
+    Refusal, Role, ScheduleKeyDeletion, StateRule, TagKeys, TypedRow, aliases_of_key,
+    cancel_key_deletion, create_alias, decrypt, decrypt_batch, delete_alias, describe_key,
+    disable_key, disable_key_rotation, enable_key, enable_key_rotation, encrypt,
+    generate_data_keys, key_for_last_usage, key_rotation_status, list_key_rotations,
+    list_resource_tags, re_encrypt, rotate_key_on_demand, schedule_key_deletion, state_after,
+    state_rules, tag_resource, untag_resource, update_alias, update_key_description,
 };
 use strongroom_state::Verdict;
 
-use crate::world::{World, alias, context, key_ref, tags};
+use crate::world::{World, alias, context, key_ref, tags, whole_list};
 
 /// Puts a key into a state, including those that no call leads to yet.
 fn put_into(world: &mut World, root: &TokenSecret, key: KeyId, state: KeyState) {
@@ -85,7 +85,7 @@ impl Case {
                 let request = ListKeyRotations { key, with_first: true, after, limit: 9 };
                 list_key_rotations(&basis, &by, &request).unwrap().map(drop)
             }
-            Op::ListAliases => aliases_of_key(&basis, &by, &key).unwrap().map(drop),
+            Op::ListAliases => list_aliases(&basis, &by, &key),
             Op::ListResourceTags => list_resource_tags(&basis, &by, &key).unwrap().map(drop),
             Op::CreateAlias => {
                 world.administer(root, |basis, by, _| create_alias(basis, by, &alias(NEW), &key))
@@ -243,4 +243,8 @@ fn the_page_shows_the_table() {
     let page = fs::read_to_string(page).unwrap();
     let table = tables();
     assert!(page.contains(&table), "docs/key-states.md must have this table:\n{table}");
+}
+
+fn list_aliases(basis: &Basis<'_>, by: &Authenticated, key: &KeyReference) -> Result<(), Refusal> {
+    aliases_of_key(basis, &whole_list(basis, by, Operation::ListAliases), key).unwrap().map(drop)
 }

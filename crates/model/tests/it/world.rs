@@ -15,9 +15,9 @@ use strongroom_crypto::{
 };
 use strongroom_model::{
     AliasName, Authenticated, Basis, Circumstances, Cluster, CreateKey, CreateToken, Decided,
-    Decision, EventView, Formation, InitTokenDigest, KeyReference, Leftover, NameIndex, Opened,
-    Partition, PlainRevisions, Presented, PrincipalName, ReadError, Refusal, Region, Rejection,
-    Role, RowId, RowTable, Rows, Scheduled, SealConfig, Sealer, Tags, TypedRow, Version,
+    Decision, EventView, Formation, InitTokenDigest, KeyReference, Leftover, ListScope, NameIndex,
+    Opened, Partition, PlainRevisions, Presented, PrincipalName, ReadError, Refusal, Region,
+    Rejection, Role, RowId, RowTable, Rows, Scheduled, SealConfig, Sealer, Tags, TypedRow, Version,
     authenticate, carry_out, complete_unseal, create_key, create_token, encode_leaf_only,
     encode_transaction, form,
 };
@@ -502,4 +502,8 @@ pub(crate) fn context(pairs: &[(&str, &str)]) -> Arc<Context> {
 /// Every operation that a role may be asked about.
 pub(crate) fn operations() -> impl Iterator<Item = Operation> {
     Operation::ALL.iter().copied()
+}
+
+pub(crate) fn whole_list(basis: &Basis<'_>, by: &Authenticated, operation: Operation) -> ListScope {
+    ListScope::new(basis, by, operation, "").unwrap().unwrap()
 }

@@ -35,6 +35,11 @@ impl From<Operation> for Ask<'_> {
 }
 
 impl<'a> Ask<'a> {
+    /// An operation that needs this action.
+    pub(crate) fn new(operation: Operation, action: Action) -> Self {
+        Self { action: Some(action), ..operation.into() }
+    }
+
     /// The details with this condition key.
     pub(crate) fn given(&self, key: policy::Key) -> impl Iterator<Item = &'a Detail<'a>> + use<'a> {
         self.details.iter().filter(move |detail| detail.key == key)

@@ -17,12 +17,12 @@ use crate::{
     access::{
         Authenticated, Login,
         grants::grants_of,
-        policies::{PolicyName, group_row},
+        policies::{PolicyName, group_row, inline::inline_row},
     },
     cluster::{Cluster, partition::Partition},
     decision::Reading,
     rows::{
-        Group, KeyPolicy, Policy,
+        Group, InlinePolicy, KeyPolicy, Policy,
         read::{Found, ReadError},
         tables::RowId,
     },
@@ -75,6 +75,7 @@ pub(crate) struct Documents {
 /// A policy that was read.
 enum Text {
     Own(Found<Policy>),
+    Inline(Found<InlinePolicy>),
     Managed(&'static Managed),
     Draft(Arc<(String, Document)>),
 }
@@ -110,9 +111,14 @@ impl Text {
         }
     }
 
+    fn inline(reading: &mut Reading<'_>, owner: RowId, name: &str) -> Result<Self, ReadError> {
+        reading.must_find(inline_row(reading.basis, owner, name)).map(Self::Inline)
+    }
+
     fn source(&self) -> Source<'_> {
         match self {
             Self::Own(policy) => Source { name: &policy.name, document: &policy.document },
+            Self::Inline(policy) => Source { name: &policy.label, document: &policy.document },
             Self::Managed(managed) => Source { name: &managed.name, document: &managed.document },
             Self::Draft(draft) => Source { name: &draft.0, document: &draft.1 },
         }
@@ -204,8 +210,15 @@ impl Documents {
         for name in &rules.policies {
             identity.push(Text::read(reading, name)?);
         }
+        for name in &rules.inline {
+            identity.push(Text::inline(reading, RowId::principal(caller.principal_id()), name)?);
+        }
         for group in &rules.groups {
-            let group = reading.must_find::<Group>(group_row(reading.basis, group))?;
+            let row = group_row(reading.basis, group);
+            let group = reading.must_find::<Group>(row)?;
+            for name in &group.inline {
+                identity.push(Text::inline(reading, row, name)?);
+            }
             for name in &group.policies {
                 identity.push(Text::read(reading, name)?);
             }
@@ -223,6 +236,11 @@ impl Documents {
         Ok(Self { names, identity, boundary, session })
     }
 
+    /// Whether an identity-based policy allows an action for some resources or requests.
+    pub(crate) fn can_allow(&self, action: Action) -> bool {
+        self.identity.iter().any(|text| text.source().document.can_allow(action))
+    }
+
     /// Decides about one action, and tells the result to `tell`.
     pub(crate) fn weigh<R>(
         &self,
@@ -237,12 +255,16 @@ impl Documents {
         let (key, resource) = match target {
             Target::Account => (None, "*".to_owned()),
             Target::Key(key) => (Some(key), cluster.arn_in(region, key.id)),
+            Target::Iam(resource) => (None, resource.arn.clone()),
             Target::NewKey => (None, cluster.any_key_arn(region)),
             Target::Missing(reference) => (None, reference.arn(cluster)),
             Target::Alias(name) => (None, cluster.alias_arn(name.as_str())),
             Target::Role { arn, .. } | Target::Object { arn, .. } => (None, arn.to_owned()),
         };
-        let shown = ask.alias.map(|alias| cluster.alias_arn(alias));
+        let shown = match target {
+            Target::Iam(resource) => Some(resource.shown.clone()),
+            _ => ask.alias.map(|alias| cluster.alias_arn(alias)),
+        };
         let own = match key {
             Some(key) if key.has_policy => {
                 Some(reading.must_find::<KeyPolicy>(RowId::key(key.id))?)
@@ -252,6 +274,11 @@ impl Documents {
         let default = default_document(cluster);
         let default = Source { name: "the default key policy", document: &default };
         let draft = reading.drafts.key.clone().filter(|_| key.is_some());
+        let written_in = match target {
+            Target::Role { found, .. } => found.map(|found| found.trust.name_generation),
+            Target::Object { name_generation, .. } => Some(name_generation),
+            _ => own.as_ref().filter(|_| draft.is_none()).map(|own| own.name_generation),
+        };
         let own = draft.as_deref().or(own.as_ref().map(|own| &own.document));
         let own = own.map(|document| Source { name: "the key policy", document });
         let explains = reading.explanations.is_some();
@@ -266,6 +293,16 @@ impl Documents {
             }
             _ => (Some(own.unwrap_or(default)), Some(default)),
         };
+        // A document from before the caller took its name over means somebody else by that name.
+        let caller = self.names.caller();
+        let is_older = |generation: u64| generation < by.principal.name_generation;
+        let older = resource_policy.filter(|_| written_in.is_some_and(is_older));
+        let narrowed = older.and_then(|source| source.document.without_favours_for(caller));
+        let resource_policy = resource_policy.map(|source| Source {
+            document: narrowed.as_ref().unwrap_or(source.document),
+            ..source
+        });
+
         let session = by.session().and_then(|session| session.policy.as_ref());
         let session = session.map(|document| Source { name: "the session policy", document });
         let session: Vec<_> =
@@ -280,7 +317,6 @@ impl Documents {
         };
 
         let (reading, failure) = (RefCell::new(reading), RefCell::new(None));
-        let caller = self.names.caller();
         let known = Known { reading: &reading, by, caller, ask, action, target, failure: &failure };
         let request = Request { caller, action, resource: &resource, values: &known };
         let blank = Known { target: Target::Account, ..known };
@@ -294,7 +330,10 @@ impl Documents {
             }
             _ => Vec::new(),
         };
-        let rules = grants.iter().flat_map(|grantee| &grantee.grants).map(|grant| &grant.rule);
+        let rules = grants
+            .iter()
+            .flat_map(|grantee| grantee.meant_for(&by.principal))
+            .map(|grant| &grant.rule);
         // A grant allows only further grants that allow no more than it does itself.
         let covers = |rule: &&policy::Grant| ask.grant.is_none_or(|grant| rule.covers(grant));
         let grants: Vec<&policy::Grant> = rules.filter(covers).collect();

@@ -92,6 +92,9 @@ impl Known<'_, '_, '_> {
             Of::ViaService => self.by.via.as_deref()?.into(),
             Of::RequestedRegion => self.ask.region.unwrap_or(cluster.region.as_str()).into(),
             Of::ResourceAccount => cluster.account.as_str().into(),
+            Of::PermissionsBoundary if let Target::Iam(resource) = self.target => {
+                resource.boundary.as_deref()?.into()
+            }
             Of::RequestAlias => self.ask.alias?.into(),
             Of::KeySpec | Of::CustomerMasterKeySpec => self.key()?.spec.name().into(),
             Of::KeyUsage | Of::CustomerMasterKeyUsage => self.key()?.usage.name().into(),
@@ -180,6 +183,11 @@ impl Values for Known<'_, '_, '_> {
                 if let Target::Role { found: Some(found), .. } = self.target =>
             {
                 named(&found.role.tags, name).try_for_each(text)
+            }
+            policy::Key::ResourceTag | policy::Key::RoleResourceTag
+                if let Target::Iam(resource) = self.target =>
+            {
+                named(&resource.tags, name).try_for_each(text)
             }
             policy::Key::ResourceTag => {
                 let tags = self.read(|reading, key| reading.find::<KeyTags>(RowId::key(key.id)));

@@ -9,6 +9,11 @@ use super::{Simulate, Simulated};
 use crate::{
     access::{
         Authenticated,
+        entities::{Entity, IamResource},
+        iam::permit_iam,
+        listing::KeyScope,
+        policies::PolicyName,
+        principals::PrincipalReference,
         rights::{
             Ask, Detail, NewKey, Target, permit, permit_assumption, permit_by_policies,
             permit_retirement_for_account, permit_synchronization, permitted_key,
@@ -79,6 +84,10 @@ impl<'a> Subjects<'a> {
         reading.drafts = self.request.drafts.clone();
         let permitted = self.permitted(&mut reading, by, ask, action)?;
         let mut explanations = reading.explanations.take().unwrap_or_default().into_iter();
+        // The first explanation is about `*`, also if the action is allowed only on the key.
+        if action.can_be_allowed_on_key() && explanations.len() > 1 {
+            explanations.next();
+        }
         match permitted {
             Err(refusal) if let Some(cause) = refusal.cause() => {
                 let statements = explanations.next_back().map(|last| (last.statements, last.ways));
@@ -113,8 +122,15 @@ impl<'a> Subjects<'a> {
         action: Action,
     ) -> Viewed<()> {
         let missing = |field| Ok(Err(Refusal::invalid(field, Problem::Missing)));
+        // An action of `strongroom` on identities is decided under the names that IAM has for it.
+        if let Some(of_iam) = self.iam_action(action) {
+            return self.permitted_with_entity(reading, by, Ask { action: Some(of_iam), ..ask });
+        }
         match action.resource() {
-            Resource::Any => match ask.operation {
+            _ if action.can_be_allowed_on_key() => {
+                Ok(KeyScope::decide(reading, by, ask, self.request.key.as_ref())?.map(drop))
+            }
+            Resource::Any | Resource::Iam(_) => match ask.operation {
                 Operation::AccessObject => permit_by_policies(reading, by, ask, Target::Account),
                 Operation::GetSessionToken if let Some(role) = by.ceiling() => {
                     Ok(Err(Refusal::AccessDenied { role, operation: ask.operation }))
@@ -132,13 +148,57 @@ impl<'a> Subjects<'a> {
             }
             Resource::Object => {
                 let Some(arn) = &self.request.object else { return missing("resource_arn") };
-                permit_by_policies(reading, by, ask, Target::Object { arn, policy: None })
+                permit_by_policies(
+                    reading,
+                    by,
+                    ask,
+                    Target::Object { arn, policy: None, name_generation: 0 },
+                )
             }
             Resource::Key | Resource::AliasAndKey => match &self.request.key {
                 Some(reference) => self.permitted_with_key(reading, by, ask, action, reference),
                 None => missing("key_id"),
             },
         }
+    }
+
+    /// The action of IAM that a call on the request's resource needs for `action`, if any.
+    fn iam_action(&self, action: Action) -> Option<Action> {
+        if !action.counterparts().is_empty() {
+            return Some(action);
+        }
+        let arn = self.request.object.as_deref().unwrap_or(":user/");
+        let fits = |it: Action| matches!(it.resource(), Resource::Iam(kinds) if kinds.iter().any(|kind| arn.contains(&format!(":{kind}"))));
+        let own_name = |it: Action| it.name().split(':').nth(1);
+        let candidates = action.iam_actions().filter(|it| it.counterparts() == [action]);
+        candidates.min_by_key(|it| (!fits(*it), own_name(*it) != own_name(action)))
+    }
+
+    fn permitted_with_entity(
+        &self,
+        reading: &mut Reading<'_>,
+        by: &Authenticated,
+        ask: Ask<'_>,
+    ) -> Viewed<()> {
+        let has_resource = ask.action.is_some_and(|action| action.resource() != Resource::Any);
+        let Some(arn) = self.request.object.as_deref().filter(|_| has_resource) else {
+            return permit_iam(reading, by, ask, Entity::All);
+        };
+        if let Some(principal) = reading.principal(&PrincipalReference::Arn(arn.into()))? {
+            return permit_iam(reading, by, ask, Entity::Principal(&principal));
+        }
+        if arn.contains(":iam:")
+            && let Ok(name) = PolicyName::new("resource_arn", arn)
+            && let Some(policy) = name.find(reading)?
+        {
+            return permit_iam(reading, by, ask, Entity::Policy(&policy));
+        }
+        permit_iam(
+            reading,
+            by,
+            ask,
+            Entity::New(&IamResource { arn: arn.to_owned(), ..IamResource::default() }),
+        )
     }
 
     fn permitted_with_key(
@@ -221,6 +281,7 @@ impl<'a> Subjects<'a> {
 /// The operation that needs an action.
 fn operation_of(action: Action) -> Option<Operation> {
     match action {
+        _ if let [own, ..] = action.counterparts() => operation_of(*own),
         Action::GetCallerIdentity => Some(Operation::WhoAmI),
         Action::SetSourceIdentity | Action::TagSession => Some(Operation::AssumeRole),
         _ if action.resource() == Resource::Object => Some(Operation::AccessObject),

@@ -343,7 +343,7 @@ fn create(
         return Ok(reading.refuse(event, Refusal::invalid("about", problem)));
     };
     let event = tags.record(event);
-    let own_policy = policy.as_ref().and_then(|policy| policy.row(basis.cluster));
+    let own_policy = policy.as_ref().map(|policy| policy.row(&mut reading)).transpose()?.flatten();
     let id = RowId::key(received.key);
     let key = Key {
         id: received.key,
