@@ -15,9 +15,9 @@ use strongroom_wire::{
     v1::{
         access_server::AccessServer, audit_server::AuditServer, backup_server::BackupServer,
         certificates_server::CertificatesServer, cluster_server::ClusterServer,
-        crypto_server::CryptoServer, keys_server::KeysServer, kmip_server::KmipServer,
-        objects_server::ObjectsServer, policies_server::PoliciesServer, seal_server::SealServer,
-        ssh_server::SshServer,
+        crypto_server::CryptoServer, iam_server::IamServer, keys_server::KeysServer,
+        kmip_server::KmipServer, objects_server::ObjectsServer, policies_server::PoliciesServer,
+        seal_server::SealServer, ssh_server::SshServer,
     },
 };
 use tonic::{body::Body, service::Routes};
@@ -26,7 +26,7 @@ use tower::Service;
 
 use crate::services::{
     AccessService, AuditService, BackupService, CertificatesService, ClusterService, CryptoService,
-    KeysService, KmipService, ObjectsService, PoliciesService, SealService, SshService,
+    IamService, KeysService, KmipService, ObjectsService, PoliciesService, SealService, SshService,
 };
 
 /// Beginning of the path of each use of a key.
@@ -95,6 +95,10 @@ impl PublicRoutes {
             .add_service(
                 AuditServer::new(AuditService::new(Arc::clone(core)))
                     .max_decoding_message_size(small),
+            )
+            .add_service(
+                IamServer::new(IamService::new(Arc::clone(core)))
+                    .max_decoding_message_size(KEYS_MESSAGE_BYTES_MAX),
             )
             .add_service(
                 KmipServer::new(KmipService(Arc::clone(core))).max_decoding_message_size(small),

@@ -274,8 +274,12 @@ pub struct ConsoleProviderConfig {
     /// File with further CA certificates.
     #[serde(default)]
     pub ca: Option<PathBuf>,
-    /// The role whose rights people get.
-    pub role: String,
+    /// The role whose rights people get. Without it, they choose among those that trust them.
+    #[serde(default)]
+    pub role: Option<String>,
+    /// Further scopes to ask for, such as `groups`.
+    #[serde(default)]
+    pub scopes: Vec<String>,
 }
 
 impl Default for ConsoleConfig {

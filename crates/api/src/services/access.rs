@@ -1,6 +1,6 @@
 //! Service `strongroom.v1.Access`: the fixed roles, and credentials.
 
-mod web_identity;
+pub(super) mod web_identity;
 
 use std::sync::Arc;
 
@@ -22,13 +22,15 @@ use strongroom_node::{
 };
 use strongroom_oidc::KeyCache;
 use strongroom_server_common::statuses;
-use strongroom_wire::AuditedRequest;
-use strongroom_wire::v1::{self, access_server::Access};
+use strongroom_wire::{
+    AuditedRequest,
+    v1::{self, access_server::Access},
+};
 use tonic::{Request, Response, Status};
 
 use super::{
     convert::{number, page, page_of_ids, tags},
-    markers::Listing,
+    scan::{ListRequest, Scan},
 };
 
 /// Service `strongroom.v1.Access`.
@@ -63,6 +65,15 @@ fn metadata(view: &TokenView) -> v1::TokenMetadata {
         created_ms: view.created.0,
         expires_ms: view.expires.map_or(0, |expires| expires.0),
         valid: view.valid,
+    }
+}
+
+pub(super) fn access_key(view: AccessKeyView) -> v1::AccessKeyMetadata {
+    v1::AccessKeyMetadata {
+        access_key_id: view.id.to_string(),
+        active: view.active,
+        created_ms: view.created.0,
+        last_used_ms: view.last_used.map_or(0, |used| used.0),
     }
 }
 
@@ -185,28 +196,20 @@ impl Access for AccessService {
         let caller = Caller::of(&request)?;
         let request = request.into_inner();
         let limit = page(request.limit, limits::KEYS_PAGE_DEFAULT, limits::TOKENS_PAGE_MAX)?;
-        let listing = Listing::new(Operation::ListTokens, &());
-        let after = listing.position(&self.core, &request.marker)?;
-        let (tokens, next) = read(&self.core, &caller, Operation::ListTokens, None, |basis, by| {
-            let table = RowTable::TokenIds;
-            let mut ids = page_of_ids(&self.core, table, after.as_deref(), limit + 1)?;
-            let next = (ids.len() > limit).then(|| ids[limit - 1].clone());
-            ids.truncate(limit);
-            let mut tokens = Vec::with_capacity(ids.len());
-            if let Err(refusal) = model::allows(basis, by, Operation::ListTokens, None)? {
-                return Ok(Err(refusal));
-            }
-            for id in ids.iter().filter_map(|id| TokenId::from_slice(id).ok()) {
-                match model::view_token(basis, by, id)? {
-                    Ok(Some(view)) => tokens.push(metadata(&view)),
-                    Ok(None) => {}
-                    Err(refusal) => return Ok(Err(refusal)),
-                }
-            }
-            Ok(Ok((tokens, next)))
-        })
-        .await?;
-        let next_marker = listing.next(&self.core, next.as_deref())?;
+        let list = ListRequest {
+            operation: Operation::ListTokens,
+            path_prefix: "",
+            filter: &(),
+            marker: &request.marker,
+        };
+        let (tokens, next_marker) = list
+            .read(&self.core, &caller, |basis, scope, after| {
+                Scan { table: RowTable::TokenIds, after, limit }.run(&self.core, |row| {
+                    let Ok(id) = TokenId::from_slice(row.as_bytes()) else { return Ok(None) };
+                    Ok(model::view_token(basis, scope, id)?.as_ref().map(metadata))
+                })
+            })
+            .await?;
         Ok(Response::new(v1::ListTokensResponse { tokens, next_marker }))
     }
 
@@ -321,11 +324,13 @@ impl Access for AccessService {
     ) -> Result<Response<v1::CreateAccessKeyResponse>, Status> {
         let caller = self.changes(&request)?;
         let user = principal(&request.into_inner().principal)?;
-        let key = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
-            model::create_access_key(basis, by, &user, entropy)
+        let (key, created) = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            Ok(model::create_access_key(basis, by, &user, entropy)?
+                .map(|key| (key, basis.node_time)))
         })
         .await?;
         Ok(Response::new(v1::CreateAccessKeyResponse {
+            created_ms: created.0,
             access_key_id: key.id.to_string(),
             secret_access_key: key.secret.expose().to_owned(),
             token: key.expose_text().expose().to_owned(),
@@ -342,13 +347,7 @@ impl Access for AccessService {
             model::list_access_keys(basis, by, &user)
         })
         .await?;
-        let metadata = |view: AccessKeyView| v1::AccessKeyMetadata {
-            access_key_id: view.id.to_string(),
-            active: view.active,
-            created_ms: view.created.0,
-            last_used_ms: view.last_used.map_or(0, |used| used.0),
-        };
-        let access_keys = keys.into_iter().map(metadata).collect();
+        let access_keys = keys.into_iter().map(access_key).collect();
         Ok(Response::new(v1::ListAccessKeysResponse { access_keys }))
     }
 

@@ -2,6 +2,7 @@
 
 mod feeds;
 mod filter;
+mod one_key;
 mod proof;
 mod search;
 mod settings;
@@ -13,7 +14,7 @@ use std::{
 
 use strongroom_audit::Operation;
 use strongroom_base::{AuditSequence, limits};
-use strongroom_model as model;
+use strongroom_model::{self as model, KeyScope};
 use strongroom_node::{
     commit::{
         attempt::{read, search_turn},
@@ -95,13 +96,14 @@ async fn find(
     // First check the caller's rights and resolve the names in the filter. Then read the leaves,
     // which are many, on a separate thread.
     let (found, generation) = read(core, caller, operation, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, operation, None)? {
-            return Ok(Err(refusal));
-        }
+        let scope = match KeyScope::new(basis, by, operation, filter.key.as_ref())? {
+            Ok(scope) => scope,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
         let Some(secrets) = core.seal.lifecycle.secrets() else {
             return Ok(Err(model::Refusal::Unauthenticated));
         };
-        search::Resolved::new(basis, filter).map(|found| Ok((found, secrets.generation)))
+        search::Resolved::new(basis, filter, scope).map(|found| Ok((found, secrets.generation)))
     })
     .await?;
     if filter.lost_history.is_some_and(|id| !found.earlier.iter().any(|it| it.history == id)) {
@@ -243,7 +245,12 @@ impl Audit for AuditService {
         filter.forget_times();
         let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
         // A caller without rights is refused at once, and takes no place.
-        let from = begin(&self.core, &caller, from).await?;
+        let (from, scope) = begin(&self.core, &caller, &filter, from).await?;
+        // Teams must not take the places of those who watch the whole cluster.
+        if scope != KeyScope::All && self.tails.available_permits() <= limits::TAILS_MAX / 2 {
+            self.core.monitoring.metrics.hit(Bound::EventStreams);
+            return Err(errors::overloaded("streams of events"));
+        }
         let permit = Arc::clone(&self.tails).try_acquire_owned().map_err(|_| {
             self.core.monitoring.metrics.hit(Bound::EventStreams);
             errors::overloaded("streams of events")
@@ -259,19 +266,18 @@ impl Audit for AuditService {
 async fn begin(
     core: &Core,
     caller: &Caller,
+    filter: &Filter,
     from: Option<AuditSequence>,
-) -> Result<AuditSequence, Status> {
+) -> Result<(AuditSequence, KeyScope), Status> {
     let size = Mutex::new(0);
-    read(core, caller, Operation::TailEvents, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, Operation::TailEvents, None)? {
-            return Ok(Err(refusal));
-        }
+    let scope = read(core, caller, Operation::TailEvents, None, |basis, by| {
+        let scope = KeyScope::new(basis, by, Operation::TailEvents, filter.key.as_ref())?;
         *size.lock().unwrap_or_else(PoisonError::into_inner) = *core.replica.audit_size.borrow();
-        Ok(Ok(()))
+        Ok(scope)
     })
     .await?;
     let end = AuditSequence(size.into_inner().unwrap_or_else(PoisonError::into_inner));
-    Ok(from.unwrap_or(end))
+    Ok((from.unwrap_or(end), scope))
 }
 
 /// A stream of events to one caller.

@@ -1,6 +1,6 @@
 //! Service `strongroom.v1.Keys`: keys and their life.
 
-mod access;
+pub(super) mod access;
 mod create;
 mod imports;
 mod life;

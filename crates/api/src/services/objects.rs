@@ -61,6 +61,11 @@ async fn access(
         Ok(proof) => Arc::new(proof),
         Err(rejection) => return Ok(Err(rejection)),
     };
+    let policy_text = if request.action == Action::GetBucketPolicy.name() {
+        request.bucket_policy.clone()
+    } else {
+        String::new()
+    };
     let asked = if request.signature_only {
         if request != (v1::AccessObjectRequest { signature_only: true, ..Default::default() }) {
             return Err(errors::invalid_argument("signature_only", "allows no other field"));
@@ -83,29 +88,31 @@ async fn access(
     if proof.session.is_none() {
         core.jobs.access_key_uses.used(proof.id, Instant::now());
     }
-    let home = OnceLock::new();
     let verdict = commit(core, gateway, Effect::Use, |basis, by, entropy| {
-        let (account, region) = (basis.cluster.account.as_str(), basis.cluster.region.as_str());
-        home.get_or_init(|| (account.to_owned(), region.to_owned()));
-        model::access_object(basis, by, &asked, entropy)
+        let decided = model::access_object(basis, by, &asked, entropy)?;
+        let if_allowed = v1::AccessObjectResponse {
+            account: basis.cluster.account.to_string(),
+            region: basis.cluster.region.as_str().to_owned(),
+            name_generation: asked.generation_to_store(basis)?,
+            shown_bucket_policy: asked.shown_policy(basis, &policy_text)?.unwrap_or_default(),
+            ..Default::default()
+        };
+        Ok(decided.map(|verdict| verdict.map(|keys| (keys, if_allowed))))
     });
-    let mut answer = v1::AccessObjectResponse::default();
-    match verdict.await? {
-        Ok(keys) => {
+    Ok(Ok(match verdict.await? {
+        Ok((keys, mut answer)) => {
             answer.data_keys = keys.into_iter().map(data_key).collect();
-            // The gateway verifies the chunks of the body with it.
             answer.signing_key =
                 proof.key.get().map(|key| key.expose().to_vec()).unwrap_or_default();
-            (answer.account, answer.region) = home.into_inner().unwrap_or_default();
+            answer
         }
         Err(refusal) => {
             if let Some(signer) = signer {
                 core.commit.denials.refused(signer, &refusal, Instant::now());
             }
-            answer.refusal = Some(item_error(&refusal));
+            v1::AccessObjectResponse { refusal: Some(item_error(&refusal)), ..Default::default() }
         }
-    }
-    Ok(Ok(answer))
+    }))
 }
 
 /// A signature that a gateway has received.
@@ -197,6 +204,7 @@ fn checked(request: v1::AccessObjectRequest, proof: Arc<Proof>) -> Result<Object
         object,
         policy,
         values,
+        name_generation: request.name_generation,
         uses: uses.collect(),
     })
 }

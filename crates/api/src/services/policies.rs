@@ -2,6 +2,7 @@
 
 mod approvals;
 mod lists;
+pub(super) mod messages;
 mod providers;
 mod simulate;
 
@@ -9,8 +10,8 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_model::{
-    self as model, CheckedDocument, GroupName, GroupView, PolicyHolder, PolicyName, PolicyView,
-    PrincipalName, PrincipalReference, Refusal, RoleSettings, RoleView, TagKeys, UserView,
+    self as model, CheckedDocument, EntityOptions, GroupName, PolicyHolder, PolicyName,
+    PrincipalName, PrincipalReference, Refusal, RoleSettings, TagKeys,
 };
 use strongroom_node::{
     cluster::versions,
@@ -22,14 +23,14 @@ use strongroom_node::{
     core::Core,
 };
 use strongroom_policy::Kind;
-use strongroom_wire::AuditedRequest;
-use strongroom_wire::v1::{self, policies_server::Policies};
+use strongroom_wire::{
+    AuditedRequest,
+    v1::{self, policies_server::Policies},
+};
 use tonic::{Request, Response, Status};
 
-use super::{
-    convert::{tags, value},
-    markers::Listing,
-};
+use self::messages::{entity, group, policy, role, user};
+use super::convert::tags;
 
 /// Service `strongroom.v1.Policies`.
 #[derive(Clone)]
@@ -59,85 +60,41 @@ impl PoliciesService {
     }
 }
 
-fn refused(refusal: Refusal) -> Status {
+pub(super) fn refused(refusal: Refusal) -> Status {
     errors::refused(&refusal)
 }
 
-fn principal(text: &str) -> Result<PrincipalReference, Status> {
+pub(super) fn principal(text: &str) -> Result<PrincipalReference, Status> {
     PrincipalReference::parse("principal", text).map_err(refused)
 }
 
-fn policy_name(text: &str) -> Result<PolicyName, Status> {
+pub(super) fn policy_name(text: &str) -> Result<PolicyName, Status> {
     PolicyName::new("policy_name", text).map_err(refused)
 }
 
-fn group_name(text: &str) -> Result<GroupName, Status> {
+pub(super) fn group_name(text: &str) -> Result<GroupName, Status> {
     GroupName::new("group_name", text).map_err(refused)
-}
-
-fn policy(view: PolicyView) -> v1::Policy {
-    v1::Policy {
-        policy_name: view.name,
-        document: view.document,
-        description: view.description.to_owned(),
-        created_ms: view.created.map_or(0, |created| created.0),
-        updated_ms: view.updated.map_or(0, |updated| updated.0),
-        attachments: view.users.unwrap_or_default(),
-    }
-}
-
-fn group(view: GroupView) -> v1::Group {
-    v1::Group {
-        group_name: view.name,
-        policy_names: view.policies,
-        members: view.members,
-        created_ms: view.created.0,
-    }
-}
-
-fn user(view: UserView) -> v1::User {
-    let tag = |(tag_key, tag_value)| v1::Tag { tag_key, tag_value };
-    v1::User {
-        principal_id: view.id.to_string(),
-        principal_name: view.name,
-        arn: view.arn,
-        created_ms: view.created.0,
-        roles: view.roles.iter().map(|role| value(role.number())).collect(),
-        policy_names: view.rules.policies.into_iter().collect(),
-        group_names: view.rules.groups.into_iter().collect(),
-        permissions_boundary: view.rules.boundary.unwrap_or_default(),
-        tags: view.tags.into_iter().map(tag).collect(),
-        certificate_login: view.certificate_login,
-        limits_certificates: view.limits_certificates,
-    }
-}
-
-fn role(view: RoleView) -> v1::IamRole {
-    v1::IamRole {
-        principal: Some(user(view.principal)),
-        trust_policy: view.trust_policy,
-        max_session_seconds: view.session_seconds_max,
-        description: view.description,
-    }
 }
 
 fn role_named(text: &str) -> Result<PrincipalReference, Status> {
     model::role_reference("role", text).map_err(refused)
 }
 
-/// Name and path of a new user or role.
-fn new_name(
+/// Path, boundary and tags of a new user or role, if all members can read them.
+fn options(
     core: &Core,
-    field: &'static str,
-    text: &str,
     path: &str,
-) -> Result<PrincipalName, Status> {
-    let name =
-        PrincipalName::new(field, text).and_then(|name| name.below(path)).map_err(refused)?;
-    if name.has_path() {
+    boundary: &str,
+    asked_tags: Vec<v1::Tag>,
+) -> Result<EntityOptions, Status> {
+    let options = EntityOptions::new(path, boundary, tags(asked_tags)?).map_err(refused)?;
+    if options.has_path() {
         versions::require_version_of_strict_permissions(&core.replica, "paths of users and roles")?;
     }
-    Ok(name)
+    if options.has_more_than_path() {
+        versions::require_iam(&core.replica)?;
+    }
+    Ok(options)
 }
 
 /// Who gets a policy, or has it.
@@ -159,13 +116,11 @@ impl Policies for PoliciesService {
         let request = request.into_inner();
         let name = PolicyName::of_caller("policy_name", &request.policy_name).map_err(refused)?;
         let document = CheckedDocument::new(Kind::Managed, request.document).map_err(refused)?;
-        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+        let advice = commit(&self.core, &caller, Effect::Change, |basis, by, _| {
             model::put_policy(basis, by, &name, &document)
         })
         .await?;
-        Ok(Response::new(v1::PutPolicyResponse {
-            advice: document.advice(&self.core.config.cluster.account),
-        }))
+        Ok(Response::new(v1::PutPolicyResponse { advice }))
     }
 
     async fn get_policy(
@@ -257,7 +212,7 @@ impl Policies for PoliciesService {
         };
         boundary.iter().try_for_each(|name| versions::require_policy(&self.core, name))?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
-            model::set_permissions_boundary(basis, by, &of, boundary.as_ref())
+            model::set_permissions_boundary(basis, by, &of, boundary.as_ref(), request.replace)
         })
         .await?;
         Ok(Response::new(v1::SetPermissionsBoundaryResponse {}))
@@ -268,12 +223,17 @@ impl Policies for PoliciesService {
         request: Request<v1::CreateGroupRequest>,
     ) -> Result<Response<v1::CreateGroupResponse>, Status> {
         let caller = self.changes(&request)?;
-        let name = group_name(&request.into_inner().group_name)?;
-        commit(&self.core, &caller, Effect::Create, |basis, by, _| {
-            model::create_group(basis, by, &name)
+        let request = request.into_inner();
+        let name = group_name(&request.group_name)?;
+        let options = options(&self.core, &request.path, "", request.tags)?;
+        if options.has_path() {
+            versions::require_iam(&self.core.replica)?;
+        }
+        let created = commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::create_group(basis, by, &name, &options)
         })
         .await?;
-        Ok(Response::new(v1::CreateGroupResponse {}))
+        Ok(Response::new(v1::CreateGroupResponse { created: Some(entity(created)) }))
     }
 
     async fn get_group(
@@ -397,12 +357,18 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
         let caller = self.changes_roles(&request)?;
         let request = request.into_inner();
-        let name = new_name(&self.core, "principal_name", &request.principal_name, &request.path)?;
-        let id = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
-            model::create_user(basis, by, &name, entropy)
+        let name =
+            PrincipalName::new("principal_name", &request.principal_name).map_err(refused)?;
+        let options =
+            options(&self.core, &request.path, &request.permissions_boundary, request.tags)?;
+        let created = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_user(basis, by, &name, &options, entropy)
         })
         .await?;
-        Ok(Response::new(v1::CreateUserResponse { principal_id: id.to_string() }))
+        Ok(Response::new(v1::CreateUserResponse {
+            principal_id: created.id.to_string(),
+            created: Some(entity(created)),
+        }))
     }
 
     async fn delete_user(
@@ -450,7 +416,9 @@ impl Policies for PoliciesService {
     ) -> Result<Response<v1::CreateRoleResponse>, Status> {
         let caller = self.changes_roles(&request)?;
         let request = request.into_inner();
-        let name = new_name(&self.core, "role_name", &request.role_name, &request.path)?;
+        let name = PrincipalName::new("role_name", &request.role_name).map_err(refused)?;
+        let options =
+            options(&self.core, &request.path, &request.permissions_boundary, request.tags)?;
         if request.trust_policy.is_empty() {
             return Err(errors::invalid_argument("trust_policy", "is required"));
         }
@@ -458,13 +426,15 @@ impl Policies for PoliciesService {
         let settings =
             RoleSettings::new(Some(request.trust_policy), seconds, Some(request.description))
                 .map_err(refused)?;
-        let id = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
-            model::create_role(basis, by, &name, &settings, entropy)
+        let created = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
+            model::create_role(basis, by, &name, &options, &settings, entropy)
         })
         .await?;
-        let (principal_id, advice) =
-            (id.to_string(), settings.advice(&self.core.config.cluster.account));
-        Ok(Response::new(v1::CreateRoleResponse { principal_id, advice }))
+        Ok(Response::new(v1::CreateRoleResponse {
+            principal_id: created.id.to_string(),
+            advice: settings.advice(&self.core.config.cluster.account),
+            created: Some(entity(created)),
+        }))
     }
 
     async fn get_role(
@@ -605,8 +575,14 @@ impl Policies for PoliciesService {
         request: Request<v1::GetStrictPermissionsRequest>,
     ) -> Result<Response<v1::GetStrictPermissionsResponse>, Status> {
         let (caller, operation) = (Caller::of(&request)?, Operation::GetStrictPermissions);
-        let enabled = read(&self.core, &caller, operation, None, model::strict_permissions).await?;
-        Ok(Response::new(v1::GetStrictPermissionsResponse { enabled }))
+        let settings = read(&self.core, &caller, operation, None, |basis, by| {
+            let iam = model::iam_permissions(basis, by)?;
+            let strict = model::strict_permissions(basis, by)?;
+            Ok(strict.and_then(|enabled| {
+                Ok(v1::GetStrictPermissionsResponse { enabled, iam_permissions: iam? })
+            }))
+        });
+        settings.await.map(Response::new)
     }
 
     async fn set_approval_rule(

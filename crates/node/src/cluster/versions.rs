@@ -175,6 +175,15 @@ pub fn require_policy(core: &Core, name: &PolicyName) -> Result<(), Status> {
     }
 }
 
+/// Refuses what members without the IAM API can't read.
+///
+/// # Errors
+///
+/// `MEMBER_TOO_OLD`.
+pub fn require_iam(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_IAM, "the IAM API, teams and versions of policies")
+}
+
 fn require(replica: &ReplicaParts, version: u32, lacks: &str) -> Result<(), Status> {
     let records = unseal::records(&replica.state);
     // Without records, the node is not formed, and refuses the call for that.

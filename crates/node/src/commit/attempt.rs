@@ -137,7 +137,7 @@ enum DecisionOutcome<R> {
 enum ReadOutcome<R> {
     Allowed(R),
     /// The caller has no right to it. The denial must be recorded.
-    Denied,
+    Denied(model::Refusal),
     /// A row could not be read.
     Unreadable(UnreadableRow),
 }
@@ -352,7 +352,9 @@ async fn read_with_retry<R: Send, G: Future<Output = Result<ReadOutcome<R>, Stat
     for _ in 0..strongroom_base::limits::DECISIONS_MAX {
         match read_once(stamp).await? {
             ReadOutcome::Allowed(result) => return Ok(result),
-            ReadOutcome::Denied => return deny(core, caller, operation, key).await,
+            ReadOutcome::Denied(refusal) => {
+                return deny(core, caller, operation, key, &refusal).await;
+            }
             ReadOutcome::Unreadable(row) => {
                 row.catch_up(core, caller).await?;
                 unreadable = Some(row);
@@ -386,7 +388,7 @@ fn read_once<R>(
             Err(errors::sealed(core.seal.lifecycle.phase().name()))
         }
         Ok(Ok(result)) => Ok(ReadOutcome::Allowed(result)),
-        Ok(Err(refusal)) if refusal.is_denial() => Ok(ReadOutcome::Denied),
+        Ok(Err(refusal)) if refusal.is_denial() => Ok(ReadOutcome::Denied(refusal)),
         Ok(Err(refusal)) => Err(errors::refused(&refusal)),
     }
 }
@@ -414,8 +416,12 @@ async fn deny<R>(
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
+    refusal: &model::Refusal,
 ) -> Result<R, Status> {
     commit(core, caller, Effect::Use, |basis, by, _| {
+        if let Some(denial) = model::record_denial(basis, by, operation, key, refusal) {
+            return Ok(denial);
+        }
         match model::deny(basis, by, operation, key)? {
             Some(denial) => Ok(denial),
             None => model::record_act(basis, by, operation, &[]),

@@ -9,7 +9,7 @@ use std::{net::IpAddr, sync::Arc, time::Instant};
 
 use strongroom_base::{CertificateId, ClusterId, RequestId};
 use strongroom_crypto::{AccessKey, TokenSecret};
-use strongroom_model::{AccessKeyProof, CallDetails, WebIdentity};
+use strongroom_model::{AccessKeyProof, CallDetails, IamCall, WebIdentity};
 use strongroom_net::{ConnectInfo, PeerIdentity, Role};
 use strongroom_server_common::metadata::{FORWARDED_FOR, FORWARDED_IDENTITY};
 use strongroom_wire::AuditedRequest;
@@ -85,6 +85,8 @@ pub struct Caller {
     is_forwarded: bool,
     /// For its audit event.
     pub(crate) details: CallDetails,
+    /// The request of AWS IAM that the call stands for.
+    pub(crate) iam_call: Option<Arc<IamCall>>,
 }
 
 impl Caller {
@@ -133,7 +135,8 @@ impl Caller {
         };
         let details =
             CallDetails { certificate: info.certificates.caller, ..CallDetails::default() };
-        Ok(Self { info, credentials, source_address, identity, is_forwarded, details })
+        let iam_call = request.extensions().get::<Arc<IamCall>>().cloned();
+        Ok(Self { info, credentials, source_address, identity, is_forwarded, details, iam_call })
     }
 
     /// The deadline.
@@ -152,6 +155,7 @@ impl Caller {
             identity: self.identity.clone(),
             is_forwarded: self.is_forwarded,
             details: self.details.clone(),
+            iam_call: self.iam_call.clone(),
         }
     }
 

@@ -192,7 +192,13 @@ impl Rows for RowView<'_> {
             Some(_) => table != RowTable::ImportParameters,
             // Callers can name any number of rows that don't exist, but not of these tables.
             None => {
-                matches!(table, RowTable::Roles | RowTable::Grantees | RowTable::StrictPermissions)
+                matches!(
+                    table,
+                    RowTable::Roles
+                        | RowTable::Grantees
+                        | RowTable::StrictPermissions
+                        | RowTable::IamPermissions
+                )
             }
         };
         if is_worth_it {

@@ -6,13 +6,15 @@ use std::{
 };
 
 use strongroom_audit::Operation;
+use strongroom_base::limits;
 use strongroom_model::{
-    self as model, AssumeRole, IdentityProvider, Refusal, SessionLabels, WebIdentity,
+    self as model, Applicant, AssumableRole, AssumeRole, IdentityProvider, Refusal, RowTable,
+    SessionLabels, WebIdentity,
 };
 use strongroom_node::{
     cluster::clock,
     commit::{
-        attempt::{Effect, commit},
+        attempt::{Effect, commit, search_turn},
         caller::{Caller, Credentials},
         errors, own_acts,
     },
@@ -23,6 +25,7 @@ use strongroom_wire::v1;
 use tonic::{Code, Status};
 
 use super::{begun, refused, session_name, with_limits};
+use crate::services::{markers::Listing, scan::Scan};
 
 /// An unknown provider may have been created on another node just now.
 const LAG: Duration = Duration::from_secs(2);
@@ -46,15 +49,8 @@ pub(super) async fn assume_role(
         request.policy,
     )
     .map_err(refused)?;
-    let token = request.web_identity_token.trim();
-    if token.is_empty() {
-        return Err(errors::invalid_argument("web_identity_token", "is required"));
-    }
-    let issuer = issuer_of(token).ok_or_else(|| invalid(&TokenError::Malformed.to_string()))?;
-    let unknown = || invalid("the cluster does not know the identity provider of the token");
-    let name = model::provider_name("iss", &issuer).map_err(|_| unknown())?;
-    let settings = provider(core, &caller, &name).await?.ok_or_else(unknown)?;
-    let identity = verify(keys, &caller, token, &settings).await?;
+    let Verified { name, settings, identity } =
+        verified(core, keys, &caller, &request.web_identity_token).await?;
     let labels = SessionLabels::of_claims(&identity.claims).map_err(refused)?;
     let asked = with_limits(core, asked, request.policy_arns, labels)?;
     let (subject, audience, provider) = (identity.subject.clone(), identity.audience, name.clone());
@@ -130,4 +126,83 @@ fn unavailable(error: &strongroom_oidc::FetchError) -> Status {
     tracing::warn!(error = error as &dyn std::error::Error, "no keys of an identity provider");
     let message = format!("the keys of the identity provider are not available: {error}");
     errors::unavailable("IDENTITY_PROVIDER_UNAVAILABLE", message)
+}
+
+/// A genuine token, and its provider.
+struct Verified {
+    name: String,
+    settings: IdentityProvider,
+    identity: strongroom_oidc::Identity,
+}
+
+async fn verified(
+    core: &Core,
+    keys: &KeyCache,
+    caller: &Caller,
+    token: &str,
+) -> Result<Verified, Status> {
+    let token = token.trim();
+    if token.is_empty() {
+        return Err(errors::invalid_argument("web_identity_token", "is required"));
+    }
+    let issuer = issuer_of(token).ok_or_else(|| invalid(&TokenError::Malformed.to_string()))?;
+    let unknown = || invalid("the cluster does not know the identity provider of the token");
+    let name = model::provider_name("iss", &issuer).map_err(|_| unknown())?;
+    let settings = provider(core, caller, &name).await?.ok_or_else(unknown)?;
+    let identity = verify(keys, caller, token, &settings).await?;
+    Ok(Verified { name, settings, identity })
+}
+
+/// Answers `ListAssumableRoles`.
+pub(crate) async fn assumable_roles(
+    core: &Arc<Core>,
+    keys: &KeyCache,
+    caller: &Caller,
+    request: v1::ListAssumableRolesRequest,
+) -> Result<v1::ListAssumableRolesResponse, Status> {
+    let session = session_name(&request.session_name)?;
+    let Verified { name, settings, identity } =
+        verified(core, keys, caller, &request.web_identity_token).await?;
+    let labels = SessionLabels::of_claims(&identity.claims).map_err(refused)?;
+    let listing = Listing::new(Operation::AssumeRoleWithWebIdentity, &());
+    let after = listing.position(core, &request.marker)?;
+    core.seal.lifecycle.wait_for_scrub(caller.deadline().0).await;
+    core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
+    let turn = search_turn(core, caller).await?;
+    let secrets = core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+
+    let applicant = Applicant {
+        provider: name,
+        settings,
+        subject: identity.subject,
+        claims: identity.claims,
+        session,
+        labels,
+        address: caller.source_address,
+    };
+    let node = Arc::clone(core);
+    let search = turn.begin(move || {
+        own_acts::decide_on(&node, &secrets, |basis| {
+            let scan = Scan {
+                table: RowTable::RoleTrusts,
+                after: after.as_deref(),
+                limit: limits::POLICIES_PAGE_DEFAULT,
+            };
+            scan.run(&node, |row| Ok(applicant.assumable(basis, row)?.map(assumable_role)))
+        })
+    });
+    let page = search.await.map_err(|_| errors::fault("a search of roles failed unexpectedly"))?;
+    let page = page.map_err(|error| errors::internal(&error))?;
+    Ok(v1::ListAssumableRolesResponse {
+        roles: page.entries,
+        next_marker: listing.next(core, page.next.as_deref())?,
+    })
+}
+
+fn assumable_role(role: AssumableRole) -> v1::AssumableRole {
+    v1::AssumableRole {
+        arn: role.arn,
+        description: role.description,
+        max_session_seconds: role.session_seconds_max,
+    }
 }

@@ -2,7 +2,7 @@
 
 mod lost;
 
-use std::ops::Range;
+use std::{collections::BTreeSet, ops::Range};
 
 use prost::Message as _;
 use strongroom_audit::{
@@ -11,7 +11,7 @@ use strongroom_audit::{
     tile::WIDTH,
 };
 use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
-use strongroom_model::{self as model, AuditPlan, Basis, EarlierHistory, ReadError};
+use strongroom_model::{self as model, AuditPlan, Basis, EarlierHistory, KeyScope, ReadError};
 use strongroom_node::{
     commit::turns::Patience,
     core::Core,
@@ -20,6 +20,7 @@ use strongroom_node::{
 use strongroom_state::{Order, TablesError, TablesReader, window};
 
 use super::{Filter, Page, filter::Fit};
+use crate::services::audit::one_key::hide_other_keys;
 
 /// Leaves that are read at a time.
 const CHUNK: usize = 256;
@@ -39,24 +40,18 @@ pub(super) struct Search {
 enum Source {
     All,
     Key(KeyId),
-    Principal(PrincipalId),
+    /// All who had a name.
+    Principals(BTreeSet<PrincipalId>),
     Nothing,
 }
 
 impl Source {
-    fn of(filter: &Filter, basis: &Basis<'_>) -> Result<Self, ReadError> {
-        if let Some(key) = &filter.key {
-            return Ok(model::resolve_key(basis, key)?.map_or(Self::Nothing, Self::Key));
-        }
-        let Some(principal) = &filter.principal else { return Ok(Self::All) };
-        let found = model::resolve_principal(basis, principal)?;
-        Ok(found.map_or(Self::Nothing, Self::Principal))
-    }
-
     fn id(&self) -> Option<&[u8; 16]> {
         match self {
             Self::Key(key) => Some(key.as_bytes()),
-            Self::Principal(principal) => Some(principal.as_bytes()),
+            Self::Principals(ids) => {
+                ids.first().filter(|_| ids.len() == 1).map(PrincipalId::as_bytes)
+            }
             Self::All | Self::Nothing => None,
         }
     }
@@ -64,7 +59,7 @@ impl Source {
     fn has(&self, leaf: &Leaf) -> bool {
         match self {
             Self::Key(key) => leaf.key == Some(*key) || leaf.further_keys.contains(key),
-            Self::Principal(principal) => leaf.principal == Some(*principal),
+            Self::Principals(ids) => leaf.principal.is_some_and(|id| ids.contains(&id)),
             Self::All => true,
             Self::Nothing => false,
         }
@@ -79,8 +74,18 @@ impl Source {
         match self {
             Self::Nothing => Ok(Vec::new()),
             Self::Key(key) => strongroom_state::leaves_by_key(reader, key, range, order, CHUNK),
-            Self::Principal(principal) => {
-                strongroom_state::leaves_by_principal(reader, principal, range, order, CHUNK)
+            Self::Principals(ids) => {
+                let mut all = BTreeSet::new();
+                for id in ids {
+                    all.extend(strongroom_state::leaves_by_principal(
+                        reader,
+                        id,
+                        range.clone(),
+                        order,
+                        CHUNK,
+                    )?);
+                }
+                Ok(in_order(all.into_iter().collect(), order).into_iter().take(CHUNK).collect())
             }
             Self::All => {
                 let chunk = CHUNK as u64;
@@ -103,7 +108,8 @@ impl Source {
 pub(super) struct Resolved {
     source: Source,
     /// Compared with the leaves of `source`.
-    principal: Option<PrincipalId>,
+    principals: Option<BTreeSet<PrincipalId>>,
+    scope: KeyScope,
     pub(super) plan: AuditPlan,
     pub(super) earlier: Vec<EarlierHistory>,
 }
@@ -114,17 +120,32 @@ impl Resolved {
     /// # Errors
     ///
     /// What the rows' reader reports.
-    pub(super) fn new(basis: &Basis<'_>, filter: &Filter) -> Result<Self, ReadError> {
-        let (source, plan) = (Source::of(filter, basis)?, model::audit_plan(basis)?);
-        let earlier = basis.cluster.earlier.clone();
-        let both = filter.principal.as_ref().filter(|_| filter.key.is_some());
-        let Some(principal) = both else {
-            return Ok(Self { source, principal: None, plan, earlier });
+    pub(super) fn new(
+        basis: &Basis<'_>,
+        filter: &Filter,
+        scope: KeyScope,
+    ) -> Result<Self, ReadError> {
+        let principals = filter
+            .principal
+            .as_ref()
+            .map(|name| model::resolve_principals(basis, name))
+            .transpose()?;
+        let source = match (scope, &filter.key, &principals) {
+            (_, _, Some(ids)) if ids.is_empty() => Source::Nothing,
+            // Not by the filter again: its alias may have moved since the decision.
+            (KeyScope::Only(key), ..) => Source::Key(key),
+            (_, Some(key), _) => {
+                model::resolve_key(basis, key)?.map_or(Source::Nothing, Source::Key)
+            }
+            (_, None, Some(ids)) => Source::Principals(ids.clone()),
+            (_, None, None) => Source::All,
         };
-        // If the filter has both, the search reads the key's events and compares the principal.
-        Ok(match model::resolve_principal(basis, principal)? {
-            Some(principal) => Self { source, principal: Some(principal), plan, earlier },
-            None => Self { source: Source::Nothing, principal: None, plan, earlier },
+        Ok(Self {
+            source,
+            principals,
+            scope,
+            plan: model::audit_plan(basis)?,
+            earlier: basis.cluster.earlier.clone(),
         })
     }
 }
@@ -219,7 +240,11 @@ impl<T: TablesReader> Walk<'_, T> {
         };
         let Filter { from, to, .. } = *self.filter;
         let fits = self.found.source.has(&leaf)
-            && self.found.principal.is_none_or(|wanted| leaf.principal == Some(wanted))
+            && self
+                .found
+                .principals
+                .as_ref()
+                .is_none_or(|ids| leaf.principal.is_some_and(|id| ids.contains(&id)))
             && (from <= record.stamp && (to.0 == 0 || record.stamp < to))
             && self.filter.fits(&leaf);
         if fits {
@@ -230,6 +255,9 @@ impl<T: TablesReader> Walk<'_, T> {
                 Source::Key(key) => Some(key.to_string()),
                 _ => None,
             };
+            if let KeyScope::Only(key) = self.found.scope {
+                hide_other_keys(&mut event, &key.to_string());
+            }
             let fits = self.filter.fit_operations(&mut event, key.as_deref());
             self.page.unreadable_events += u32::from(fits.contains(&Fit::Unknown));
             if fits.contains(&Fit::Yes) {

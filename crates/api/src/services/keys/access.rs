@@ -167,7 +167,7 @@ pub(super) async fn retire_grant(
     Ok(v1::RetireGrantResponse {})
 }
 
-fn entry(view: GrantView) -> v1::GrantListEntry {
+pub(crate) fn entry(view: GrantView) -> v1::GrantListEntry {
     let pairs = |pairs: &[(Box<str>, Box<str>)]| -> BTreeMap<String, String> {
         pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
     };

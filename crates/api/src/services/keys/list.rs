@@ -54,20 +54,32 @@ pub(super) async fn list_keys(
     let after = listing.position(core, &request.marker)?;
     let after = after.and_then(|id| KeyId::from_slice(&id).ok());
     let wanted = Wanted { filter: filter(asked)?, after, limit, details: request.details };
-    let found = if wanted.filter.is_empty() && !wanted.details {
-        // The row ids are the ids of keys, so such a page decrypts no row.
-        read(core, caller, Operation::ListKeys, None, |basis, by| all(core, basis, by, &wanted))
-            .await?
-    } else {
-        let searched = Arc::clone(core);
-        search(core, caller, Operation::ListKeys, move |basis, by| {
-            if wanted.filter.is_empty() {
-                all(&searched, basis, by, &wanted)
-            } else {
-                fitting(&searched, basis, by, &wanted)
+    // Ids alone are cheap, unless the caller may see only those of its team.
+    let mut found = None;
+    if wanted.filter.is_empty() && !wanted.details {
+        found = read(core, caller, Operation::ListKeys, None, |basis, by| {
+            match model::permitted_key_filter(basis, by, &wanted.filter)? {
+                Ok(filter) if filter.is_empty() => Ok(all(core, basis, by, &wanted)?.map(Some)),
+                narrower => Ok(narrower.map(|_| None)),
             }
         })
-        .await?
+        .await?;
+    }
+    let found = match found {
+        Some(found) => found,
+        None => {
+            let searched = Arc::clone(core);
+            search(core, caller, Operation::ListKeys, move |basis, by| {
+                match model::permitted_key_filter(basis, by, &wanted.filter)? {
+                    Ok(filter) if filter.is_empty() => all(&searched, basis, by, &wanted),
+                    Ok(filter) => {
+                        fitting(&searched, basis, by, &Wanted { filter, ..wanted.clone() })
+                    }
+                    Err(refusal) => Ok(Err(refusal)),
+                }
+            })
+            .await?
+        }
     };
     let next = found.next.as_ref().map(|id| id.as_bytes().as_slice());
     Ok(v1::ListKeysResponse {
@@ -121,9 +133,6 @@ fn unknown(field: &'static str) -> Status {
 
 /// A page of all keys.
 fn all(core: &Core, basis: &Basis<'_>, by: &Authenticated, wanted: &Wanted) -> Viewed<Page> {
-    if let Err(refusal) = model::allows(basis, by, Operation::ListKeys, None)? {
-        return Ok(Err(refusal));
-    }
     let after = wanted.after.as_ref().map(|id| id.as_bytes().as_slice());
     let ids = page_of_ids(core, RowTable::Keys, after, wanted.limit + 1)?;
     let mut filling = Filling::new(wanted);
@@ -147,9 +156,6 @@ fn all(core: &Core, basis: &Basis<'_>, by: &Authenticated, wanted: &Wanted) -> V
 
 /// A page of the keys that match a filter.
 fn fitting(core: &Core, basis: &Basis<'_>, by: &Authenticated, wanted: &Wanted) -> Viewed<Page> {
-    if let Err(refusal) = model::allows(basis, by, Operation::ListKeys, None)? {
-        return Ok(Err(refusal));
-    }
     let mut filling = Filling::new(wanted);
     if let Some((named, rest)) = wanted.filter.named_key(basis)? {
         let named = named.filter(|id| wanted.after.is_none_or(|after| *id > after));

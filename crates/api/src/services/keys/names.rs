@@ -2,9 +2,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::limits;
-use strongroom_model::{
-    self as model, AliasView, Authenticated, Basis, KeyReference, RowId, RowTable, Viewed,
-};
+use strongroom_model::{self as model, AliasView, RowTable};
 use strongroom_node::{
     commit::{attempt::read, caller::Caller, errors},
     core::Core,
@@ -13,8 +11,9 @@ use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::services::{
-    convert::{managed_key, page, page_of_ids},
+    convert::{managed_key, page},
     markers::Listing,
+    scan::Scan,
 };
 
 /// Elements of a page, and the position after which the next one begins.
@@ -32,55 +31,39 @@ pub(super) async fn list_aliases(
         "" => None,
         text => Some(managed_key("key_id", text)?),
     };
-    let filter = v1::ListAliasesRequest { key_id: request.key_id, ..Default::default() };
+    let prefix = request.alias_prefix.as_str();
+    if !prefix.is_empty() && !prefix.starts_with("alias/") {
+        return Err(errors::invalid_argument("alias_prefix", "must begin with alias/"));
+    }
+    let filter = v1::ListAliasesRequest {
+        key_id: request.key_id,
+        alias_prefix: prefix.to_owned(),
+        ..Default::default()
+    };
     let listing = Listing::new(Operation::ListAliases, &filter);
     let after = listing.position(core, &request.marker)?;
-    let (aliases, next) =
-        read(core, caller, Operation::ListAliases, key.as_ref(), |basis, by| match &key {
-            Some(key) => aliases_of_key(basis, by, key, after.as_deref(), limit),
-            None => all_aliases(core, basis, by, after.as_deref(), limit),
-        })
-        .await?;
+    let (aliases, next) = read(core, caller, Operation::ListAliases, key.as_ref(), |basis, by| {
+        let scope = match model::ListScope::new(basis, by, Operation::ListAliases, prefix)? {
+            Ok(scope) => scope,
+            Err(refusal) => return Ok(Err(refusal)),
+        };
+        let after = after.as_deref();
+        if let Some(key) = &key {
+            return Ok(model::aliases_of_key(basis, &scope, key)?.map(|all| {
+                let all = all.into_iter().map(alias).collect();
+                cut(all, |alias: &v1::AliasListEntry| alias.alias_name.as_bytes(), after, limit)
+            }));
+        }
+        let page = Scan { table: RowTable::Aliases, after, limit }
+            .run(core, |row| Ok(model::view_alias(basis, &scope, row)?.map(alias)))?;
+        Ok(Ok((page.entries, page.next)))
+    })
+    .await?;
     Ok(v1::ListAliasesResponse {
         next_marker: listing.next(core, next.as_deref())?,
         truncated: next.is_some(),
-        aliases: aliases.into_iter().map(alias).collect(),
+        aliases,
     })
-}
-
-fn aliases_of_key(
-    basis: &Basis<'_>,
-    by: &Authenticated,
-    key: &KeyReference,
-    after: Option<&[u8]>,
-    limit: usize,
-) -> Viewed<Page<AliasView>> {
-    let all = model::aliases_of_key(basis, by, key)?;
-    Ok(all.map(|all| cut(all, |alias| alias.name.as_bytes(), after, limit)))
-}
-
-fn all_aliases(
-    core: &Core,
-    basis: &Basis<'_>,
-    by: &Authenticated,
-    after: Option<&[u8]>,
-    limit: usize,
-) -> Viewed<Page<AliasView>> {
-    if let Err(refusal) = model::allows(basis, by, Operation::ListAliases, None)? {
-        return Ok(Err(refusal));
-    }
-    let mut rows = page_of_ids(core, RowTable::Aliases, after, limit + 1)?;
-    let more = rows.len() > limit;
-    rows.truncate(limit);
-    let mut aliases = Vec::with_capacity(rows.len());
-    for row in rows.iter().filter_map(|row| RowId::from_slice(row).ok()) {
-        match model::view_alias(basis, by, row)? {
-            Ok(alias) => aliases.extend(alias),
-            Err(refusal) => return Ok(Err(refusal)),
-        }
-    }
-    let next = if more { rows.pop() } else { None };
-    Ok(Ok((aliases, next)))
 }
 
 /// Answers `ListResourceTags`.

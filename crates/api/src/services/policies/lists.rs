@@ -1,48 +1,17 @@
 //! Lists of policies, groups, users and roles.
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, limits};
-use strongroom_model::{
-    self as model, Authenticated, Basis, PolicyView, RowId, RowTable, UserView, Viewed,
-};
-use strongroom_node::{
-    commit::{attempt::read, caller::Caller},
-    core::Core,
-};
+use strongroom_model::{self as model, Basis, ListScope, ReadError, RowTable, UserView};
+use strongroom_node::{commit::caller::Caller, core::Core};
 use strongroom_wire::v1;
 use tonic::Status;
 
-use super::{Listing, group, group_name, policy, policy_name, role, user};
-use crate::services::convert::{page, page_of_ids};
-
-/// Elements of a page, and the position after which the next one begins.
-type Page<T> = (Vec<T>, Option<Vec<u8>>);
-
-pub(super) fn size(limit: u32) -> Result<usize, Status> {
-    page(limit, limits::POLICIES_PAGE_DEFAULT, limits::POLICIES_PAGE_MAX)
-}
-
-/// What `view` shows of the rows of `table` after `after`.
-pub(super) fn rows<T>(
-    core: &Core,
-    table: RowTable,
-    after: Option<&[u8]>,
-    limit: usize,
-    view: impl Fn(RowId) -> Viewed<Option<T>>,
-) -> Viewed<Page<T>> {
-    let mut rows = page_of_ids(core, table, after, limit + 1)?;
-    let more = rows.len() > limit;
-    rows.truncate(limit);
-    let mut shown = Vec::with_capacity(rows.len());
-    for row in rows.iter().filter_map(|row| RowId::from_slice(row).ok()) {
-        match view(row)? {
-            Ok(one) => shown.extend(one),
-            Err(refusal) => return Ok(Err(refusal)),
-        }
-    }
-    let next = if more { rows.pop() } else { None };
-    Ok(Ok((shown, next)))
-}
+use super::{
+    group_name,
+    messages::{group, policy, role, user},
+    policy_name,
+};
+use crate::services::scan::{ListRequest, Page, Scan, page_size};
 
 /// Answers `ListPolicies`.
 pub(super) async fn policies(
@@ -50,51 +19,46 @@ pub(super) async fn policies(
     caller: &Caller,
     request: v1::ListPoliciesRequest,
 ) -> Result<v1::ListPoliciesResponse, Status> {
-    const OPERATION: Operation = Operation::ListPolicies;
-    let limit = size(request.limit)?;
-    let listing = Listing::new(OPERATION, &());
-    let after = listing.position(core, &request.marker)?;
-    let (policies, next) = read(core, caller, OPERATION, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
-            return Ok(Err(refusal));
-        }
-        all_policies(core, basis, by, after.as_deref(), limit)
-    })
-    .await?;
-    let without_document = |view| v1::Policy { document: String::new(), ..policy(view) };
-    Ok(v1::ListPoliciesResponse {
-        policies: policies.into_iter().map(without_document).collect(),
-        next_marker: listing.next(core, next.as_deref())?,
-    })
+    let limit = page_size(request.limit)?;
+    let path_prefix = &request.path_prefix;
+    let list = ListRequest {
+        operation: Operation::ListPolicies,
+        path_prefix,
+        filter: path_prefix,
+        marker: &request.marker,
+    };
+    let (policies, next_marker) = list
+        .read(core, caller, |basis, scope, after| all_policies(core, basis, scope, after, limit))
+        .await?;
+    Ok(v1::ListPoliciesResponse { policies, next_marker })
 }
 
-/// The policies that every cluster has, at positions of one byte, then the others.
+/// First come the policies that every cluster has. A position of one byte is among them.
 fn all_policies(
     core: &Core,
     basis: &Basis<'_>,
-    by: &Authenticated,
+    scope: &ListScope,
     after: Option<&[u8]>,
     limit: usize,
-) -> Viewed<Page<PolicyView>> {
-    let managed: Vec<_> = model::managed_policies().collect();
+) -> Result<Page<v1::Policy>, ReadError> {
+    let without_document = |view| v1::Policy { document: String::new(), ..policy(view) };
     let first = match after {
         None => 0,
         Some([last]) => usize::from(*last) + 1,
-        Some(_) => managed.len(),
+        Some(_) => usize::MAX,
     };
-    let end = managed.len().min(first.saturating_add(limit));
-    let mut page: Vec<_> = managed.iter().take(end).skip(first).cloned().collect();
-    let left = limit - page.len();
-    let position = u8::try_from(end.saturating_sub(1)).ok().map(|last| vec![last]);
-    if left == 0 {
-        return Ok(Ok((page, position)));
+    let managed = model::managed_policies(basis, scope)?.into_iter().skip(first).take(limit);
+    let mut entries: Vec<_> = managed.map(without_document).collect();
+    if entries.len() == limit {
+        let next = u8::try_from(first + limit - 1).ok().map(|last| vec![last]);
+        return Ok(Page { entries, next });
     }
     let after = after.filter(|after| after.len() > 1);
-    let view = |row| model::view_policy(basis, by, row);
-    Ok(rows(core, RowTable::Policies, after, left, view)?.map(|(own, next)| {
-        page.extend(own);
-        (page, next)
-    }))
+    let scan = Scan { table: RowTable::Policies, after, limit: limit - entries.len() };
+    let own =
+        scan.run(core, |row| Ok(model::view_policy(basis, scope, row)?.map(without_document)))?;
+    entries.extend(own.entries);
+    Ok(Page { entries, next: own.next })
 }
 
 /// Answers `ListGroups`.
@@ -103,22 +67,21 @@ pub(super) async fn groups(
     caller: &Caller,
     request: v1::ListGroupsRequest,
 ) -> Result<v1::ListGroupsResponse, Status> {
-    const OPERATION: Operation = Operation::ListGroups;
-    let limit = size(request.limit)?;
-    let listing = Listing::new(OPERATION, &());
-    let after = listing.position(core, &request.marker)?;
-    let (groups, next) = read(core, caller, OPERATION, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
-            return Ok(Err(refusal));
-        }
-        let view = |row| model::view_group(basis, by, row);
-        rows(core, RowTable::Groups, after.as_deref(), limit, view)
-    })
-    .await?;
-    Ok(v1::ListGroupsResponse {
-        groups: groups.into_iter().map(group).collect(),
-        next_marker: listing.next(core, next.as_deref())?,
-    })
+    let limit = page_size(request.limit)?;
+    let path_prefix = &request.path_prefix;
+    let list = ListRequest {
+        operation: Operation::ListGroups,
+        path_prefix,
+        filter: path_prefix,
+        marker: &request.marker,
+    };
+    let (groups, next_marker) = list
+        .read(core, caller, |basis, scope, after| {
+            let scan = Scan { table: RowTable::Groups, after, limit };
+            scan.run(core, |row| Ok(model::view_group(basis, scope, row)?.map(group)))
+        })
+        .await?;
+    Ok(v1::ListGroupsResponse { groups, next_marker })
 }
 
 /// Answers `ListRoles`.
@@ -127,24 +90,21 @@ pub(super) async fn roles(
     caller: &Caller,
     request: v1::ListRolesRequest,
 ) -> Result<v1::ListRolesResponse, Status> {
-    const OPERATION: Operation = Operation::ListRoles;
-    let limit = size(request.limit)?;
-    let listing = Listing::new(OPERATION, &());
-    let after = listing.position(core, &request.marker)?;
-    let (roles, next) = read(core, caller, OPERATION, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
-            return Ok(Err(refusal));
-        }
-        rows(core, RowTable::RoleTrusts, after.as_deref(), limit, |row| {
-            let id = PrincipalId::from_slice(row.as_bytes()).ok();
-            id.map_or(Ok(Ok(None)), |id| model::view_role(basis, by, id))
+    let limit = page_size(request.limit)?;
+    let path_prefix = &request.path_prefix;
+    let list = ListRequest {
+        operation: Operation::ListRoles,
+        path_prefix,
+        filter: path_prefix,
+        marker: &request.marker,
+    };
+    let (roles, next_marker) = list
+        .read(core, caller, |basis, scope, after| {
+            let scan = Scan { table: RowTable::RoleTrusts, after, limit };
+            scan.run(core, |row| Ok(model::view_role(basis, scope, row)?.map(role)))
         })
-    })
-    .await?;
-    Ok(v1::ListRolesResponse {
-        roles: roles.into_iter().map(role).collect(),
-        next_marker: listing.next(core, next.as_deref())?,
-    })
+        .await?;
+    Ok(v1::ListRolesResponse { roles, next_marker })
 }
 
 /// Answers `ListUsers`.
@@ -153,45 +113,30 @@ pub(super) async fn users(
     caller: &Caller,
     request: v1::ListUsersRequest,
 ) -> Result<v1::ListUsersResponse, Status> {
-    const OPERATION: Operation = Operation::ListUsers;
-    let limit = size(request.limit)?;
+    let limit = page_size(request.limit)?;
     let of_group = Some(request.group_name.as_str()).filter(|name| !name.is_empty());
     let of_policy = Some(request.policy_name.as_str()).filter(|name| !name.is_empty());
     of_group.map(group_name).transpose()?;
-    of_policy.map(policy_name).transpose()?;
-    let filter = v1::ListUsersRequest { limit: 0, marker: String::new(), ..request.clone() };
-    let listing = Listing::new(OPERATION, &filter);
-    let after = listing.position(core, &request.marker)?;
+    let of_policy = of_policy.map(policy_name).transpose()?;
     let is_wanted = |view: &UserView| {
         of_group.is_none_or(|name| view.rules.groups.contains(name))
-            && of_policy.is_none_or(|name| view.rules.policies.contains(name))
+            && of_policy.as_ref().is_none_or(|name| view.rules.policies.contains(name.as_str()))
     };
-    let (users, next) = read(core, caller, OPERATION, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
-            return Ok(Err(refusal));
-        }
-        let (mut found, mut after, mut read) = (Vec::new(), after.clone(), 0);
-        loop {
-            let left = limit - found.len();
-            let page = rows(core, RowTable::Principals, after.as_deref(), left, |row| {
-                let id = PrincipalId::from_slice(row.as_bytes()).ok();
-                id.map_or(Ok(Ok(None)), |id| model::view_user(basis, by, id))
-            })?;
-            let (page, next) = match page {
-                Ok(page) => page,
-                Err(refusal) => return Ok(Err(refusal)),
-            };
-            read += left;
-            found.extend(page.into_iter().filter(is_wanted));
-            after = next;
-            if after.is_none() || found.len() >= limit || read >= limits::POLICIES_SCAN_MAX {
-                return Ok(Ok((found, after)));
-            }
-        }
-    })
-    .await?;
-    Ok(v1::ListUsersResponse {
-        users: users.into_iter().map(user).collect(),
-        next_marker: listing.next(core, next.as_deref())?,
-    })
+    let filter = &v1::ListUsersRequest { limit: 0, marker: String::new(), ..request.clone() };
+    let path_prefix = &request.path_prefix;
+    let list = ListRequest {
+        operation: Operation::ListUsers,
+        path_prefix,
+        filter,
+        marker: &request.marker,
+    };
+    let (users, next_marker) = list
+        .read(core, caller, |basis, scope, after| {
+            let scan = Scan { table: RowTable::Principals, after, limit };
+            scan.run(core, |row| {
+                Ok(model::view_user(basis, scope, row)?.filter(is_wanted).map(user))
+            })
+        })
+        .await?;
+    Ok(v1::ListUsersResponse { users, next_marker })
 }

@@ -5,10 +5,10 @@ use std::{collections::BTreeSet, error::Error as _};
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_files::pem;
-use strongroom_model::{self as model, IdentityProvider, RowTable};
+use strongroom_model::{self as model, RowTable};
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, read, require_right},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
@@ -18,11 +18,8 @@ use strongroom_oidc::{KeySet, Source, fetch};
 use strongroom_wire::v1;
 use tonic::Status;
 
-use super::{
-    Listing,
-    lists::{rows, size},
-    refused,
-};
+use super::{messages, refused};
+use crate::services::scan::{ListRequest, Scan, page_size};
 
 /// Answers `PutIdentityProvider`.
 pub(super) async fn put(
@@ -57,7 +54,10 @@ pub(super) async fn put(
     let mut problem = String::new();
     if keys.is_empty() {
         // Only for those who may do this at all: the node calls the URL.
-        require_right(core, caller, operation).await?;
+        read(core, caller, operation, None, |basis, by| {
+            model::may_put_identity_provider(basis, by, &name)
+        })
+        .await?;
         if let Err(error) = fetch(Source { issuer: &url, ca: &ca }).await {
             problem = error.to_string();
             let mut cause = error.source();
@@ -90,30 +90,21 @@ pub(super) async fn list(
     caller: &Caller,
     request: v1::ListIdentityProvidersRequest,
 ) -> Result<v1::ListIdentityProvidersResponse, Status> {
-    const OPERATION: Operation = Operation::ListIdentityProviders;
-    let limit = size(request.limit)?;
-    let listing = Listing::new(OPERATION, &());
-    let after = listing.position(core, &request.marker)?;
-    let (providers, next) = read(core, caller, OPERATION, None, |basis, by| {
-        if let Err(refusal) = model::allows(basis, by, OPERATION, None)? {
-            return Ok(Err(refusal));
-        }
-        let view = |row| model::view_identity_provider(basis, by, row);
-        rows(core, RowTable::IdentityProviders, after.as_deref(), limit, view)
-    })
-    .await?;
-    Ok(v1::ListIdentityProvidersResponse {
-        providers: providers.into_iter().map(shown).collect(),
-        next_marker: listing.next(core, next.as_deref())?,
-    })
-}
-
-fn shown(provider: IdentityProvider) -> v1::IdentityProvider {
-    v1::IdentityProvider {
-        url: provider.issuer,
-        audiences: provider.audiences.into_iter().collect(),
-        keys: provider.keys,
-        ca: provider.ca,
-        created_ms: provider.created.0,
-    }
+    let limit = page_size(request.limit)?;
+    let list = ListRequest {
+        operation: Operation::ListIdentityProviders,
+        path_prefix: "",
+        filter: &(),
+        marker: &request.marker,
+    };
+    let (providers, next_marker) = list
+        .read(core, caller, |basis, scope, after| {
+            let scan = Scan { table: RowTable::IdentityProviders, after, limit };
+            scan.run(core, |row| {
+                Ok(model::view_identity_provider(basis, scope, row)?
+                    .map(|found| messages::provider(basis.cluster, found)))
+            })
+        })
+        .await?;
+    Ok(v1::ListIdentityProvidersResponse { providers, next_marker })
 }

@@ -33,6 +33,9 @@ pub(super) fn authenticate(
         (None, None) => return Ok(Err(Rejection::Unknown)),
     };
     let mut found = model::authenticate(basis, presented, caller.source_address)?;
+    if let Ok(by) = &mut found {
+        by.iam_call.clone_from(&caller.iam_call);
+    }
     for id in caller.info.certificates.ids() {
         let revoked = core.replica.certificates.revoked();
         if revoked.contains(id) {

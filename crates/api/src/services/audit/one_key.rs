@@ -1,0 +1,30 @@
+//! Events for a reader who may see only one key.
+
+use strongroom_wire::v1::{Event, EventItem};
+
+/// Removes what an event says about other keys. Filters come afterwards, so that they can't probe it.
+pub(super) fn hide_other_keys(event: &mut Event, key: &str) {
+    let is_re_encryption = event.operation == "ReEncrypt";
+    let names_other = event.key_id != key || event.items.iter().any(|item| item.key_id != key);
+    // Without its body, nobody knows what else the event was about.
+    if !names_other && (event.complete || event.item_count == 0) {
+        return;
+    }
+    if is_re_encryption {
+        // The place of an item says which side it is.
+        for item in event.items.iter_mut().filter(|item| item.key_id != key) {
+            *item = EventItem::default();
+        }
+    } else {
+        event.items.retain(|item| item.key_id == key);
+        event.item_count = u32::try_from(event.items.len()).unwrap_or(u32::MAX).max(1);
+    }
+    if event.key_id != key {
+        key.clone_into(&mut event.key_id);
+        event.key_version = 0;
+        event.encryption_context.clear();
+    }
+    event.request.clear();
+    event.detail.clear();
+    event.parameters.retain(|name, _| name.starts_with("caller_"));
+}

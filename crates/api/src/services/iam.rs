@@ -1,0 +1,349 @@
+//! Service `strongroom.v1.Iam`: versions of policies, inline policies, providers, and reviews of access.
+
+mod review;
+
+use std::sync::Arc;
+
+use strongroom_audit::Operation;
+use strongroom_base::limits;
+use strongroom_model::{
+    self as model, CheckedDocument, EntityOptions, InlineName, NewPolicy, PolicyName,
+    ProviderChange, TagChange,
+};
+use strongroom_node::{
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, read},
+        caller::Caller,
+        errors,
+    },
+    core::Core,
+};
+use strongroom_oidc::KeyCache;
+use strongroom_policy::Kind;
+use strongroom_wire::{
+    AuditedRequest,
+    v1::{self, iam_server::Iam},
+};
+use tonic::{Request, Response, Status};
+
+use super::{
+    access::{access_key, web_identity},
+    policies::{messages, policy_name, refused},
+};
+use crate::services::convert::tags;
+
+/// Thumbprints of a provider (AWS IAM).
+const THUMBPRINTS_MAX: usize = 5;
+
+/// Service `strongroom.v1.Iam`.
+pub(crate) struct IamService {
+    core: Arc<Core>,
+    keys: KeyCache,
+}
+
+impl IamService {
+    pub(crate) fn new(core: Arc<Core>) -> Self {
+        Self { core, keys: KeyCache::default() }
+    }
+
+    /// Older members could not even read the event of a denied call.
+    fn accept<T: AuditedRequest>(&self, request: Request<T>) -> Result<(Caller, T), Status> {
+        let caller = Caller::of(&request)?;
+        versions::require_iam(&self.core.replica)?;
+        Ok((caller, request.into_inner()))
+    }
+}
+
+fn own_policy(text: &str) -> Result<PolicyName, Status> {
+    PolicyName::of_caller("policy_name", text).map_err(refused)
+}
+
+fn provider_change(request: v1::UpdateIdentityProviderRequest) -> Result<ProviderChange, Status> {
+    let count = limits::AUDIENCES_OF_PROVIDER_MAX;
+    let max = limits::AUDIENCE_BYTES_MAX;
+    let audiences = request.audiences.iter().chain(&request.removed_audiences);
+    if audiences.enumerate().any(|(index, text)| index >= count || !(1..=max).contains(&text.len()))
+    {
+        return Err(errors::invalid_argument(
+            "audiences",
+            &format!("must be at most {count} texts of 1 to {max} bytes"),
+        ));
+    }
+    let is_hash =
+        |text: &String| text.len() == 40 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if request.thumbprints.len() > THUMBPRINTS_MAX || !request.thumbprints.iter().all(is_hash) {
+        return Err(errors::invalid_argument(
+            "thumbprints",
+            "must be at most five texts of 40 hex digits",
+        ));
+    }
+    Ok(ProviderChange {
+        name: model::provider_name("url", &request.url).map_err(refused)?,
+        audiences: request.audiences.into_iter().collect(),
+        removed_audiences: request.removed_audiences.into_iter().collect(),
+        thumbprints: Some(request.thumbprints).filter(|all| !all.is_empty()),
+        tags: TagChange::new(tags(request.tags)?, request.removed_tag_keys).map_err(refused)?,
+    })
+}
+
+#[tonic::async_trait]
+impl Iam for IamService {
+    async fn set_iam_permissions(
+        &self,
+        request: Request<v1::SetIamPermissionsRequest>,
+    ) -> Result<Response<v1::SetIamPermissionsResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_iam_permissions(basis, by, request.enabled)
+        })
+        .await?;
+        Ok(Response::new(v1::SetIamPermissionsResponse {}))
+    }
+
+    async fn create_policy(
+        &self,
+        request: Request<v1::CreatePolicyRequest>,
+    ) -> Result<Response<v1::CreatePolicyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = own_policy(&request.policy_name)?;
+        let document = CheckedDocument::new(Kind::Managed, request.document).map_err(refused)?;
+        let options =
+            EntityOptions::new(&request.path, "", tags(request.tags)?).map_err(refused)?;
+        let new = NewPolicy { document, description: request.description, options };
+        let created = commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            model::create_policy(basis, by, &name, &new)
+        })
+        .await?;
+        Ok(Response::new(v1::CreatePolicyResponse {
+            created: Some(messages::entity(created.entity)),
+            advice: created.advice,
+        }))
+    }
+
+    async fn tag_policy(
+        &self,
+        request: Request<v1::TagPolicyRequest>,
+    ) -> Result<Response<v1::TagPolicyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = own_policy(&request.policy_name)?;
+        let change =
+            TagChange::new(tags(request.tags)?, request.removed_tag_keys).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::tag_policy(basis, by, &name, &change)
+        })
+        .await?;
+        Ok(Response::new(v1::TagPolicyResponse {}))
+    }
+
+    async fn create_policy_version(
+        &self,
+        request: Request<v1::CreatePolicyVersionRequest>,
+    ) -> Result<Response<v1::CreatePolicyVersionResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = own_policy(&request.policy_name)?;
+        let document = CheckedDocument::new(Kind::Managed, request.document).map_err(refused)?;
+        let new = commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::create_policy_version(basis, by, &name, &document, request.set_as_default)
+        })
+        .await?;
+        Ok(Response::new(v1::CreatePolicyVersionResponse {
+            version: Some(v1::PolicyVersion {
+                version: new.number,
+                created_ms: new.created.0,
+                is_default: request.set_as_default,
+            }),
+            advice: new.advice,
+        }))
+    }
+
+    async fn get_policy_version(
+        &self,
+        request: Request<v1::GetPolicyVersionRequest>,
+    ) -> Result<Response<v1::GetPolicyVersionResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = policy_name(&request.policy_name)?;
+        let view = read(&self.core, &caller, Operation::GetPolicyVersion, None, |basis, by| {
+            model::get_policy_version(basis, by, &name, request.version)
+        })
+        .await?;
+        let v1::Policy { versions, document, .. } = messages::policy(view);
+        let version = versions.into_iter().find(|it| it.version == request.version);
+        Ok(Response::new(v1::GetPolicyVersionResponse { version, document }))
+    }
+
+    async fn set_default_policy_version(
+        &self,
+        request: Request<v1::SetDefaultPolicyVersionRequest>,
+    ) -> Result<Response<v1::SetDefaultPolicyVersionResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = own_policy(&request.policy_name)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_default_policy_version(basis, by, &name, request.version)
+        })
+        .await?;
+        Ok(Response::new(v1::SetDefaultPolicyVersionResponse {}))
+    }
+
+    async fn delete_policy_version(
+        &self,
+        request: Request<v1::DeletePolicyVersionRequest>,
+    ) -> Result<Response<v1::DeletePolicyVersionResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = own_policy(&request.policy_name)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::delete_policy_version(basis, by, &name, request.version)
+        })
+        .await?;
+        Ok(Response::new(v1::DeletePolicyVersionResponse {}))
+    }
+
+    async fn put_inline_policy(
+        &self,
+        request: Request<v1::PutInlinePolicyRequest>,
+    ) -> Result<Response<v1::PutInlinePolicyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = InlineName::new(&request.holder, request.policy_name).map_err(refused)?;
+        let document = CheckedDocument::new(Kind::Inline, request.document).map_err(refused)?;
+        let advice = commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_inline_policy(basis, by, &name, Some(&document))
+        })
+        .await?;
+        Ok(Response::new(v1::PutInlinePolicyResponse { advice }))
+    }
+
+    async fn get_inline_policy(
+        &self,
+        request: Request<v1::GetInlinePolicyRequest>,
+    ) -> Result<Response<v1::GetInlinePolicyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = InlineName::new(&request.holder, request.policy_name).map_err(refused)?;
+        let document = read(&self.core, &caller, Operation::GetInlinePolicy, None, |basis, by| {
+            model::get_inline_policy(basis, by, &name)
+        })
+        .await?;
+        Ok(Response::new(v1::GetInlinePolicyResponse { document }))
+    }
+
+    async fn delete_inline_policy(
+        &self,
+        request: Request<v1::DeleteInlinePolicyRequest>,
+    ) -> Result<Response<v1::DeleteInlinePolicyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = InlineName::new(&request.holder, request.policy_name).map_err(refused)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::set_inline_policy(basis, by, &name, None)
+        })
+        .await?;
+        Ok(Response::new(v1::DeleteInlinePolicyResponse {}))
+    }
+
+    async fn list_policy_holders(
+        &self,
+        request: Request<v1::ListPolicyHoldersRequest>,
+    ) -> Result<Response<v1::ListPolicyHoldersResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        review::policy_holders(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    async fn list_group_members(
+        &self,
+        request: Request<v1::ListGroupMembersRequest>,
+    ) -> Result<Response<v1::ListGroupMembersResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        review::group_members(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    async fn list_principal_grants(
+        &self,
+        request: Request<v1::ListPrincipalGrantsRequest>,
+    ) -> Result<Response<v1::ListPrincipalGrantsResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        review::principal_grants(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    async fn list_key_users(
+        &self,
+        request: Request<v1::ListKeyUsersRequest>,
+    ) -> Result<Response<v1::ListKeyUsersResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        review::key_users(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    async fn get_access_key(
+        &self,
+        request: Request<v1::GetAccessKeyRequest>,
+    ) -> Result<Response<v1::GetAccessKeyResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let id =
+            model::access_key_field("access_key_id", &request.access_key_id).map_err(refused)?;
+        let (view, principal_name) =
+            read(&self.core, &caller, Operation::GetAccessKey, None, |basis, by| {
+                model::get_access_key(basis, by, id)
+            })
+            .await?;
+        Ok(Response::new(v1::GetAccessKeyResponse {
+            access_key: Some(access_key(view)),
+            principal_name,
+        }))
+    }
+
+    async fn create_identity_provider(
+        &self,
+        request: Request<v1::CreateIdentityProviderRequest>,
+    ) -> Result<Response<v1::CreateIdentityProviderResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let v1::CreateIdentityProviderRequest { url, audiences, thumbprints, tags } = request;
+        let new = provider_change(v1::UpdateIdentityProviderRequest {
+            url: url.clone(),
+            audiences,
+            thumbprints,
+            tags,
+            ..Default::default()
+        })?;
+        let arn = commit(&self.core, &caller, Effect::Create, |basis, by, _| {
+            let decided = model::create_identity_provider(basis, by, &url, &new)?;
+            Ok(decided.map(|()| basis.cluster.provider_arn(&new.name)))
+        })
+        .await?;
+        Ok(Response::new(v1::CreateIdentityProviderResponse { arn }))
+    }
+
+    async fn get_identity_provider(
+        &self,
+        request: Request<v1::GetIdentityProviderRequest>,
+    ) -> Result<Response<v1::GetIdentityProviderResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let name = model::provider_name("url", &request.url).map_err(refused)?;
+        let provider =
+            read(&self.core, &caller, Operation::GetIdentityProvider, None, |basis, by| {
+                let found = model::get_identity_provider(basis, by, &name)?;
+                Ok(found.map(|found| messages::provider(basis.cluster, found)))
+            })
+            .await?;
+        Ok(Response::new(v1::GetIdentityProviderResponse { provider: Some(provider) }))
+    }
+
+    async fn update_identity_provider(
+        &self,
+        request: Request<v1::UpdateIdentityProviderRequest>,
+    ) -> Result<Response<v1::UpdateIdentityProviderResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        let change = provider_change(request)?;
+        commit(&self.core, &caller, Effect::Change, |basis, by, _| {
+            model::update_identity_provider(basis, by, &change)
+        })
+        .await?;
+        Ok(Response::new(v1::UpdateIdentityProviderResponse {}))
+    }
+
+    async fn list_assumable_roles(
+        &self,
+        request: Request<v1::ListAssumableRolesRequest>,
+    ) -> Result<Response<v1::ListAssumableRolesResponse>, Status> {
+        let (caller, request) = self.accept(request)?;
+        web_identity::assumable_roles(&self.core, &self.keys, &caller, request)
+            .await
+            .map(Response::new)
+    }
+}
