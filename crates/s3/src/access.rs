@@ -76,9 +76,15 @@ impl Gateway {
         object: &str,
     ) -> S3Result<Allowed> {
         let access = self.access(call, bucket).await?;
-        let AccessObjectResponse { account, region, .. } =
+        let AccessObjectResponse { account, region, name_generation, shown_bucket_policy, .. } =
             access.ask(action, object, Vec::new()).await?;
-        Ok(Allowed { bucket: access.bucket.ok_or_else(no_such_bucket)?, account, region })
+        Ok(Allowed {
+            bucket: access.bucket.ok_or_else(no_such_bucket)?,
+            account,
+            region,
+            name_generation,
+            shown_bucket_policy,
+        })
     }
 }
 
@@ -86,6 +92,9 @@ pub(crate) struct Allowed {
     pub(crate) bucket: Found<Bucket>,
     pub(crate) account: String,
     pub(crate) region: String,
+    pub(crate) name_generation: u64,
+    /// Empty from nodes before version 0.10.0.
+    pub(crate) shown_bucket_policy: String,
 }
 
 pub(crate) fn no_such_bucket() -> S3Error {
@@ -136,6 +145,11 @@ impl Access<'_> {
                 .as_ref()
                 .and_then(|it| it.record.policy.clone())
                 .unwrap_or_default(),
+            name_generation: self
+                .bucket
+                .as_ref()
+                .and_then(|it| it.record.name_generation)
+                .map_or(0, u64::from),
             values: self.values.clone(),
             key_uses,
             signed_chunks: self.call.has_signed_chunks(),

@@ -5,6 +5,7 @@
 use std::{
     collections::BTreeMap,
     fmt,
+    num::NonZeroU64,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -82,6 +83,9 @@ pub(crate) struct Bucket {
     pub(crate) created: Time,
     pub(crate) encryption: Option<BucketEncryption>,
     pub(crate) policy: Option<String>,
+    /// What the cluster said when the policy was put, once a name of a user or role was reused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) name_generation: Option<NonZeroU64>,
     /// Whether an entity tag that is no MD5 looks like one, as in Amazon S3. Otherwise it ends with `-1`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) amazon_etags: bool,

@@ -6,7 +6,7 @@ use strongroom_base::limits::KEY_ID_CHARS_MAX;
 use strongroom_policy::{Action, Concern, Document, Kind, lint, refusal};
 
 use crate::{
-    access::no_such_bucket,
+    access::{Allowed, no_such_bucket},
     call::Call,
     catalog::Found,
     errors,
@@ -27,8 +27,13 @@ pub(super) async fn create_bucket(
     if gateway.store.describe(&path).await?.is_some() {
         return Err(s3_error!(BucketAlreadyOwnedByYou, "The bucket exists already."));
     }
-    let bucket =
-        Bucket { created: Time::now(), encryption: None, policy: None, amazon_etags: true };
+    let bucket = Bucket {
+        created: Time::now(),
+        encryption: None,
+        policy: None,
+        name_generation: None,
+        amazon_etags: true,
+    };
     gateway.catalog.write(&path, &bucket, None).await?;
     Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
 }
@@ -158,11 +163,13 @@ pub(super) async fn get_bucket_policy(
     call: &Call,
     input: GetBucketPolicyInput,
 ) -> S3Result<GetBucketPolicyOutput> {
-    let bucket = gateway.allow(call, Action::GetBucketPolicy, &input.bucket, "").await?.bucket;
+    let Allowed { bucket, shown_bucket_policy, .. } =
+        gateway.allow(call, Action::GetBucketPolicy, &input.bucket, "").await?;
     let policy = bucket
         .record
         .policy
         .ok_or_else(|| s3_error!(NoSuchBucketPolicy, "The bucket has no policy."))?;
+    let policy = if shown_bucket_policy.is_empty() { policy } else { shown_bucket_policy };
     Ok(GetBucketPolicyOutput { policy: Some(policy) })
 }
 
@@ -171,7 +178,8 @@ pub(super) async fn put_bucket_policy(
     call: &Call,
     input: PutBucketPolicyInput,
 ) -> S3Result<PutBucketPolicyOutput> {
-    let bucket = gateway.allow(call, Action::PutBucketPolicy, &input.bucket, "").await?.bucket;
+    let Allowed { bucket, name_generation, .. } =
+        gateway.allow(call, Action::PutBucketPolicy, &input.bucket, "").await?;
     let document = Document::parse(Kind::Bucket, input.policy.as_bytes());
     let document = document.map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
     let before =
@@ -184,13 +192,21 @@ pub(super) async fn put_bucket_policy(
     if let Some(advice) = mistake.or_else(|| refusal(&document, before.as_ref())) {
         return Err(s3_error!(MalformedPolicy, "{}", advice.concern));
     }
+    if let Some(id) = document.deleted_principal() {
+        return Err(s3_error!(MalformedPolicy, "Invalid principal in policy: {id} was deleted."));
+    }
     if let Some(other) = other_bucket(&input.policy, &input.bucket) {
         return Err(s3_error!(
             MalformedPolicy,
             "The policy names the bucket {other}, not this one."
         ));
     }
-    gateway.change_bucket(&input.bucket, |bucket| bucket.policy = Some(input.policy)).await?;
+    gateway
+        .change_bucket(&input.bucket, |bucket| {
+            bucket.policy = Some(input.policy);
+            bucket.name_generation = name_generation.try_into().ok();
+        })
+        .await?;
     Ok(PutBucketPolicyOutput {})
 }
 
