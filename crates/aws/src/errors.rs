@@ -12,7 +12,7 @@ pub struct Fault {
 }
 
 /// Errors that clients know, but that no operation lists.
-const UNLISTED: [&str; 16] = [
+const UNLISTED: [&str; 17] = [
     "AccessDenied",
     "AccessDeniedException",
     "ExpiredTokenException",
@@ -21,6 +21,7 @@ const UNLISTED: [&str; 16] = [
     "InvalidSignatureException",
     "InvalidUriPathException",
     "MissingAuthenticationTokenException",
+    "NoSuchEntity",
     "NotAuthorizedException",
     "OutcomeUnknownException",
     "SerializationException",

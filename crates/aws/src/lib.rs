@@ -8,6 +8,7 @@ mod answers;
 mod errors;
 #[cfg(test)]
 mod fuzz;
+pub mod iam;
 mod messages;
 mod operations;
 mod rules;
@@ -22,7 +23,7 @@ pub use errors::Fault;
 pub use messages::{Asked, Messages};
 pub use operations::Operation;
 pub use signature::{Request, Scope, SignatureError, Signed, s3};
-pub use sts::{Assumption, StsFault, StsRequest, sts_answer};
+pub use sts::{Assumption, Form, StsFault, StsRequest, sts_answer};
 pub use value::Value;
 pub use xks::{
     XKS_PATH, XKS_SERVICE, XksBody, XksFault, XksOperation, XksRequest, xks_answer, xks_secret,

@@ -2,11 +2,12 @@
 
 mod form;
 
+pub use self::form::Form;
+
 use std::fmt::Write as _;
 
 use zeroize::Zeroizing;
 
-use self::form::Form;
 use crate::{About, Fault};
 
 const VERSION: &str = "2011-06-15";
@@ -69,7 +70,7 @@ impl StsRequest {
         !form.split('&').any(|pair| pair == "Action=AssumeRoleWithWebIdentity")
     }
 
-    /// Refuses a request for another service of AWS that takes forms, such as IAM. Each has a version of its own.
+    /// Refuses a request for another service of AWS that takes forms, such as SQS. Each has a version of its own.
     /// This comes before the signature, which such a request has for that service.
     ///
     /// # Errors
@@ -84,7 +85,7 @@ impl StsRequest {
             return Ok(());
         };
         let mut fault = unknown(value("Action=").unwrap_or_default(), version);
-        fault.message.push_str(": this server has only the services KMS and STS");
+        fault.message.push_str(": this server has only the services KMS, STS and IAM");
         Err(fault)
     }
 
@@ -221,6 +222,8 @@ impl StsFault {
             | "InvalidClientTokenId"
             | "MissingAuthenticationToken"
             | "SignatureDoesNotMatch" => 403,
+            "NoSuchEntity" => 404,
+            "DeleteConflict" | "EntityAlreadyExists" | "LimitExceeded" => 409,
             "ServiceUnavailable" => 503,
             _ => 400,
         }
@@ -229,11 +232,15 @@ impl StsFault {
     /// The body, XML.
     #[must_use]
     pub fn body(&self, request_id: &str) -> String {
+        self.body_in(NAMESPACE, request_id)
+    }
+
+    pub(crate) fn body_in(&self, namespace: &str, request_id: &str) -> String {
         let error = element("Type", if self.status() < 500 { "Sender" } else { "Receiver" })
             + &element("Code", self.code)
             + &element("Message", &self.message);
         let id = element("RequestId", request_id);
-        format!("<ErrorResponse xmlns=\"{NAMESPACE}\"><Error>{error}</Error>{id}</ErrorResponse>")
+        format!("<ErrorResponse xmlns=\"{namespace}\"><Error>{error}</Error>{id}</ErrorResponse>")
     }
 }
 
@@ -269,7 +276,7 @@ pub fn sts_answer(action: &str, parts: &[(&str, &str)], request_id: &str) -> Zer
     text
 }
 
-fn element(name: &str, text: &str) -> String {
+pub(crate) fn element(name: &str, text: &str) -> String {
     let mut out = format!("<{name}>");
     for char in text.chars() {
         match char {
@@ -277,6 +284,9 @@ fn element(name: &str, text: &str) -> String {
             '<' => out.push_str("&lt;"),
             '>' => out.push_str("&gt;"),
             '"' => out.push_str("&quot;"),
+            '\r' => out.push_str("&#13;"),
+            // XML can't have these in any form.
+            '\0'..='\u{8}' | '\u{b}'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => out.push('\u{fffd}'),
             char => out.push(char),
         }
     }

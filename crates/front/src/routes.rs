@@ -68,6 +68,8 @@ pub(crate) enum Route {
 /// store.
 static OF_AWS: LazyLock<HashMap<&str, Method>> = LazyLock::new(of_aws);
 const STS: &str = "Sts";
+/// The same for IAM. Only the body tells whether such a request changes something.
+const IAM: &str = "Iam";
 const HEALTH: &str = "Check";
 
 /// The routes of this version.
@@ -112,6 +114,7 @@ impl Route {
         let name = match asked {
             Asked::Kms(operation) => operation.name(),
             Asked::Sts => STS,
+            Asked::Iam => IAM,
             Asked::Xks(operation) => operation.method(),
         };
         OF_AWS.get(name).map_or(Self::Unknown, Self::Node)
@@ -138,12 +141,16 @@ fn of_aws() -> HashMap<&'static str, Method> {
             name: name.to_owned(),
             answers: Answers::Once,
             // What only AWS has is refused. No node stores a session that it begins.
-            changes: own.is_some_and(|own| own.changes),
-            repeat: own.map_or(Repeat::Harmless, |own| own.repeat),
+            changes: name == IAM || own.is_some_and(|own| own.changes),
+            repeat: if name == IAM {
+                Repeat::Never
+            } else {
+                own.map_or(Repeat::Harmless, |own| own.repeat)
+            },
         };
         (name, method)
     };
-    Operation::all().map(Operation::name).chain([STS, HEALTH]).map(method).collect()
+    Operation::all().map(Operation::name).chain([STS, IAM, HEALTH]).map(method).collect()
 }
 
 fn routes() -> HashMap<String, Option<Method>> {

@@ -4,6 +4,7 @@
 //! body, form and time of the signature, its access key, and only then the body itself. What is left is a call like
 //! any other, with credentials that are verified again when it is decided.
 
+mod iam;
 mod kms;
 mod sts;
 mod xks;
@@ -22,11 +23,6 @@ use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_aws::{Fault, Messages, Scope, SignatureError, Signed, XKS_SERVICE};
 use strongroom_crypto::{AccessKeyId, AccessKeySecret};
 use strongroom_model::{AccessKeyProof, Rejection};
-use strongroom_server_common::aws::{self, Original, STS, XKS};
-use strongroom_wire::FILE_DESCRIPTOR_SET;
-use tonic::{Status, body::Body};
-use tower::{Layer, Service};
-
 use strongroom_node::{
     cluster::clock,
     commit::{
@@ -36,6 +32,10 @@ use strongroom_node::{
     },
     core::Core,
 };
+use strongroom_server_common::aws::{self, IAM, Original, STS, XKS};
+use strongroom_wire::FILE_DESCRIPTOR_SET;
+use tonic::{Status, body::Body};
+use tower::{Layer, Service};
 
 /// Beginning of the paths that are meant here.
 const PATHS: &str = "/aws.";
@@ -158,6 +158,7 @@ impl Arrived {
         let body = body.collect().await?.to_bytes();
         let arrived = Self { core, calls, parts, body, original };
         match arrived.parts.uri.path() {
+            IAM => Box::pin(iam::answer(arrived)).await,
             STS => sts::answer(arrived).await,
             path if path.starts_with(XKS) => xks::answer(arrived).await,
             _ => kms::answer(arrived).await,
@@ -203,9 +204,9 @@ impl Arrived {
             headers: &headers,
             body_sha256: <sha2::Sha256 as sha2::Digest>::digest(&self.body).into(),
         };
-        // AWS KMS names the region from which it calls. STS has no regions of its own: clients of its global
-        // endpoint sign for us-east-1.
-        let has_region = service != XKS_SERVICE && service != sts::SERVICE;
+        // AWS KMS names the region from which it calls. STS and IAM have no regions: clients of their global
+        // endpoints sign for us-east-1.
+        let has_region = ![XKS_SERVICE, sts::SERVICE, iam::SERVICE].contains(&service);
         let region = Some(self.core.config.cluster.region.as_str());
         let scope = Scope { region: region.filter(|_| has_region), service };
         let signed =

@@ -63,6 +63,7 @@ pub fn provider(config: &ConsoleConfig) -> anyhow::Result<Option<SignInProvider>
         client_id: provider.client_id.clone(),
         client_secret: SecretText::take_from(secret),
         role: provider.role.clone(),
+        scopes: provider.scopes.join(" "),
     }))
 }
 

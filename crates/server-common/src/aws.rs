@@ -17,7 +17,7 @@ use http::{
     HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri,
     header::{ALLOW, CONTENT_TYPE, HOST},
 };
-use strongroom_aws::{About, Fault, Operation, StsFault, XksFault, XksOperation};
+use strongroom_aws::{About, Fault, Operation, StsFault, XksFault, XksOperation, iam};
 use strongroom_net::{ConnectInfo, Role};
 use tonic::{Code, Status, body::Body};
 use tonic_types::ErrorInfo;
@@ -31,6 +31,8 @@ pub const KMS: &str = "/aws.kms/";
 pub const XKS: &str = "/aws.xks/";
 /// The path of requests to AWS STS. Their bodies say which operation is meant.
 pub const STS: &str = "/aws.sts/Request";
+/// The path of all requests to IAM.
+pub const IAM: &str = "/aws.iam/Request";
 /// Reason of errors of the protocol itself. The metadata has the error's name, and says if it has no message.
 const AWS_ERROR: &str = "AWS_ERROR";
 const NAME: &str = "name";
@@ -47,8 +49,8 @@ const PLAIN_JSON: &str = "application/json";
 const XML: &str = "text/xml";
 /// Beginnings of the paths of gRPC.
 const GRPC: [&str; 3] = ["/strongroom.v1.", "/grpc.health.", "/grpc.reflection."];
-const OTHER_SERVICE: &str = "<Error><Code>InvalidAction</Code><Message>This address serves AWS KMS and \
-    AWS STS only. S3 is served by a gateway.</Message></Error>";
+const OTHER_SERVICE: &str = "<Error><Code>InvalidAction</Code><Message>This address serves AWS KMS, \
+    STS and IAM only. S3 is served by a gateway.</Message></Error>";
 
 /// A request line as its client signed it.
 #[derive(Clone, Debug)]
@@ -68,6 +70,8 @@ pub enum Asked {
     Kms(Operation),
     /// AWS STS.
     Sts,
+    /// Something of IAM; its form says what.
+    Iam,
     /// An operation on this cluster as an external key store.
     Xks(XksOperation),
 }
@@ -109,7 +113,10 @@ impl Asked {
         let in_url = uri.query().is_some_and(|query| query.contains("Action="));
         let is_form = content.starts_with("application/x-www-form-urlencoded");
         if target.is_none() && (is_form || in_url) {
-            return Some(Ok(Self::Sts));
+            // The body is not here yet, but the signature names the service.
+            let is_iam = text("authorization").is_some_and(|it| it.contains("/iam/aws4_request"))
+                || uri.query().is_some_and(|query| query.contains("%2Fiam%2Faws4_request"));
+            return Some(Ok(if is_iam { Self::Iam } else { Self::Sts }));
         }
         // No call of gRPC has this path.
         let operation = Operation::of_target(target.unwrap_or_default());
@@ -123,6 +130,7 @@ impl Asked {
         match self {
             Self::Kms(operation) => format!("{KMS}{}", operation.name()),
             Self::Sts => STS.to_owned(),
+            Self::Iam => IAM.to_owned(),
             Self::Xks(operation) => format!("{XKS}{}", operation.method()),
         }
     }
@@ -141,7 +149,7 @@ impl Asked {
                 let fault = own.unwrap_or_else(|| operation.refused(about));
                 answer(fault.status(), JSON, fault.body())
             }
-            Self::Sts => {
+            Self::Sts | Self::Iam => {
                 use Code::{
                     Aborted, Cancelled, DataLoss, DeadlineExceeded, Internal, Unavailable, Unknown,
                 };
@@ -155,6 +163,13 @@ impl Asked {
                         | Unavailable
                         | Unknown
                 );
+                if self == Self::Iam {
+                    let mut fault = own.map_or_else(|| iam::fault(about, may_pass), StsFault::from);
+                    if let Some(change) = info.metadata.get("change_id") {
+                        fault.message = format!("{} (change {change})", fault.message);
+                    }
+                    return answer(fault.status(), XML, iam::fault_body(&fault, id));
+                }
                 let fault = own.map_or_else(|| StsFault::of(about, may_pass), StsFault::from);
                 answer(fault.status(), XML, fault.body(id))
             }

@@ -25,7 +25,10 @@ pub(super) fn call(source: &Source, event: &Event, asked: &Value) -> Option<AwsC
             call.response = json!({ "ConsoleLogin": "Success" });
         }
         _ => {
-            change.rights(&mut call).or_else(|| change.identity(&mut call))?;
+            change
+                .rights(&mut call)
+                .or_else(|| change.document(&mut call))
+                .or_else(|| change.identity(&mut call))?;
             call.request[format!("{}Name", change.kind.to_lowercase())] = json!(change.name);
         }
     }
@@ -51,12 +54,14 @@ impl<'a> Change<'a> {
             .map(String::as_str)
             .or(text("principal"))
             .or(text("principal_name"))
-            .or(text("user"));
+            .or(text("user"))
+            .or(text("holder"));
         let role = text("role_name").or(text("role")).filter(|_| event.operation != "RevokeToken");
         let (kind, name) = match (principal, role) {
             (Some(name), _) if name.starts_with("role/") || name.contains(":role/") => {
                 ("Role", principal)
             }
+            (Some(name), _) if name.starts_with("group/") => ("Group", principal),
             (Some(_), _) => ("User", principal),
             (None, Some(_)) => ("Role", role),
             (None, None) => ("Group", text("group_name")),
@@ -66,7 +71,10 @@ impl<'a> Change<'a> {
 
     fn arn(&self, resource: &str, name: Option<&str>) -> Option<String> {
         let Source { partition, account, .. } = self.source;
-        name.map(|name| format!("arn:{partition}:iam::{account}:{resource}/{name}"))
+        name.map(|name| match name.starts_with("arn:") {
+            true => name.to_owned(),
+            false => format!("arn:{partition}:iam::{account}:{resource}/{name}"),
+        })
     }
 
     fn parameter(&self, name: &str) -> Option<&str> {
@@ -154,6 +162,54 @@ impl<'a> Change<'a> {
         Some(())
     }
 
+    /// Versions of policies, inline policies, and providers.
+    fn document(&self, call: &mut AwsCall) -> Option<()> {
+        let Self { asked, kind, .. } = self;
+        let policy = self.arn("policy", asked["policy_name"].as_str());
+        call.request = match &*self.event.operation {
+            "CreatePolicy" => json!({
+                "policyName": asked["policy_name"],
+                "path": asked["path"],
+                "policyDocument": asked["document"],
+                "tags": self.tags(),
+            }),
+            "CreatePolicyVersion" => json!({
+                "policyArn": policy,
+                "policyDocument": asked["document"],
+                "setAsDefault": asked["set_as_default"] == true,
+            }),
+            "GetPolicyVersion" | "SetDefaultPolicyVersion" | "DeletePolicyVersion" => {
+                let version = format!("v{}", asked["version"].to_string().trim_matches('"'));
+                json!({ "policyArn": policy, "versionId": version })
+            }
+            "TagPolicy" => {
+                if self.tags().is_none() {
+                    "UntagPolicy".clone_into(&mut call.name);
+                }
+                json!({ "policyArn": policy, "tags": self.tags(), "tagKeys": asked["removed_tag_keys"] })
+            }
+            operation @ ("PutInlinePolicy" | "GetInlinePolicy" | "DeleteInlinePolicy") => {
+                call.name = operation.replace("Inline", kind);
+                json!({ "policyName": asked["policy_name"], "policyDocument": asked["document"] })
+            }
+            "CreateIdentityProvider" => {
+                "CreateOpenIDConnectProvider".clone_into(&mut call.name);
+                json!({ "url": asked["url"], "clientIDList": asked["audiences"] })
+            }
+            "UpdateIdentityProvider"
+            | "GetIdentityProvider"
+            | "GetAccessKey"
+            | "ListPolicyHolders"
+            | "ListGroupMembers" => {
+                call.name =
+                    self.parameter("iam_action").unwrap_or(&self.event.operation).to_owned();
+                in_aws_style(asked)
+            }
+            _ => return None,
+        };
+        Some(())
+    }
+
     /// Fills in a change of who exists, or of their credentials.
     fn identity(&self, call: &mut AwsCall) -> Option<()> {
         let asked = self.asked;
@@ -170,6 +226,8 @@ impl<'a> Change<'a> {
                 });
                 json!({
                     "path": asked["path"],
+                    "permissionsBoundary": self.arn("policy", asked["permissions_boundary"].as_str()),
+                    "tags": self.tags(),
                     "assumeRolePolicyDocument": asked["trust_policy"],
                     "description": asked["description"],
                     "maxSessionDuration": asked["max_session_seconds"],

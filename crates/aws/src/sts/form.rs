@@ -11,11 +11,15 @@ use crate::signature::decoded;
 const PARAMETERS_MAX: usize = 512;
 
 /// Values by names. No `Debug`: one may be a token.
-pub(super) struct Form(BTreeMap<String, Zeroizing<String>>);
+pub struct Form(BTreeMap<String, Zeroizing<String>>);
 
 impl Form {
     /// Leaves out the parameters of a signature.
-    pub(super) fn parse(text: &str) -> Result<Self, StsFault> {
+    ///
+    /// # Errors
+    ///
+    /// Too many parameters, or one with two values.
+    pub fn parse(text: &str) -> Result<Self, StsFault> {
         let mut all = BTreeMap::new();
         for pair in text.split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("X-Amz-")) {
             if all.len() == PARAMETERS_MAX {
@@ -31,28 +35,29 @@ impl Form {
         Ok(Self(all))
     }
 
-    pub(super) fn take(&mut self, name: &str) -> Option<String> {
+    /// `None` if the parameter is missing.
+    pub fn take(&mut self, name: &str) -> Option<String> {
         self.0.remove(name).map(|mut value| std::mem::take(&mut *value))
     }
 
     /// Empty if the parameter is missing.
-    pub(super) fn text(&mut self, name: &str) -> String {
+    pub fn text(&mut self, name: &str) -> String {
         self.take(name).unwrap_or_default()
     }
 
     /// The values of `NAME.member.1PART`, `NAME.member.2PART` and so on, up to the first gap.
-    pub(super) fn list(&mut self, name: &str, part: &str) -> Vec<String> {
+    pub fn list(&mut self, name: &str, part: &str) -> Vec<String> {
         (1..=self.0.len()).map_while(|at| self.take(&format!("{name}.member.{at}{part}"))).collect()
     }
 
     /// A list of keys with values.
-    pub(super) fn pairs(&mut self, name: &str) -> Vec<(String, String)> {
+    pub fn pairs(&mut self, name: &str) -> Vec<(String, String)> {
         let keys = self.list(name, ".Key").into_iter().zip(1_usize..);
         keys.map(|(key, at)| (key, self.text(&format!("{name}.member.{at}.Value")))).collect()
     }
 
     /// A parameter that was not read, and says something. SDKs send an empty list as its name alone.
-    pub(super) fn first_unread(&self) -> Option<&str> {
+    pub fn first_unread(&self) -> Option<&str> {
         // Every token has that size.
         let is_met = |name: &str, value: &str| name == "MinimumSessionTokenSize" && value == "0";
         let mut unread =

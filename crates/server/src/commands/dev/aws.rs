@@ -53,6 +53,7 @@ impl AwsKey {
         Zeroizing::new(format!(
             "export AWS_ENDPOINT_URL_KMS=https://{address}\n\
              export AWS_ENDPOINT_URL_STS=https://{address}\n\
+             export AWS_ENDPOINT_URL_IAM=https://{address}\n\
              export AWS_ACCESS_KEY_ID={id}\n\
              export AWS_SECRET_ACCESS_KEY={secret}\n\
              export AWS_REGION={REGION}\n\

@@ -1,0 +1,106 @@
+//! The responses and errors of AWS IAM (API version 2010-05-08). Its requests are forms, as for STS.
+
+use std::fmt::{Display, Write as _};
+
+use zeroize::Zeroizing;
+
+use crate::{About, StsFault, sts::element};
+
+/// The parameter `Version` of its requests.
+pub const VERSION: &str = "2010-05-08";
+const NAMESPACE: &str = "https://iam.amazonaws.com/doc/2010-05-08/";
+
+/// The members of a structure, as XML. No `Debug`: one may be a secret.
+#[derive(Default)]
+#[must_use]
+pub struct Members(Vec<Zeroizing<String>>);
+
+impl Members {
+    /// With one more.
+    pub fn text(mut self, name: &str, value: impl Display) -> Self {
+        self.0.push(element(name, &Zeroizing::new(value.to_string())).into());
+        self
+    }
+
+    /// With one more, unless that is empty.
+    pub fn text_if_any(self, name: &str, value: &str) -> Self {
+        if value.is_empty() { self } else { self.text(name, value) }
+    }
+
+    /// With a time, in Unix milliseconds.
+    pub fn time(self, name: &str, ms: u64) -> Self {
+        self.text(name, jiff::Timestamp::from_second((ms / 1000).cast_signed()).unwrap_or_default())
+    }
+
+    /// With a policy. IAM percent-encodes them, and its clients decode them.
+    pub fn document(self, name: &str, json: &str) -> Self {
+        let mut encoded = String::new();
+        for byte in json.trim_start_matches('\u{feff}').bytes() {
+            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+                encoded.push(byte.into());
+            } else {
+                let _ = write!(encoded, "%{byte:02X}");
+            }
+        }
+        self.text(name, encoded)
+    }
+
+    /// With a structure.
+    pub fn nested(mut self, name: &str, inner: Self) -> Self {
+        self.0.push(format!("<{name}>").into());
+        self.0.extend(inner.0);
+        self.0.push(format!("</{name}>").into());
+        self
+    }
+
+    /// With a list of structures.
+    pub fn list(self, name: &str, items: impl IntoIterator<Item = Self>) -> Self {
+        self.nested(
+            name,
+            items.into_iter().fold(Self::default(), |list, item| list.nested("member", item)),
+        )
+    }
+
+    /// With a list of texts.
+    pub fn texts(self, name: &str, items: &[String]) -> Self {
+        self.nested(
+            name,
+            items.iter().fold(Self::default(), |list, item| list.text("member", item)),
+        )
+    }
+
+    /// The body of the response to `action`, with these members as its result.
+    #[must_use]
+    pub fn into_response(self, action: &str, request_id: &str) -> Zeroizing<String> {
+        let metadata = Self::default().text("RequestId", request_id);
+        let inner = Self::default()
+            .nested(&format!("{action}Result"), self)
+            .nested("ResponseMetadata", metadata);
+        let start = format!("<{action}Response xmlns=\"{NAMESPACE}\">");
+        let end = format!("</{action}Response>");
+        let parts = [&start].into_iter().chain(inner.0.iter().map(|part| &**part)).chain([&end]);
+        parts.map(String::as_str).collect::<Vec<_>>().concat().into()
+    }
+}
+
+/// The error that a client of IAM expects for a refusal of the cluster. `may_pass` is as for STS.
+#[must_use]
+pub fn fault(about: About<'_>, may_pass: bool) -> StsFault {
+    let code = match about.reason {
+        // Clients would retry an error of the server, and could create a second access key.
+        "OUTCOME_UNKNOWN" => "OutcomeUnknown",
+        "LIMIT_EXCEEDED" => "LimitExceeded",
+        "LAST_ADMINISTRATOR" => "DeleteConflict",
+        reason if reason.ends_with("_NOT_FOUND") => "NoSuchEntity",
+        reason if reason.ends_with("_EXISTS") => "EntityAlreadyExists",
+        reason if reason.ends_with("_IN_USE") => "DeleteConflict",
+        _ => return StsFault::of(about, may_pass),
+    };
+    StsFault { code, message: about.message.to_owned() }
+}
+
+/// The body of an error, XML.
+#[must_use]
+pub fn fault_body(fault: &StsFault, request_id: &str) -> String {
+    fault.body_in(NAMESPACE, request_id)
+}

@@ -1,0 +1,113 @@
+//! AWS IAM: each request is one call of the cluster, which decides about it.
+
+mod access_keys;
+mod entities;
+mod holders;
+mod policies;
+mod providers;
+mod request;
+mod shapes;
+
+use http::Response;
+use strongroom_aws::{Fault, iam::Members};
+use strongroom_server_common::aws;
+use tonic::{Status, body::Body};
+
+use self::request::IamRequest;
+use super::{Arrived, answered};
+
+pub(super) const SERVICE: &str = "iam";
+
+pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
+    let mut request = IamRequest::read(&arrived).await?;
+    let body = perform(&mut request).await?.into_response(&request.action, &arrived.request_id());
+    Ok(answered("text/xml", bytes::Bytes::from_owner(body)))
+}
+
+/// Operations that IAM has for users, roles and groups alike find the kind in their name.
+async fn perform(request: &mut IamRequest<'_>) -> Result<Members, Status> {
+    match request.action.clone().as_str() {
+        "CreateUser" => entities::create_user(request).await,
+        "CreateRole" => entities::create_role(request).await,
+        "CreateGroup" => entities::create_group(request).await,
+        "GetUser" | "GetRole" | "GetGroup" => entities::get(request).await,
+        "ListUsers" | "ListRoles" | "ListGroups" => entities::list(request).await,
+        "DeleteUser" | "DeleteRole" | "DeleteGroup" => entities::delete(request).await,
+        "UpdateRole" | "UpdateRoleDescription" | "UpdateAssumeRolePolicy" => {
+            entities::update_role(request).await
+        }
+        "AddUserToGroup" | "RemoveUserFromGroup" => entities::change_membership(request).await,
+        "TagUser" | "TagRole" | "UntagUser" | "UntagRole" => holders::change_tags(request).await,
+        "AttachUserPolicy" | "AttachRolePolicy" | "AttachGroupPolicy" => {
+            holders::attach(request).await
+        }
+        "DetachUserPolicy" | "DetachRolePolicy" | "DetachGroupPolicy" => {
+            holders::detach(request).await
+        }
+        "ListAttachedUserPolicies" | "ListAttachedRolePolicies" | "ListAttachedGroupPolicies" => {
+            holders::list_attached(request).await
+        }
+        "PutUserPolicy" | "PutRolePolicy" | "PutGroupPolicy" => holders::put_inline(request).await,
+        "GetUserPolicy" | "GetRolePolicy" | "GetGroupPolicy" => holders::get_inline(request).await,
+        "DeleteUserPolicy" | "DeleteRolePolicy" | "DeleteGroupPolicy" => {
+            holders::delete_inline(request).await
+        }
+        "ListUserPolicies" | "ListRolePolicies" | "ListGroupPolicies" => {
+            holders::list_inline(request).await
+        }
+        "ListUserTags" | "ListRoleTags" => holders::list_tags(request).await,
+        "ListGroupsForUser" => holders::list_groups(request).await,
+        "PutUserPermissionsBoundary"
+        | "PutRolePermissionsBoundary"
+        | "DeleteUserPermissionsBoundary"
+        | "DeleteRolePermissionsBoundary" => holders::set_boundary(request).await,
+        "CreatePolicy" => policies::create(request).await,
+        "GetPolicy" => policies::get(request).await,
+        "ListPolicies" => policies::list(request).await,
+        "ListPolicyTags" | "ListPolicyVersions" => policies::list_parts(request).await,
+        "ListEntitiesForPolicy" => policies::list_holders(request).await,
+        "CreatePolicyVersion" => policies::create_version(request).await,
+        "GetPolicyVersion" => policies::get_version(request).await,
+        "DeletePolicy"
+        | "DeletePolicyVersion"
+        | "SetDefaultPolicyVersion"
+        | "TagPolicy"
+        | "UntagPolicy" => policies::change(request).await,
+        "CreateAccessKey" => access_keys::create(request).await,
+        "ListAccessKeys" => access_keys::list(request).await,
+        "GetAccessKeyLastUsed" => access_keys::last_use(request).await,
+        "UpdateAccessKey" | "DeleteAccessKey" => access_keys::change(request).await,
+        "CreateOpenIDConnectProvider" => providers::create(request).await,
+        "GetOpenIDConnectProvider" => providers::get(request).await,
+        "ListOpenIDConnectProviders" => providers::list(request).await,
+        "ListOpenIDConnectProviderTags" => providers::list_tags(request).await,
+        "DeleteOpenIDConnectProvider" => providers::delete(request).await,
+        "AddClientIDToOpenIDConnectProvider"
+        | "RemoveClientIDFromOpenIDConnectProvider"
+        | "UpdateOpenIDConnectProviderThumbprint"
+        | "TagOpenIDConnectProvider"
+        | "UntagOpenIDConnectProvider" => providers::change(request).await,
+        other => absent(other),
+    }
+}
+
+/// What nobody has here. Tools ask for it before they delete a user or role.
+fn absent(action: &str) -> Result<Members, Status> {
+    let list = match action {
+        "ListInstanceProfilesForRole" => "InstanceProfiles",
+        "ListMFADevices" => "MFADevices",
+        "ListServiceSpecificCredentials" => "ServiceSpecificCredentials",
+        "ListSigningCertificates" => "Certificates",
+        "ListSSHPublicKeys" => "SSHPublicKeys",
+        "ListVirtualMFADevices" => "VirtualMFADevices",
+        "DeleteLoginProfile" | "GetLoginProfile" => {
+            return Err(request::no_such_entity("users of this cluster have no passwords"));
+        }
+        // With status 400: Terraform's provider retries others for minutes.
+        _ => {
+            let message = format!("this cluster does not have the operation {action} of IAM");
+            return Err(aws::fault(&Fault::new("InvalidAction", message)));
+        }
+    };
+    Ok(shapes::page("").list(list, []))
+}

@@ -1,0 +1,89 @@
+//! The structures of IAM's responses.
+
+use strongroom_aws::iam::Members;
+use strongroom_wire::v1;
+
+/// How a list goes on; an empty marker ends it.
+pub(super) fn page(marker: &str) -> Members {
+    Members::default().text("IsTruncated", !marker.is_empty()).text_if_any("Marker", marker)
+}
+
+pub(super) fn name_in(arn: &str) -> &str {
+    arn.rsplit('/').next().unwrap_or_default()
+}
+
+pub(super) fn path_in(arn: &str) -> &str {
+    arn.find('/').zip(arn.rfind('/')).map_or("/", |(first, last)| &arn[first..=last])
+}
+
+/// What users, roles, groups and policies have alike.
+pub(super) fn entity(kind: &str, entity: &v1::Entity) -> Members {
+    Members::default()
+        .text("Path", path_in(&entity.arn))
+        .text(&format!("{kind}Name"), name_in(&entity.arn))
+        .text(&format!("{kind}Id"), &entity.id)
+        .text("Arn", &entity.arn)
+        .time("CreateDate", entity.created_ms)
+}
+
+pub(super) fn tag(tag: &v1::Tag) -> Members {
+    Members::default().text("Key", &tag.tag_key).text("Value", &tag.tag_value)
+}
+
+pub(super) fn with_tags(members: Members, tags: &[v1::Tag]) -> Members {
+    if tags.is_empty() { members } else { members.list("Tags", tags.iter().map(tag)) }
+}
+
+pub(super) fn principal(kind: &str, user: v1::User) -> Members {
+    let members = entity(
+        kind,
+        &v1::Entity { arn: user.arn, id: user.principal_id, created_ms: user.created_ms },
+    );
+    let members = with_tags(members, &user.tags);
+    if user.permissions_boundary_arn.is_empty() {
+        return members;
+    }
+    let boundary = Members::default()
+        .text("PermissionsBoundaryType", "Policy")
+        .text("PermissionsBoundaryArn", user.permissions_boundary_arn);
+    members.nested("PermissionsBoundary", boundary)
+}
+
+pub(super) fn role(role: v1::IamRole) -> Members {
+    principal("Role", role.principal.unwrap_or_default())
+        .document("AssumeRolePolicyDocument", &role.trust_policy)
+        .text_if_any("Description", &role.description)
+        .text("MaxSessionDuration", role.max_session_seconds)
+}
+
+pub(super) fn group(group: v1::Group) -> Members {
+    entity(
+        "Group",
+        &v1::Entity { arn: group.arn, id: group.group_id, created_ms: group.created_ms },
+    )
+}
+
+pub(super) fn policy(policy: v1::Policy) -> Members {
+    let default = policy
+        .versions
+        .iter()
+        .find(|version| version.is_default)
+        .map_or(1, |version| version.version);
+    let members = entity(
+        "Policy",
+        &v1::Entity { arn: policy.arn, id: policy.policy_id, created_ms: policy.created_ms },
+    );
+    with_tags(members, &policy.tags)
+        .text("DefaultVersionId", format_args!("v{default}"))
+        .text("AttachmentCount", policy.attachments)
+        .text("IsAttachable", true)
+        .text_if_any("Description", &policy.description)
+        .time("UpdateDate", policy.updated_ms)
+}
+
+pub(super) fn version(version: &v1::PolicyVersion) -> Members {
+    Members::default()
+        .text("VersionId", format_args!("v{}", version.version))
+        .text("IsDefaultVersion", version.is_default)
+        .time("CreateDate", version.created_ms)
+}
