@@ -17,11 +17,17 @@ const TITLES: &[(&str, &str)] = &[
     ("CreateAccessKey", "Create an access key for {user}"),
     ("CreateAlias", "Give the alias {alias} to the key {key}"),
     ("CreateGrant", "Let {grantee} use the key {key}"),
+    ("CreateIdentityProvider", "Trust the identity provider {url}"),
+    ("CreatePolicy", "Create the policy {policy}"),
+    ("CreatePolicyVersion", "Add a version to the policy {policy}"),
     ("CreateRole", "Create the role {role}"),
     ("CreateToken", "Create a token with the role {role} for {user}"),
+    ("CreateUser", "Create the user {user} with these tags"),
     ("DeleteAlias", "Delete the alias {alias}"),
     ("DeleteImportedKeyMaterial", "Delete the imported material of the key {key}"),
+    ("DeleteInlinePolicy", "Delete the inline policy {policy} of {holder}"),
     ("DeletePolicy", "Delete the policy {policy}"),
+    ("DeletePolicyVersion", "Delete version {version} of the policy {policy}"),
     ("DeleteRole", "Delete {principal}"),
     ("DeleteUser", "Delete the user {principal}"),
     ("DetachPolicy", "Take the policy {policy} from {principal}{group}"),
@@ -29,16 +35,21 @@ const TITLES: &[(&str, &str)] = &[
     ("EnableKey", "Enable the key {key}"),
     ("EnableKeyRotation", "Rotate the key {key} later"),
     ("KmipDestroy", "Delete the KMIP object {object} of {user} after 30 days"),
+    ("PutInlinePolicy", "Set the inline policy {policy} of {holder}"),
     ("PutKeyPolicy", "Change the policy of the key {key}"),
     ("PutPolicy", "Set the policy {policy}"),
     ("RemoveMember", "Remove the node {node}"),
     ("RemoveUserFromGroup", "Remove {principal} from the group {group}"),
     ("ScheduleKeyDeletion", "Delete the key {key} after {waiting_period_in_days} days"),
     ("SetCertificateLogin", "Let {user} sign in with a certificate"),
+    ("SetDefaultPolicyVersion", "Put version {version} of the policy {policy} in force"),
+    ("SetIamPermissions", "Set IAM permissions to {enabled}"),
+    ("TagPolicy", "Change the tags of the policy {policy}"),
     ("TagResource", "Change the tags of the key {key} to these"),
     ("UntagResource", "Leave the key {key} only these tags"),
     ("UpdateAccessKey", "Activate the access key {access_key_id}"),
     ("UpdateAlias", "Move the alias {alias} to the key {key}"),
+    ("UpdateIdentityProvider", "Change the identity provider {url}"),
     ("UpdateKmipObject", "{change}: the KMIP object {object} of {user}"),
     ("UpdateRole", "Change the role {role}"),
 ];
@@ -61,7 +72,11 @@ fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
 pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described {
     let operation = change.operation.as_str();
     let document = match operation {
-        "PutPolicy" => "document",
+        "PutPolicy"
+        | "CreatePolicy"
+        | "CreatePolicyVersion"
+        | "SetDefaultPolicyVersion"
+        | "PutInlinePolicy" => "document",
         "PutKeyPolicy" => "policy",
         _ => "trust_policy",
     };
@@ -121,7 +136,14 @@ fn title(operation: &str, parts: &[(String, String)]) -> String {
 async fn present<C: Calls>(calls: &C, change: &PendingChange) -> Result<Option<String>, C::Error> {
     let text = |name| part(change, name).to_owned();
     Ok(match change.operation.as_str() {
+        "PutInlinePolicy" | "DeleteInlinePolicy" => {
+            let request =
+                GetInlinePolicyRequest { holder: text("holder"), policy_name: text("policy") };
+            found::<C, _>(calls.call(request).await)?.map(|inline| inline.document)
+        }
         "PutPolicy"
+        | "CreatePolicyVersion"
+        | "SetDefaultPolicyVersion"
         | "DeletePolicy"
         | "AttachPolicy"
         | "DetachPolicy"
@@ -132,7 +154,7 @@ async fn present<C: Calls>(calls: &C, change: &PendingChange) -> Result<Option<S
         "PutKeyPolicy" => {
             Some(calls.call(GetKeyPolicyRequest { key_id: text("key") }).await?.policy)
         }
-        "UpdateRole" => {
+        "UpdateRole" if !text("trust_policy").is_empty() => {
             calls.call(GetRoleRequest { role: text("role") }).await?.role.map(|it| it.trust_policy)
         }
         _ => None,

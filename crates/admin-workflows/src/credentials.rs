@@ -125,7 +125,7 @@ pub async fn sessions<C: Calls>(
 
 /// Whether the cluster is too old for a call, or the person may not make it.
 pub(crate) fn is_unavailable<C: Calls>(error: &C::Error) -> bool {
-    matches!(C::reason(error), "ACCESS_DENIED" | "MEMBER_TOO_OLD" | "UNIMPLEMENTED")
+    matches!(C::reason(error), "ACCESS_DENIED" | "MEMBER_TOO_OLD" | "UNIMPLEMENTED" | "UNSUPPORTED")
 }
 
 /// The certificates that the cluster lists; none if it is too old, or the person may not see them.

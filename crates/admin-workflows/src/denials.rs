@@ -1,52 +1,150 @@
-//! Why a request was denied, and what would allow it.
+//! Why a request was denied, and what to do about it.
 
-use crate::{Calls, names, v1::*};
+use std::collections::BTreeMap;
 
-/// A denial, explained.
+use crate::{Calls, names, shell::quoted, v1::*};
+
+/// What the constraint of a grant can hold.
+const PAIRS_MAX: usize = 8;
+const VALUE_CHARS_MAX: usize = 384;
+/// A longer cause may have been cut off.
+const WHOLE_CAUSE_BYTES_MAX: usize = 990;
+
+/// A denial in words.
 pub struct Denial {
-    /// Why.
+    /// The statement that denied the request, or those that nearly allowed it.
     pub cause: String,
-    /// What to do about it, in sentences.
+    /// What to do.
     pub remedy: &'static str,
-    /// If a grant would allow it: for whom, and its operations.
-    pub grant: Option<(String, Vec<String>)>,
+    /// A grant that allows the request, and gets around no condition.
+    pub grant: Option<NarrowGrant>,
 }
 
-/// `None` if the event has no cause of a denial.
-pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
-    let cause = event.parameters.get("denial_cause")?.clone();
-    // What follows names statements that nearly allow it.
-    let first = cause.split(';').next().unwrap_or_default();
-    let operations = match event.operation.trim_end_matches("Batch") {
-        "ReEncrypt" => vec!["ReEncryptFrom", "ReEncryptTo"],
-        "GenerateDataKeys" => vec!["GenerateDataKey"],
-        name @ ("Decapsulate" | "Decrypt" | "DeriveSharedSecret" | "DescribeKey"
-        | "Encapsulate" | "Encrypt" | "GetPublicKey" | "Sign" | "Verify" | "VerifyMac") => {
-            vec![name]
+/// The narrowest grant that allows one request.
+pub struct NarrowGrant {
+    /// The key.
+    pub key_id: String,
+    /// A user, or `role/NAME`.
+    pub grantee: String,
+    /// Such as `Decrypt`.
+    pub operation: String,
+    /// Requests must have exactly this encryption context, unless it is empty.
+    pub context: BTreeMap<String, String>,
+}
+
+impl NarrowGrant {
+    /// The command that creates it.
+    #[must_use]
+    pub fn command(&self) -> String {
+        let Self { key_id, grantee, operation, context } = self;
+        let verb = if context.is_empty() { "key allow" } else { "grant create" };
+        let mut command =
+            format!("strongroom {verb} {key_id} --user {grantee} --operation {operation}");
+        for (name, value) in context {
+            command += &format!(" --context-equals={}", quoted(&format!("{name}={value}")));
         }
-        name if name.starts_with("GenerateDataKey") || name == "GenerateMac" => vec![name],
-        _ => Vec::new(),
+        command
+    }
+
+    /// The request that creates it.
+    #[must_use]
+    pub fn request(self) -> CreateGrantRequest {
+        let constraints =
+            GrantConstraints { encryption_context_equals: self.context, ..<_>::default() };
+        CreateGrantRequest {
+            key_id: self.key_id,
+            grantee_principal: self.grantee,
+            operations: vec![self.operation],
+            constraints: Some(constraints),
+            ..<_>::default()
+        }
+    }
+}
+
+/// The event of a batch, with the key, context and reason of its first denied item.
+#[must_use]
+pub fn refused_part(mut event: Event) -> Event {
+    let refused = event.items.iter().filter(|item| !item.reason.is_empty());
+    let first = refused.min_by_key(|item| item.reason != "ACCESS_DENIED").cloned();
+    if let Some(item) = first.filter(|_| event.operation.ends_with("Batch")) {
+        event.key_id = item.key_id;
+        event.reason = item.reason;
+        event.encryption_context = item.encryption_context;
+    }
+    event
+}
+
+/// `None` if no policy denied the request.
+pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
+    let event = &refused_part(event.clone());
+    let cause = event.parameters.get("denial_cause")?.clone();
+    if let Some(remedy) = remedy_without_grant(event, &cause) {
+        return Some(Denial { cause, remedy, grant: None });
+    }
+    let grant = narrow_grant(calls, event).await.filter(|_| cause.len() <= WHOLE_CAUSE_BYTES_MAX);
+    let remedy = match &grant {
+        None => {
+            "Attach a policy that allows the action. If the key has its own policy, that must allow it, too."
+        }
+        Some(grant) if grant.context.is_empty() => {
+            "If the caller should be able to do this, give it a grant on the key, or change its policy. \
+             The request has no encryption context, so the grant is for all data under this key."
+        }
+        Some(_) => {
+            "If the caller should be able to do this, give it a grant for this encryption context, \
+             or change its policy."
+        }
     };
-    let mut grant = None;
-    let remedy = if first.contains("denied by statement") {
+    Some(Denial { cause, remedy, grant })
+}
+
+/// For the cases in which a grant would not help, or would undo a limit that somebody set.
+fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
+    let first = cause.split(';').next().unwrap_or_default();
+    Some(if first.contains("denied by statement") {
         "A Deny wins over every Allow. Change or remove that statement, or send a request that it does not match."
     } else if first.contains("denied: the role ") {
         "No policy adds to a fixed role. Use a token with another role, or an access key."
+    } else if cause.contains("` is false") {
+        "Send a request that meets the condition. If the condition is wrong, change that statement."
     } else if first.contains("no permissions boundary") {
         "Allow the action in the permissions boundary, too."
     } else if first.contains("no session policy") {
         "Begin a session whose policy allows the action."
+    } else if cause.contains("it is for another encryption context") {
+        "Send the encryption context that the grant is for. `strongroom grant list KEY` shows it."
     } else if first.contains("trust policy") {
         "Name the caller in the trust policy of the role."
     } else if event.operation.starts_with("Kmip") || event.operation == "SignSshCertificate" {
         "Attach a policy that names the action or its service, such as kmip:* or ssh:*. The action * does not allow it."
-    } else if operations.is_empty() || event.key_id.is_empty() {
-        "Attach a policy that allows the action. If the key has its own policy, that must allow it, too."
     } else {
-        let principal = names::find_principal(calls, &event.principal_id).await.ok().flatten();
-        let operations = operations.into_iter().map(str::to_owned).collect();
-        grant = principal.map(|it| (names::principal(&it.arn), operations));
-        "If the caller should be able to do this, give it a grant on the key, or change its policy."
+        return None;
+    })
+}
+
+async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant> {
+    // Not `ReEncrypt`: it has two keys and two contexts.
+    let operation = match event.operation.trim_end_matches("Batch") {
+        "GenerateDataKeys" => "GenerateDataKey",
+        name @ ("Decapsulate" | "Decrypt" | "DeriveSharedSecret" | "DescribeKey"
+        | "Encapsulate" | "Encrypt" | "GenerateMac" | "GetPublicKey" | "Sign"
+        | "Verify" | "VerifyMac") => name,
+        name if name.starts_with("GenerateDataKey") => name,
+        _ => return None,
     };
-    Some(Denial { cause, remedy, grant })
+    let context = &event.encryption_context;
+    let can_be_written = |(name, value): (&String, &String)| {
+        let has_controls = name.contains(char::is_control) || value.contains(char::is_control);
+        !has_controls && !name.contains('=') && value.chars().count() <= VALUE_CHARS_MAX
+    };
+    if event.key_id.is_empty() || context.len() > PAIRS_MAX || !context.iter().all(can_be_written) {
+        return None;
+    }
+    let principal = names::find_principal(calls, &event.principal_id).await.ok()??;
+    Some(NarrowGrant {
+        key_id: event.key_id.clone(),
+        grantee: names::principal(&principal.arn),
+        operation: operation.to_owned(),
+        context: context.clone(),
+    })
 }

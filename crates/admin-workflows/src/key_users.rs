@@ -14,6 +14,8 @@ use crate::{Calls, application, found, names, v1::*};
 const PAGE: u32 = 500;
 /// Begins the marker of a page of roles.
 const ROLES: &str = "roles:";
+/// Begins the markers of `ListKeyUsers`.
+const LISTED: &str = "listed:";
 
 /// Somebody who can use the key.
 #[derive(Serialize)]
@@ -38,6 +40,54 @@ pub async fn page<C: Calls>(
     key: &KeyMetadata,
     marker: &str,
 ) -> Result<(Vec<KeyUser>, String), C::Error> {
+    let (mut users, next) = match marker.strip_prefix(LISTED) {
+        Some(marker) => listed(calls, key, marker).await?,
+        None if !marker.is_empty() => simulated(calls, key, marker).await?,
+        None => match listed(calls, key, "").await {
+            Err(error) if crate::credentials::is_unavailable::<C>(&error) => {
+                simulated(calls, key, "").await?
+            }
+            page => page?,
+        },
+    };
+    if next.is_empty() {
+        users.extend(others(calls, key).await?);
+    }
+    users.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok((users, next))
+}
+
+/// Needs only rights on the key, but IAM permissions.
+async fn listed<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<(Vec<KeyUser>, String), C::Error> {
+    let request = ListKeyUsersRequest {
+        key_id: key.key_id.clone(),
+        actions: actions(key),
+        marker: marker.to_owned(),
+    };
+    let page = calls.call(request).await?;
+    let users = page.users.into_iter().map(|user| {
+        let entity = user.entity.unwrap_or_default();
+        KeyUser {
+            name: names::principal(&entity.arn),
+            principal_id: entity.id,
+            ways: ways(user.decisions),
+            assumed_by: allowed_by(&user.trust_policy),
+        }
+    });
+    let prefix = if page.next_marker.is_empty() { "" } else { LISTED };
+    Ok((users.collect(), format!("{prefix}{}", page.next_marker)))
+}
+
+/// Needs the rights to list and simulate all users and roles.
+async fn simulated<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<(Vec<KeyUser>, String), C::Error> {
     let (mut all, mut marker) = (Vec::new(), marker.to_owned());
     if !marker.starts_with(ROLES) {
         let page = calls.call(ListUsersRequest { limit: PAGE, marker, ..<_>::default() }).await?;
@@ -45,7 +95,9 @@ pub async fn page<C: Calls>(
         marker = if page.next_marker.is_empty() { ROLES.to_owned() } else { page.next_marker };
     }
     if let Some(roles) = marker.strip_prefix(ROLES).map(str::to_owned) {
-        let page = calls.call(ListRolesRequest { limit: PAGE, marker: roles }).await?;
+        let page = calls
+            .call(ListRolesRequest { limit: PAGE, marker: roles, ..Default::default() })
+            .await?;
         all.extend(
             page.roles
                 .into_iter()
@@ -67,10 +119,7 @@ pub async fn page<C: Calls>(
             users.extend(user?);
         }
     }
-    if marker.is_empty() {
-        users.extend(others(calls, key).await?);
-    }
-    users.sort_by(|one, other| one.name.cmp(&other.name));
+
     Ok((users, marker))
 }
 
@@ -85,12 +134,9 @@ async fn simulate<C: Calls>(
     user: &User,
     assumed_by: &BTreeSet<String>,
 ) -> Result<Option<KeyUser>, C::Error> {
-    let uses = application::operations(key).iter().filter(|it| is_use(it));
     let request = SimulatePrincipalPolicyRequest {
         principal: user.principal_id.clone(),
-        actions: uses
-            .map(|name| if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") })
-            .collect(),
+        actions: actions(key),
         key_id: key.key_id.clone(),
         ..<_>::default()
     };
@@ -102,12 +148,7 @@ async fn simulate<C: Calls>(
             "a node is older than version 0.9.0: upgrade the cluster".to_owned(),
         ));
     }
-    let mut ways = BTreeMap::<String, Vec<String>>::new();
-    for decision in response.decisions {
-        for way in BTreeSet::from_iter(decision.ways) {
-            ways.entry(way).or_default().push(decision.action.replacen("kms:", "", 1));
-        }
-    }
+    let ways = ways(response.decisions);
     let (name, principal_id) = (names::principal(&user.arn), user.principal_id.clone());
     Ok((!ways.is_empty()).then(|| KeyUser {
         name,
@@ -173,4 +214,21 @@ fn allowed_by(document: &str) -> BTreeSet<String> {
         it => names::principal(it),
     };
     named.map(name).collect()
+}
+
+/// The actions by which the key can be used.
+fn actions(key: &KeyMetadata) -> Vec<String> {
+    let uses = application::operations(key).iter().filter(|name| is_use(name));
+    uses.map(|name| if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") })
+        .collect()
+}
+
+fn ways(decisions: Vec<SimulatedDecision>) -> BTreeMap<String, Vec<String>> {
+    let mut ways = BTreeMap::<String, Vec<String>>::new();
+    for decision in decisions {
+        for way in BTreeSet::from_iter(decision.ways) {
+            ways.entry(way).or_default().push(decision.action.replacen("kms:", "", 1));
+        }
+    }
+    ways
 }

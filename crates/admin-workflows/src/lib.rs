@@ -11,6 +11,8 @@ pub mod exposure;
 pub mod key_users;
 pub mod kmip;
 pub mod names;
+pub mod review;
+pub mod shell;
 
 pub use strongroom_wire::{Rpc, events, v1};
 

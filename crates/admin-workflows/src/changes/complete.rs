@@ -3,6 +3,8 @@
 //! An approval holds only for a call with the same parts. So a mistake here can't do what nobody has approved: the call
 //! would wait as a new change.
 
+mod iam;
+
 use std::{collections::BTreeMap, str::FromStr};
 
 use strongroom_operations::Operation;
@@ -98,6 +100,16 @@ pub async fn complete<C: Calls>(
 struct Parts<'a>(&'a PendingChange);
 
 impl Parts<'_> {
+    /// The values of a part that can be there several times.
+    fn each(self, name: &str) -> Vec<String> {
+        self.0
+            .parts
+            .iter()
+            .filter(|part| part.name == name)
+            .map(|part| part.value.clone())
+            .collect()
+    }
+
     fn text(self, name: &str) -> String {
         part(self.0, name).to_owned()
     }
@@ -288,35 +300,25 @@ async fn of_access<C: Calls>(
         }
         Operation::SetPermissionsBoundary => {
             let policy_name = if text("effect") == "given" { policy_name } else { String::new() };
-            calls.call(SetPermissionsBoundaryRequest { principal, policy_name }).await?;
+            let replace = !text("replaces").is_empty();
+            calls.call(SetPermissionsBoundaryRequest { principal, policy_name, replace }).await?;
         }
         Operation::UntagUser => {
             let present = names::find_principal(calls, &names::principal(&principal)).await?;
             let tag_keys = parts.removed(present.unwrap_or_default().tags);
             calls.call(UntagUserRequest { principal, tag_keys }).await?;
         }
-        Operation::CreateRole => {
-            let whole = format!("/{}", text("role").trim_start_matches('/'));
-            let (path, name) = whole.rsplit_once('/').unwrap_or_default();
-            let request = CreateRoleRequest {
-                role_name: name.to_owned(),
-                trust_policy: text("trust_policy"),
-                max_session_seconds: parts.number("max_session_seconds"),
-                description: text("description"),
-                path: format!("{path}/"),
-            };
-            calls.call(request).await?;
-        }
+
         Operation::UpdateRole => {
             let request = UpdateRoleRequest {
                 role: text("role"),
-                trust_policy: Some(text("trust_policy")),
+                trust_policy: parts.each("trust_policy").pop(),
                 max_session_seconds: Some(parts.number("max_session_seconds")),
                 description: Some(text("description")),
             };
             calls.call(request).await?;
         }
-        _ => return of_cluster(calls, operation, parts).await,
+        _ => return iam::complete(calls, operation, parts).await,
     }
     Ok(())
 }
@@ -375,7 +377,7 @@ async fn of_cluster<C: Calls>(
                 audiences,
                 keys: text("keys"),
                 ca: text("ca"),
-                created_ms: 0,
+                ..<_>::default()
             };
             calls.call(PutIdentityProviderRequest { provider: Some(provider) }).await?;
         }

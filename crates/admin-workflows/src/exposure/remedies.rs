@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Search, Suspicion, request, trails::Trails, value};
-use crate::{Calls, Rpc, credentials, found, v1::*};
+use crate::{Calls, Rpc, credentials, found, shell::quoted, v1::*};
 
 /// Credentials first, then rights, and last sessions: until then, the credentials could begin new ones.
 pub(super) async fn commands<C: Calls>(
@@ -172,6 +172,22 @@ impl<'a, C: Calls> Remedies<'a, C> {
         Ok(())
     }
 
+    async fn inline_policy(&mut self, event: &Event) -> Result<(), C::Error> {
+        let [principal, policy, group] =
+            ["principal", "policy", "group"].map(|name| value(event, name));
+        let (holder, flag) = match principal {
+            "" => (format!("group/{group}"), format!("--group={}", quoted(group))),
+            id => (id.to_owned(), format!("--user={}", quoted(target(event)))),
+        };
+        if self
+            .holds(GetInlinePolicyRequest { holder, policy_name: policy.to_owned() }, |_| true)
+            .await?
+        {
+            self.add(&format!("policy inline delete {flag}"), &[policy]);
+        }
+        Ok(())
+    }
+
     /// The right that an event has given, or asked for.
     async fn right_of(&mut self, event: &Event) -> Result<(), C::Error> {
         let [principal, policy, group, name] =
@@ -200,6 +216,7 @@ impl<'a, C: Calls> Remedies<'a, C> {
                     self.add("grant revoke", &[&event.key_id, grant]);
                 }
             }
+            "PutInlinePolicy" => self.inline_policy(event).await?,
             "AttachPolicy" if principal.is_empty() => {
                 let request = GetGroupRequest { group_name: group.to_owned() };
                 if self
@@ -319,15 +336,5 @@ fn target(event: &Event) -> &str {
     match value(event, "target") {
         "" => value(event, "principal"),
         name => name.trim_start_matches("user/"),
-    }
-}
-
-fn quoted(word: &str) -> String {
-    let is_plain =
-        word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_./:@+,".contains(&byte));
-    if is_plain && !word.is_empty() {
-        word.to_owned()
-    } else {
-        format!("'{}'", word.replace('\'', r"'\''"))
     }
 }

@@ -112,9 +112,9 @@ impl Trails {
             Some(match &*event.operation {
                 "SignSshCertificate" => format!("SSH certificate {} of key {} works until it expires: see `strongroom ssh revoke --help`", named("ssh_serial"), event.key_id),
                 "UpdateAuditFeed" | "CreateAuditFeed" => format!("the feed {} was set to {}: check where it goes now", named("name"), named("destination")),
-                "PutIdentityProvider" => format!("the provider {} was set: restore or delete it, and search the roles that trust it", named("provider")),
-                "PutPolicy" if named("is_new") != "true" => format!("the policy {} was changed: restore it, and search those who have it", named("policy")),
-                "AttachPolicy" if named("principal").is_empty() => format!("the group {} got a policy: search its members", named("group")),
+                "PutIdentityProvider" | "CreateIdentityProvider" | "UpdateIdentityProvider" => format!("the provider {} was set: restore or delete it, and search the roles that trust it", named("provider")),
+                "PutPolicy" | "CreatePolicyVersion" | "SetDefaultPolicyVersion" if named("is_new") != "true" => format!("the policy {} was changed: restore it, and search those who have it", named("policy")),
+                "AttachPolicy" | "PutInlinePolicy" if named("principal").is_empty() => format!("the group {} got a policy: search its members", named("group")),
                 "UpdateRole" => format!("{} was changed: restore its trust policy before you revoke its sessions", named("target")),
                 _ => return None,
             })
@@ -157,6 +157,8 @@ impl Trails {
             | "TagResource"
             | "AttachPolicy"
             | "DetachPolicy"
+            | "PutInlinePolicy"
+            | "DeleteInlinePolicy"
             | "AddUserToGroup"
             | "AttachRole"
             | "TagUser"

@@ -1,0 +1,110 @@
+//! What a review of access needs: the grants of a user, and the history of a policy.
+
+use serde::Serialize;
+
+use crate::{Calls, changes::diff, credentials::is_unavailable, v1::*};
+
+/// The grants that name a user or role.
+#[derive(Default)]
+pub struct Grants {
+    /// Those that the caller may see.
+    pub shown: Vec<GrantListEntry>,
+    /// Why they are not all.
+    pub gap: Option<String>,
+}
+
+/// Searches all keys for grants to `principal`.
+///
+/// # Errors
+///
+/// A call fails.
+pub async fn grants<C: Calls>(calls: &C, principal: &User) -> Result<Grants, C::Error> {
+    let mut shown = Vec::new();
+    let mut hidden = 0;
+    let mut marker = String::new();
+    loop {
+        let request =
+            ListPrincipalGrantsRequest { principal: principal.principal_id.clone(), marker };
+        let page = match calls.call(request).await {
+            Err(error) if is_unavailable::<C>(&error) => {
+                let gap = format!("grants can't be listed: {}", C::reason(&error));
+                return Ok(Grants { shown, gap: Some(gap) });
+            }
+            page => page?,
+        };
+        shown.extend(page.grants);
+        hidden += page.hidden_grants;
+        marker = page.next_marker;
+        if marker.is_empty() {
+            let gap = (hidden > 0).then(|| format!("grants that you may not see: {hidden}"));
+            return Ok(Grants { shown, gap });
+        }
+    }
+}
+
+/// A version of a policy.
+#[derive(Serialize)]
+pub struct Revision {
+    /// Its number.
+    pub version: u64,
+    /// When it was written.
+    pub created_ms: u64,
+    /// Whether it is in force.
+    pub is_default: bool,
+    /// Against the version before it, of those that are kept.
+    pub diff: Vec<String>,
+}
+
+/// The versions of a policy, the newest first.
+///
+/// # Errors
+///
+/// A call fails.
+pub async fn history<C: Calls>(calls: &C, policy: &Policy) -> Result<Vec<Revision>, C::Error> {
+    let mut versions = policy.versions.clone();
+    versions.sort_by_key(|version| version.version);
+    let mut history = Vec::new();
+    let mut previous: Option<String> = None;
+    for PolicyVersion { version, created_ms, is_default } in versions {
+        let document = if is_default {
+            policy.document.clone()
+        } else {
+            let request =
+                GetPolicyVersionRequest { policy_name: policy.policy_name.clone(), version };
+            calls.call(request).await?.document
+        };
+        let diff = diff(previous.as_ref().unwrap_or(&document), &document);
+        history.push(Revision { version, created_ms, is_default, diff });
+        previous = Some(document);
+    }
+    history.reverse();
+    Ok(history)
+}
+
+/// The roles that trust the holder of a provider's token, by name.
+///
+/// # Errors
+///
+/// A call fails.
+pub async fn assumable_roles<C: Calls>(
+    calls: &C,
+    token: &str,
+    session_name: &str,
+) -> Result<Vec<AssumableRole>, C::Error> {
+    let mut roles = Vec::new();
+    let mut marker = String::new();
+    loop {
+        let request = ListAssumableRolesRequest {
+            web_identity_token: token.to_owned(),
+            session_name: session_name.to_owned(),
+            marker,
+        };
+        let page = calls.call(request).await?;
+        roles.extend(page.roles);
+        marker = page.next_marker;
+        if marker.is_empty() {
+            roles.sort_by_key(|role| crate::names::principal(&role.arn));
+            return Ok(roles);
+        }
+    }
+}
