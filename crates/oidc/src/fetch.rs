@@ -119,7 +119,12 @@ async fn get(client: &Client, url: &str) -> Result<Vec<u8>, FetchError> {
 pub(crate) async fn read(request: RequestBuilder, url: &str) -> Result<Vec<u8>, FetchError> {
     let failed = |source| FetchError::Request { url: url.to_owned(), source };
     let sent = request.send().await.and_then(Response::error_for_status);
-    let mut response = sent.map_err(failed)?;
+    body(sent.map_err(failed)?, url).await
+}
+
+/// The body of a response of any status.
+pub(crate) async fn body(mut response: Response, url: &str) -> Result<Vec<u8>, FetchError> {
+    let failed = |source| FetchError::Request { url: url.to_owned(), source };
     let mut body = Vec::new();
     while let Some(part) = response.chunk().await.map_err(failed)? {
         body.extend_from_slice(&part);

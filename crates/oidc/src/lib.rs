@@ -9,10 +9,14 @@ mod fetch;
 mod fuzz;
 mod keys;
 mod login;
+mod loopback;
 mod token;
 
 pub use cache::KeyCache;
 pub use fetch::{FetchError, Source, fetch};
 pub use keys::{KeySet, NoKeys};
-pub use login::{Attempt, Endpoints, Login, authenticated_at, name_of};
+pub use login::{
+    Attempt, DeviceCode, DeviceError, Endpoints, Login, authenticated_at, name_of, session_name,
+};
+pub use loopback::Loopback;
 pub use token::{Expected, Identity, TokenError, issuer_of};

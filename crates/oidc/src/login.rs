@@ -4,10 +4,13 @@
 //! The browser gets a code from the provider, and this machine exchanges it for a token. Whoever uses the token must
 //! still verify it.
 
+mod device;
+
 use reqwest::header::CONTENT_TYPE;
 use serde_json::{Map, Value};
 use sha2::{Digest as _, Sha256};
 
+pub use self::device::{DeviceCode, DeviceError};
 use crate::{
     FetchError, Source,
     fetch::{Configuration, client, read},
@@ -24,6 +27,8 @@ pub struct Login<'a> {
     pub client_secret: &'a str,
     /// Where the browser comes back to.
     pub redirect_uri: &'a str,
+    /// Further scopes, with spaces between them. Some providers name groups only for `groups`.
+    pub scopes: &'a str,
 }
 
 /// Random texts for one sign-in. Each must be new.
@@ -41,6 +46,7 @@ pub struct Attempt {
 pub struct Endpoints {
     authorization: String,
     token: String,
+    device: Option<String>,
 }
 
 impl Endpoints {
@@ -52,7 +58,11 @@ impl Endpoints {
     pub async fn get(source: Source<'_>) -> Result<Self, FetchError> {
         let configuration = Configuration::get(&client(source.ca)?, source.issuer).await?;
         let uri = |name| configuration.uri(name).map(str::to_owned);
-        Ok(Self { authorization: uri("authorization_endpoint")?, token: uri("token_endpoint")? })
+        Ok(Self {
+            authorization: uri("authorization_endpoint")?,
+            token: uri("token_endpoint")?,
+            device: uri("device_authorization_endpoint").ok(),
+        })
     }
 }
 
@@ -61,6 +71,23 @@ fn encoded<'a>(pairs: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
 }
 
 impl Login<'_> {
+    fn scope(&self) -> String {
+        format!("openid profile email {}", self.scopes).trim_end().to_owned()
+    }
+
+    fn post(&self, address: &str, body: String) -> Result<reqwest::RequestBuilder, FetchError> {
+        let client = client(self.source.ca)?;
+        let form = "application/x-www-form-urlencoded";
+        let mut request = client.post(address).header(CONTENT_TYPE, form).body(body);
+        if !self.client_secret.is_empty() {
+            // Both are encoded first (RFC 6749, section 2.3.1).
+            let part =
+                |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+            request = request.basic_auth(part(self.client_id), Some(part(self.client_secret)));
+        }
+        Ok(request)
+    }
+
     /// The page of the provider to which the browser is sent. With `again`, people must give their credentials even if
     /// the provider still knows them.
     #[must_use]
@@ -70,7 +97,7 @@ impl Login<'_> {
         let challenge = data_encoding::BASE64URL_NOPAD.encode(&challenge);
         let query = encoded([
             ("response_type", "code"),
-            ("scope", "openid profile email"),
+            ("scope", &self.scope()),
             ("client_id", self.client_id),
             ("redirect_uri", self.redirect_uri),
             ("state", &attempt.state),
@@ -95,7 +122,6 @@ impl Login<'_> {
         code: &str,
         attempt: &Attempt,
     ) -> Result<Option<String>, FetchError> {
-        let client = client(self.source.ca)?;
         let address = endpoints.token.as_str();
         let body = encoded([
             ("grant_type", "authorization_code"),
@@ -104,14 +130,7 @@ impl Login<'_> {
             ("client_id", self.client_id),
             ("code_verifier", &attempt.verifier),
         ]);
-        let form = "application/x-www-form-urlencoded";
-        let mut request = client.post(address).header(CONTENT_TYPE, form).body(body);
-        if !self.client_secret.is_empty() {
-            // Both are encoded first (RFC 6749, section 2.3.1).
-            let part =
-                |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-            request = request.basic_auth(part(self.client_id), Some(part(self.client_secret)));
-        }
+        let request = self.post(address, body)?;
         let answer: Value =
             serde_json::from_slice(&read(request, address).await?).unwrap_or_default();
         let token = answer.get("id_token").and_then(Value::as_str);
@@ -139,4 +158,15 @@ pub fn name_of(token: &str) -> Option<String> {
 pub fn authenticated_at(token: &str) -> Option<u64> {
     let claims: Map<String, Value> = jsonwebtoken::dangerous::insecure_decode_claims(token).ok()?;
     claims.get("auth_time")?.as_u64()
+}
+
+/// The person's name as that of a session, which the audit log shows.
+#[must_use]
+pub fn session_name(token: &str) -> String {
+    const CHARS_MAX: usize = 64;
+    let name = name_of(token).unwrap_or_default();
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
+    let name: String =
+        name.chars().map(|c| if is_allowed(c) { c } else { '-' }).take(CHARS_MAX).collect();
+    if name.len() < 2 { format!("console-{name}") } else { name }
 }

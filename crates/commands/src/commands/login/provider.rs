@@ -1,0 +1,158 @@
+//! Gets an ID token from the identity provider.
+
+use std::{
+    path::{self, PathBuf},
+    process::{Command, Stdio},
+    time::Duration,
+};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::Args;
+use data_encoding::BASE64URL_NOPAD;
+use serde::{Deserialize, Serialize};
+use strongroom_oidc::{Attempt, Endpoints, Login, Loopback, Source};
+
+use super::terminal::tell;
+use crate::{connect::read_pem, files, output::printable, settings::Environment};
+
+const PATIENCE: Duration = Duration::from_secs(600);
+
+#[derive(Args)]
+pub(super) struct ProviderArgs {
+    /// URL of the identity provider
+    #[arg(long, value_name = "URL", requires = "client_id")]
+    issuer: Option<String>,
+    /// The provider's id for this command line; one of its audiences in the cluster
+    #[arg(long, value_name = "ID")]
+    client_id: Option<String>,
+    /// File with the client's secret, if the provider insists on one
+    #[arg(long, value_name = "FILE")]
+    client_secret_file: Option<PathBuf>,
+    /// CA of the provider [default: those of this machine]
+    #[arg(long, value_name = "FILE")]
+    provider_ca: Option<PathBuf>,
+    /// A further scope, such as groups
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    scope: Option<Vec<String>>,
+    /// Port to which the provider sends the browser back [default: any free one]
+    #[arg(long, conflicts_with = "device")]
+    port: Option<u16>,
+}
+
+#[derive(Clone, Default, PartialEq, Deserialize, Serialize)]
+pub(super) struct Provider {
+    issuer: String,
+    client_id: String,
+    client_secret_file: Option<PathBuf>,
+    ca: Option<PathBuf>,
+    scopes: Vec<String>,
+    port: u16,
+}
+
+impl ProviderArgs {
+    /// The flags, and without --issuer what the last sign-in had for the others.
+    pub(super) fn or(&self, last: Option<Provider>) -> anyhow::Result<Provider> {
+        let base = match &self.issuer {
+            Some(issuer) => Provider { issuer: issuer.clone(), ..Provider::default() },
+            None => {
+                last.context("the first sign-in to a cluster needs --issuer and --client-id")?
+            }
+        };
+        ensure!(base.issuer.starts_with("https://"), "--issuer must begin with https://");
+        let absolute = |file: &Option<PathBuf>| file.as_ref().map(path::absolute).transpose();
+        Ok(Provider {
+            issuer: base.issuer,
+            client_id: self.client_id.clone().unwrap_or(base.client_id),
+            client_secret_file: absolute(&self.client_secret_file)?.or(base.client_secret_file),
+            ca: absolute(&self.provider_ca)?.or(base.ca),
+            scopes: self.scope.clone().unwrap_or(base.scopes),
+            port: self.port.unwrap_or(base.port),
+        })
+    }
+}
+
+impl Provider {
+    pub(super) async fn sign_in(
+        &self,
+        by_code: bool,
+        environment: &Environment,
+    ) -> anyhow::Result<String> {
+        let ca = self.ca.as_deref().map(read_pem).transpose()?.unwrap_or_default();
+        let ca = strongroom_files::text::decode(&ca).context("--provider-ca must be PEM")?;
+        let secret = self
+            .client_secret_file
+            .as_deref()
+            .map(files::read_secret_text)
+            .transpose()?
+            .unwrap_or_default();
+        let login = Login {
+            source: Source { issuer: &self.issuer, ca: &ca },
+            client_id: &self.client_id,
+            client_secret: &secret,
+            redirect_uri: "",
+            scopes: &self.scopes.join(" "),
+        };
+        let endpoints =
+            Endpoints::get(login.source).await.context("check --issuer and --provider-ca")?;
+        if by_code {
+            let code = login.device_code(&endpoints).await?;
+            tell(&format!(
+                "Open this page, and enter or confirm the code {}:\n  {}",
+                printable(&code.user_code),
+                printable(&code.address)
+            ));
+            return Ok(login.device_token(&endpoints, &code).await?);
+        }
+
+        let loopback = Loopback::listen(self.port)
+            .await
+            .with_context(|| format!("can't listen on port {}", self.port))?;
+        let login = Login { redirect_uri: &loopback.redirect_uri, ..login };
+        let attempt = Attempt { state: random()?, nonce: random()?, verifier: random()? };
+        open(&login.address(&endpoints, &attempt, false), environment);
+        let redirect = tokio::time::timeout(PATIENCE, loopback.redirect(&attempt.state)).await;
+        let parameters = redirect.context("nobody signed in within ten minutes")??;
+        let Some(code) = parameters.get("code") else {
+            let said = parameters.get("error_description").or(parameters.get("error"));
+            bail!(
+                "the identity provider refused: {}",
+                said.map_or("it sent no code", String::as_str)
+            );
+        };
+        login
+            .redeem(&endpoints, code, &attempt)
+            .await?
+            .context("the identity provider sent no token for this sign-in")
+    }
+}
+
+/// The program that opens a page.
+pub(super) fn browser(environment: &Environment) -> Option<&str> {
+    let desktop = environment.var("DISPLAY").or(environment.var("WAYLAND_DISPLAY"));
+    let usual = if cfg!(target_os = "macos") { Some("open") } else { desktop.map(|_| "xdg-open") };
+    environment.var("BROWSER").or(usual)
+}
+
+fn open(address: &str, environment: &Environment) {
+    tell(&format!(
+        "Sign in with a browser on this machine, or use --device:\n  {}",
+        printable(address)
+    ));
+    let Some(program) = browser(environment) else { return };
+    // A browser that kept our output open would keep AWS's tools waiting.
+    let started = Command::new(program)
+        .arg(address)
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
+    if let Err(error) = started {
+        tell(&format!("warning: can't start {program}: {error}"));
+    }
+}
+
+fn random() -> anyhow::Result<String> {
+    let mut bytes = [0; 32];
+    getrandom::fill(&mut bytes).map_err(anyhow::Error::msg)?;
+    Ok(BASE64URL_NOPAD.encode(&bytes))
+}

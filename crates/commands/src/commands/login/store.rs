@@ -1,0 +1,120 @@
+//! What `login` keeps for one cluster, in files that only their owner can read.
+
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+};
+
+use anyhow::Context as _;
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use strongroom_client::proto::AssumeRoleResponse;
+
+use super::provider::Provider;
+use crate::{
+    connect::read_pem,
+    files::{self, Existing, Privacy},
+    settings::{Environment, Settings},
+};
+
+const PROVIDER: &str = "provider.json";
+const SESSIONS: &str = "sessions";
+/// Has the name of the role that commands use.
+const CURRENT: &str = "sessions/current";
+
+/// The output of a `credential_process`.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct AwsCredentials {
+    version: u8,
+    access_key_id: String,
+    secret_access_key: String,
+    session_token: String,
+    expiration: String,
+}
+
+impl AwsCredentials {
+    pub(super) fn new(session: &AssumeRoleResponse) -> anyhow::Result<Self> {
+        Ok(Self {
+            version: 1,
+            access_key_id: session.access_key_id.clone(),
+            secret_access_key: session.secret_access_key.clone(),
+            session_token: session.session_token.clone(),
+            expiration: jiff::Timestamp::from_second((session.expires_ms / 1000).try_into()?)?
+                .to_string(),
+        })
+    }
+}
+
+pub(super) struct Store(PathBuf);
+
+impl Store {
+    /// Clusters can share a CA, and one must never get the token of another. So the addresses count, too.
+    pub(super) fn of(settings: &Settings, environment: &Environment) -> anyhow::Result<Self> {
+        let state = environment.path("XDG_STATE_HOME").filter(|path| path.is_absolute());
+        let state = state.or_else(|| Some(environment.path("HOME")?.join(".local/state")));
+        let state = state.context("set HOME or XDG_STATE_HOME, so that a session can be kept")?;
+        let ca = read_pem(settings.ca.as_ref().context("give the cluster's CA with --ca")?)?;
+        let mut addresses = settings.addresses.clone();
+        addresses.sort();
+        let cluster = Sha256::new().chain_update(ca).chain_update(addresses.join(",")).finalize();
+        Ok(Self(state.join("strongroom/logins").join(HEXLOWER.encode(&cluster[..16]))))
+    }
+
+    pub(super) fn lock(&self) -> anyhow::Result<File> {
+        files::private_directory(&self.0)?;
+        let directory = File::open(&self.0)?;
+        directory.lock()?;
+        Ok(directory)
+    }
+
+    pub(super) fn provider(&self) -> Option<Provider> {
+        serde_json::from_slice(&fs::read(self.0.join(PROVIDER)).ok()?).ok()
+    }
+
+    /// The token file and credentials of the last session of `role`, or of the current role.
+    pub(super) fn session(&self, role: Option<&str>) -> Option<(PathBuf, AwsCredentials)> {
+        let role =
+            role.map(str::to_owned).or_else(|| fs::read_to_string(self.0.join(CURRENT)).ok())?;
+        let credentials = files::read_secret(&self.path(&role, "json")).ok()?;
+        let token_file = Some(self.path(&role, "token")).filter(|path| path.exists())?;
+        Some((token_file, serde_json::from_slice(&credentials).ok()?))
+    }
+
+    /// Returns the token file.
+    pub(super) fn save(
+        &self,
+        provider: &Provider,
+        role: &str,
+        token: &str,
+        credentials: &AwsCredentials,
+        is_current: bool,
+    ) -> anyhow::Result<PathBuf> {
+        files::private_directory(&self.0.join(SESSIONS))?;
+        let write = |path: PathBuf, bytes: &[u8]| {
+            files::write(&path, bytes, Privacy::Owner, Existing::Replace)
+        };
+        write(self.0.join(PROVIDER), &serde_json::to_vec(provider)?)?;
+        // The token says whether the credentials are valid, so it must never be the newer one.
+        write(self.path(role, "json"), &serde_json::to_vec(credentials)?)?;
+        write(self.path(role, "token"), token.as_bytes())?;
+        if is_current {
+            write(self.0.join(CURRENT), role.as_bytes())?;
+        }
+        Ok(self.path(role, "token"))
+    }
+
+    pub(super) fn forget_sessions(&self) -> anyhow::Result<()> {
+        let sessions = self.0.join(SESSIONS);
+        if sessions.try_exists()? {
+            fs::remove_dir_all(&sessions)
+                .with_context(|| format!("can't delete {}", sessions.display()))?;
+        }
+        Ok(())
+    }
+
+    fn path(&self, role: &str, extension: &str) -> PathBuf {
+        self.0.join(SESSIONS).join(format!("{role}.{extension}"))
+    }
+}

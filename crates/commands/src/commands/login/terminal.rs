@@ -1,0 +1,28 @@
+//! Talks to the person, also while another program reads our output and errors.
+
+use std::{
+    fs::File,
+    io::{self, BufRead as _, BufReader, IsTerminal as _, Write as _},
+};
+
+fn open() -> io::Result<File> {
+    File::options().read(true).write(true).open("/dev/tty")
+}
+
+pub(super) fn is_there() -> bool {
+    io::stdin().is_terminal() && open().is_ok()
+}
+
+pub(super) fn tell(line: &str) {
+    if !is_there() || open().and_then(|mut terminal| writeln!(terminal, "{line}")).is_err() {
+        eprintln!("{line}");
+    }
+}
+
+pub(super) fn ask(question: &str) -> io::Result<String> {
+    let mut terminal = open()?;
+    write!(terminal, "{question}")?;
+    let mut answer = String::new();
+    BufReader::new(terminal).read_line(&mut answer)?;
+    Ok(answer.trim().to_owned())
+}
