@@ -3,9 +3,15 @@
 //! It keeps no state of its own, and deletes nothing. A run that was interrupted can be repeated.
 
 mod access;
+mod checks;
+mod creation;
 pub(crate) mod file;
+mod grants;
 mod keys;
+mod principals;
+mod prune;
 mod settings;
+mod unique;
 
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -14,7 +20,11 @@ use clap::Args;
 use futures::{FutureExt as _, TryFutureExt as _, future::LocalBoxFuture};
 use serde::Serialize;
 use serde_json::Value;
-use strongroom_client::{Client, Code, Error, proto::Tag};
+use strongroom_admin_workflows::Calls as _;
+use strongroom_client::{
+    Client, Code, Error,
+    proto::{self, Tag},
+};
 
 pub use self::file::{File, FixedKey};
 use crate::{
@@ -25,9 +35,14 @@ use crate::{
     settings::Environment,
 };
 
+/// Exit code of --check. Failures have 1.
+const DRIFT: u8 = 3;
+/// The tag with the `owner` of the file that created something.
+const OWNER_TAG: &str = "apply-owner";
+
 #[derive(Args)]
 #[command(after_help = "\
-What the file does not name stays as it is, and nothing is deleted. A list or a table of tags in the file
+What the file does not name stays as it is, unless you give --prune. A list or a table of tags in the file
 is complete: other entries are taken away.
 
 Example of a file:
@@ -46,6 +61,12 @@ pub(crate) struct ApplyArgs {
     /// Only show the difference
     #[arg(long)]
     dry_run: bool,
+    /// As --dry-run, and exit with 3 if the cluster differs from the file
+    #[arg(long)]
+    check: bool,
+    /// Delete what was created for the file's `owner` and is no longer in it; never keys or aliases
+    #[arg(long)]
+    prune: bool,
 }
 
 pub(crate) async fn run(
@@ -55,9 +76,17 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     let file = File::read(&args.file)?;
     file.require_nothing_fixed()?;
-    let plan =
+    ensure!(
+        !args.prune || file.owner.is_some(),
+        "--prune needs a line such as `owner = \"platform\"` at the top of the file"
+    );
+    let mut plan =
         waiting(session.output, "comparing", Plan::of(&file, &session.client, environment)).await?;
-    plan.tell_and(session.output, !args.dry_run).await.map(|()| DONE)
+    if args.prune {
+        plan.prune(&session).await.context("nothing was changed")?;
+    }
+    let code = if args.check && !plan.changes.is_empty() { DRIFT } else { DONE };
+    plan.tell_and(session.output, !args.dry_run && !args.check).await.map(|()| code)
 }
 
 /// One call.
@@ -78,6 +107,12 @@ pub struct Plan<'a> {
     changes: Vec<Change<'a>>,
     /// What the next changes are about.
     subject: String,
+    file: &'a File,
+    caller: proto::WhoAmIResponse,
+    /// If the caller may not read them, those with which the fewest documents are refused.
+    switches: proto::GetStrictPermissionsResponse,
+    /// The users and roles that earlier changes create, as `NAME` or `role/NAME`.
+    new_principals: BTreeSet<String>,
 }
 
 impl<'a> Plan<'a> {
@@ -91,7 +126,22 @@ impl<'a> Plan<'a> {
         client: &'a Client,
         environment: &Environment,
     ) -> anyhow::Result<Self> {
-        let mut plan = Self { client, changes: Vec::new(), subject: String::new() };
+        checks::check_file(file).context("nothing was changed")?;
+        let mut plan = Self {
+            client,
+            changes: Vec::new(),
+            subject: String::new(),
+            file,
+            caller: client.who_am_i(proto::WhoAmIRequest {}).await?,
+            switches: client
+                .get_strict_permissions(proto::GetStrictPermissionsRequest {})
+                .await
+                .unwrap_or(proto::GetStrictPermissionsResponse {
+                    enabled: false,
+                    iam_permissions: true,
+                }),
+            new_principals: BTreeSet::new(),
+        };
         let compared = async {
             plan.access(file).await?;
             plan.keys(file).await?;
@@ -117,7 +167,9 @@ impl<'a> Plan<'a> {
 
     /// Shows the changes, and makes them if `acts`. One that waits for a second person does not stop the others.
     pub(crate) async fn tell_and(mut self, output: Output, acts: bool) -> anyhow::Result<()> {
-        let (count, mut waiting) = (self.changes.len(), Vec::new());
+        let count = self.changes.len();
+        let mut waiting = Vec::new();
+        let mut postponed = String::new();
         for (done, Change { subject, change, diff, call }) in self.changes.iter_mut().enumerate() {
             if !output.is_json() {
                 output.say(printable(&format!("{subject}: {change}")))?;
@@ -127,7 +179,18 @@ impl<'a> Plan<'a> {
                 Err(error)
                     if error.downcast_ref().map(Error::reason) == Some("APPROVAL_REQUIRED") =>
                 {
-                    waiting.push(error)
+                    let id = Session::metadata(&error, "change_id").unwrap_or("ID");
+                    output.say(format!(
+                        "    waits for a second person: strongroom approval approve {}",
+                        printable(id)
+                    ))?;
+                    waiting.push(error);
+                }
+                // Going on could take away what this change is to replace.
+                Err(error) if !waiting.is_empty() => {
+                    output.say(format!("    not yet: {}", printable(&format!("{error:#}"))))?;
+                    postponed = format!(", and {} more come after them", count - done);
+                    break;
                 }
                 result => result.with_context(|| {
                     format!("stopped after {done} of {count} changes, at {subject}: {change}")
@@ -137,7 +200,7 @@ impl<'a> Plan<'a> {
         let waits = waiting.len();
         if let Some(first) = waiting.into_iter().next() {
             return Err(first).context(format!(
-                "{waits} of {count} changes wait for a second person (`strongroom approval list`): then apply the file again"
+                "{waits} of {count} changes wait for a second person (`strongroom approval list`){postponed}: then apply the file again"
             ));
         }
         if output.is_json() {
@@ -201,7 +264,10 @@ fn tag_difference(wanted: Option<&file::Tags>, present: &[Tag]) -> (Vec<Tag>, Ve
     let Some(wanted) = wanted else { return <_>::default() };
     let tags =
         wanted.iter().map(|(key, value)| Tag { tag_key: key.clone(), tag_value: value.clone() });
-    let others = present.iter().map(|it| &it.tag_key).filter(|key| !wanted.contains_key(*key));
+    let others = present
+        .iter()
+        .map(|it| &it.tag_key)
+        .filter(|key| !wanted.contains_key(*key) && *key != OWNER_TAG);
     (tags.filter(|tag| !present.contains(tag)).collect(), others.cloned().collect())
 }
 

@@ -1,23 +1,18 @@
-//! The difference in policies, identity providers, groups, users and roles.
+//! The policies, providers and groups of the file, and the order in which access is set up.
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use futures::TryFutureExt as _;
 use strongroom_client::proto::{self, *};
+use strongroom_policy::Kind;
 
 use super::{
-    Plan, canonical, difference, differing,
+    Plan, canonical, difference,
     file::{self, Document, File},
-    found, require_exists, tag_difference, tags_text,
+    found, require_exists,
 };
-use crate::{commands::policy::advise, names, times::span_seconds};
-
-fn fixed_role(name: &str) -> anyhow::Result<i32> {
-    (1..=proto::Role::Policy.into()).find(|role| names::role(*role) == name).with_context(|| {
-        format!("{name} is none of the fixed roles: administrator, user, auditor, policy")
-    })
-}
+use crate::commands::{entity::require_obeyed, policy::advise};
 
 impl<'a> Plan<'a> {
     pub(super) async fn access(&mut self, file: &'a File) -> anyhow::Result<()> {
@@ -25,55 +20,71 @@ impl<'a> Plan<'a> {
         for (name, Document(wanted)) in &file.policies {
             self.subject = format!("policy {name}");
             let present = self.policy(name).await?;
-            let text = present.as_deref().unwrap_or_default();
-            if canonical(text) != canonical(wanted) {
-                let put = client.put_policy(PutPolicyRequest {
-                    policy_name: name.clone(),
-                    document: wanted.clone(),
-                });
+            let tags = self.mark(present.as_ref().map(|policy| &policy.tags))?;
+            let text = present.as_ref().map_or("", |policy| &policy.document);
+            if canonical(text) == canonical(wanted) {
+                continue;
+            }
+            self.check_document(Kind::Managed, text, wanted).await?;
+            let policy_name = name.clone();
+            let document = wanted.clone();
+            if tags.is_empty() {
+                let put = client.put_policy(PutPolicyRequest { policy_name, document });
                 self.add(
                     if present.is_some() { "change" } else { "create" },
-                    put.map_ok(|it| advise(&it.advice)),
+                    put.map_ok(|answer| advise(&answer.advice)),
                 );
-                self.with_diff(text, wanted);
+            } else {
+                let create = client.create_policy(CreatePolicyRequest {
+                    policy_name,
+                    document,
+                    tags,
+                    ..<_>::default()
+                });
+                self.add("create", create.map_ok(|answer| advise(&answer.advice)));
             }
+            self.with_diff(text, wanted);
         }
         self.providers(file).await?;
         for (name, group) in &file.groups {
             self.subject = format!("group {name}");
             let present = self.group(name).await?;
+            let tags = self.mark(present.as_ref().map(|group| &group.tags))?;
             if present.is_none() {
-                self.add(
-                    "create",
-                    client.create_group(CreateGroupRequest { group_name: name.clone() }),
-                );
+                let is_marked = !tags.is_empty();
+                let request =
+                    CreateGroupRequest { group_name: name.clone(), tags, path: String::new() };
+                self.add("create", async move {
+                    require_obeyed(is_marked, client.create_group(request).await?.created.as_ref())
+                });
             }
-            self.attachments(
-                file,
-                (name, true),
+            let present = present.unwrap_or_default();
+            check_count(
                 group.policies.as_ref(),
-                &present.unwrap_or_default().policy_names,
-            )
-            .await?;
+                &present.policy_names,
+                &present.inline_policy_names,
+            )?;
+            self.attachments(file, (name, true), group.policies.as_ref(), &present.policy_names)
+                .await?;
         }
         for (name, user) in &file.users {
             self.subject = format!("user {name}");
             self.user(file, name, user).await?;
         }
-        for (name, role) in &file.roles {
+        for (name, role) in trusted_first(file)? {
             self.subject = format!("role {name}");
             self.role(file, name, role).await?;
         }
         Ok(())
     }
 
-    async fn policy(&self, name: &str) -> anyhow::Result<Option<String>> {
+    pub(super) async fn policy(&self, name: &str) -> anyhow::Result<Option<Policy>> {
         let answer =
             found(self.client.get_policy(GetPolicyRequest { policy_name: name.to_owned() }).await)?;
-        Ok(answer.and_then(|it| it.policy).map(|it| it.document))
+        Ok(answer.and_then(|it| it.policy))
     }
 
-    async fn group(&self, name: &str) -> anyhow::Result<Option<Group>> {
+    pub(super) async fn group(&self, name: &str) -> anyhow::Result<Option<Group>> {
         Ok(found(self.client.get_group(GetGroupRequest { group_name: name.to_owned() }).await)?
             .and_then(|it| it.group))
     }
@@ -106,10 +117,25 @@ impl<'a> Plan<'a> {
                 audiences,
                 keys: text(&provider.keys),
                 ca: text(&provider.ca),
-                created_ms: 0,
+                ..<_>::default()
             };
             let (present, text) = (all.iter().find(|it| it.url == *url).map(shown), shown(&wanted));
-            if present.as_deref().map(canonical) != Some(canonical(&text)) {
+            let tags =
+                self.mark(all.iter().find(|other| other.url == *url).map(|other| &other.tags))?;
+            if !tags.is_empty() {
+                // Without audiences, it accepts no token before it has its keys.
+                let request =
+                    CreateIdentityProviderRequest { url: url.clone(), tags, ..<_>::default() };
+                self.add("create", async move {
+                    client.create_identity_provider(request).await?;
+                    client
+                        .put_identity_provider(PutIdentityProviderRequest {
+                            provider: Some(wanted),
+                        })
+                        .await
+                });
+                self.with_diff("", &text);
+            } else if present.as_deref().map(canonical) != Some(canonical(&text)) {
                 let put = client
                     .put_identity_provider(PutIdentityProviderRequest { provider: Some(wanted) });
                 self.add(
@@ -130,7 +156,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Attaches before it detaches, so that a `Deny` which moves to another policy always holds.
-    async fn attachments(
+    pub(super) async fn attachments(
         &mut self,
         file: &File,
         (holder, is_group): (&str, bool),
@@ -163,195 +189,40 @@ impl<'a> Plan<'a> {
         }
         Ok(())
     }
+}
 
-    /// What users and roles have alike.
-    async fn principal(
-        &mut self,
-        file: &File,
-        (name, present): (&str, &User),
-        (boundary, tags): (Option<&String>, Option<&file::Tags>),
-        policies: Option<&BTreeSet<String>>,
-    ) -> anyhow::Result<()> {
-        let (client, principal, old) =
-            (self.client, || name.to_owned(), &present.permissions_boundary);
-        if let Some(new) = differing(boundary, old) {
-            ensure!(
-                new.is_empty() || old.is_empty(),
-                "its boundary {old} must be removed first: apply `boundary = \"\"`, best without policies"
-            );
-            require_exists(
-                new.is_empty()
-                    || file.policies.contains_key(new)
-                    || self.policy(new).await?.is_some(),
-                "policy",
-                new,
-            )?;
-            let request =
-                SetPermissionsBoundaryRequest { principal: principal(), policy_name: new.clone() };
-            self.add(
-                format!("boundary {old:?} → {new:?}"),
-                client.set_permissions_boundary(request),
-            );
-        }
-        let (tags, tag_keys) = tag_difference(tags, &present.tags);
-        if !tag_keys.is_empty() {
-            self.add(
-                format!("remove tags {}", tag_keys.join(", ")),
-                client.untag_user(UntagUserRequest { principal: principal(), tag_keys }),
-            );
-        }
-        if !tags.is_empty() {
-            self.add(
-                format!("set tags {}", tags_text(&tags)),
-                client.tag_user(TagUserRequest { principal: principal(), tags }),
-            );
-        }
-        self.attachments(file, (name, false), policies, &present.policy_names).await
-    }
+/// New policies are attached before old ones are detached, so that no `Deny` is missing in between.
+pub(super) fn check_count(
+    wanted: Option<&BTreeSet<String>>,
+    present: &[String],
+    inline: &[String],
+) -> anyhow::Result<()> {
+    let max = strongroom_base::limits::POLICIES_OF_ONE_MAX;
+    let count = difference(wanted, present).0.len() + present.len() + inline.len();
+    ensure!(
+        count <= max,
+        "it would have {count} policies, counting those that are detached afterwards: at most {max} fit"
+    );
+    Ok(())
+}
 
-    async fn user(&mut self, file: &File, name: &str, user: &file::User) -> anyhow::Result<()> {
-        let (client, principal) = (self.client, || format!("user/{name}"));
-        let present = found(client.get_user(GetUserRequest { principal: principal() }).await)?
-            .and_then(|it| it.user);
-        if present.is_none() {
-            self.add(
-                "create",
-                client.create_user(CreateUserRequest {
-                    principal_name: name.to_owned(),
-                    ..<_>::default()
-                }),
-            );
-        }
-        let present = present.unwrap_or_default();
-        self.principal(
-            file,
-            (&principal(), &present),
-            (user.boundary.as_ref(), user.tags.as_ref()),
-            user.policies.as_ref(),
-        )
-        .await?;
-        let (more, less) = difference(user.groups.as_ref(), &present.group_names);
-        for group_name in more {
-            require_exists(
-                file.groups.contains_key(&group_name) || self.group(&group_name).await?.is_some(),
-                "group",
-                &group_name,
-            )?;
-            self.add(
-                format!("add to {group_name}"),
-                client.add_user_to_group(AddUserToGroupRequest {
-                    group_name,
-                    principal: principal(),
-                }),
-            );
-        }
-        for group_name in less {
-            let change = format!("remove from {group_name}");
-            self.add(
-                change,
-                client.remove_user_from_group(RemoveUserFromGroupRequest {
-                    group_name,
-                    principal: principal(),
-                }),
-            );
-        }
-        let roles: Vec<_> =
-            present.roles.iter().map(|role| names::role(*role).to_owned()).collect();
-        let (more, less) = difference(user.roles.as_ref(), &roles);
-        for role in more {
-            self.add(
-                format!("give the role {role}"),
-                client.attach_role(AttachRoleRequest {
-                    principal: principal(),
-                    role: fixed_role(&role)?,
-                }),
-            );
-        }
-        for role in less {
-            self.add(
-                format!("take the role {role}"),
-                client.detach_role(DetachRoleRequest {
-                    principal: principal(),
-                    role: fixed_role(&role)?,
-                }),
-            );
-        }
-        if let Some(&allowed) =
-            differing(user.certificate_login.as_ref(), &present.certificate_login)
-        {
-            let request = SetCertificateLoginRequest {
-                principal: principal(),
-                allowed,
-                ..Default::default()
-            };
-            self.add(
-                format!("certificate_login → {allowed}"),
-                client.set_certificate_login(request),
-            );
-        }
-        Ok(())
+/// A trust policy can name only roles that exist.
+fn trusted_first(file: &File) -> anyhow::Result<Vec<(&String, &file::Role)>> {
+    let mut waiting = Vec::new();
+    for (name, role) in &file.roles {
+        let trust = strongroom_policy::Document::parse(Kind::Trust, role.trust.0.as_bytes())?;
+        let trusted: BTreeSet<_> =
+            trust.principal_arns().map(strongroom_admin_workflows::names::principal).collect();
+        waiting.push((name, role, trusted));
     }
-
-    async fn role(&mut self, file: &File, name: &str, role: &file::Role) -> anyhow::Result<()> {
-        let (client, principal, trust) = (self.client, format!("role/{name}"), &role.trust.0);
-        let seconds = role
-            .max_session
-            .as_deref()
-            .map(span_seconds)
-            .transpose()
-            .map_err(anyhow::Error::msg)?;
-        ensure!(
-            seconds.is_none_or(|it| (3600..=43_200).contains(&it)),
-            "max_session must be from 1h to 12h"
-        );
-        let seconds = seconds.map(|it| it as u32);
-        let present = found(client.get_role(GetRoleRequest { role: principal.clone() }).await)?
-            .and_then(|it| it.role);
-        if let Some(present) = &present {
-            let request = UpdateRoleRequest {
-                role: principal.clone(),
-                trust_policy: (canonical(trust) != canonical(&present.trust_policy))
-                    .then(|| trust.clone()),
-                max_session_seconds: differing(seconds.as_ref(), &present.max_session_seconds)
-                    .copied(),
-                description: differing(role.description.as_ref(), &present.description).cloned(),
-            };
-            let parts = [
-                request.trust_policy.as_ref().map(|_| "change its trust policy".to_owned()),
-                request
-                    .max_session_seconds
-                    .map(|it| format!("max_session {}s → {it}s", present.max_session_seconds)),
-                request
-                    .description
-                    .as_ref()
-                    .map(|it| format!("description {:?} → {it:?}", present.description)),
-            ];
-            let parts: Vec<_> = parts.into_iter().flatten().collect();
-            if !parts.is_empty() {
-                self.add(
-                    parts.join(", "),
-                    client.update_role(request).map_ok(|it| advise(&it.advice)),
-                );
-                self.with_diff(&present.trust_policy, trust);
-            }
-        } else {
-            let request = CreateRoleRequest {
-                role_name: name.to_owned(),
-                trust_policy: trust.clone(),
-                max_session_seconds: seconds.unwrap_or(0),
-                description: role.description.clone().unwrap_or_default(),
-                ..<_>::default()
-            };
-            self.add("create", client.create_role(request).map_ok(|it| advise(&it.advice)));
-            self.with_diff("", trust);
-        }
-        let present = present.and_then(|it| it.principal).unwrap_or_default();
-        self.principal(
-            file,
-            (&principal, &present),
-            (role.boundary.as_ref(), role.tags.as_ref()),
-            role.policies.as_ref(),
-        )
-        .await
+    let mut ordered = Vec::new();
+    while !waiting.is_empty() {
+        let is_ready = |trusted: &BTreeSet<String>| {
+            waiting.iter().all(|(name, ..)| !trusted.contains(&format!("role/{name}")))
+        };
+        let next = waiting.iter().position(|(.., trusted)| is_ready(trusted)).unwrap_or(0);
+        let (name, role, _) = waiting.remove(next);
+        ordered.push((name, role));
     }
+    Ok(ordered)
 }

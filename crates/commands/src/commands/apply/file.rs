@@ -25,6 +25,8 @@ type Names = Option<BTreeSet<String>>;
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct File {
+    /// Marks what is created, for --prune.
+    pub(super) owner: Option<String>,
     /// By alias.
     pub(super) keys: BTreeMap<String, Key>,
     pub(super) aliases: BTreeMap<String, String>,
@@ -74,6 +76,8 @@ pub(super) struct Key {
     pub(super) policy: Option<Document>,
     pub(super) id: Option<String>,
     material: Option<String>,
+    #[serde(default)]
+    pub(super) grants: BTreeMap<String, super::grants::Grant>,
 }
 
 impl Key {
@@ -158,6 +162,7 @@ pub(super) struct Provider {
 #[serde(deny_unknown_fields)]
 pub(super) struct Cluster {
     pub(super) strict_permissions: Option<bool>,
+    pub(super) iam_permissions: Option<bool>,
     pub(super) second_person: Option<bool>,
     pub(super) backups: Option<Backups>,
     pub(super) audit_archive: Option<Archive>,
@@ -220,7 +225,7 @@ impl File {
                 "it must be TOML or JSON"
             );
             let file = match text.trim_start().starts_with('{') {
-                true => serde_json::from_str(&text).map_err(anyhow::Error::from),
+                true => super::unique::from_json(&text).map_err(anyhow::Error::from),
                 false => toml::from_str(&text).map_err(anyhow::Error::from),
             };
             let file = file.map_err(|error| match text::lookalike(&text) {

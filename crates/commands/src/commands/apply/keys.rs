@@ -7,21 +7,21 @@ use strongroom_client::{Client, Error, proto::*};
 
 use super::{
     Plan, canonical, differing,
-    file::{File, Key, alias, token_name},
+    file::{File, Key, alias},
     found, tag_difference, tags_text,
 };
 use crate::names;
 
 /// The id of a key, which a new one has only after its change was made.
 #[derive(Clone, Default)]
-struct Id(Rc<OnceCell<String>>);
+pub(super) struct Id(Rc<OnceCell<String>>);
 
 impl Id {
     fn of(id: String) -> Self {
         Self(Rc::new(id.into()))
     }
 
-    fn text(&self) -> String {
+    pub(super) fn text(&self) -> String {
         self.0.get().cloned().unwrap_or_default()
     }
 }
@@ -34,29 +34,12 @@ macro_rules! on_key {
     }};
 }
 
-async fn describe(client: &Client, key_id: String) -> Result<Option<KeyMetadata>, Error> {
+pub(super) async fn describe(
+    client: &Client,
+    key_id: String,
+) -> Result<Option<KeyMetadata>, Error> {
     Ok(found(client.describe_key(DescribeKeyRequest { key_id }).await)?
         .and_then(|it| it.key_metadata))
-}
-
-/// Creates the key, or finds the one of a run that ended before it had set the alias.
-async fn create(client: &Client, name: &str, request: CreateKeyRequest) -> Result<String, Error> {
-    let mut number = 0;
-    loop {
-        number += 1;
-        let request = CreateKeyRequest {
-            client_token: format!("{}-{number}", token_name(name)),
-            ..request.clone()
-        };
-        let created = client.create_key(request).await;
-        let created = created.inspect(|it| crate::commands::policy::advise(&it.advice));
-        match created.map(|it| it.key_metadata.unwrap_or_default()) {
-            // This token is that of a key which had the alias earlier.
-            Err(error) if ["IDEMPOTENCY_MISMATCH", "KEY_NOT_FOUND"].contains(&error.reason()) => {}
-            Ok(key) if key.key_state() != KeyState::Enabled => {}
-            answer => return answer.map(|key| key.key_id),
-        }
-    }
 }
 
 /// Refuses what no call can change.
@@ -99,7 +82,7 @@ impl<'a> Plan<'a> {
             };
             let id = match &present {
                 Some(present) => self.existing_key(key, present).await?,
-                None => self.new_key(name, key)?,
+                None => self.new_key(name, key).await?,
             };
             self.alias(name, &id, "it").await?;
             self.rotation_and_state(key, &id, present.as_ref()).await?;
@@ -131,7 +114,7 @@ impl<'a> Plan<'a> {
         Ok(())
     }
 
-    fn new_key(&mut self, name: &'a str, key: &Key) -> anyhow::Result<Id> {
+    async fn new_key(&mut self, name: &'a str, key: &Key) -> anyhow::Result<Id> {
         let ((spec, usage), client, id) = (key.kind()?, self.client, Id::default());
         let is_symmetric = matches!(spec, KeySpec::Unspecified | KeySpec::SymmetricDefault);
         ensure!(is_symmetric || usage != KeyUsage::Unspecified, "its spec needs a usage");
@@ -139,6 +122,10 @@ impl<'a> Plan<'a> {
             is_symmetric || key.rotation_days.unwrap_or(0) == 0,
             "keys of its spec can't be rotated"
         );
+        strongroom_model::CreateKey::new(String::new(), spec as u32, usage as u32, String::new())?;
+        if let Some(policy) = &key.policy {
+            self.check_document(strongroom_policy::Kind::Key, "", &policy.0).await?;
+        }
         let request = CreateKeyRequest {
             description: key.description.clone().unwrap_or_default(),
             key_spec: spec.into(),
@@ -158,10 +145,9 @@ impl<'a> Plan<'a> {
             "create, {}{tags}",
             names::key_spec(request.key_spec.max(KeySpec::SymmetricDefault.into()))
         );
-        self.add(
-            change,
-            async move { create(client, name, request).await.map(|id| made.0.set(id)) },
-        );
+        self.add(change, async move {
+            super::creation::create(client, name, request).await.map(|id| made.0.set(id))
+        });
         self.with_diff("", &policy);
         Ok(id)
     }
@@ -204,6 +190,7 @@ impl<'a> Plan<'a> {
             let present =
                 client.get_key_policy(GetKeyPolicyRequest { key_id: id.text() }).await?.policy;
             if canonical(&present) != canonical(&wanted.0) {
+                self.check_document(strongroom_policy::Kind::Key, &present, &wanted.0).await?;
                 on_key!(
                     self,
                     id,
@@ -238,6 +225,8 @@ impl<'a> Plan<'a> {
                 .await?;
             days = if status.key_rotation_enabled { status.rotation_period_in_days } else { 0 };
         }
+        let planned = self.changes.len();
+        self.grants(key, id, present).await?;
         match differing(key.rotation_days.as_ref(), &days).copied() {
             None => {}
             Some(0) => on_key!(
@@ -248,6 +237,13 @@ impl<'a> Plan<'a> {
             ),
             Some(wanted) => {
                 let change = format!("rotation_days {days} → {wanted}");
+                let rotates = |key: &KeyMetadata| {
+                    key.key_spec() == KeySpec::SymmetricDefault && key.origin != "EXTERNAL"
+                };
+                ensure!(
+                    present.is_none_or(rotates),
+                    "only symmetric keys that were not imported rotate by themselves"
+                );
                 on_key!(
                     self,
                     id,
@@ -258,6 +254,11 @@ impl<'a> Plan<'a> {
                 );
             }
         }
+        let stays_disabled = changed.is_none() && present.is_some_and(|key| !key.enabled);
+        ensure!(
+            !stays_disabled || self.changes.len() == planned,
+            "it is not enabled, so its rotation and grants can't change"
+        );
         if changed == Some(&false) {
             on_key!(self, id, "disable", disable_key(DisableKeyRequest {}));
         }

@@ -47,6 +47,20 @@ impl Plan<'_> {
                 );
             }
         }
+        if let Some(enabled) = cluster.iam_permissions
+            && enabled
+                != client
+                    .get_strict_permissions(GetStrictPermissionsRequest {})
+                    .await?
+                    .iam_permissions
+        {
+            self.add(
+                format!("iam_permissions → {enabled}"),
+                client.set_iam_permissions(strongroom_client::proto::SetIamPermissionsRequest {
+                    enabled,
+                }),
+            );
+        }
         // Last, so that the other changes don't wait for the rule that comes with them.
         if cluster.second_person.is_some() {
             let present = client.list_pending_changes(ListPendingChangesRequest {}).await?;

@@ -1,0 +1,160 @@
+//! Finds what the cluster would refuse, before any change. The rules are those of the nodes' own code.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, bail, ensure};
+use strongroom_admin_workflows::names;
+use strongroom_base::limits;
+use strongroom_client::{
+    ErrorKind,
+    proto::{GetUserRequest, Role},
+};
+use strongroom_model as model;
+use strongroom_policy::{Action, Caller, Document, Kind};
+
+use super::{
+    OWNER_TAG, Plan,
+    file::{self, File},
+    found,
+};
+
+const OWNER_CHARS_MAX: usize = 64;
+
+/// All that can be said without a cluster.
+pub(super) fn check_file(file: &File) -> anyhow::Result<()> {
+    if let Some(owner) = &file.owner {
+        ensure!(is_word(owner), "owner must be 1 to {OWNER_CHARS_MAX} of A-Z a-z 0-9 _ -");
+    }
+    each("policy", &file.policies, |name, _| {
+        ensure!(
+            !name.contains('/'),
+            "its name can't have a slash. The policies strongroom/... can't be changed"
+        );
+        Ok(model::PolicyName::new("its name", name).map(drop)?)
+    })?;
+    each("group", &file.groups, |name, _| Ok(model::GroupName::new("its name", name).map(drop)?))?;
+    each("user", &file.users, |name, user| {
+        model::PrincipalName::new("its name", name)?;
+        let max = limits::GROUPS_OF_PRINCIPAL_MAX;
+        ensure!(user.groups.iter().flatten().count() <= max, "it can be in at most {max} groups");
+        check_tags(user.tags.as_ref(), file.owner.as_ref())
+    })?;
+    each("role", &file.roles, |name, role| {
+        model::PrincipalName::new("its name", name)?;
+        model::RoleSettings::new(Some(role.trust.0.clone()), None, role.description.clone())?;
+        check_tags(role.tags.as_ref(), file.owner.as_ref())
+    })?;
+    each("key", &file.keys, |_, key| {
+        model::CreateKey::new(key.description.clone().unwrap_or_default(), 0, 0, String::new())?;
+        each("grant", &key.grants, |name, _| {
+            ensure!(is_word(name), "its name must be 1 to {OWNER_CHARS_MAX} of A-Z a-z 0-9 _ -");
+            Ok(())
+        })?;
+        check_tags(key.tags.as_ref(), None)
+    })?;
+    let mut providers = BTreeSet::new();
+    each("provider", &file.providers, |url, provider| {
+        ensure!(providers.insert(model::provider_name("its URL", url)?), "it is there twice");
+        check_provider(provider)
+    })
+}
+
+fn each<'a, T: 'a>(
+    kind: &str,
+    entries: impl IntoIterator<Item = (&'a String, &'a T)>,
+    mut check: impl FnMut(&str, &T) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    entries
+        .into_iter()
+        .try_for_each(|(name, entry)| check(name, entry).with_context(|| format!("{kind} {name}")))
+}
+
+fn is_word(text: &str) -> bool {
+    (1..=OWNER_CHARS_MAX).contains(&text.len())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
+}
+
+fn check_tags(tags: Option<&file::Tags>, owner: Option<&String>) -> anyhow::Result<()> {
+    let mut tags = tags.cloned().unwrap_or_default();
+    ensure!(
+        owner.is_none() || !tags.contains_key(OWNER_TAG),
+        "the tag {OWNER_TAG} comes from `owner`"
+    );
+    tags.extend(owner.map(|owner| (OWNER_TAG.to_owned(), owner.clone())));
+    Ok(model::Tags::new("tags", tags).map(drop)?)
+}
+
+fn check_provider(provider: &file::Provider) -> anyhow::Result<()> {
+    let count = limits::AUDIENCES_OF_PROVIDER_MAX;
+    let bytes = limits::AUDIENCE_BYTES_MAX;
+    ensure!(
+        (1..=count).contains(&provider.audiences.len())
+            && provider.audiences.iter().all(|audience| (1..=bytes).contains(&audience.len())),
+        "it needs 1 to {count} audiences of 1 to {bytes} bytes"
+    );
+    if let Some(file::Document(keys)) = &provider.keys {
+        ensure!(!strongroom_oidc::KeySet::has_secret(keys.as_bytes()), "keys has a private key");
+        strongroom_oidc::KeySet::parse(keys.as_bytes()).context("keys")?;
+    }
+    Ok(())
+}
+
+impl Plan<'_> {
+    /// Checks a document that is to replace `present`, which is empty for a new one.
+    pub(super) async fn check_document(
+        &self,
+        kind: Kind,
+        present: &str,
+        wanted: &str,
+    ) -> anyhow::Result<()> {
+        let is_without_iam = kind == Kind::Managed && !self.switches.iam_permissions;
+        let parse = |text: &str| {
+            Document::parse(kind, text.as_bytes())
+                .map(|document| if is_without_iam { document.without_iam() } else { document })
+        };
+        let document = parse(wanted)?;
+        let present = parse(present).ok();
+        let is_lenient = kind == Kind::Key && !self.switches.enabled;
+        if let Some(advice) =
+            strongroom_policy::refusal(&document, present.as_ref()).filter(|_| !is_lenient)
+        {
+            bail!("{advice}");
+        }
+        let ours = self.arn("");
+        for arn in document.principal_arns().filter(|arn| arn.starts_with(&ours)) {
+            self.require_principal(arn).await?;
+        }
+        if kind == Kind::Key {
+            // An auditor only checks the file for somebody else.
+            let arn = &self.caller.arn;
+            let keeps_control = if arn.contains(":user/") && self.caller.role() != Role::Auditor {
+                document.can_allow_caller(Action::PutKeyPolicy, Caller::User { arn }, true)
+            } else {
+                document.can_allow(Action::PutKeyPolicy)
+            };
+            ensure!(
+                keeps_control,
+                "its policy would lock you out: let it allow kms:PutKeyPolicy to you or to the account"
+            );
+        }
+        Ok(())
+    }
+
+    /// `name` is `NAME`, `role/NAME` or an ARN.
+    pub(super) async fn require_principal(&self, name: &str) -> anyhow::Result<()> {
+        if self.new_principals.contains(&names::principal(name)) {
+            return Ok(());
+        }
+        match found(self.client.get_user(GetUserRequest { principal: name.to_owned() }).await) {
+            // One can name a user that one may not read.
+            Err(error) if error.kind() == ErrorKind::Denied => Ok(()),
+            user => super::require_exists(user?.is_some(), "user or role", name),
+        }
+    }
+
+    /// The ARN of a resource of IAM in the cluster's account.
+    fn arn(&self, resource: &str) -> String {
+        let part = |index| self.caller.arn.split(':').nth(index).unwrap_or_default();
+        format!("arn:{}:iam::{}:{resource}", part(1), part(4))
+    }
+}

@@ -1,0 +1,64 @@
+//! Creates a key of the file once, even if the run stops before the key has its alias.
+
+use strongroom_client::{Client, Code, Error, proto::*};
+
+use super::file::token_name;
+
+/// Creates the key, or finds the one of a run that ended before it had set the alias.
+pub(super) async fn create(
+    client: &Client,
+    name: &str,
+    request: CreateKeyRequest,
+) -> Result<String, Error> {
+    let mut number = 0;
+    loop {
+        number += 1;
+        let request = CreateKeyRequest {
+            client_token: format!("{}-{number}", token_name(name)),
+            ..request.clone()
+        };
+        let created = client.create_key(request).await;
+        let created = created.inspect(|it| crate::commands::policy::advise(&it.advice));
+        match created.map(|it| it.key_metadata.unwrap_or_default()) {
+            // This token is that of a key which had the alias earlier.
+            Err(error) if ["IDEMPOTENCY_MISMATCH", "KEY_NOT_FOUND"].contains(&error.reason()) => {}
+            Ok(key) if key.key_state() != KeyState::Enabled => {}
+            Ok(key) if has_history(client, &key).await? => eprintln!(
+                "note: {name} gets a new key. For the one that it had before, run `strongroom alias update {name} {}`",
+                key.key_id
+            ),
+            answer => return answer.map(|key| key.key_id),
+        }
+    }
+}
+
+/// Whether the key has or had an alias, or was used. Then it is no leftover of an interrupted run.
+async fn has_history(client: &Client, key: &KeyMetadata) -> Result<bool, Error> {
+    let key_id = || key.key_id.clone();
+    let aliases = client.list_aliases(ListAliasesRequest { key_id: key_id(), ..<_>::default() });
+    let usage = client.get_key_last_usage(GetKeyLastUsageRequest { key_id: key_id() });
+    if !if_allowed(aliases.await)?.aliases.is_empty()
+        || if_allowed(usage.await)?.key_last_usage.is_some()
+    {
+        return Ok(true);
+    }
+    let filter = EventFilter {
+        key_id: key_id(),
+        operations: ["CreateAlias", "UpdateAlias"].map(str::to_owned).into(),
+        outcome: "success".to_owned(),
+        from_ms: key.created_ms,
+        ..<_>::default()
+    };
+    let request =
+        ListEventsRequest { filter: Some(filter), limit: 1, ascending: true, ..<_>::default() };
+    Ok(!if_allowed(client.list_events(request).await)?.events.is_empty())
+}
+
+fn if_allowed<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {
+    match answer {
+        Err(error) if matches!(error.code(), Code::PermissionDenied | Code::Unimplemented) => {
+            Ok(T::default())
+        }
+        answer => answer,
+    }
+}

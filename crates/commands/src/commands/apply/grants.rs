@@ -1,0 +1,174 @@
+//! The grants of the file's keys. Each is known by its name, which has the file's owner in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, ensure};
+use serde::Deserialize;
+use strongroom_admin_workflows::{application, names};
+use strongroom_client::{Client, Error, proto::*};
+use strongroom_policy::Constraint;
+
+use super::{Plan, file::Key, keys::Id};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Grant {
+    /// `NAME` or `role/NAME`.
+    pub(super) user: String,
+    operations: BTreeSet<String>,
+    context_equals: Option<BTreeMap<String, String>>,
+    context_subset: Option<BTreeMap<String, String>>,
+}
+
+impl Grant {
+    fn constraints(&self) -> GrantConstraints {
+        GrantConstraints {
+            encryption_context_equals: self.context_equals.clone().unwrap_or_default(),
+            encryption_context_subset: self.context_subset.clone().unwrap_or_default(),
+        }
+    }
+
+    fn check(&self, key: &KeyMetadata) -> anyhow::Result<()> {
+        ensure!(
+            self.context_equals.is_none() || self.context_subset.is_none(),
+            "it can have only one of context_equals and context_subset"
+        );
+        let pairs = self.context_equals.as_ref().or(self.context_subset.as_ref());
+        ensure!(
+            pairs.is_none_or(|pairs| !pairs.is_empty()),
+            "an empty context would allow every context: leave it out"
+        );
+        ensure!(
+            pairs.is_none() || key.key_spec() == KeySpec::SymmetricDefault,
+            "this key has no encryption context"
+        );
+
+        let known = [application::operations(key), &["CreateGrant", "RetireGrant"]].concat();
+        for operation in &self.operations {
+            ensure!(
+                known.contains(&operation.as_str()),
+                "{operation} is no operation of this key: {}",
+                known.join(", ")
+            );
+        }
+        let pairs = pairs.map(|pairs| {
+            pairs
+                .iter()
+                .map(|(name, value)| (name.as_str().into(), value.as_str().into()))
+                .collect()
+        });
+        let any_grantee = "000000000000";
+        strongroom_policy::Grant::new(
+            "",
+            any_grantee,
+            None,
+            self.operations.iter().map(String::as_str),
+            pairs.map(Constraint::Subset),
+        )?;
+        Ok(())
+    }
+
+    fn is_same(&self, present: &GrantListEntry) -> bool {
+        names::principal(&present.grantee_principal)
+            == names::principal(self.user.trim_start_matches("user/"))
+            && present.operations.iter().cloned().collect::<BTreeSet<_>>() == self.operations
+            && present.constraints.clone().unwrap_or_default() == self.constraints()
+    }
+}
+
+pub(super) async fn of_key(client: &Client, key_id: &str) -> Result<Vec<GrantListEntry>, Error> {
+    let mut grants = Vec::new();
+    let mut marker = String::new();
+    loop {
+        let page = client
+            .list_grants(ListGrantsRequest { key_id: key_id.to_owned(), marker, ..<_>::default() })
+            .await?;
+        grants.extend(page.grants);
+        marker = page.next_marker;
+        if marker.is_empty() {
+            return Ok(grants);
+        }
+    }
+}
+
+impl Plan<'_> {
+    /// The name in the cluster of a grant of the file.
+    pub(super) fn grant_name(&self, name: &str) -> String {
+        format!("apply:{}:{name}", self.file.owner.as_deref().unwrap_or_default())
+    }
+
+    pub(super) async fn grants(
+        &mut self,
+        key: &Key,
+        id: &Id,
+        present: Option<&KeyMetadata>,
+    ) -> anyhow::Result<()> {
+        if key.grants.is_empty() {
+            return Ok(());
+        }
+        let client = self.client;
+        let (metadata, existing) = match present {
+            Some(present) => (present.clone(), of_key(client, &present.key_id).await?),
+            None => {
+                let (spec, usage) = key.kind()?;
+                let key_spec = spec.max(KeySpec::SymmetricDefault).into();
+                (KeyMetadata { key_spec, key_usage: usage.into(), ..<_>::default() }, Vec::new())
+            }
+        };
+        for (short_name, grant) in &key.grants {
+            let subject = || format!("grant {short_name}");
+            grant.check(&metadata).with_context(subject)?;
+            self.require_principal(grant.user.trim_start_matches("user/"))
+                .await
+                .with_context(subject)?;
+
+            let name = self.grant_name(short_name);
+            // The second name is from before the file had an owner.
+            let named = existing
+                .iter()
+                .filter(|other| other.name == name || other.name == format!("apply::{short_name}"));
+            let (same, stale): (Vec<_>, Vec<_>) =
+                named.cloned().partition(|other| other.name == name && grant.is_same(other));
+            if !same.is_empty() && stale.is_empty() {
+                continue;
+            }
+            let request = CreateGrantRequest {
+                grantee_principal: grant.user.clone(),
+                operations: grant.operations.iter().cloned().collect(),
+                constraints: Some(grant.constraints()),
+                name,
+                ..<_>::default()
+            };
+            let verb = if stale.is_empty() { "create" } else { "replace" };
+            let context = application::constraint(&GrantListEntry {
+                constraints: request.constraints.clone(),
+                ..<_>::default()
+            });
+            let change = format!(
+                "{verb} the grant {short_name}: {} for {}, context {context}",
+                request.operations.join(", "),
+                grant.user
+            );
+            let id = id.clone();
+            // One change, so that the old grant stays while the new one waits for an approval.
+            self.add(change, async move {
+                if same.is_empty() {
+                    client
+                        .create_grant(CreateGrantRequest { key_id: id.text(), ..request })
+                        .await?;
+                }
+                for GrantListEntry { grant_id, .. } in stale {
+                    client
+                        .revoke_grant(RevokeGrantRequest {
+                            key_id: id.text(),
+                            grant_id,
+                            dry_run: false,
+                        })
+                        .await?;
+                }
+                anyhow::Ok(())
+            });
+        }
+        Ok(())
+    }
+}

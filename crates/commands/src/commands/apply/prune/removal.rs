@@ -1,0 +1,113 @@
+//! Deletes a user, role, group or policy, in an order that gives nobody more rights in between.
+
+use anyhow::ensure;
+use strongroom_admin_workflows::credentials;
+use strongroom_client::{
+    Client,
+    proto::{detach_policy_request::Holder, *},
+};
+
+use crate::connect::Session;
+
+const TRUSTS_NOBODY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:*"}}"#;
+
+/// It loses its credentials before any `Deny`.
+pub(super) async fn principal(session: &Session, principal: User) -> anyhow::Result<()> {
+    let client = &session.client;
+    let id = || principal.principal_id.clone();
+    let is_role = principal.arn.contains(":role/");
+    if is_role {
+        let present =
+            client.get_role(GetRoleRequest { role: id() }).await?.role.unwrap_or_default();
+        if present.trust_policy != TRUSTS_NOBODY {
+            let trust_policy = Some(TRUSTS_NOBODY.to_owned());
+            client
+                .update_role(UpdateRoleRequest { role: id(), trust_policy, ..<_>::default() })
+                .await?;
+        }
+        client.revoke_sessions(RevokeSessionsRequest { role: id(), ..<_>::default() }).await?;
+    } else {
+        credentials::revoke_all(session, &principal).await?;
+        let keys = client.list_access_keys(ListAccessKeysRequest { principal: id() }).await?;
+        for AccessKeyMetadata { access_key_id, .. } in keys.access_keys {
+            client.delete_access_key(DeleteAccessKeyRequest { access_key_id }).await?;
+        }
+    }
+    for group_name in principal.group_names.clone() {
+        client
+            .remove_user_from_group(RemoveUserFromGroupRequest { group_name, principal: id() })
+            .await?;
+    }
+    take_policies(client, &id(), &principal.policy_names, &principal.inline_policy_names).await?;
+    if is_role {
+        client.delete_role(DeleteRoleRequest { role: id() }).await?;
+    } else {
+        client.delete_user(DeleteUserRequest { principal: id() }).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn group(
+    client: &Client,
+    group: Group,
+    members: Vec<String>,
+) -> anyhow::Result<()> {
+    let name = || group.group_name.clone();
+    for principal in members {
+        client
+            .remove_user_from_group(RemoveUserFromGroupRequest { group_name: name(), principal })
+            .await?;
+    }
+    // Somebody may have joined, or wait for an approval to leave.
+    let present =
+        client.get_group(GetGroupRequest { group_name: name() }).await?.group.unwrap_or_default();
+    ensure!(present.members == 0, "it still has members");
+    take_policies(
+        client,
+        &format!("group/{}", name()),
+        &present.policy_names,
+        &present.inline_policy_names,
+    )
+    .await?;
+    client.delete_group(DeleteGroupRequest { group_name: name() }).await?;
+    Ok(())
+}
+
+/// The cluster refuses if anybody but `holders` has it.
+pub(super) async fn policy(
+    client: &Client,
+    policy_name: String,
+    holders: Vec<String>,
+) -> anyhow::Result<()> {
+    for holder in holders {
+        take_policies(client, &holder, std::slice::from_ref(&policy_name), &[]).await?;
+    }
+    client.delete_policy(DeletePolicyRequest { policy_name }).await?;
+    Ok(())
+}
+
+async fn take_policies(
+    client: &Client,
+    holder: &str,
+    attached: &[String],
+    inline: &[String],
+) -> anyhow::Result<()> {
+    for name in attached {
+        let holder = match holder.strip_prefix("group/") {
+            Some(group) => Holder::GroupName(group.to_owned()),
+            None => Holder::Principal(holder.to_owned()),
+        };
+        client
+            .detach_policy(DetachPolicyRequest { policy_name: name.clone(), holder: Some(holder) })
+            .await?;
+    }
+    for name in inline {
+        client
+            .delete_inline_policy(DeleteInlinePolicyRequest {
+                holder: holder.to_owned(),
+                policy_name: name.clone(),
+            })
+            .await?;
+    }
+    Ok(())
+}
