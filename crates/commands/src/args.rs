@@ -188,6 +188,13 @@ pub(crate) enum Command {
     /// Manage groups of users
     #[command(subcommand)]
     Group(commands::group::GroupCommand),
+    /// Set up teams that manage their own keys, users and roles
+    #[command(subcommand)]
+    Team(commands::team::TeamCommand),
+    /// Sign in with an identity provider
+    Login(commands::login::LoginArgs),
+    /// Forget the sessions of `strongroom login` on this machine
+    Logout,
     /// Manage users; list and revoke their credentials
     #[command(subcommand)]
     User(commands::user::UserCommand),

@@ -20,6 +20,7 @@ pub mod dev;
 pub mod doctor;
 pub(crate) mod dry_run;
 pub(crate) mod emergency_access;
+pub(crate) mod entity;
 pub(crate) mod file;
 pub mod front;
 pub(crate) mod grant;
@@ -32,6 +33,7 @@ pub(crate) mod join;
 pub(crate) mod k8s_kms;
 pub(crate) mod key;
 pub(crate) mod kmip;
+pub(crate) mod login;
 pub(crate) mod luks;
 pub(crate) mod members;
 pub(crate) mod policy;
@@ -45,6 +47,7 @@ pub(crate) mod share;
 pub(crate) mod sign;
 pub(crate) mod ssh;
 pub(crate) mod status;
+pub(crate) mod team;
 pub(crate) mod tls;
 pub(crate) mod token;
 pub(crate) mod unseal;
@@ -238,6 +241,11 @@ pub(crate) fn run(
         Command::Approval(command) => {
             with_session(global, environment, |session| approval::run(command, session))
         }
+        Command::Team(command) => {
+            with_session(global, environment, |session| team::run(command, session))
+        }
+        Command::Login(args) => without_session(login::run(args, global, environment)),
+        Command::Logout => login::logout(global, environment),
         Command::Whoami => with_session(global, environment, token::whoami),
         Command::Audit(audit::AuditCommand::Verify(args)) => {
             without_session(audit::verify(&args, environment, local()))

@@ -30,7 +30,16 @@ pub struct Session {
 impl Session {
     /// Reads settings, certificates and token; does not connect yet.
     fn open(global: &GlobalArgs, environment: &Environment) -> anyhow::Result<Self> {
-        let settings = Settings::load(global, environment)?;
+        let mut settings = Settings::load(global, environment)?;
+        if settings.token == TokenSource::None
+            && let Some(path) = crate::commands::login::token_file(&settings, environment)
+        {
+            settings.token = TokenSource::File(path);
+        }
+        Self::new(settings, environment)
+    }
+
+    pub(crate) fn new(settings: Settings, environment: &Environment) -> anyhow::Result<Self> {
         let client = Client::new(&config(&settings, environment)?)
             .map_err(|error| with_file(error, &settings))?;
         let output = Output::new(settings.format);

@@ -319,11 +319,12 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
         reason::CONTENTION => "other calls changed the same data at the same time: try again",
         _ => match error.code() {
             Code::Unauthenticated if had_no_token => {
-                "give a token with --token-file, STRONGROOM_TOKEN, or `token_file` in a profile"
+                "give a token with --token-file, STRONGROOM_TOKEN, or `token_file` in a profile, \
+                 or run `strongroom login`"
             }
             Code::Unauthenticated => {
                 "give a valid token with --token-file or STRONGROOM_TOKEN; yours may be revoked or \
-                 expired"
+                 expired. If you signed in, run `strongroom login` again"
             }
             Code::PermissionDenied => {
                 "`strongroom whoami` shows the role of your token, and --profile or --token-file chooses another. \

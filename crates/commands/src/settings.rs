@@ -56,7 +56,7 @@ impl Environment {
     pub(crate) fn process() -> Self {
         let ours = |name: &str| {
             name.starts_with("STRONGROOM_")
-                || name == "HOME"
+                || ["HOME", "BROWSER", "DISPLAY", "WAYLAND_DISPLAY"].contains(&name)
                 || name.starts_with("XDG_")
                 || OBJECT_STORE.contains(&name)
         };

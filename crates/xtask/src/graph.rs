@@ -256,6 +256,8 @@ const TABLE: &[Row] = &[
         "commands",
         &[
             "archive",
+            "model",
+            "oidc",
             "audit",
             "aws",
             "backup",

@@ -62,6 +62,9 @@ pub(crate) struct ListArgs {
     /// Start after this marker, which the previous page printed
     #[arg(long, value_name = "MARKER", default_value = "")]
     marker: String,
+    /// Only aliases that begin like this, such as shop/
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
 }
 
 pub(crate) async fn run(mut command: AliasCommand, session: Session) -> anyhow::Result<u8> {
@@ -123,9 +126,14 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     let (mut aliases, mut marker) = (Vec::new(), args.marker);
     loop {
         let key_id = args.key_id.clone();
-        let request = ListAliasesRequest { key_id, limit: args.limit, marker };
+        let prefix =
+            strongroom_admin_workflows::names::alias(args.prefix.as_deref().unwrap_or_default());
+        let request =
+            ListAliasesRequest { key_id, limit: args.limit, marker, alias_prefix: prefix.clone() };
         let page = waiting(*output, "listing aliases", client.list_aliases(request)).await?;
-        aliases.extend(page.aliases);
+        // Older nodes don't filter.
+        aliases
+            .extend(page.aliases.into_iter().filter(|alias| alias.alias_name.starts_with(&prefix)));
         marker = page.next_marker;
         if !args.all || marker.is_empty() {
             break;

@@ -44,6 +44,9 @@ pub(crate) enum AuditCommand {
         /// The latest denial of this user
         #[arg(long, value_name = "NAME", conflicts_with = "request_id")]
         user: Option<String>,
+        /// Search only the events of this key. Teams must give it
+        #[arg(long, value_name = "KEY")]
+        key_id: Option<String>,
     },
     /// Show what was done with stolen credentials, and how to revoke what is still valid
     Exposure(exposure::ExposureArgs),
@@ -226,8 +229,8 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         AuditCommand::List(args) => list(args, &session).await?,
-        AuditCommand::Explain { request_id, user } => {
-            explain::run(request_id, user, &session).await?
+        AuditCommand::Explain { request_id, user, key_id } => {
+            explain::run(request_id, user, key_id, &session).await?
         }
         AuditCommand::Exposure(args) => return exposure::run(args, &session).await,
         AuditCommand::Tail(args) => tail(args, &session).await?,

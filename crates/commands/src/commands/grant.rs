@@ -164,7 +164,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<Vec<GrantList
 }
 
 #[derive(Serialize)]
-struct View<'a> {
+pub(super) struct View<'a> {
     key_arn: &'a str,
     grant_id: &'a str,
     name: &'a str,

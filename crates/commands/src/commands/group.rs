@@ -9,10 +9,10 @@ use strongroom_client::proto::{
 };
 
 use crate::{
-    commands::{DONE, policy::finished, user},
+    commands::{DONE, entity, policy::finished, user},
     connect::Session,
     output::{Output, Tone},
-    progress::waiting,
+    progress::{all_pages, waiting},
     times::time_text,
 };
 
@@ -27,6 +27,9 @@ Example:
     Create {
         /// Name of the group
         name: String,
+        /// A part of its ARN, such as /teams/shop/
+        #[arg(long)]
+        path: Option<String>,
     },
     /// Show a group, and its members
     Show {
@@ -34,7 +37,11 @@ Example:
         name: String,
     },
     /// List groups
-    List,
+    List {
+        /// Only those whose path begins like this, such as /teams/shop/
+        #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
+        path_prefix: String,
+    },
     /// Delete a group without members and policies
     Delete {
         /// Name of the group
@@ -62,6 +69,8 @@ struct View<'a> {
     policy_names: &'a [String],
     members: u64,
     created_ms: u64,
+    arn: &'a str,
+    inline_policy_names: &'a [String],
 }
 
 impl<'a> From<&'a proto::Group> for View<'a> {
@@ -71,6 +80,8 @@ impl<'a> From<&'a proto::Group> for View<'a> {
             policy_names: &group.policy_names,
             members: group.members,
             created_ms: group.created_ms,
+            arn: &group.arn,
+            inline_policy_names: &group.inline_policy_names,
         }
     }
 }
@@ -79,9 +90,15 @@ pub(crate) async fn run(command: GroupCommand, session: Session) -> anyhow::Resu
     let Session { client, output, .. } = &session;
     let output = *output;
     let text = match command {
-        GroupCommand::Create { name } => {
-            let request = CreateGroupRequest { group_name: name.clone() };
-            waiting(output, "creating the group", client.create_group(request)).await?;
+        GroupCommand::Create { name, path } => {
+            let request = CreateGroupRequest {
+                group_name: name.clone(),
+                path: path.clone().unwrap_or_default(),
+                tags: Vec::new(),
+            };
+            let answer =
+                waiting(output, "creating the group", client.create_group(request)).await?;
+            entity::require_obeyed(path.is_some(), answer.created.as_ref())?;
             format!("{name} is created")
         }
         GroupCommand::Delete { name } => {
@@ -105,8 +122,8 @@ pub(crate) async fn run(command: GroupCommand, session: Session) -> anyhow::Resu
             show(&session, name).await?;
             return Ok(DONE);
         }
-        GroupCommand::List => {
-            list(&session).await?;
+        GroupCommand::List { path_prefix } => {
+            show_all(output, &all(&session, &path_prefix).await?)?;
             return Ok(DONE);
         }
     };
@@ -130,6 +147,7 @@ async fn show(session: &Session, name: String) -> anyhow::Result<()> {
         return output.json(&Shown { group: (&group).into(), users });
     }
     output.say(format!("policies: {}", joined(&group.policy_names)))?;
+    output.say(format!("inline:   {}", joined(&group.inline_policy_names)))?;
     user::show_all(*output, &users)
 }
 
@@ -138,19 +156,14 @@ pub(super) fn joined(names: &[String]) -> String {
     if names.is_empty() { "-".to_owned() } else { names.join(", ") }
 }
 
-async fn list(session: &Session) -> anyhow::Result<()> {
-    let Session { client, output, .. } = session;
-    let (mut groups, mut marker) = (Vec::new(), String::new());
-    loop {
-        let request = ListGroupsRequest { limit: 0, marker };
-        let page = waiting(*output, "listing groups", client.list_groups(request)).await?;
-        groups.extend(page.groups);
-        marker = page.next_marker;
-        if marker.is_empty() {
-            break;
-        }
-    }
-    show_all(*output, &groups)
+pub(super) async fn all(session: &Session, path_prefix: &str) -> anyhow::Result<Vec<proto::Group>> {
+    all_pages(session.output, "listing groups", async |marker| {
+        let request = ListGroupsRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
+        let mut page = session.client.list_groups(request).await?;
+        page.groups.retain(|group| entity::is_on_path(&group.arn, path_prefix));
+        Ok((page.groups, page.next_marker))
+    })
+    .await
 }
 
 fn show_all(output: Output, groups: &[proto::Group]) -> anyhow::Result<()> {

@@ -70,6 +70,7 @@ pub(crate) async fn run(command: IdentityProviderCommand, session: Session) -> a
                 keys: text(args.keys)?.unwrap_or_default(),
                 ca: text(args.provider_ca.or(args.ca))?.unwrap_or_default(),
                 created_ms: 0,
+                ..Default::default()
             };
             let request = PutIdentityProviderRequest { provider: Some(provider) };
             let call = client.put_identity_provider(request);

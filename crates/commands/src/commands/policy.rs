@@ -1,7 +1,10 @@
 //! `strongroom policy`.
 
+mod inline;
 mod lint;
 mod simulate;
+mod switches;
+mod versions;
 
 use std::{
     fs::File,
@@ -14,21 +17,21 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::proto::{
     self, AttachPolicyRequest, DeletePolicyRequest, DetachPolicyRequest, GetPolicyRequest,
-    GetStrictPermissionsRequest, ListPoliciesRequest, PutPolicyRequest,
-    SetPermissionsBoundaryRequest, SetStrictPermissionsRequest, attach_policy_request,
+    ListPoliciesRequest, PutPolicyRequest, SetPermissionsBoundaryRequest, attach_policy_request,
     detach_policy_request,
 };
 use strongroom_files::text;
 
-pub(crate) use self::lint::lint_file;
 use crate::{
-    commands::{DONE, user::Switch},
+    commands::{DONE, entity, user::Switch},
     connect::Session,
     files,
     output::{Output, Tone},
     progress::{all_pages, waiting},
     times::time_text,
 };
+
+pub(crate) use self::lint::lint_file;
 
 /// Largest file that is read as a policy.
 const DOCUMENT_BYTES_MAX: usize = strongroom_policy::limits::TEXT_BYTES_MAX;
@@ -54,7 +57,11 @@ Examples:
         name: String,
     },
     /// List policies
-    List,
+    List {
+        /// Only those whose path begins like this, such as /teams/shop/
+        #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
+        path_prefix: String,
+    },
     /// Delete a policy that nobody has
     Delete {
         /// Name of the policy
@@ -70,6 +77,9 @@ Examples:
         user: String,
         /// Name of the policy that is the limit; without it, the limit is removed
         name: Option<String>,
+        /// Replace the boundary that it has
+        #[arg(long, requires = "name")]
+        replace: bool,
     },
     /// Say whether a user may do something, and which statements decide
     Simulate(simulate::SimulateArgs),
@@ -83,6 +93,30 @@ New clusters are strict. In an upgraded one, `strongroom policy lint` shows firs
         /// Whether it does; without it, the setting is shown
         state: Option<Switch>,
     },
+    /// Show or set whether policies decide about single users, roles, groups and policies
+    #[command(after_help = "\
+New clusters have IAM permissions. In an upgraded one, statements with iam: actions have no effect until
+you turn them on. `strongroom policy lint` shows first what would change.")]
+    Iam {
+        /// Leave it out to see the setting
+        state: Option<Switch>,
+    },
+    /// Show the versions of a policy, each as a diff
+    Versions {
+        /// Name of the policy
+        name: String,
+    },
+    /// Put another version of a policy in force
+    Restore {
+        /// Name of the policy
+        name: String,
+        /// Its number, from `strongroom policy versions`
+        #[arg(id = "number", value_name = "VERSION")]
+        version: u64,
+    },
+    /// Manage policies that belong to one user, role or group
+    #[command(subcommand)]
+    Inline(inline::InlineCommand),
 }
 
 #[derive(Args)]
@@ -140,8 +174,8 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             }
             return Ok(DONE);
         }
-        PolicyCommand::List => {
-            list(&session).await?;
+        PolicyCommand::List { path_prefix } => {
+            list(&session, &path_prefix).await?;
             return Ok(DONE);
         }
         PolicyCommand::Delete { name } => {
@@ -175,9 +209,10 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             waiting(output, "detaching the policy", client.detach_policy(request)).await?;
             format!("{from} no longer has the policy {}", args.name)
         }
-        PolicyCommand::Boundary { user, name } => {
+        PolicyCommand::Boundary { user, name, replace } => {
             let policy_name = name.clone().unwrap_or_default();
-            let request = SetPermissionsBoundaryRequest { principal: user.clone(), policy_name };
+            let request =
+                SetPermissionsBoundaryRequest { principal: user.clone(), policy_name, replace };
             let call = client.set_permissions_boundary(request);
             waiting(output, "setting the limit", call).await?;
             match name {
@@ -190,7 +225,13 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
             return Ok(DONE);
         }
         PolicyCommand::Lint(args) => return lint::lint_cluster(&args, &session).await,
-        PolicyCommand::Strict { state } => return strict(state, &session).await,
+        PolicyCommand::Strict { state } => return switches::strict(state, &session).await,
+        PolicyCommand::Iam { state } => return switches::iam(state, &session).await,
+        PolicyCommand::Versions { name } => return versions::show(name, &session).await,
+        PolicyCommand::Restore { name, version } => {
+            versions::restore(name, version, &session).await?
+        }
+        PolicyCommand::Inline(command) => return inline::run(command, &session).await,
     };
     finished(output, text)?;
     Ok(DONE)
@@ -229,37 +270,6 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<String> {
     Ok(text.as_str().to_owned())
 }
 
-async fn strict(state: Option<Switch>, session: &Session) -> anyhow::Result<u8> {
-    #[derive(Serialize)]
-    struct Setting {
-        enabled: bool,
-    }
-    let Session { client, output, .. } = session;
-    let enabled = if let Some(enabled) = state.map(|state| state == Switch::On) {
-        let call = client.set_strict_permissions(SetStrictPermissionsRequest { enabled });
-        waiting(*output, "changing the setting", call).await?;
-        if enabled {
-            // Scripts must not wait long. `policy lint` has more time for the same search.
-            let time_limit = std::time::Duration::from_secs(5);
-            for line in lint::lenient::recent_callers(session, time_limit).await {
-                eprintln!("warning: {}", crate::output::printable(&line));
-            }
-        }
-        enabled
-    } else {
-        let call = client.get_strict_permissions(GetStrictPermissionsRequest {});
-        waiting(*output, "asking", call).await?.enabled
-    };
-    if output.is_json() {
-        output.json(&Setting { enabled })?;
-    }
-    output.say(match enabled {
-        true => "strict permissions are on: a second action needs an Allow",
-        false => "strict permissions are off: only a Deny of a second action counts",
-    })?;
-    Ok(DONE)
-}
-
 #[derive(Serialize)]
 struct View<'a> {
     policy_name: &'a str,
@@ -270,6 +280,7 @@ struct View<'a> {
     created_ms: u64,
     updated_ms: u64,
     attachments: u64,
+    arn: &'a str,
 }
 
 impl<'a> From<&'a proto::Policy> for View<'a> {
@@ -281,16 +292,17 @@ impl<'a> From<&'a proto::Policy> for View<'a> {
             created_ms: policy.created_ms,
             updated_ms: policy.updated_ms,
             attachments: policy.attachments,
+            arn: &policy.arn,
         }
     }
 }
 
-async fn list(session: &Session) -> anyhow::Result<()> {
+async fn list(session: &Session, path_prefix: &str) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct All<'a> {
         policies: Vec<View<'a>>,
     }
-    let (output, policies) = (session.output, all(session).await?);
+    let (output, policies) = (session.output, all(session, path_prefix).await?);
     if output.is_json() {
         return output.json(&All { policies: policies.iter().map(Into::into).collect() });
     }
@@ -308,9 +320,14 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     output.show(&table)
 }
 
-async fn all(session: &Session) -> anyhow::Result<Vec<proto::Policy>> {
+pub(super) async fn all(
+    session: &Session,
+    path_prefix: &str,
+) -> anyhow::Result<Vec<proto::Policy>> {
     all_pages(session.output, "listing policies", async |marker| {
-        let page = session.client.list_policies(ListPoliciesRequest { limit: 0, marker }).await?;
+        let request = ListPoliciesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
+        let mut page = session.client.list_policies(request).await?;
+        page.policies.retain(|policy| entity::is_on_path(&policy.arn, path_prefix));
         Ok((page.policies, page.next_marker))
     })
     .await

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     commands::{
-        DONE,
+        DONE, entity,
         group::joined,
         key::tag::tag,
         policy::{advise, finished, read},
@@ -61,6 +61,8 @@ Example:
         #[arg(long, value_name = "PATH")]
         path: Option<String>,
         #[command(flatten)]
+        limits: entity::LimitArgs,
+        #[command(flatten)]
         settings: Settings,
     },
     /// Show a role with its trust policy
@@ -69,7 +71,11 @@ Example:
         name: String,
     },
     /// List the roles that callers assume
-    List,
+    List {
+        /// Only those whose path begins like this, such as /teams/shop/
+        #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
+        path_prefix: String,
+    },
     /// Change a role; its sessions go on
     Update {
         /// Name, id or ARN of the role
@@ -80,7 +86,7 @@ Example:
         #[command(flatten)]
         settings: Settings,
     },
-    /// Delete a role without policies; its sessions end, and its name stays taken
+    /// Delete a role without policies; its sessions end
     Delete {
         /// Name, id or ARN of the role
         name: String,
@@ -147,7 +153,7 @@ pub(crate) struct AssumeArgs {
     force: bool,
 }
 
-fn seconds(text: &str) -> Result<u32, String> {
+pub(super) fn seconds(text: &str) -> Result<u32, String> {
     u32::try_from(span_seconds(text)?).map_err(|_| "give a shorter span, such as 1h".to_owned())
 }
 
@@ -167,15 +173,19 @@ pub(crate) async fn run(command: RoleCommand, session: Session) -> anyhow::Resul
             waiting(output, "detaching the role", client.detach_role(request)).await?;
             format!("{principal} no longer has the role {}", names::role(role))
         }
-        RoleCommand::Create { name, trust, path, settings } => {
+        RoleCommand::Create { name, trust, path, limits, settings } => {
+            let has_limits = limits.are_given();
             let request = CreateRoleRequest {
                 role_name: name.clone(),
                 trust_policy: read(&trust)?,
                 max_session_seconds: settings.max_session.unwrap_or(0),
                 description: settings.description.unwrap_or_default(),
                 path: path.unwrap_or_default(),
+                permissions_boundary: limits.boundary,
+                tags: limits.tag,
             };
             let answer = waiting(output, "creating the role", client.create_role(request)).await?;
+            entity::require_obeyed(has_limits, answer.created.as_ref())?;
             advise(&answer.advice);
             format!("{name} is created")
         }
@@ -203,11 +213,11 @@ pub(crate) async fn run(command: RoleCommand, session: Session) -> anyhow::Resul
         RoleCommand::Show { name } => {
             let request = GetRoleRequest { role: name };
             let answer = waiting(output, "asking", client.get_role(request)).await?;
-            show(output, &answer.role.context("the server sent no role")?)?;
+            show(&session, &answer.role.context("the server sent no role")?).await?;
             return Ok(DONE);
         }
-        RoleCommand::List => {
-            list(&session).await?;
+        RoleCommand::List { path_prefix } => {
+            list(&session, &path_prefix).await?;
             return Ok(DONE);
         }
         RoleCommand::Assume(args) => {
@@ -230,6 +240,7 @@ struct View<'a> {
     policy_names: &'a [String],
     permissions_boundary: &'a str,
     trust_policy: &'a str,
+    inline_policy_names: &'a [String],
 }
 
 /// A role, with its principal.
@@ -245,13 +256,22 @@ fn view(role: &proto::IamRole) -> Option<View<'_>> {
         policy_names: &principal.policy_names,
         permissions_boundary: &principal.permissions_boundary,
         trust_policy: &role.trust_policy,
+        inline_policy_names: &principal.inline_policy_names,
     })
 }
 
-fn show(output: Output, role: &proto::IamRole) -> anyhow::Result<()> {
+async fn show(session: &Session, role: &proto::IamRole) -> anyhow::Result<()> {
+    let output = session.output;
+    let principal = role.principal.clone().unwrap_or_default();
+    let grants = waiting(
+        output,
+        "searching grants",
+        strongroom_admin_workflows::review::grants(session, &principal),
+    )
+    .await?;
     let view = view(role).context("the server sent no name of the role")?;
     if output.is_json() {
-        return output.json(&view);
+        return output.json(&entity::WithGrants::new(view, &grants));
     }
     let plain = |text: &str| output.cell(text, Tone::Plain);
     let or_none = |text: &str| plain(if text.is_empty() { "-" } else { text });
@@ -264,18 +284,20 @@ fn show(output: Output, role: &proto::IamRole) -> anyhow::Result<()> {
         ("description", or_none(view.description)),
         ("longest session", plain(&format!("{} s", view.max_session_seconds))),
         ("policies", plain(&joined(view.policy_names))),
+        ("inline", plain(&joined(view.inline_policy_names))),
         ("boundary", or_none(view.permissions_boundary)),
         ("tags", plain(&joined(&tags))),
     ]))?;
-    output.say(view.trust_policy.trim_end())
+    output.say(view.trust_policy.trim_end())?;
+    entity::show_grants(session, &grants).await
 }
 
-async fn list(session: &Session) -> anyhow::Result<()> {
+async fn list(session: &Session, path_prefix: &str) -> anyhow::Result<()> {
     #[derive(Serialize)]
     struct All<'a> {
         roles: Vec<View<'a>>,
     }
-    let (output, roles) = (session.output, all(session).await?);
+    let (output, roles) = (session.output, all(session, path_prefix).await?);
     let roles: Vec<_> = roles.iter().filter_map(view).collect();
     if output.is_json() {
         return output.json(&All { roles });
@@ -292,9 +314,16 @@ async fn list(session: &Session) -> anyhow::Result<()> {
     output.show(&table)
 }
 
-pub(super) async fn all(session: &Session) -> anyhow::Result<Vec<proto::IamRole>> {
+pub(super) async fn all(
+    session: &Session,
+    path_prefix: &str,
+) -> anyhow::Result<Vec<proto::IamRole>> {
     all_pages(session.output, "listing roles", async |marker| {
-        let page = session.client.list_roles(ListRolesRequest { limit: 0, marker }).await?;
+        let request = ListRolesRequest { limit: 0, marker, path_prefix: path_prefix.to_owned() };
+        let mut page = session.client.list_roles(request).await?;
+        page.roles.retain(|role| {
+            entity::is_on_path(role.principal.as_ref().map_or("", |role| &role.arn), path_prefix)
+        });
         Ok((page.roles, page.next_marker))
     })
     .await

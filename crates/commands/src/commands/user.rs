@@ -6,14 +6,14 @@ use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
-use strongroom_admin_workflows::credentials;
+use strongroom_admin_workflows::{credentials, review};
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
     RevokeSessionsRequest, SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
 };
 
 use crate::{
-    commands::{DONE, group::joined, key::tag::tag, policy::finished},
+    commands::{DONE, entity, group::joined, key::tag::tag, policy::finished},
     connect::Session,
     names,
     output::{Output, Tone},
@@ -46,8 +46,10 @@ pub(crate) enum UserCommand {
         /// Path in the ARN of the user, such as /team/
         #[arg(long, value_name = "PATH")]
         path: Option<String>,
+        #[command(flatten)]
+        limits: entity::LimitArgs,
     },
-    /// Delete a user without policies, groups and access keys; its tokens end, and its name stays taken
+    /// Delete a user without policies, groups and access keys; its tokens end
     Delete {
         /// Name or id of the user
         user: String,
@@ -58,6 +60,9 @@ pub(crate) enum UserCommand {
         user: String,
         /// Whether it is
         state: Switch,
+        /// Accept only this certificate, and others that were named so. A reused name needs it
+        #[arg(long, value_name = "ID")]
+        certificate_id: Option<String>,
     },
     /// Show a user with its roles, policies, groups and tags
     Show {
@@ -72,6 +77,9 @@ pub(crate) enum UserCommand {
         /// Only users that have this policy themselves
         #[arg(long, value_name = "NAME", default_value = "")]
         policy: String,
+        /// Only those whose path begins like this, such as /teams/shop/
+        #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
+        path_prefix: String,
     },
     /// Set tags of a user; policies can refer to them
     Tag {
@@ -112,6 +120,7 @@ pub(super) struct View<'a> {
     permissions_boundary: &'a str,
     tags: BTreeMap<&'a str, &'a str>,
     certificate_login: bool,
+    inline_policy_names: &'a [String],
 }
 
 impl<'a> From<&'a proto::User> for View<'a> {
@@ -128,6 +137,7 @@ impl<'a> From<&'a proto::User> for View<'a> {
             permissions_boundary: &user.permissions_boundary,
             tags: user.tags.iter().map(tag).collect(),
             certificate_login: user.certificate_login,
+            inline_policy_names: &user.inline_policy_names,
         }
     }
 }
@@ -140,10 +150,16 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
     let Session { client, output, .. } = &session;
     let output = *output;
     match command {
-        UserCommand::Create { name, path } => {
-            let request =
-                CreateUserRequest { principal_name: name.clone(), path: path.unwrap_or_default() };
-            waiting(output, "creating the user", client.create_user(request)).await?;
+        UserCommand::Create { name, path, limits } => {
+            let has_limits = limits.are_given();
+            let request = CreateUserRequest {
+                principal_name: name.clone(),
+                path: path.unwrap_or_default(),
+                permissions_boundary: limits.boundary,
+                tags: limits.tag,
+            };
+            let answer = waiting(output, "creating the user", client.create_user(request)).await?;
+            entity::require_obeyed(has_limits, answer.created.as_ref())?;
             finished(output, format!("{name} is created"))?;
         }
         UserCommand::Credentials { user } => credentials(&session, &user).await?,
@@ -169,12 +185,25 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
             waiting(output, "deleting the user", client.delete_user(request)).await?;
             finished(output, format!("{user} is deleted"))?;
         }
-        UserCommand::CertificateLogin { user, state } => {
+        UserCommand::CertificateLogin { user, state, certificate_id } => {
             let allowed = state == Switch::On;
+            if certificate_id.is_some() {
+                anyhow::ensure!(
+                    allowed,
+                    "`off` is for all certificates: `strongroom certificate revoke` is for one"
+                );
+                let present = tasks::principal(&session, &user).await?;
+                anyhow::ensure!(
+                    !present.certificate_login || present.limits_certificates,
+                    "{user} accepts every certificate with its name: turn that off first"
+                );
+                // An older node would ignore the id, and it can't answer this call.
+                client.list_certificates(proto::ListCertificatesRequest {}).await?;
+            }
             let request = SetCertificateLoginRequest {
                 principal: user.clone(),
                 allowed,
-                ..Default::default()
+                certificate_id: certificate_id.unwrap_or_default(),
             };
             waiting(output, "changing the user", client.set_certificate_login(request)).await?;
             let text = if allowed { "can call" } else { "can't call" };
@@ -183,10 +212,16 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
         UserCommand::Show { user } => {
             let request = GetUserRequest { principal: user };
             let answer = waiting(output, "asking", client.get_user(request)).await?;
-            show(output, &answer.user.context("the server sent no user")?)?;
+            show(&session, &answer.user.context("the server sent no user")?).await?;
         }
-        UserCommand::List { group, policy } => {
-            show_list(output, &all(&session, &group, &policy).await?)?;
+        UserCommand::List { group, policy, path_prefix } => {
+            let filter = ListUsersRequest {
+                group_name: group,
+                policy_name: policy,
+                path_prefix,
+                ..<_>::default()
+            };
+            show_list(output, &matching(&session, &filter).await?)?;
         }
         UserCommand::Tag { user, tags } => {
             let request = TagUserRequest { principal: user.clone(), tags };
@@ -244,9 +279,11 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn show(output: Output, user: &proto::User) -> anyhow::Result<()> {
+async fn show(session: &Session, user: &proto::User) -> anyhow::Result<()> {
+    let output = session.output;
+    let grants = waiting(output, "searching grants", review::grants(session, user)).await?;
     if output.is_json() {
-        return output.json(&View::from(user));
+        return output.json(&entity::WithGrants::new(View::from(user), &grants));
     }
     let plain = |text: &str| output.cell(text, Tone::Plain);
     let boundary = Some(user.permissions_boundary.as_str()).filter(|name| !name.is_empty());
@@ -258,11 +295,13 @@ fn show(output: Output, user: &proto::User) -> anyhow::Result<()> {
         ("created", plain(&time_text(user.created_ms))),
         ("roles", plain(&roles(user))),
         ("policies", plain(&joined(&user.policy_names))),
+        ("inline", plain(&joined(&user.inline_policy_names))),
         ("groups", plain(&joined(&user.group_names))),
         ("boundary", plain(boundary.unwrap_or("-"))),
         ("tags", plain(&joined(&tags(user)))),
         ("certificate", plain(certificate_login)),
-    ]))
+    ]))?;
+    entity::show_grants(session, &grants).await
 }
 
 /// Tags as `KEY=VALUE`.
@@ -276,10 +315,22 @@ pub(super) async fn all(
     group: &str,
     policy: &str,
 ) -> anyhow::Result<Vec<proto::User>> {
+    let filter = ListUsersRequest {
+        group_name: group.to_owned(),
+        policy_name: policy.to_owned(),
+        ..<_>::default()
+    };
+    matching(session, &filter).await
+}
+
+pub(super) async fn matching(
+    session: &Session,
+    filter: &ListUsersRequest,
+) -> anyhow::Result<Vec<proto::User>> {
     all_pages(session.output, "listing users", async |marker| {
-        let (group_name, policy_name) = (group.to_owned(), policy.to_owned());
-        let request = ListUsersRequest { limit: 0, marker, group_name, policy_name };
-        let page = session.client.list_users(request).await?;
+        let mut page =
+            session.client.list_users(ListUsersRequest { marker, ..filter.clone() }).await?;
+        page.users.retain(|user| entity::is_on_path(&user.arn, &filter.path_prefix));
         Ok((page.users, page.next_marker))
     })
     .await

@@ -9,6 +9,7 @@ use crate::{connect::Session, output::Tone, progress::waiting, times::time_text}
 pub(super) async fn run(
     request_id: Option<String>,
     user: Option<String>,
+    key_id: Option<String>,
     session: &Session,
 ) -> anyhow::Result<()> {
     let output = session.output;
@@ -19,6 +20,7 @@ pub(super) async fn run(
         outcome: "refused".to_owned(),
         request_id,
         principal,
+        key_id: key_id.unwrap_or_default(),
         ..<_>::default()
     };
     let mut page_token = String::new();
@@ -32,16 +34,8 @@ pub(super) async fn run(
         let mut page =
             waiting(output, "reading events", session.client.list_events(request)).await?;
         super::require_filtered(&filter, &page.events)?;
-        if let Some(mut event) = page.events.pop() {
-            // The recorded cause is that of the first denied item.
-            let refused = event.items.iter().filter(|item| !item.reason.is_empty());
-            let first = refused.min_by_key(|item| item.reason != "ACCESS_DENIED").cloned();
-            if let Some(item) = first.filter(|_| event.operation.ends_with("Batch")) {
-                event.key_id = item.key_id;
-                event.reason = item.reason;
-                event.encryption_context = item.encryption_context;
-            }
-            break event;
+        if let Some(event) = page.events.pop() {
+            break denials::refused_part(event);
         }
         page_token = page.next_page_token;
         anyhow::ensure!(
@@ -54,13 +48,7 @@ pub(super) async fn run(
         remedy: "No policy denied it. docs/errors.md explains this reason.",
         grant: None,
     });
-    let fix = denial.grant.map(|(name, operations)| {
-        format!(
-            "strongroom key allow {} --user {name} --operation {}",
-            event.key_id,
-            operations.join(",")
-        )
-    });
+    let fix = denial.grant.as_ref().map(denials::NarrowGrant::command);
     if output.is_json() {
         let event = strongroom_audit_export::Json::from(&event);
         return output.json(

@@ -1,6 +1,6 @@
 //! Takes access away from service accounts that the values no longer name.
 //!
-//! Their roles are closed, not deleted, because the name of a deleted role could not be used again.
+//! Their roles are closed, not deleted, so that grants and key policies work again if they come back.
 
 use std::collections::BTreeMap;
 

@@ -172,7 +172,8 @@ async fn find_user(args: &ClientArgs, session: &Session) -> anyhow::Result<User>
         None => {
             let request = CreateUserRequest { principal_name: name.clone(), ..<_>::default() };
             session.client.create_user(request).await?;
-            Ok(User::default())
+            // With a reused name, it accepts only the certificates that we name.
+            crate::tasks::principal(session, name).await
         }
     }
 }
@@ -219,7 +220,7 @@ async fn let_in(
 }
 
 async fn was_locked_out(user: &User, session: &Session) -> anyhow::Result<bool> {
-    if user.limits_certificates || user.certificate_login || user.principal_id.is_empty() {
+    if user.limits_certificates || user.certificate_login {
         return Ok(user.limits_certificates);
     }
     // Before cluster version 16, a lockout left only these traces.

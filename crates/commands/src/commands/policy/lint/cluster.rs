@@ -6,8 +6,8 @@ use futures::{StreamExt as _, stream};
 use strongroom_client::{
     Code,
     proto::{
-        GetKeyPolicyRequest, GetPolicyRequest, GetStrictPermissionsRequest, ListKeysRequest,
-        ListTokensRequest, Role,
+        GetInlinePolicyRequest, GetKeyPolicyRequest, GetPolicyRequest, GetStrictPermissionsRequest,
+        ListKeysRequest, ListTokensRequest, Role,
     },
 };
 use strongroom_policy::{
@@ -17,7 +17,7 @@ use strongroom_policy::{
 
 use super::lenient;
 use crate::{
-    commands::{policy, role},
+    commands::{group, policy, role, user},
     connect::Session,
     names,
     progress::{all_pages, waiting},
@@ -33,6 +33,9 @@ struct Findings {
     lines: Vec<String>,
     /// Whether the cluster is yet to be upgraded, or to get strict permissions.
     is_upgrading: bool,
+    has_iam: bool,
+    /// Users and roles with the name of a deleted one.
+    reused_arns: Vec<String>,
 }
 
 impl Findings {
@@ -40,6 +43,18 @@ impl Findings {
         let document = Document::parse(kind, text.as_bytes());
         let document =
             document.map_err(|error| self.lines.push(format!("{subject}: {error}"))).ok()?;
+        let reused = self
+            .reused_arns
+            .iter()
+            .flat_map(|arn| strongroom_policy::conditions_on_name(&document, arn));
+        self.lines.extend(reused.map(|advice| format!("{subject}: {advice}")));
+        let document = if self.has_iam {
+            document
+        } else {
+            let changes = strongroom_policy::changed_by_iam_permissions(&document);
+            self.lines.extend(changes.iter().map(|change| format!("{subject}: {change}")));
+            document.without_iam()
+        };
         self.lines.extend(lint(&document).iter().map(|advice| format!("{subject}: {advice}")));
         if self.is_upgrading {
             let changes = changed_by_upgrade(&document);
@@ -81,10 +96,20 @@ pub(super) async fn advice(session: &Session) -> anyhow::Result<Vec<String>> {
     let Session { client, output, .. } = session;
     let strict = client.get_strict_permissions(GetStrictPermissionsRequest {});
     // An older cluster lacks the call. Any other error is met again below.
-    let is_upgrading = !waiting(*output, "asking", strict).await.is_ok_and(|it| it.enabled);
-    let mut findings = Findings { lines: Vec::new(), is_upgrading };
+    let switches = waiting(*output, "asking", strict).await.unwrap_or_default();
+    let is_upgrading = !switches.enabled;
+    let mut findings = Findings {
+        lines: Vec::new(),
+        is_upgrading,
+        has_iam: switches.iam_permissions,
+        reused_arns: Vec::new(),
+    };
+    let all_roles = role::all(session, "").await?;
+    if let Err(error) = check_inline(session, &all_roles, &mut findings).await {
+        findings.lines.push(format!("inline policies and reused names: not checked: {error:#}"));
+    }
     let mut policies = BTreeMap::new();
-    for listed in policy::all(session).await? {
+    for listed in policy::all(session, "").await? {
         let (name, is_fixed) = (listed.policy_name, listed.created_ms == 0);
         let call = client.get_policy(GetPolicyRequest { policy_name: name.clone() });
         let text =
@@ -97,7 +122,7 @@ pub(super) async fn advice(session: &Session) -> anyhow::Result<Vec<String>> {
     }
     let mut roles = Vec::new();
     let mut trusts = Vec::new();
-    for role in role::all(session).await? {
+    for role in all_roles {
         let principal = role.principal.unwrap_or_default();
         let name = principal.principal_name.clone();
         roles.push(principal);
@@ -184,4 +209,37 @@ async fn limited_tokens(
         })
     });
     Ok(lines.collect())
+}
+
+/// Also finds the reused names, which all later checks need.
+async fn check_inline(
+    session: &Session,
+    roles: &[strongroom_client::proto::IamRole],
+    findings: &mut Findings,
+) -> anyhow::Result<()> {
+    let mut principals = user::all(session, "", "").await?;
+    principals.extend(roles.iter().filter_map(|role| role.principal.clone()));
+    let reused = principals.iter().filter(|principal| principal.has_reused_name);
+    findings.reused_arns = reused.map(|principal| principal.arn.clone()).collect();
+
+    let principals = principals.into_iter().map(|principal| {
+        (
+            strongroom_admin_workflows::names::principal(&principal.arn),
+            principal.inline_policy_names,
+        )
+    });
+    let groups = group::all(session, "").await?.into_iter();
+    let groups =
+        groups.map(|group| (format!("group/{}", group.group_name), group.inline_policy_names));
+    for (holder, policy_names) in principals.chain(groups) {
+        for policy_name in policy_names {
+            let subject = format!("inline policy {policy_name} of {holder}");
+            let request = GetInlinePolicyRequest { holder: holder.clone(), policy_name };
+            let text = session.client.get_inline_policy(request).await?.document;
+            if let Some(document) = findings.check(&subject, Kind::Managed, &text) {
+                findings.check_second_actions(&subject, &document);
+            }
+        }
+    }
+    Ok(())
 }

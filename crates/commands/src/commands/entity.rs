@@ -1,0 +1,88 @@
+//! What the commands for users, roles and groups share.
+
+use anyhow::ensure;
+use clap::Args;
+use strongroom_admin_workflows::{application::constraint, names::Aliases, review::Grants};
+use strongroom_client::proto::{Entity, Tag};
+
+use crate::{
+    commands::{group::joined, key::tag::tag},
+    connect::Session,
+    output::Tone,
+};
+
+#[derive(Args)]
+pub(crate) struct LimitArgs {
+    /// The policy that is its permissions boundary from the start
+    #[arg(long, value_name = "POLICY", default_value = "", hide_default_value = true)]
+    pub(super) boundary: String,
+    /// A tag; can be given several times
+    #[arg(long, value_name = "NAME=VALUE", value_parser = tag)]
+    pub(super) tag: Vec<Tag>,
+}
+
+impl LimitArgs {
+    pub(super) fn are_given(&self) -> bool {
+        !self.boundary.is_empty() || !self.tag.is_empty()
+    }
+}
+
+/// A node that does not know the options of a creation ignores them, and sends no `created`.
+pub(super) fn require_obeyed(has_options: bool, created: Option<&Entity>) -> anyhow::Result<()> {
+    ensure!(
+        !has_options || created.is_some(),
+        "it was created without its options, because the node is too old: delete it, and upgrade the cluster"
+    );
+    Ok(())
+}
+
+/// Whether the ARN is on a path that begins with `prefix`. Older nodes don't filter.
+pub(super) fn is_on_path(arn: &str, prefix: &str) -> bool {
+    arn.find('/').map_or("/", |slash| &arn[slash..]).starts_with(prefix)
+}
+
+pub(super) async fn show_grants(session: &Session, grants: &Grants) -> anyhow::Result<()> {
+    let output = session.output;
+    let key_id = |arn: &str| arn.rsplit('/').next().unwrap_or_default().to_owned();
+    let aliases =
+        Aliases::of(session, grants.shown.iter().map(|grant| key_id(&grant.key_arn)).collect())
+            .await;
+    let mut table = output.table(["KEY", "OPERATIONS", "CONTEXT", "GRANT ID"]);
+    for grant in &grants.shown {
+        let row = [
+            aliases.label(&key_id(&grant.key_arn)),
+            joined(&grant.operations),
+            constraint(grant),
+            grant.grant_id.clone(),
+        ];
+        table.add_row(row.map(|text| output.cell(text, Tone::Plain)));
+    }
+    if !grants.shown.is_empty() {
+        output.say("")?;
+        output.show(&table)?;
+    }
+    match &grants.gap {
+        Some(gap) => output.say(format!("\n{gap}")),
+        None if grants.shown.is_empty() => output.say("\nIt has no grants."),
+        None => Ok(()),
+    }
+}
+
+/// A user or role with its grants, as JSON.
+#[derive(serde::Serialize)]
+pub(super) struct WithGrants<'a, V> {
+    #[serde(flatten)]
+    view: V,
+    grants: Vec<super::grant::View<'a>>,
+    grants_are_complete: bool,
+}
+
+impl<'a, V> WithGrants<'a, V> {
+    pub(super) fn new(view: V, grants: &'a Grants) -> Self {
+        Self {
+            view,
+            grants: grants.shown.iter().map(Into::into).collect(),
+            grants_are_complete: grants.gap.is_none(),
+        }
+    }
+}

@@ -1,0 +1,65 @@
+//! `strongroom policy strict` and `strongroom policy iam`.
+
+use serde::Serialize;
+use strongroom_client::proto::{
+    GetStrictPermissionsRequest, SetIamPermissionsRequest, SetStrictPermissionsRequest,
+};
+
+use super::lint;
+use crate::{
+    commands::{DONE, user::Switch},
+    connect::Session,
+    progress::waiting,
+};
+
+#[derive(Serialize)]
+struct Setting {
+    enabled: bool,
+}
+
+pub(super) async fn strict(state: Option<Switch>, session: &Session) -> anyhow::Result<u8> {
+    let Session { client, output, .. } = session;
+    let enabled = if let Some(enabled) = state.map(|state| state == Switch::On) {
+        let call = client.set_strict_permissions(SetStrictPermissionsRequest { enabled });
+        waiting(*output, "changing the setting", call).await?;
+        if enabled {
+            // Scripts must not wait long. `policy lint` has more time for the same search.
+            let time_limit = std::time::Duration::from_secs(5);
+            for line in lint::lenient::recent_callers(session, time_limit).await {
+                eprintln!("warning: {}", crate::output::printable(&line));
+            }
+        }
+        enabled
+    } else {
+        let call = client.get_strict_permissions(GetStrictPermissionsRequest {});
+        waiting(*output, "asking", call).await?.enabled
+    };
+    if output.is_json() {
+        output.json(&Setting { enabled })?;
+    }
+    output.say(match enabled {
+        true => "strict permissions are on: a second action needs an Allow",
+        false => "strict permissions are off: only a Deny of a second action counts",
+    })?;
+    Ok(DONE)
+}
+
+pub(super) async fn iam(state: Option<Switch>, session: &Session) -> anyhow::Result<u8> {
+    let Session { client, output, .. } = session;
+    let enabled = if let Some(enabled) = state.map(|state| state == Switch::On) {
+        let call = client.set_iam_permissions(SetIamPermissionsRequest { enabled });
+        waiting(*output, "changing the setting", call).await?;
+        enabled
+    } else {
+        let call = client.get_strict_permissions(GetStrictPermissionsRequest {});
+        waiting(*output, "asking", call).await?.iam_permissions
+    };
+    if output.is_json() {
+        output.json(&Setting { enabled })?;
+    }
+    output.say(match enabled {
+        true => "IAM permissions are on: policies decide about single users, roles and policies",
+        false => "IAM permissions are off: iam: actions in policies have no effect",
+    })?;
+    Ok(DONE)
+}

@@ -1,0 +1,48 @@
+//! `strongroom policy versions` and `strongroom policy restore`.
+
+use anyhow::ensure;
+use serde_json::json;
+use strongroom_admin_workflows::review;
+use strongroom_client::proto::{GetPolicyRequest, SetDefaultPolicyVersionRequest};
+
+use crate::{
+    commands::DONE, connect::Session, output::printable, progress::waiting, times::time_text,
+};
+
+pub(super) async fn show(policy_name: String, session: &Session) -> anyhow::Result<u8> {
+    let output = session.output;
+    let call = session.client.get_policy(GetPolicyRequest { policy_name });
+    let policy = waiting(output, "asking", call).await?.policy.unwrap_or_default();
+    ensure!(!policy.versions.is_empty(), "this node keeps no versions: upgrade the cluster");
+    let versions = waiting(output, "reading versions", review::history(session, &policy)).await?;
+    if output.is_json() {
+        output.json(&json!({ "versions": versions }))?;
+    }
+    for revision in versions {
+        let state = if revision.is_default { ", in force" } else { "" };
+        output.say(format!(
+            "version {}, {}{state}",
+            revision.version,
+            time_text(revision.created_ms)
+        ))?;
+        for line in revision.diff {
+            output.say(format!("    {}", printable(&line)))?;
+        }
+    }
+    Ok(DONE)
+}
+
+pub(super) async fn restore(
+    name: String,
+    version: u64,
+    session: &Session,
+) -> anyhow::Result<String> {
+    let request = SetDefaultPolicyVersionRequest { policy_name: name.clone(), version };
+    waiting(
+        session.output,
+        "changing the policy",
+        session.client.set_default_policy_version(request),
+    )
+    .await?;
+    Ok(format!("version {version} of {name} is in force"))
+}

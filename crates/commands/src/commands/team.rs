@@ -1,0 +1,212 @@
+//! `strongroom team`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_admin_workflows::{credentials, names::find_principal};
+use strongroom_client::proto::{attach_policy_request::Holder, *};
+use strongroom_policy::Team;
+
+use crate::{
+    commands::{DONE, group, policy, role, token, user},
+    connect::Session,
+    files::Privacy,
+    output::Tone,
+    parts::Parts,
+    progress::{all_pages, waiting},
+    times::span_seconds,
+};
+
+#[derive(Subcommand)]
+pub(crate) enum TeamCommand {
+    /// Set up a team with a lead, or give it another lead
+    Create(CreateArgs),
+    /// List teams
+    List,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The team shop owns the keys with the tag team=shop, the aliases shop/..., and the users, roles, groups and
+policies shop-... on the path /teams/shop/. Its lead manages them, and nothing else. If a step waits for a
+second person, run the command again afterwards. See docs/teams.md.")]
+pub(crate) struct CreateArgs {
+    /// Name of the team
+    #[arg(value_parser = team)]
+    name: Team,
+    /// The user who leads it [default: NAME-lead]
+    #[arg(long, value_name = "USER")]
+    lead: Option<String>,
+    /// Give the team the keys that have its tag already
+    #[arg(long)]
+    adopt_keys: bool,
+    /// How long the lead's token is valid
+    #[arg(long, value_name = "SPAN", default_value = "90d", value_parser = span_seconds)]
+    ttl: u64,
+    /// Write the lead's token to this file, instead of showing it
+    #[arg(long, value_name = "FILE")]
+    token_out: Option<PathBuf>,
+    /// Replace that file if it exists
+    #[arg(long, requires = "token_out")]
+    force: bool,
+}
+
+fn team(name: &str) -> Result<Team, String> {
+    Team::new(name).ok_or_else(|| format!("a team's name is {}", Team::FORM))
+}
+
+pub(crate) async fn run(command: TeamCommand, session: Session) -> anyhow::Result<u8> {
+    match command {
+        TeamCommand::Create(args) => create(args, &session).await?,
+        TeamCommand::List => list(&session).await?,
+    }
+    Ok(DONE)
+}
+
+/// Leaves out each step that was done before.
+async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
+    let Session { client, output, .. } = session;
+    let team = &args.name;
+    let prefix = team.name_prefix();
+    let lead = args.lead.unwrap_or_else(|| format!("{prefix}lead"));
+    ensure!(
+        lead.starts_with(&prefix),
+        "names in the team begin with {prefix}: give --lead {prefix}{lead}"
+    );
+    strongroom_model::PrincipalName::new("--lead", &lead)?;
+    let parts = Parts::prove([(&args.token_out, Privacy::Owner)], args.force.into())?;
+
+    let switches =
+        waiting(*output, "asking", client.get_strict_permissions(GetStrictPermissionsRequest {}))
+            .await?;
+    for (name, is_on) in [("strict", switches.enabled), ("iam", switches.iam_permissions)] {
+        ensure!(
+            is_on,
+            "teams need `strongroom policy {name} on`. `strongroom policy lint` shows first what that changes"
+        );
+    }
+    let present = find_principal(session, &lead).await?;
+    let policy_name = team.policy_name();
+    ensure!(
+        present.as_ref().is_none_or(
+            |user| user.permissions_boundary == policy_name && user.arn.contains(&team.path())
+        ),
+        "there is a user {lead} outside the team: choose another name with --lead"
+    );
+
+    if !all(session).await?.contains(team) {
+        require_unclaimed(team, args.adopt_keys, session).await?;
+        create_policy(team, session).await.context("can't create the team's policy")?;
+    }
+    if present.is_none() {
+        let request = CreateUserRequest {
+            principal_name: lead.clone(),
+            path: team.path(),
+            permissions_boundary: policy_name.clone(),
+            tags: Vec::new(),
+        };
+        client.create_user(request).await.context("can't create the lead")?;
+    }
+    if !present.is_some_and(|user| user.policy_names.contains(&policy_name)) {
+        let request =
+            AttachPolicyRequest { policy_name, holder: Some(Holder::Principal(lead.clone())) };
+        client.attach_policy(request).await.context("can't give the lead its rights")?;
+    }
+    let request = CreateTokenRequest {
+        principal_name: lead,
+        role: Role::Policy.into(),
+        ttl_seconds: args.ttl,
+    };
+    let made = credentials::create_token(session, request)
+        .await
+        .context("can't create the lead's token")?;
+    token::deliver(made, parts, args.token_out.as_ref(), *output)?;
+    let name = team.name();
+    output.say(format!(
+        "\nThe lead's first key: strongroom key create --alias {name}/first --tag team={name}"
+    ))
+}
+
+async fn create_policy(team: &Team, session: &Session) -> anyhow::Result<()> {
+    let arn = session.client.who_am_i(WhoAmIRequest {}).await?.arn;
+    let [_, partition, _, _, account, ..] = arn.split(':').collect::<Vec<_>>()[..] else {
+        bail!("the server sent no ARN");
+    };
+    let request = CreatePolicyRequest {
+        policy_name: team.policy_name(),
+        document: team.policy(partition, account),
+        path: Team::ROOT.to_owned(),
+        description: format!("Boundary of the team {}, and the rights of its leads", team.name()),
+        tags: Vec::new(),
+    };
+    session.client.create_policy(request).await?;
+    Ok(())
+}
+
+/// The lead must not get, by accident, something that others rely on.
+async fn require_unclaimed(
+    team: &Team,
+    adopts_keys: bool,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let path = team.path();
+    let users = ListUsersRequest { path_prefix: path.clone(), ..<_>::default() };
+    let on_path = user::matching(session, &users).await?.len()
+        + role::all(session, &path).await?.len()
+        + group::all(session, &path).await?.len()
+        + policy::all(session, &path).await?.len();
+    ensure!(
+        on_path == 0,
+        "{on_path} users, roles, groups or policies are on {path} already: choose another name"
+    );
+
+    let name = team.name();
+    let keys = all_pages(session.output, "listing keys", async |marker| {
+        // Conditions take `Team` for `team`. So does a search for words, but no filter of tags.
+        let filter = Some(KeyFilter { text: format!("{}={name}", Team::TAG), ..<_>::default() });
+        let page =
+            session.client.list_keys(ListKeysRequest { marker, filter, ..<_>::default() }).await?;
+        Ok((page.keys, page.next_marker))
+    });
+    for KeyListEntry { key_id, .. } in if adopts_keys { Vec::new() } else { keys.await? } {
+        let request = ListResourceTagsRequest { key_id: key_id.clone(), ..<_>::default() };
+        let tags = session.client.list_resource_tags(request).await?.tags;
+        let is_tagged = tags
+            .iter()
+            .any(|tag| tag.tag_key.eq_ignore_ascii_case(Team::TAG) && tag.tag_value == name);
+        ensure!(
+            !is_tagged,
+            "the lead could use and delete the key {key_id}, and others with its tag: see \
+             `strongroom key list team={name}`. If that is meant, add --adopt-keys"
+        );
+    }
+    Ok(())
+}
+
+async fn all(session: &Session) -> anyhow::Result<Vec<Team>> {
+    let mut policies = policy::all(session, Team::ROOT).await?;
+    policies.retain(|policy| {
+        policy.arn.ends_with(&format!(":policy{}{}", Team::ROOT, policy.policy_name))
+    });
+    policies.sort_by(|one, other| one.policy_name.cmp(&other.policy_name));
+    Ok(policies.iter().filter_map(|policy| Team::of_policy(&policy.policy_name)).collect())
+}
+
+async fn list(session: &Session) -> anyhow::Result<()> {
+    let output = session.output;
+    let teams = all(session).await?;
+    if output.is_json() {
+        let view = |team: &Team| json!({ "name": team.name(), "path": team.path(), "policy_name": team.policy_name() });
+        return output.json(&json!({ "teams": Vec::from_iter(teams.iter().map(view)) }));
+    }
+    let mut table = output.table(["TEAM", "PATH", "BOUNDARY"]);
+    for team in teams {
+        table.add_row(
+            [team.name(), &team.path(), &team.policy_name()]
+                .map(|text| output.cell(text, Tone::Plain)),
+        );
+    }
+    output.show(&table)
+}
