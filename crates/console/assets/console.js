@@ -36,6 +36,16 @@ for (const field of document.querySelectorAll("[data-sends]")) {
   field.addEventListener("change", () => field.form.requestSubmit());
 }
 
+// Choices have no pages, because a page would forget what is ticked on the others.
+for (const field of document.querySelectorAll("[data-narrows]")) {
+  field.addEventListener("input", () => {
+    for (const choice of field.closest("fieldset").querySelectorAll(".tick")) {
+      const matches = choice.textContent.toLowerCase().includes(field.value.trim().toLowerCase());
+      choice.hidden = !matches && !choice.control.checked;
+    }
+  });
+}
+
 // A double click must not create two of anything.
 for (const form of document.querySelectorAll("form[method=post]:has([name=csrf], [name=init_token])")) {
   let sent = -Infinity;

@@ -65,8 +65,10 @@ pub struct SignInProvider {
     pub client_id: String,
     /// Its secret; empty: it has none.
     pub client_secret: SecretText,
-    /// The role whose rights people get.
-    pub role: String,
+    /// The only role that people get. `None`: they choose among those that trust them.
+    pub role: Option<String>,
+    /// Further scopes, with spaces between them.
+    pub scopes: String,
 }
 
 /// The console of a node.
@@ -89,6 +91,8 @@ struct Inner {
     entered_shares: EnteredShares,
     secret_pages: Shelf,
     waiting_forms: Shelf,
+    /// The tokens of people who are choosing a role.
+    choosing: Shelf,
 }
 
 impl Console {
@@ -110,6 +114,7 @@ impl Console {
             endpoints: Known::default(),
             entered_shares: EnteredShares::default(),
             secret_pages: Shelf::new(SHELF_BYTES_MAX, Duration::from_secs(30)),
+            choosing: Shelf::new(SHELF_BYTES_MAX, Duration::from_secs(300)),
             waiting_forms: Shelf::new(SHELF_BYTES_MAX, Duration::from_secs(1800)),
         }));
         Self { router: router(app.clone()), app }
@@ -188,6 +193,10 @@ impl App {
         &self.0.waiting_forms
     }
 
+    pub(crate) fn choosing(&self) -> &Shelf {
+        &self.0.choosing
+    }
+
     /// The nodes of the cluster.
     pub(crate) fn nodes(&self) -> Vec<SiteNode> {
         self.0.site.nodes()
@@ -219,6 +228,7 @@ fn router(app: App) -> Router {
         .route("/console/sign-in", get(sign_in::page).post(sign_in::sign_in))
         .route("/console/sign-in/provider", get(provider::begin))
         .route("/console/sign-in/done", get(provider::finish))
+        .route("/console/sign-in/role", get(provider::roles::page).post(provider::roles::choose))
         .route("/console/sign-out", post(sign_in::sign_out))
         .route("/console/resume", get(again::resume))
         .route("/console/trouble", get(trouble::page))
@@ -244,7 +254,7 @@ fn router(app: App) -> Router {
         .route("/console/audit", get(audit::page))
         .route("/console/audit/export", get(audit::export))
         .route("/console/audit/rows", get(audit::rows))
-        .route("/console/audit/{sequence}", get(audit::event))
+        .route("/console/audit/{sequence}", get(audit::event).post(allow::denied_request))
         .route("/console/audit/{sequence}/proof", get(audit::proof))
         .route("/console/access", get(access::page).post(access::act))
         .route("/console/access/allow", get(allow::page).post(allow::act))

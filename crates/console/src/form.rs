@@ -23,6 +23,10 @@ impl Drop for Form {
 }
 
 impl Form {
+    pub(crate) fn of_query(uri: &http::Uri) -> Self {
+        Self::parse(uri.query().unwrap_or_default().as_bytes())
+    }
+
     /// Reads `a=b&c=d`.
     pub(crate) fn parse(text: &[u8]) -> Self {
         Self(form_urlencoded::parse(text).into_owned().collect())

@@ -24,6 +24,7 @@ mod app;
 mod assets;
 mod form;
 mod headers;
+mod listing;
 mod pages;
 mod problem;
 mod reload;

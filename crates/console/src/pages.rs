@@ -20,6 +20,7 @@ pub(crate) mod overview;
 pub(crate) mod policies;
 pub(crate) mod provider;
 pub(crate) mod rekey;
+pub(crate) mod review;
 pub(crate) mod roles;
 pub(crate) mod secret;
 pub(crate) mod sign_in;
@@ -63,6 +64,7 @@ pub(crate) const OFFERED: &[&str] = &[
     "ListAuditFeeds",
     "ListEpochs",
     "ListEvents",
+    "ListKeyUsers",
     "ListKmipObjects",
     "ListMembers",
     "ListPendingChanges",

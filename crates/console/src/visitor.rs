@@ -76,6 +76,7 @@ pub(crate) struct Visitor {
     pub(crate) sent: Form,
     /// Those of [`OFFERED`] that they may never do.
     pub(crate) denied: Vec<&'static str>,
+    pub(crate) query: Form,
 }
 
 impl Visitor {
@@ -141,6 +142,7 @@ impl FromRequestParts<App> for Visitor {
             session,
             app: app.clone(),
             path: parts.uri.path().to_owned(),
+            query: Form::of_query(&parts.uri),
             sent: Form::default(),
             denied,
         })

@@ -2,52 +2,43 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
-use http::Uri;
 use strongroom_wire::v1::*;
 
 use crate::{
     api::Api,
-    form::Form,
+    listing::Listing,
     pages::{Frame, html, key::encoded},
-    problem::Answer,
+    problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
 };
-
-/// Rows of each list.
-pub(crate) const ROWS: u32 = 200;
 
 #[derive(Template)]
 #[template(path = "access.html")]
 struct Page {
     frame: Frame,
-    users: Vec<User>,
-    next: String,
-    groups: Vec<Group>,
-    roles: Vec<IamRole>,
+    users: Listing<User>,
+    groups: Listing<Group>,
+    roles: Listing<IamRole>,
 }
 
 /// Names of the policies that a user, group or role does not have yet.
-pub(crate) async fn policies_without(api: &Api, held: &[String]) -> Vec<String> {
-    let policies = api.ask(ListPoliciesRequest { limit: ROWS, ..Default::default() }).await;
-    let policies = policies.map(|answer| answer.policies).unwrap_or_default().into_iter();
-    policies.map(|policy| policy.policy_name).filter(|name| !held.contains(name)).collect()
+pub(crate) async fn policies_without(api: &Api, held: &[String]) -> Result<Vec<String>, Problem> {
+    crate::listing::names_without(api, ListPoliciesRequest::default(), held).await
 }
 
 /// Users, groups and roles.
-pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
-    let api = &visitor.api;
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
-    let marker = query.text("marker").to_owned();
-    let users = api.ask(ListUsersRequest { limit: ROWS, marker, ..Default::default() }).await?;
-    let groups = api.ask(ListGroupsRequest { limit: ROWS, ..Default::default() }).await?.groups;
-    let roles = api.ask(ListRolesRequest { limit: ROWS, ..Default::default() }).await?.roles;
-    let next = match users.next_marker.as_str() {
-        "" => String::new(),
-        marker => format!("?marker={}", encoded(marker)),
-    };
-    let (frame, users) = (Frame::of(&visitor), users.users);
-    Ok(html(&Page { frame, users, next, groups, roles })?)
+pub(crate) async fn page(visitor: Visitor) -> Answer {
+    let Visitor { api, query, .. } = &visitor;
+    let users = Listing::read(api, "users", query, ListUsersRequest::default()).await?;
+    let groups = Listing::read(api, "groups", query, ListGroupsRequest::default()).await?;
+    let roles = Listing::read(api, "roles", query, ListRolesRequest::default()).await?;
+    if users.is_denied() && groups.is_denied() && roles.is_denied() {
+        return Err(
+            tonic::Status::permission_denied("you may not list users, groups or roles").into()
+        );
+    }
+    Ok(html(&Page { frame: Frame::of(&visitor), users, groups, roles })?)
 }
 
 /// Creates a user or a group.
@@ -55,7 +46,8 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
     let name = form.trimmed("name").to_owned();
     let path = if form.text("action") == "create-group" {
         let path = format!("/console/access/groups/{}", encoded(&name));
-        let done = visitor.api.ask(CreateGroupRequest { group_name: name }).await;
+        let done =
+            visitor.api.ask(CreateGroupRequest { group_name: name, ..Default::default() }).await;
         match visitor.report(done, "The group is created. Give it policies and members.") {
             Some(_) => path,
             None => "/console/access".to_owned(),

@@ -66,7 +66,7 @@ async fn show(visitor: &Visitor, form: &Form, problem: String) -> Answer {
 
 /// The form, filled in as far as the link says.
 pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
-    show(&visitor, &Form::parse(uri.query().unwrap_or_default().as_bytes()), String::new()).await
+    show(&visitor, &Form::of_query(&uri), String::new()).await
 }
 
 /// Gives the right, and shows the credentials of a new application.
@@ -99,5 +99,25 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
     visitor.tell(format!(
         "{name} has the grant. It existed before, and keeps its credentials and its other rights."
     ));
+    Ok(Redirect::to(&back).into_response())
+}
+
+/// Creates the grant that the page of a denial offers.
+pub(crate) async fn denied_request(
+    axum::extract::Path(sequence): axum::extract::Path<String>,
+    Posted { visitor, form }: Posted,
+) -> Answer {
+    if let Some(page) = visitor.ask_again(&form) {
+        return page;
+    }
+    let visitor = Visitor { query: form, ..visitor };
+    let event = super::audit::find_event(&visitor, &sequence).await?;
+    let denial = strongroom_admin_workflows::denials::explain(&visitor.api, &event).await;
+    let grant = denial
+        .and_then(|denial| denial.grant)
+        .ok_or_else(|| Problem::refused("No grant fits this request."))?;
+    let back = format!("/console/keys/{}?tab=grants", grant.key_id);
+    let done = format!("{} has the grant.", grant.grantee);
+    visitor.report(visitor.api.ask(grant.request()).await, &done);
     Ok(Redirect::to(&back).into_response())
 }

@@ -11,6 +11,7 @@ use strongroom_wire::v1::{
 };
 
 use crate::{
+    listing::Listing,
     pages::{Frame, html, secret},
     problem::{Answer, Problem},
     text,
@@ -25,18 +26,20 @@ struct Page {
     changes: Vec<(PendingChange, Described)>,
     /// ARN of the visitor.
     own: String,
+    list: Listing<PendingChange>,
 }
 
 /// The list.
 pub(crate) async fn page(visitor: Visitor) -> Answer {
     let pending = visitor.api.ask(ListPendingChangesRequest {}).await?;
     let mut changes = Vec::new();
-    for change in pending.changes {
-        let described = changes::describe(&visitor.api, &change).await;
-        changes.push((change, described));
+    let list = Listing::of("changes", &visitor.query, pending.changes);
+    for change in list.rows() {
+        let described = changes::describe(&visitor.api, change).await;
+        changes.push((change.clone(), described));
     }
     let (frame, own) = (Frame::of(&visitor), visitor.session.who.arn.clone());
-    Ok(html(&Page { frame, required: pending.required, changes, own })?)
+    Ok(html(&Page { frame, required: pending.required, changes, own, list })?)
 }
 
 /// Approves, completes or rejects a change.

@@ -60,6 +60,13 @@ pub(crate) struct Row {
 }
 
 impl Row {
+    pub(crate) fn link(&self) -> String {
+        let Event { sequence, key_id, items, .. } = &self.event;
+        let mut keys = [key_id].into_iter().chain(items.iter().map(|item| &item.key_id));
+        let query = keys.find(|id| !id.is_empty()).map(|id| format!("?key={id}"));
+        format!("/console/audit/{sequence}{}", query.unwrap_or_default())
+    }
+
     pub(crate) async fn all(api: &Api, mut events: Vec<Event>) -> Vec<Self> {
         let mut named = HashMap::new();
         for id in events.iter_mut().filter_map(|event| event.detail.get_mut("principal")) {
@@ -314,7 +321,7 @@ pub(crate) async fn export(visitor: Visitor, uri: Uri) -> Answer {
 
 /// Rows for events from a sequence number on: a page that follows the log asks for them.
 pub(crate) async fn rows(visitor: Visitor, uri: Uri) -> Result<Response, Problem> {
-    let from = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let from = Form::of_query(&uri);
     let from = from.text("from").parse().unwrap_or_default();
     let part = visitor.api.events_from(Query::read(&uri).filter()?, from).await?;
     let mut events = part.events;
@@ -334,12 +341,9 @@ struct EventPage {
 
 /// One event.
 pub(crate) async fn event(visitor: Visitor, Path(sequence): Path<String>) -> Answer {
-    let sequence = sequence.parse::<u64>();
-    let sequence = sequence.map_err(|_| Problem::not_found("there is no such event"))?;
-    let part = visitor.api.events_from(EventFilter::default(), sequence).await?;
-    let event = part.events.into_iter().find(|event| event.sequence == sequence);
-    let event = event.ok_or_else(|| Problem::not_found("there is no such event"))?;
-    let (frame, nodes) = (Frame::of(&visitor), visitor.app.nodes());
+    let event = find_event(&visitor, &sequence).await?;
+    let frame = Frame::of_key(&visitor, &denials::refused_part(event.clone()).key_id).await;
+    let nodes = visitor.app.nodes();
     let denial = denials::explain(&visitor.api, &event).await;
     let row = Row::all(&visitor.api, vec![event]).await.remove(0);
     Ok(html(&EventPage { frame, row, nodes, denial })?)
@@ -361,7 +365,7 @@ pub(crate) async fn proof(
     Path(sequence): Path<u64>,
     uri: Uri,
 ) -> Result<Response, Problem> {
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     let tree_size = query.text("size").parse().unwrap_or_default();
     let proof = visitor.api.ask(GetEventProofRequest { sequence, tree_size }).await?;
     Ok(Json(Proof {
@@ -372,6 +376,15 @@ pub(crate) async fn proof(
         tree_size: proof.tree_size.to_string(),
     })
     .into_response())
+}
+
+/// Who may read only the events of a key has that key in the query.
+pub(crate) async fn find_event(visitor: &Visitor, sequence: &str) -> Result<Event, Problem> {
+    let missing = || Problem::not_found("there is no such event");
+    let sequence = sequence.parse::<u64>().map_err(|_| missing())?;
+    let filter = EventFilter { key_id: visitor.query.text("key").to_owned(), ..<_>::default() };
+    let part = visitor.api.events_from(filter, sequence).await?;
+    part.events.into_iter().find(|event| event.sequence == sequence).ok_or_else(missing)
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use strongroom_wire::v1::{
 
 use crate::{
     form::Form,
+    listing,
     pages::{Choice, Frame, html},
     problem::{Answer, Problem},
     session::random_text,
@@ -31,9 +32,6 @@ const STEPS: [(&str, &str); 5] = [
 
 /// Position of the step with the alias.
 const LABELS: usize = 1;
-
-/// Users and roles that can be chosen.
-const PRINCIPALS: u32 = 200;
 
 /// What administrators of a key may do, as AWS's console sets it.
 const ADMINISTER: &[&str] = &[
@@ -333,7 +331,7 @@ async fn show(visitor: &Visitor, at: usize, mut draft: Draft, problem: String) -
         _ => None,
     };
     let principals = match chosen {
-        Some(chosen) => principals(visitor, chosen).await,
+        Some(chosen) => principals(visitor, chosen).await?,
         None => Vec::new(),
     };
     if STEPS[at].0 == "review" && draft.policy == draft.proposed {
@@ -344,19 +342,21 @@ async fn show(visitor: &Visitor, at: usize, mut draft: Draft, problem: String) -
 }
 
 /// Users and roles. Who may not list them can type ARNs into the policy.
-async fn principals(visitor: &Visitor, chosen: &[String]) -> Vec<Choice> {
-    let users = ListUsersRequest { limit: PRINCIPALS, ..Default::default() };
-    let users = visitor.api.ask(users).await.map(|answer| answer.users).unwrap_or_default();
-    let roles = ListRolesRequest { limit: PRINCIPALS, ..Default::default() };
-    let roles = visitor.api.ask(roles).await.map(|answer| answer.roles).unwrap_or_default();
-    let roles = roles.into_iter().filter_map(|role| role.principal);
-    let all = users.into_iter().chain(roles).filter(|user| !user.arn.is_empty());
+async fn principals(visitor: &Visitor, chosen: &[String]) -> Result<Vec<Choice>, Problem> {
+    let mut choices = Vec::new();
     let choice = |user: strongroom_wire::v1::User| Choice {
         is_chosen: chosen.contains(&user.arn),
         label: user.principal_name,
         value: user.arn,
     };
-    all.map(choice).collect()
+    listing::each(&visitor.api, ListUsersRequest::default(), |user| choices.push(choice(user)))
+        .await?;
+    listing::each(&visitor.api, ListRolesRequest::default(), |role| {
+        choices.extend(role.principal.map(choice))
+    })
+    .await?;
+    choices.sort_by_cached_key(|choice| choice.label.to_lowercase());
+    Ok(choices)
 }
 
 /// Goes on, back, or creates the key.

@@ -57,7 +57,7 @@ pub(crate) async fn page(State(app): State<App>, uri: Uri) -> Answer {
     if app.this_node().state != NodeState::Unsealed {
         return Ok(Redirect::to(CEREMONY).into_response());
     }
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     Ok(html(&Page::new(&app, &query))?)
 }
 

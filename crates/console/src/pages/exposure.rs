@@ -43,9 +43,7 @@ impl Page {
 
 /// The report.
 pub(crate) async fn page(visitor: Visitor, Path(principal): Path<String>, uri: Uri) -> Answer {
-    let hours = Form::parse(uri.query().unwrap_or_default().as_bytes())
-        .number("hours")
-        .filter(|hours| *hours > 0);
+    let hours = Form::of_query(&uri).number("hours").filter(|hours| *hours > 0);
     let hours = hours.ok_or_else(|| Problem::refused("Give a number of hours."))?;
     let name = names::principal(
         &visitor.api.ask(GetUserRequest { principal }).await?.user.unwrap_or_default().arn,

@@ -8,12 +8,9 @@ use axum::{
 use strongroom_wire::v1::*;
 
 use crate::{
-    pages::{
-        Frame,
-        access::{ROWS, policies_without},
-        html,
-        key::encoded,
-    },
+    listing::Listing,
+    pages::review::Inline,
+    pages::{Frame, access::policies_without, html, key::encoded},
     problem::{Answer, Problem},
     visitor::{Posted, Visitor},
 };
@@ -23,7 +20,8 @@ use crate::{
 struct Page {
     frame: Frame,
     group: Group,
-    members: Vec<User>,
+    members: Listing<User>,
+    inline: Vec<Inline>,
     /// Those that it does not have.
     policies: Vec<String>,
 }
@@ -33,21 +31,11 @@ pub(crate) async fn page(visitor: Visitor, Path(name): Path<String>) -> Answer {
     let api = &visitor.api;
     let group = api.ask(GetGroupRequest { group_name: name.clone() }).await?.group;
     let group = group.unwrap_or_default();
-    let policies = policies_without(api, &group.policy_names).await;
-    let mut members = Vec::new();
-    let mut marker = String::new();
-    // A page can be short although there are more members.
-    loop {
-        let group_name = name.clone();
-        let request = ListUsersRequest { limit: ROWS, marker, group_name, ..Default::default() };
-        let found = api.ask(request).await?;
-        members.extend(found.users);
-        marker = found.next_marker;
-        if marker.is_empty() || members.len() >= ROWS as usize {
-            break;
-        }
-    }
-    Ok(html(&Page { frame: Frame::of(&visitor), group, members, policies })?)
+    let policies = policies_without(api, &group.policy_names).await?;
+    let inline = Inline::all(api, &format!("group/{name}"), &group.inline_policy_names).await?;
+    let request = ListUsersRequest { group_name: name, ..Default::default() };
+    let members = Listing::read(api, "members", &visitor.query, request).await?;
+    Ok(html(&Page { frame: Frame::of(&visitor), group, members, inline, policies })?)
 }
 
 /// Changes the group.

@@ -17,6 +17,7 @@ use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
+    listing::Listing,
     pages::{Frame, audit::Row, html, trial::Trial},
     problem::{Answer, Problem},
     text,
@@ -59,7 +60,7 @@ enum Tab {
     Configuration,
     Versions {
         rotation: Option<GetKeyRotationStatusResponse>,
-        versions: Vec<KeyRotation>,
+        versions: Listing<KeyRotation>,
     },
     PublicKey {
         pem: String,
@@ -70,8 +71,8 @@ enum Tab {
     Tags(Vec<Tag>),
     Policy(String, Trial),
     /// With the marker of the next page.
-    Users(Vec<KeyUser>, String),
-    Grants(Vec<GrantListEntry>),
+    Users(Listing<KeyUser>, String),
+    Grants(Listing<GrantListEntry>),
     Use {
         data_key: Option<GenerateDataKeyWithoutPlaintextResponse>,
     },
@@ -127,7 +128,7 @@ fn tabs(key: &KeyMetadata) -> Vec<(&'static str, &'static str)> {
 
 /// The page.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> Answer {
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     show(&visitor, id, query.text("tab"), Told::Marker(query.text("marker").to_owned())).await
 }
 
@@ -154,7 +155,8 @@ async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
     let frame = Frame::of_key(visitor, &key.key_id).await;
     let mut tabs = tabs(&key);
     tabs.retain(|(name, _)| {
-        NEEDED.iter().all(|(own, operation)| own != name || frame.may(operation))
+        (*name == "users" && frame.may("ListKeyUsers"))
+            || NEEDED.iter().all(|(own, operation)| own != name || frame.may(operation))
     });
     let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
     let tab = content(visitor, &key, name, told).await?;
@@ -188,14 +190,9 @@ async fn content(
         "versions" => {
             let rotation = api.ask(GetKeyRotationStatusRequest { key_id: key_id.clone() }).await;
             let all = IncludeKeyMaterial::AllKeyMaterial.into();
-            let request = ListKeyRotationsRequest {
-                key_id,
-                include_key_material: all,
-                limit: ROWS,
-                ..Default::default()
-            };
-            let mut versions = api.ask(request).await?.rotations;
-            versions.sort_by_key(|version| std::cmp::Reverse(version.key_version));
+            let request =
+                ListKeyRotationsRequest { key_id, include_key_material: all, ..Default::default() };
+            let versions = Listing::read(api, "versions", &visitor.query, request).await?;
             let rotation = rotation.ok().filter(|_| text::key_type(key.key_spec) == "Symmetric");
             Tab::Versions { rotation, versions }
         }
@@ -219,11 +216,11 @@ async fn content(
         "users" => {
             let marker = if let Told::Marker(marker) = &told { marker } else { "" };
             let (users, next) = key_users::page(api, key, marker).await?;
-            Tab::Users(users, next)
+            Tab::Users(Listing::of("users", &visitor.query, users), next)
         }
         "grants" => {
-            let request = ListGrantsRequest { key_id, limit: ROWS, ..Default::default() };
-            Tab::Grants(api.ask(request).await?.grants)
+            let request = ListGrantsRequest { key_id, ..Default::default() };
+            Tab::Grants(Listing::read(api, "grants", &visitor.query, request).await?)
         }
         "use" => match told {
             Told::DataKey(made) => Tab::Use { data_key: Some(made) },

@@ -28,7 +28,7 @@ struct Page<'a> {
 
 /// The list.
 pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     let user = query.trimmed("user");
     let request = ListKmipObjectsRequest {
         user: user.to_owned(),

@@ -39,6 +39,8 @@ struct Page {
     needs: Vec<Need>,
     uses: Chart,
     latency: Chart,
+    /// What could need attention without the visitor seeing it.
+    unseen: Vec<&'static str>,
 }
 
 /// For somebody who may not see the cluster.
@@ -141,6 +143,12 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
         if_allowed(&visitor, "ListPendingChanges", api.ask(ListPendingChangesRequest {})),
         unentered_shares(&visitor, overview.cluster_time_ms),
     );
+    let parts = [
+        ("nodes", members.is_some()),
+        ("backups", backups.is_some()),
+        ("approvals", pending.is_some()),
+    ];
+    let unseen = parts.into_iter().filter(|(_, is_seen)| !is_seen).map(|(name, _)| name).collect();
     let members = members.unwrap_or_default().members;
     let changes = pending.unwrap_or_default().changes;
     let pending = changes.iter().filter(|it| it.approved_by.is_empty()).count();
@@ -171,6 +179,7 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
     let uses: u64 = minutes.iter().map(|minute| minute.uses).sum();
     let page = Page {
         needs,
+        unseen,
         uses: Chart::new(
             minutes,
             |minute| minute.records,

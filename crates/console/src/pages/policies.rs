@@ -3,11 +3,13 @@
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
 use http::Uri;
+use strongroom_admin_workflows::review;
 use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
-    pages::{Frame, access::ROWS, html, key::pretty, trial::Trial},
+    listing::Listing,
+    pages::{Frame, html, key::pretty, trial::Trial},
     problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
@@ -29,13 +31,14 @@ const NEW_POLICY: &str = r#"{
 #[template(path = "policies.html")]
 struct Policies {
     frame: Frame,
-    policies: Vec<Policy>,
+    policies: Listing<Policy>,
 }
 
 /// The policies of the cluster.
 pub(crate) async fn list(visitor: Visitor) -> Answer {
-    let request = ListPoliciesRequest { limit: ROWS, ..Default::default() };
-    let policies = visitor.api.ask(request).await?.policies;
+    let policies =
+        Listing::read(&visitor.api, "policies", &visitor.query, ListPoliciesRequest::default())
+            .await?;
     Ok(html(&Policies { frame: Frame::of(&visitor), policies })?)
 }
 
@@ -47,6 +50,8 @@ struct PolicyPage {
     document: String,
     is_new: bool,
     trial: Trial,
+    /// Its versions if there are several, or why they can't be read.
+    history: Result<Vec<review::Revision>, String>,
 }
 
 impl PolicyPage {
@@ -58,17 +63,23 @@ impl PolicyPage {
 
 /// The editor.
 pub(crate) async fn edit(visitor: Visitor, uri: Uri) -> Answer {
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     let name = query.text("name").to_owned();
+    let mut history = Ok(Vec::new());
     let document = match name.as_str() {
         "" => NEW_POLICY.to_owned(),
         _ => {
             let request = GetPolicyRequest { policy_name: name.clone() };
-            pretty(&visitor.api.ask(request).await?.policy.unwrap_or_default().document)
+            let policy = visitor.api.ask(request).await?.policy.unwrap_or_default();
+            if policy.versions.len() > 1 {
+                history =
+                    review::history(&visitor.api, &policy).await.map_err(|problem| problem.text());
+            }
+            pretty(&policy.document)
         }
     };
     let (frame, is_new) = (Frame::of(&visitor), name.is_empty());
-    Ok(html(&PolicyPage { frame, name, document, is_new, trial: Trial::default() })?)
+    Ok(html(&PolicyPage { frame, name, document, is_new, trial: Trial::default(), history })?)
 }
 
 /// Checks, saves or deletes a policy.
@@ -111,5 +122,12 @@ pub(crate) async fn save(Posted { visitor, form }: Posted) -> Answer {
             Err(status) => trial.problem = Problem::from(status).shown()?,
         }
     }
-    Ok(html(&PolicyPage { frame: Frame::of(&visitor), name, document, is_new, trial })?)
+    Ok(html(&PolicyPage {
+        frame: Frame::of(&visitor),
+        name,
+        document,
+        is_new,
+        trial,
+        history: Ok(Vec::new()),
+    })?)
 }

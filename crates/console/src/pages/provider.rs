@@ -4,6 +4,8 @@
 //! for a session of a role. What ties the steps together is in a cookie, which the browser also sends when it comes
 //! from another site. So nobody can use up memory of this node by beginning.
 
+pub(crate) mod roles;
+
 use std::time::{Duration, Instant};
 
 use askama::Template;
@@ -14,7 +16,9 @@ use axum::{
 use data_encoding::BASE64URL_NOPAD;
 use http::{Uri, header};
 use parking_lot::Mutex;
-use strongroom_oidc::{Attempt, Endpoints, FetchError, Login, Source, authenticated_at, name_of};
+use strongroom_oidc::{
+    Attempt, Endpoints, FetchError, Login, Source, authenticated_at, session_name,
+};
 use strongroom_secmem::SecretText;
 use strongroom_wire::v1::{AssumeRoleWithWebIdentityRequest, NodeState};
 
@@ -32,8 +36,6 @@ use crate::{
 const ENDPOINTS_KEPT: Duration = Duration::from_secs(10 * 60);
 /// Who gave credentials to the provider within this time has proved who it is, seconds.
 const RECENT: u64 = 5 * 60;
-/// Longest name of a session.
-const NAME_MAX: usize = 64;
 
 /// After a failure, the provider is asked again after this time: each try can take long.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -79,6 +81,7 @@ fn login<'a>(provider: &'a SignInProvider, redirect_uri: &'a str) -> Login<'a> {
         client_id: &provider.client_id,
         client_secret: provider.client_secret.expose(),
         redirect_uri,
+        scopes: &provider.scopes,
     }
 }
 
@@ -105,7 +108,7 @@ pub(crate) async fn begin(State(app): State<App>, uri: Uri) -> Answer {
     let Some(provider) = app.provider() else {
         return Err(Problem::not_found("this console has no identity provider"));
     };
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     let attempt = Attempt { state: random_text(), nonce: random_text(), verifier: random_text() };
     let endpoints = app.endpoints().get(provider).await?;
     let back = redirect_uri(&app);
@@ -133,7 +136,7 @@ pub(crate) async fn finish(State(app): State<App>, request: axum::extract::Reque
     let Some(provider) = app.provider() else {
         return Err(Problem::not_found("this console has no identity provider"));
     };
-    let query = Form::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&parts.uri);
     let known = cookie(&parts.headers, &cookie_of(&app)).as_deref().and_then(read);
     let Some((attempt, next)) = known.filter(|(it, _)| it.state == query.text("state")) else {
         return Err(Problem::refused(
@@ -153,37 +156,46 @@ pub(crate) async fn finish(State(app): State<App>, request: axum::extract::Reque
     let token = token.map_err(|error| unavailable(&error))?;
     let token = token
         .ok_or_else(|| Problem::refused("The identity provider sent no token for this sign-in."))?;
+    let role = match &provider.role {
+        Some(role) => role.clone(),
+        None => match roles::offered(&app.api(&parts), &token).await?.as_slice() {
+            [only] => only.arn.clone(),
+            _ => return roles::ask(&app, token, &next),
+        },
+    };
+    enter(&app, &parts, token, role, &next).await
+}
+
+/// Exchanges the provider's token for a session of `role`.
+async fn enter(
+    app: &App,
+    parts: &http::request::Parts,
+    token: String,
+    role: String,
+    next: &str,
+) -> Answer {
     let now = text::now_ms() / 1000;
     let is_recent = authenticated_at(&token).is_some_and(|at| now < at.saturating_add(RECENT));
     let request = AssumeRoleWithWebIdentityRequest {
-        role: provider.role.clone(),
+        role,
         session_name: session_name(&token),
         web_identity_token: token,
         ..Default::default()
     };
-    let session = app.api(&parts).ask(request).await?;
+    let session = app.api(parts).ask(request).await?;
     let credential = SecretText::take_from(session.token);
     let copy = SecretText::take_from(credential.expose().to_owned());
-    let who = app.api(&parts).with(std::sync::Arc::new(copy)).sign_in().await?;
+    let who = app.api(parts).with(std::sync::Arc::new(copy)).sign_in().await?;
     // The cluster has verified the token by now.
     let id = app.sessions().begin_federated(credential, who, is_recent);
     app.end_if_sealed(&id);
     let rules = "Path=/; Secure; HttpOnly; SameSite=";
     let cookies = [
-        (header::SET_COOKIE, format!("{}={id}; {rules}Strict", cookie_name(&app))),
-        (header::SET_COOKIE, format!("{}=; {rules}Lax; Max-Age=0", cookie_of(&app))),
+        (header::SET_COOKIE, format!("{}={id}; {rules}Strict", cookie_name(app))),
+        (header::SET_COOKIE, format!("{}=; {rules}Lax; Max-Age=0", cookie_of(app))),
     ];
-    let page = html(&SignedIn { next: &next })?;
+    let page = html(&SignedIn { next })?;
     Ok((AppendHeaders(cookies), page).into_response())
-}
-
-/// A name for the audit log, in the characters that AWS allows.
-fn session_name(token: &str) -> String {
-    let name = name_of(token).unwrap_or_default();
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "_+=,.@-".contains(c);
-    let name = name.chars().map(|c| if allowed(c) { c } else { '-' });
-    let name: String = name.take(NAME_MAX).collect();
-    if name.len() < 2 { format!("console-{name}") } else { name }
 }
 
 #[cfg(test)]

@@ -93,7 +93,7 @@ pub(crate) async fn page(State(app): State<App>, parts: http::request::Parts) ->
     if app.this_node().state != NodeState::Unsealed {
         return Ok(Redirect::to(CEREMONY).into_response());
     }
-    let query = Form::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&parts.uri);
     let mut page = Page::new(&app, &query, "");
     if !page.rekey_id.is_empty() {
         page.read_terms(&app.api(&parts)).await;

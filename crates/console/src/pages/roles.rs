@@ -11,6 +11,7 @@ use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
+    pages::review::Review,
     pages::{
         Frame,
         access::policies_without,
@@ -43,8 +44,9 @@ struct Page {
     trust_policy: String,
     /// Those that it does not have.
     policies: Vec<String>,
-    sessions: Vec<Session>,
+    sessions: Option<Vec<Session>>,
     trial: Trial,
+    review: Option<Review>,
 }
 
 impl Page {
@@ -56,7 +58,16 @@ impl Page {
 fn new(visitor: &Visitor, trial: Trial) -> Answer {
     let trust_policy = NEW_TRUST.replace("ISSUER", &issuer(&visitor.session.who.arn));
     let (frame, (role, policies, sessions)) = (Frame::of(visitor), <_>::default());
-    Ok(html(&Page { frame, is_new: true, role, trust_policy, policies, sessions, trial })?)
+    Ok(html(&Page {
+        frame,
+        is_new: true,
+        review: None,
+        role,
+        trust_policy,
+        policies,
+        sessions,
+        trial,
+    })?)
 }
 
 /// What ARNs of users begin with, from any ARN of the cluster.
@@ -84,6 +95,7 @@ pub(crate) async fn create(Posted { visitor, form }: Posted) -> Answer {
         max_session_seconds: seconds(&form).unwrap_or_default(),
         description: form.trimmed("description").to_owned(),
         path: form.trimmed("path").to_owned(),
+        ..Default::default()
     };
     match visitor.api.ask(request).await {
         Ok(answer) => {
@@ -113,15 +125,14 @@ pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>) -> Answer {
 async fn show(visitor: &Visitor, id: String, trial: Trial) -> Answer {
     let role = visitor.api.ask(GetRoleRequest { role: id }).await?.role.unwrap_or_default();
     let held = role.principal.as_ref().map(|it| it.policy_names.clone()).unwrap_or_default();
-    let policies = policies_without(&visitor.api, &held).await;
+    let policies = policies_without(&visitor.api, &held).await?;
     let (frame, trust_policy, mut sessions) =
-        (Frame::of(visitor), pretty(&role.trust_policy), Vec::new());
+        (Frame::of(visitor), pretty(&role.trust_policy), None);
+    let review = Some(Review::of(visitor, &role.principal.clone().unwrap_or_default()).await?);
     if let Some(principal) = role.principal.as_ref().filter(|_| frame.may("ListEvents")) {
-        sessions = credentials::sessions(&visitor.api, principal, crate::text::now_ms())
-            .await
-            .unwrap_or_default();
+        sessions = credentials::sessions(&visitor.api, principal, crate::text::now_ms()).await.ok();
     }
-    Ok(html(&Page { frame, is_new: false, role, trust_policy, policies, sessions, trial })?)
+    Ok(html(&Page { frame, is_new: false, review, role, trust_policy, policies, sessions, trial })?)
 }
 
 /// Changes a role.

@@ -45,7 +45,7 @@ fn show(app: &App, next: &str, problem: &str) -> Answer {
 
 /// The form.
 pub(crate) async fn page(State(app): State<App>, uri: Uri) -> Answer {
-    let query = Form::parse(uri.query().unwrap_or_default().as_bytes());
+    let query = Form::of_query(&uri);
     let problem = match query.has("ended") {
         true => {
             "Your credentials are no longer valid: they have expired, or somebody revoked them."

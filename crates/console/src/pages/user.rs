@@ -11,14 +11,9 @@ use strongroom_wire::v1::*;
 
 use crate::{
     form::Form,
-    pages::{
-        Frame,
-        access::{ROWS, policies_without},
-        html,
-        key::encoded,
-        secret,
-        trial::Trial,
-    },
+    listing::Listing,
+    pages::review::Review,
+    pages::{Frame, access::policies_without, html, key::encoded, secret, trial::Trial},
     problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
@@ -29,9 +24,11 @@ use crate::{
 struct Page {
     frame: Frame,
     user: User,
-    access_keys: Vec<AccessKeyMetadata>,
-    tokens: Vec<TokenMetadata>,
-    sessions: Vec<Session>,
+    /// `None`: the visitor may not list them.
+    access_keys: Option<Vec<AccessKeyMetadata>>,
+    review: Review,
+    tokens: Listing<TokenMetadata>,
+    sessions: Option<Vec<Session>>,
     policies: Vec<String>,
     groups: Vec<String>,
     trial: Trial,
@@ -40,8 +37,7 @@ struct Page {
 /// The page.
 pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> Answer {
     let (api, frame) = (&visitor.api, Frame::of(&visitor));
-    let mut trial =
-        Trial { form: Form::parse(uri.query().unwrap_or_default().as_bytes()), ..Trial::default() };
+    let mut trial = Trial { form: Form::of_query(&uri), ..Trial::default() };
     if trial.form.has("simulate") {
         let (principal, key_id) = (id.clone(), trial.form.trimmed("simulate").to_owned());
         trial
@@ -49,24 +45,37 @@ pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> 
             .await;
     }
     let user = api.ask(GetUserRequest { principal: id.clone() }).await?.user.unwrap_or_default();
-    let groups = api.ask(ListGroupsRequest { limit: ROWS, ..Default::default() }).await;
-    let groups = groups.map(|answer| answer.groups).unwrap_or_default().into_iter();
-    let groups = groups
-        .map(|group| group.group_name)
-        .filter(|name| !user.group_names.contains(name))
-        .collect();
-    let policies = policies_without(api, &user.policy_names).await;
-    let (access_keys, tokens, sessions) = <_>::default();
-    let mut page = Page { frame, user, access_keys, tokens, sessions, policies, groups, trial };
+    let groups =
+        crate::listing::names_without(api, ListGroupsRequest::default(), &user.group_names).await?;
+    let review = Review::of(&visitor, &user).await?;
+    let policies = policies_without(api, &user.policy_names).await?;
+    let tokens = Listing::of("tokens", &visitor.query, Vec::new());
+    let mut page = Page {
+        frame,
+        user,
+        access_keys: None,
+        review,
+        tokens,
+        sessions: None,
+        policies,
+        groups,
+        trial,
+    };
     if page.frame.may("ListAccessKeys") {
-        page.access_keys = api.ask(ListAccessKeysRequest { principal: id }).await?.access_keys;
+        page.access_keys = match api.ask(ListAccessKeysRequest { principal: id }).await {
+            Err(status) if status.code() == tonic::Code::PermissionDenied => None,
+            answer => Some(answer?.access_keys),
+        };
     }
     if page.frame.may("ListTokens") {
-        page.tokens = credentials::tokens(api, &page.user).await?;
+        match credentials::tokens(api, &page.user).await {
+            Ok(tokens) => page.tokens = Listing::of("tokens", &visitor.query, tokens),
+            Err(problem) if problem.is_denied() => page.tokens.gap = Some("You may not list them."),
+            Err(problem) => return Err(problem),
+        }
     }
     if page.frame.may("ListEvents") {
-        page.sessions =
-            credentials::sessions(api, &page.user, text::now_ms()).await.unwrap_or_default();
+        page.sessions = credentials::sessions(api, &page.user, text::now_ms()).await.ok();
     }
     Ok(html(&page)?)
 }

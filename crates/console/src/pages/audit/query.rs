@@ -25,7 +25,7 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) fn read(uri: &Uri) -> Self {
-        let form = Form::parse(uri.query().unwrap_or_default().as_bytes());
+        let form = Form::of_query(uri);
         let text = |name: &str| form.trimmed(name).to_owned();
         Self {
             key: text("key"),

@@ -1,0 +1,220 @@
+//! Sorted pages of a list, with a search.
+//!
+//! The API lists rows in the order of their hidden names. So each page reads the whole list, and keeps
+//! only the rows that it shows.
+
+mod rows;
+
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+use strongroom_admin_workflows::Rpc;
+use strongroom_wire::v1::*;
+
+use crate::{api::Api, form::Form, problem::Problem};
+
+const ROWS: usize = 100;
+const READ_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A request for a list that comes in pages.
+pub(crate) trait Paged: Rpc {
+    type Row: Row;
+
+    fn at(&self, marker: String) -> Self;
+
+    fn split(response: Self::Response) -> (Vec<Self::Row>, String);
+}
+
+macro_rules! paged {
+    ($($request:ty => $field:ident: $row:ty, $limit:literal;)*) => {$(
+        impl Paged for $request {
+            type Row = $row;
+
+            fn at(&self, marker: String) -> Self {
+                Self { marker, limit: $limit, ..self.clone() }
+            }
+
+            fn split(response: Self::Response) -> (Vec<$row>, String) {
+                (response.$field, response.next_marker)
+            }
+        }
+    )*};
+}
+
+paged! {
+    ListGrantsRequest => grants: GrantListEntry, 100;
+    ListGroupsRequest => groups: Group, 1000;
+    ListKeyRotationsRequest => rotations: KeyRotation, 1000;
+    ListPoliciesRequest => policies: Policy, 1000;
+    ListRolesRequest => roles: IamRole, 1000;
+    ListUsersRequest => users: User, 1000;
+}
+
+pub(crate) trait Row: Send {
+    /// What it is sorted by. No other row has the same.
+    fn position(&self) -> String;
+
+    /// What else a search finds it by.
+    fn words(&self) -> String;
+}
+
+/// Calls `see` for each row. Returns why that were not all, in a sentence.
+pub(crate) async fn each<R: Paged>(
+    api: &Api,
+    request: R,
+    mut see: impl FnMut(R::Row),
+) -> Result<Option<&'static str>, Problem> {
+    let began = Instant::now();
+    let mut marker = String::new();
+    while began.elapsed() < READ_TIME_MAX {
+        let rows;
+        (rows, marker) = match api.ask(request.at(marker)).await.map_err(Problem::from) {
+            Err(problem) if problem.is_denied() => return Ok(Some(DENIED)),
+            response => R::split(response?),
+        };
+        rows.into_iter().for_each(&mut see);
+        if marker.is_empty() {
+            return Ok(None);
+        }
+    }
+    Ok(Some(
+        "The list is too long to read here, so this is only a part. The command line shows all.",
+    ))
+}
+
+const DENIED: &str = "You may not list them.";
+
+/// The names for a menu, sorted, without those in `held`.
+pub(crate) async fn names_without<R: Paged>(
+    api: &Api,
+    request: R,
+    held: &[String],
+) -> Result<Vec<String>, Problem> {
+    let mut names = Vec::new();
+    each(api, request, |row| names.push(row.position())).await?;
+    names.retain(|name| !held.contains(name));
+    names.sort_by_cached_key(|name| order(name));
+    Ok(names)
+}
+
+fn order(position: &str) -> (String, String) {
+    (position.to_lowercase(), position.to_owned())
+}
+
+/// One page. `search.html` and `pages.html` show its controls.
+pub(crate) struct Listing<T> {
+    /// Of the list, and of its search in the query.
+    pub(crate) name: &'static str,
+    pub(crate) gap: Option<&'static str>,
+    query: Form,
+    rows: BTreeMap<(String, String), T>,
+    /// Rows that match, and those of them on earlier pages.
+    matches: usize,
+    earlier: usize,
+}
+
+impl<T: Row> Listing<T> {
+    pub(crate) fn of(name: &'static str, query: &Form, rows: Vec<T>) -> Self {
+        let mut listing = Self {
+            name,
+            gap: None,
+            query: query.clone(),
+            rows: BTreeMap::new(),
+            matches: 0,
+            earlier: 0,
+        };
+        rows.into_iter().for_each(|row| listing.add(row));
+        listing
+    }
+
+    pub(crate) async fn read(
+        api: &Api,
+        name: &'static str,
+        query: &Form,
+        request: impl Paged<Row = T>,
+    ) -> Result<Self, Problem> {
+        let mut listing = Self::of(name, query, Vec::new());
+        listing.gap = each(api, request, |row| listing.add(row)).await?;
+        Ok(listing)
+    }
+
+    fn add(&mut self, row: T) {
+        let position = row.position();
+        let text = format!("{position} {}", row.words()).to_lowercase();
+        if !self.search().to_lowercase().split_whitespace().all(|word| text.contains(word)) {
+            return;
+        }
+        self.matches += 1;
+        if order(&position) <= order(self.query.text(&self.cursor())) {
+            self.earlier += 1;
+            return;
+        }
+        self.rows.insert(order(&position), row);
+        if self.rows.len() > ROWS {
+            self.rows.pop_last();
+        }
+    }
+
+    fn cursor(&self) -> String {
+        format!("{}_after", self.name)
+    }
+
+    pub(crate) fn rows(&self) -> Vec<&T> {
+        self.rows.values().collect()
+    }
+
+    pub(crate) fn search(&self) -> &str {
+        self.query.trimmed(self.name)
+    }
+
+    pub(crate) fn is_denied(&self) -> bool {
+        self.gap == Some(DENIED)
+    }
+
+    /// The parts of the query that a new search keeps.
+    pub(crate) fn kept(&self) -> Vec<(&str, &str)> {
+        self.query.pairs_without(&[self.name, &self.cursor()])
+    }
+
+    /// Why there are no rows. `none` is for a list that has none at all.
+    pub(crate) fn emptiness(&self, none: &'static str) -> &'static str {
+        match self.gap {
+            Some(gap) => gap,
+            None if self.matches > 0 => "There are no more.",
+            None if self.search().is_empty() => none,
+            None => "Nothing matches.",
+        }
+    }
+
+    /// Empty if this page has all.
+    pub(crate) fn extent(&self) -> String {
+        if self.rows.is_empty() || (self.rows.len() == self.matches && self.gap.is_none()) {
+            return String::new();
+        }
+        format!(
+            "{} to {} of {}. {}",
+            self.earlier + 1,
+            self.earlier + self.rows.len(),
+            self.matches,
+            self.gap.unwrap_or_default()
+        )
+    }
+
+    pub(crate) fn first_page(&self) -> Option<String> {
+        (self.earlier > 0).then(|| self.link(""))
+    }
+
+    pub(crate) fn next_page(&self) -> Option<String> {
+        let ((_, last), _) = self.rows.last_key_value()?;
+        (self.earlier + self.rows.len() < self.matches).then(|| self.link(last))
+    }
+
+    fn link(&self, after: &str) -> String {
+        let cursor = self.cursor();
+        let mut query = form_urlencoded::Serializer::new(String::new());
+        query.extend_pairs(self.query.pairs_without(&[&cursor])).append_pair(&cursor, after);
+        format!("?{}#{}", query.finish(), self.name)
+    }
+}

@@ -1,0 +1,64 @@
+//! The rights of a user, role or group that no attached policy shows.
+
+use strongroom_admin_workflows::{names::Aliases, review};
+use strongroom_wire::v1::{GetInlinePolicyRequest, GrantListEntry, User};
+
+use crate::{api::Api, listing::Listing, pages::key::pretty, problem::Problem, visitor::Visitor};
+
+/// For `inline.html`.
+pub(crate) struct Inline {
+    pub(crate) name: String,
+    /// Or why it can't be read.
+    pub(crate) document: String,
+}
+
+impl Inline {
+    pub(crate) async fn all(
+        api: &Api,
+        holder: &str,
+        names: &[String],
+    ) -> Result<Vec<Self>, Problem> {
+        let mut all = Vec::new();
+        for name in names {
+            let request =
+                GetInlinePolicyRequest { holder: holder.to_owned(), policy_name: name.clone() };
+            let document = match api.ask(request).await {
+                Ok(answer) => pretty(&answer.document),
+                Err(status) => Problem::from(status).shown()?,
+            };
+            all.push(Self { name: name.clone(), document });
+        }
+        Ok(all)
+    }
+}
+
+/// For `review.html`.
+pub(crate) struct Review {
+    pub(crate) inline: Vec<Inline>,
+    pub(crate) grants: Listing<GrantListEntry>,
+    aliases: Aliases,
+}
+
+impl Review {
+    pub(crate) async fn of(visitor: &Visitor, principal: &User) -> Result<Self, Problem> {
+        let api = &visitor.api;
+        let found = review::grants(api, principal).await?;
+        let mut grants = Listing::of("grants", &visitor.query, found.shown);
+        grants.gap = found.gap.map(|_| "It may have grants that you can't see.");
+        let keys = grants.rows().into_iter().map(|grant| key_id(grant).to_owned()).collect();
+        Ok(Self {
+            inline: Inline::all(api, &principal.principal_id, &principal.inline_policy_names)
+                .await?,
+            aliases: Aliases::of(api, keys).await,
+            grants,
+        })
+    }
+
+    pub(crate) fn key_label(&self, grant: &GrantListEntry) -> String {
+        self.aliases.label(key_id(grant))
+    }
+}
+
+pub(crate) fn key_id(grant: &GrantListEntry) -> &str {
+    grant.key_arn.rsplit('/').next().unwrap_or_default()
+}
