@@ -124,6 +124,10 @@ reasons! {
     OwnChange = 149, "OWN_CHANGE";
     /// Somebody else created the credentials, and may have a copy.
     SharedCredentials = 150, "SHARED_CREDENTIALS";
+    /// A policy has this name.
+    PolicyExists = 151, "POLICY_EXISTS";
+    /// An identity provider has this URL.
+    IdentityProviderExists = 152, "IDENTITY_PROVIDER_EXISTS";
 
     /// No such key.
     KeyNotFound = 192, "KEY_NOT_FOUND";

@@ -198,8 +198,7 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await follow(page, "Denied requests");
   await follow(page, "Why, and how to allow it");
   await sees(page, "allows it");
-  await follow(page, "Allow it");
-  await click(page, "Give access");
+  await click(page, "Allow it");
   await sees(page, "checkout has the grant.");
   strongroom(application, "decrypt", "--in", blob);
 

@@ -39,10 +39,10 @@ async fn a_file_is_applied_once_and_what_differs_is_put_right_without_deleting()
     };
     let orders = id("alias/orders");
     assert_eq!(orders, id("alias/invoices"));
-    // As after a run that was killed before it had set the alias.
+    // A key that lost its alias is not taken for a new one.
     shell.says("alias delete alias/orders", 0, "");
     applies(&page, "", 0, "Changes made");
-    assert_eq!(id("alias/orders"), orders);
+    assert_ne!(id("alias/orders"), orders);
 
     let policy = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"000000000000"},"Action":"kms:*","Resource":"*"}}"#;
     let changed = format!(
@@ -59,6 +59,12 @@ async fn a_file_is_applied_once_and_what_differs_is_put_right_without_deleting()
         ("[keys.releases]\nspec = 'RSA_2048'", "another spec"),
         ("[users.x]\npolicies = ['missing']", "has the policy missing"),
         ("[keys.x]\nrotate = 1", "unknown field `rotate`"),
+        ("[users.'a b']", "its name"),
+        ("[users.x]\ntags.'aws:a' = 'b'", "user x"),
+        ("[keys.x]\nspec = 'HMAC_256'\nusage = 'SIGN_VERIFY'", "key alias/x"),
+        ("[keys.orders]\nrotation_days = 100", "not enabled"),
+        ("grants.a = { user = 'nobody', operations = ['Decrypt'] }", "user or role nobody"),
+        ("grants.a = { user = 'orders', operations = ['Sign'] }", "no operation of this key"),
         ("[keys.'a b']", "can't be an alias"),
         ("[keys.'alias/new']", "twice"),
         ("[policies]\nx = '{\"Statement\": 1}'", "policy x"),
@@ -67,6 +73,7 @@ async fn a_file_is_applied_once_and_what_differs_is_put_right_without_deleting()
     ] {
         applies(&format!("[keys.new]\n{text}"), "", 1, said);
     }
+    applies(r#"{"users": {"a": {"boundary": "orders"}, "a": {}}}"#, "", 1, "is there twice");
     shell.says("key describe alias/new", 1, "NOT_FOUND");
 
     shell.says(
@@ -135,4 +142,53 @@ async fn a_ciphertext_of_one_development_server_opens_in_the_next() {
         with_new_server(folder, "second", "decrypt --key-id alias/test --in blob").await,
         b"stored"
     );
+}
+
+const OWNED: &str = r#"
+owner = "platform"
+policies.allow.Statement = { Effect = "Allow", Action = "kms:Sign", Resource = "*" }
+policies.limit.Statement = { Effect = "Allow", Action = "kms:Sign", Resource = "*" }
+policies.deny.Statement = { Effect = "Deny", Action = "kms:Sign", Resource = "*" }
+groups.allowed.policies = ["allow"]
+groups.denied.policies = ["deny"]
+users.leaver = { policies = ["deny"], groups = ["denied"], boundary = "limit", tags.a = "b" }
+users.earlier = { policies = ["allow"], groups = ["allowed", "denied"], boundary = "limit" }
+roles.night.trust.Statement = { Effect = "Allow", Action = "sts:AssumeRole", Principal.AWS = "000000000000" }
+keys.orders.grants.read = { user = "earlier", operations = ["Decrypt"], context_subset.tenant = "a" }
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pruning_deletes_only_what_the_file_created_and_lifts_no_limit() {
+    let cluster = Cluster::builder("prune").nodes(1).serving().await.unwrap();
+    let token = cluster.ceremony().administrator_token;
+    let shell = Shell::new(&cluster, &token);
+    let applies = |text: &str, flags: &str, code, said: &str| {
+        fs::write(cluster.folder().join("file"), text).unwrap();
+        shell.says(&format!("apply file {flags}"), code, said)
+    };
+    shell.says("user create earlier", 0, "");
+    applies(OWNED, "--check", 3, "create the grant read");
+    applies(OWNED, "--prune", 0, "Changes made");
+    applies(OWNED, "--prune --check", 0, SAME);
+    applies(&OWNED.replace("Decrypt", "Encrypt"), "--prune", 0, "replace the grant read");
+    assert!(!shell.says("user show earlier", 0, "Encrypt").contains("Decrypt"));
+    shell.says("access-key create leaver", 0, "");
+    shell.says("grant create orders --user earlier --operation DescribeKey", 0, "");
+
+    applies("[users.x]", "--prune", 1, "needs a line");
+    applies("owner = 'other'", "--prune", 0, SAME);
+    applies("owner = 'other'\n[users.leaver]", "--prune", 1, "the owner platform");
+    let empty = "owner = 'platform'";
+    applies(empty, "--check", 0, SAME);
+    applies(empty, "--prune", 0, "Changes made: 5");
+    applies(empty, "--prune --check", 0, "it has a Deny for earlier");
+
+    for gone in ["user show leaver", "role show night", "group show allowed", "policy show allow"] {
+        shell.says(gone, 1, "NOT_FOUND");
+    }
+    shell.says("group show denied", 0, "policies: deny");
+    shell.says("user show earlier", 0, "limit");
+    assert!(!shell.says("grant list orders", 0, "DescribeKey").contains("Encrypt"));
+    applies(OWNED, "--prune", 0, "user leaver: create");
+    cluster.finish().await.unwrap();
 }

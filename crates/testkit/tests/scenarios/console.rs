@@ -1,5 +1,7 @@
 //! The console in a real browser: from a new cluster to its keys, users and audit log.
 
+mod login;
+
 use std::{
     path::{Path, PathBuf},
     process::{Command, Stdio},

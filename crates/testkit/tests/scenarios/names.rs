@@ -293,7 +293,12 @@ async fn aliases_and_tags_have_aws_s_limits_and_pages() {
     for of in ["", &key_id] {
         let (mut names, mut sizes, mut marker) = (BTreeSet::new(), Vec::new(), String::new());
         loop {
-            let request = ListAliasesRequest { key_id: of.to_owned(), limit: 20, marker };
+            let request = ListAliasesRequest {
+                key_id: of.to_owned(),
+                limit: 20,
+                marker,
+                ..Default::default()
+            };
             let page = administrator.keys().list_aliases(request).await.explain("a page").unwrap();
             let page = page.into_inner();
             sizes.push(page.aliases.len());

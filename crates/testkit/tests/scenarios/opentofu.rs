@@ -141,3 +141,35 @@ async fn replicas_are_imported_and_the_other_resources_are_refused_as_the_page_s
     west.finish().await.unwrap();
     east.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_module_with_iam_is_applied_changed_destroyed_and_applied_again() {
+    if skip_without("tofu") {
+        return;
+    }
+    let cluster = Cluster::builder("opentofu-iam").serving().await.unwrap();
+    let client = client(&cluster, "local").await;
+    crate::programs::allow_iam(&cluster, "laptop").await;
+    let project = Project::new(&cluster, &client);
+    project.write("iam.tf", include_str!("../opentofu/iam.tf"));
+    project.tofu("fmt -check -diff", 0);
+
+    let applies = async |round: u32| {
+        project.write("terraform.tfvars.json", &json!({ "round": round }).to_string());
+        project.converge();
+        let module: Value = project.tofu("output -json module", 0).parse().unwrap();
+        let user = cluster.node(1).caller().with_token(module["credentials"].as_str().unwrap());
+        let decrypt = json!({ "ciphertext_blob": module["ciphertext"] });
+        user.call("Crypto/Decrypt", decrypt.clone()).await.unwrap_err();
+
+        let assume = json!({ "role": module["role"], "session_name": "test" });
+        let session = user.call("Access/AssumeRole", assume).await.unwrap();
+        let role = user.with_token(session["token"].as_str().unwrap());
+        assert_eq!(role.call("Crypto/Decrypt", decrypt).await.unwrap()["plaintext"], "aGk=");
+    };
+    applies(1).await;
+    applies(2).await;
+    project.tofu("destroy -auto-approve", 0);
+    applies(1).await;
+    cluster.finish().await.unwrap();
+}

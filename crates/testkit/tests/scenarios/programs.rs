@@ -37,7 +37,7 @@ pub(crate) struct Programs {
     /// Their source.
     source: PathBuf,
     /// `PATH` with the installed programs first.
-    path: String,
+    pub(crate) path: String,
 }
 
 impl Programs {
@@ -139,6 +139,7 @@ pub(crate) fn as_client<'a>(
     }
     command
         .env("AWS_ENDPOINT_URL_KMS", &client.endpoint)
+        .env("AWS_ENDPOINT_URL_IAM", &client.endpoint)
         .env("AWS_ENDPOINT_URL_STS", &client.endpoint)
         .env("AWS_ACCESS_KEY_ID", &client.id)
         .env("AWS_SECRET_ACCESS_KEY", &client.secret)
@@ -146,4 +147,11 @@ pub(crate) fn as_client<'a>(
         .env("AWS_DEFAULT_REGION", &client.region)
         .env("AWS_EC2_METADATA_DISABLED", "true")
         .env("AWS_CA_BUNDLE", cluster.pki().ca_path())
+}
+
+/// Lets `user` make every call of IAM.
+pub(crate) async fn allow_iam(cluster: &Cluster, user: &str) {
+    let document = r#"{"Statement": {"Effect": "Allow", "Action": "iam:*", "Resource": "*"}}"#;
+    let request = serde_json::json!({ "holder": user, "policy_name": "iam", "document": document });
+    cluster.administrator(cluster.node(1)).call("Iam/PutInlinePolicy", request).await.unwrap();
 }

@@ -1,13 +1,17 @@
 //! Whatever can narrow a right is obeyed, or refused by name.
 
+mod advice;
 mod completion;
 mod conditions;
 mod explanations;
+mod iam_upgrade;
 mod keys;
 mod lenient;
 mod manual;
+mod reused_names;
 mod second_person;
 mod sessions;
+mod teams;
 mod upgraded;
 mod versions;
 

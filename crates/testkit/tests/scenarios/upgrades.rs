@@ -8,7 +8,7 @@ use crate::no_failed_calls::Callers;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The program of an earlier release. `cargo xtask test upgrade` builds it and sets this.
-const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
+pub(crate) const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
 /// The same for the release 0.8.0, and `cargo xtask test upgrade-0.8`.
 pub(crate) const RELEASE_0_8: &str = "STRONGROOM_PROGRAM_0_8";
 

@@ -117,6 +117,11 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest { name: "membership", tests: &["membership::", "multi_region::"], needs: &[] },
     LongTest { name: "no-failed-calls", tests: &["no_failed_calls::"], needs: &[] },
+    LongTest {
+        name: "login",
+        tests: &["console::login::"],
+        needs: &[Program::NodeJs, Program::Chromium, Program::Python],
+    },
     LongTest { name: "opentofu", tests: &["opentofu::"], needs: &[Program::OpenTofu] },
     LongTest { name: "proxies", tests: &["proxies::"], needs: &[Program::Proxies] },
     LongTest { name: "releases", tests: &["releases::what_the_other_releases"], needs: &[] },
@@ -153,7 +158,11 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[Program::Unsealers],
     },
-    LongTest { name: UPGRADE, tests: &["upgrades::a_cluster_of_an_earlier"], needs: &[] },
+    LongTest {
+        name: UPGRADE,
+        tests: &["upgrades::a_cluster_of_an_earlier", "rights::iam_upgrade::"],
+        needs: &[],
+    },
     LongTest {
         name: UPGRADE_0_8,
         tests: &["upgrades::a_cluster_of_0_8", "rights::upgraded::lint_names"],

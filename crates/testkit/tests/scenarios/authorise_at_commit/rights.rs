@@ -49,7 +49,12 @@ impl Rights {
         put_policy(by, ALL, "kms:*").await?;
         put_policy(by, CHANGING, "kms:ListKeys").await?;
         let group_name = GROUP.to_owned();
-        by.policies().create_group(CreateGroupRequest { group_name: group_name.clone() }).await?;
+        by.policies()
+            .create_group(CreateGroupRequest {
+                group_name: group_name.clone(),
+                ..Default::default()
+            })
+            .await?;
         attach(by, ALL, attach_policy_request::Holder::GroupName(group_name)).await?;
         attach(by, CHANGING, attach_policy_request::Holder::Principal(USER.to_owned())).await?;
         let key_id = key_id.to_owned();

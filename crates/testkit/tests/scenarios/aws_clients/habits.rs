@@ -30,7 +30,8 @@ async fn foreign_request_ids_certificates_regions_and_services_get_fitting_answe
         }
         let global = AwsClient { region: "us-east-1".to_owned(), ..client.clone() };
         assert_eq!(global.sts("Action=GetCallerIdentity&Version=2011-06-15").await.unwrap().0, 200);
-        let (status, xml) = client.query("iam", "Action=GetUser&Version=2010-05-08").await.unwrap();
+        let (status, xml) =
+            client.query("iam", "Action=CreateLoginProfile&Version=2010-05-08").await.unwrap();
         assert!(status == 400 && xml.contains("<Code>InvalidAction</Code>"), "{xml}");
         let upload = client.s3("PUT", "/bucket/object", &[], "content").await.unwrap_err();
         assert!(upload.to_string().starts_with("400 InvalidAction"), "{upload}");

@@ -51,3 +51,12 @@ async fn programs_for_aws_kms_work_through_a_front() {
     programs.run_all(&PROGRAMS, &site.cluster, &site.client, ("TEST_ROLE_ARN", &role));
     site.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_for_iam_work_through_a_front() {
+    let Some(programs) = Programs::install() else { return };
+    let site = Site::new("iam-programs").await;
+    crate::programs::allow_iam(&site.cluster, "laptop").await;
+    programs.run_all(&["iam.py"], &site.cluster, &site.client, ("TEST_USER", "laptop"));
+    site.finish().await;
+}

@@ -35,7 +35,7 @@ impl Scribe {
         })
         .await?;
         let made = self.ask(question(), |id| async move {
-            let request = CreateGroupRequest { group_name: NAME.into() };
+            let request = CreateGroupRequest { group_name: NAME.into(), ..Default::default() };
             caller.policies().create_group(request_with_id(id, request)).await?;
             Ok((Value::Nil, ()))
         });

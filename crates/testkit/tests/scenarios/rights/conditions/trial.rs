@@ -197,7 +197,7 @@ impl<'a> Trial<'a> {
             }
             Resource::Role => OF_ROLE.to_owned(),
             Resource::Object => OF_OBJECT.to_owned(),
-            Resource::Any => String::new(),
+            Resource::Any | Resource::Iam(_) => String::new(),
         };
         let own = pairs(&self.case.values);
         let mut values = pairs(&format!("{OF_EVERY_CALL} {of_caller} {of_resource}"));

@@ -1,0 +1,42 @@
+//! The advice for a denial allows no more than the denied request.
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_grant_gets_around_a_condition_and_others_are_for_one_context() {
+    let site = Site::new("advice").await;
+    let shell = Shell::new(&site.cluster, &site.token);
+    let own =
+        json!({ "StringEquals": { "kms:EncryptionContext:tenant": "${aws:PrincipalTag/tenant}" } });
+    let for_tenant = with(allow("kms:Encrypt"), "Condition", own);
+    let plain_key = site.key(json!({})).await;
+    let guarded_key = site.key(json!({ "policy": key_policy(for_tenant.clone()) })).await;
+    let tenant = site.user("tenant", &for_tenant).await;
+    let other = site.user("other", &allow("kms:ListKeys")).await;
+    shell.says("user tag tenant tenant=a", 0, "");
+    shell.says("user tag other tenant=a", 0, "");
+    let encrypt = async |person: &Person, key: &str, context: Value| {
+        let request = json!({ "key_id": key, "plaintext": "aGk=", "encryption_context": context });
+        person.grpc.call("Crypto/Encrypt", request).await
+    };
+    let explained = || shell.print(&["audit", "explain"]).unwrap().output;
+
+    for (person, key) in [(&tenant, &plain_key), (&other, &guarded_key)] {
+        for (context, actual) in [(json!({}), "no value"), (json!({ "tenant": "b" }), "`b`")] {
+            refused(encrypt(person, key, context).await, DENIED, "");
+            let advice = explained();
+            let mismatch = format!("it expects `a`, and the request has {actual}");
+            assert!(
+                text(&advice["cause"]).contains(&mismatch) && advice["fix"].is_null(),
+                "{advice}"
+            );
+        }
+    }
+
+    refused(encrypt(&other, &plain_key, json!({ "tenant": "a" })).await, DENIED, "");
+    shell.says(&text(&explained()["fix"]).replace("strongroom ", "").replace('\'', ""), 0, "");
+    encrypt(&other, &plain_key, json!({ "tenant": "a" })).await.unwrap();
+    refused(encrypt(&other, &plain_key, json!({})).await, DENIED, "");
+    assert!(explained()["fix"].is_null());
+    site.finish().await;
+}

@@ -1,0 +1,150 @@
+//! Two teams on one cluster: the lead of `shop` manages its own, and reaches nothing of `bank`.
+
+mod every_method;
+
+use std::time::Duration;
+
+use super::*;
+
+struct Team {
+    token: String,
+    lead: Caller,
+    key: String,
+}
+
+impl Team {
+    /// With a key, and a user, role, group and policy `NAME-app`, all made by its lead.
+    async fn create(site: &Site, name: &str) -> Self {
+        let created =
+            Shell::new(&site.cluster, &site.token).print(&["team", "create", name]).unwrap();
+        let token = text(&created.output["token"]);
+        let folder = site.cluster.folder();
+        fs::write(folder.join("all.json"), document(&allow("*"))).unwrap();
+        fs::write(folder.join("trust.json"), document(&trust("AWS", ACCOUNT))).unwrap();
+        let shell = Shell::new(&site.cluster, &token);
+        for line in [
+            "key create --alias TEAM/first --tag team=TEAM",
+            "user create TEAM-app",
+            "group create TEAM-app",
+            "role create TEAM-app --trust trust.json",
+            "policy put TEAM-app all.json",
+            "policy attach TEAM-app --group TEAM-app",
+            "policy attach TEAM-app --role TEAM-app",
+            "policy inline put TEAM-app all.json --user TEAM-app",
+            "group add TEAM-app TEAM-app",
+            "key allow TEAM/first --user TEAM-job",
+        ] {
+            shell.says(&line.replace("TEAM", name), 0, "");
+        }
+        let lead = site.root.clone().with_token(&token);
+        let alias = json!({ "key_id": format!("alias/{name}/first") });
+        let key =
+            text(&lead.call("Keys/DescribeKey", alias).await.unwrap()["key_metadata"]["key_id"]);
+        Self { token, lead, key }
+    }
+}
+
+/// Waits while the caller has had too many denials.
+async fn patiently(caller: &Caller, method: &str, request: &Value) -> Result<Value, Status> {
+    loop {
+        match caller.call(method, request.clone()).await {
+            Err(status) if status.reason() == "DENIAL_LIMIT" => {
+                tokio::time::sleep(Duration::from_millis(200)).await
+            }
+            answer => return answer,
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lead_reviews_its_own_team_and_sees_nothing_of_another() {
+    let site = Site::new("teams-review").await;
+    let shop = Team::create(&site, "shop").await;
+    let bank = Team::create(&site, "bank").await;
+    let item = |key: &str, tenant| json!({ "key_id": key, "plaintext": "aGk=", "encryption_context": { "of": tenant } });
+    let batch = json!({ "items": [item(&bank.key, "bank"), item(&shop.key, "shop")] });
+    let user = site.token("everywhere", "ROLE_USER").await;
+    user.call("Crypto/EncryptBatch", batch).await.unwrap();
+    let blob = user.call("Crypto/Encrypt", item(&bank.key, "bank")).await.unwrap();
+    let moved = json!({
+        "ciphertext_blob": blob["ciphertext_blob"],
+        "source_encryption_context": { "of": "bank" },
+        "destination_key_id": shop.key,
+    });
+    user.call("Crypto/ReEncrypt", moved).await.unwrap();
+
+    let shell = Shell::new(&site.cluster, &shop.token);
+    for (line, own) in [
+        ("key list", shop.key.as_str()),
+        ("alias list", "shop/first"),
+        ("user list", "shop-app"),
+        ("role list", "shop-app"),
+        ("group list", "shop-app"),
+        ("policy list", "shop-app"),
+        ("token list", "shop-lead"),
+        ("user show shop-job", &shop.key),
+        ("key users shop/first", "everywhere"),
+        ("audit list --key-id shop/first", "EncryptBatch"),
+        ("audit list --key-id shop/first", "ReEncrypt"),
+    ] {
+        let said = shell.says(&format!("{line} --output json"), 0, own);
+        assert!(!said.contains("bank") && !said.contains(&bank.key), "{line}: {said}");
+    }
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_known_way_raises_the_rights_of_a_lead() {
+    let site = Site::new("teams-raise").await;
+    let shop = Team::create(&site, "shop").await;
+    let bank = Team::create(&site, "bank").await;
+    let lead_arn = arn("user/teams/shop/shop-lead");
+    site.role("outside", &trust("AWS", &lead_arn), &allow("*")).await;
+    site.token("shop-outsider", "ROLE_ADMINISTRATOR").await;
+
+    // Even what names the lead from outside gives it nothing.
+    let open = json!({ "key_id": bank.key, "policy": key_policy(allow("kms:*")) });
+    bank.lead.call("Keys/PutKeyPolicy", open).await.unwrap();
+    let grant =
+        json!({ "key_id": bank.key, "grantee_principal": lead_arn, "operations": ["Encrypt"] });
+    bank.lead.call("Keys/CreateGrant", grant).await.unwrap();
+
+    // These have `Allow *`, and the session claims to be of the other team.
+    let tags = json!([{ "tag_key": "team", "tag_value": "bank" }]);
+    let assume = json!({ "role": "shop-app", "session_name": "one", "tags": tags });
+    let session = site.person(&shop.lead.call("Access/AssumeRole", assume).await.unwrap());
+    let request = json!({ "principal": "shop-app" });
+    let user = site.person(&shop.lead.call("Access/CreateAccessKey", request).await.unwrap());
+
+    let mut attempts = include_str!("../../../testdata/escalations.txt").to_owned();
+    for (name, value) in [
+        ("$ALL", document(&allow("*"))),
+        ("$TRUST", document(&trust("AWS", ACCOUNT))),
+        ("$OWN_KEY", shop.key),
+        ("$OTHER_KEY", bank.key),
+    ] {
+        attempts = attempts.replace(name, &json!(value).to_string());
+    }
+    let mut failures = Vec::new();
+    for line in attempts.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
+        let (method, request) = line.split_once(' ').unwrap();
+        for caller in [&shop.lead, &user.grpc, &session.grpc] {
+            match patiently(caller, method, &request.parse().unwrap()).await {
+                Err(status) if status.reason() == DENIED => {}
+                other => {
+                    failures.push(format!("{line}: {:?}", other.map(drop).map_err(Refused::from)))
+                }
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+
+    // Not even an administrator gives an outsider what the lead can change.
+    let shell = Shell::new(&site.cluster, &site.token);
+    shell.says("policy attach shop-app --user shop-outsider", 1, "only the team shop");
+    shell.says("group add shop-app shop-outsider", 1, "only the team shop");
+    shell.says("role attach shop-job auditor", 0, "");
+    let request = json!({ "principal": "shop-job" });
+    refused(patiently(&shop.lead, "Access/CreateAccessKey", &request).await, DENIED, "");
+    site.finish().await;
+}

@@ -1,0 +1,93 @@
+//! Every method of the API, with each field that can name something naming the other team's.
+
+use prost_reflect::{DescriptorPool, Kind, MessageDescriptor};
+
+use super::{Team, patiently};
+use crate::rights::*;
+
+/// Methods that a lead may call, or about which no policy decides. They must reveal nothing of others.
+const OPEN: &[&str] = &[
+    "Access/AssumeRoleWithWebIdentity",
+    "Access/GetSessionToken",
+    "Access/ListTokens",
+    "Access/RenewToken",
+    "Access/WhoAmI",
+    "Crypto/GenerateRandom",
+    "Iam/ListAssumableRoles",
+];
+
+/// A request with the fields of `values`. `Message.field` comes before `field`, and `null` leaves it out.
+fn fill(message: &MessageDescriptor, values: &Value) -> Value {
+    let mut request = json!({});
+    for field in message.fields() {
+        let own = format!("{}.{}", message.name().trim_end_matches("Request"), field.name());
+        let value = match (values.get(own).or(values.get(field.name())), field.kind()) {
+            (Some(Value::Null), _) => continue,
+            (Some(value), _) => value.clone(),
+            (None, Kind::Message(item)) if field.name() == "items" => json!([fill(&item, values)]),
+            (None, _) => continue,
+        };
+        request[field.name()] = value;
+    }
+    request
+}
+
+async fn values(bank: &Team) -> Value {
+    let call = async |method, request| bank.lead.call(method, request).await.unwrap();
+    let encrypted =
+        call("Crypto/Encrypt", json!({ "key_id": bank.key, "plaintext": "aGk=" })).await;
+    let access_key = call("Access/CreateAccessKey", json!({ "principal": "bank-app" })).await;
+    let grants = call("Keys/ListGrants", json!({ "key_id": bank.key })).await;
+    let mut values = include_str!("../../../../testdata/other-team.json").to_owned();
+    for (name, value) in [
+        ("ACCESS_KEY", &access_key["access_key_id"]),
+        ("BLOB", &encrypted["ciphertext_blob"]),
+        ("GRANT", &grants["grants"][0]["grant_id"]),
+        ("KEY", &json!(bank.key)),
+        ("KEY_POLICY", &json!(key_policy(allow("kms:*")))),
+        ("POLICY", &json!(document(&allow("*")))),
+        ("TOKEN", &call("Access/WhoAmI", json!({})).await["token_id"]),
+        ("TRUST", &json!(document(&trust("AWS", ACCOUNT)))),
+    ] {
+        values = values.replace(&format!("\"${name}\""), &value.to_string());
+    }
+    values.parse().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_method_is_denied_for_what_another_team_has() {
+    let site = Site::new("teams-methods").await;
+    let shop = Team::create(&site, "shop").await;
+    let bank = Team::create(&site, "bank").await;
+    let values = values(&bank).await;
+    let pool = DescriptorPool::decode(strongroom_wire::FILE_DESCRIPTOR_SET).unwrap();
+    let lead = site.cluster.node(1).caller().with_token(&shop.token);
+
+    let mut failures = Vec::new();
+    let mut denied = 0;
+    for service in pool.services().filter(|service| service.package_name() == "strongroom.v1") {
+        for method in service.methods() {
+            let name = format!("{}/{}", service.name(), method.name());
+            let answer = patiently(&lead, &name, &fill(&method.input(), &values)).await;
+            let is_denied = match &answer {
+                Ok(batch) => name.ends_with("Batch") && batch.to_string().contains(DENIED),
+                // A grant that one may not retire does not exist for one.
+                Err(status) => {
+                    status.code() == tonic::Code::PermissionDenied
+                        || status.reason() == "GRANT_NOT_FOUND"
+                }
+            };
+            let said = format!("{:?}", answer.map_err(Refused::from));
+            if is_denied {
+                denied += 1;
+            } else if !OPEN.contains(&name.as_str())
+                || said.contains("bank-")
+                || said.contains(&bank.key)
+            {
+                failures.push(format!("{name}: {said:.300}"));
+            }
+        }
+    }
+    assert!(failures.is_empty() && denied > 150, "{denied} denied\n{}", failures.join("\n"));
+    site.finish().await;
+}
