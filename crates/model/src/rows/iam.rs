@@ -124,6 +124,8 @@ impl PolicyDetails {
 #[derive(Clone)]
 pub struct PolicyVersion {
     pub(crate) account: AccountId,
+    /// 0 if the row is free for another version.
+    pub(crate) number: u64,
     pub(crate) text: String,
 }
 
@@ -131,6 +133,7 @@ impl PolicyVersion {
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::PolicyVersionRow {
             account: self.account.to_string(),
+            number: self.number,
             document: self.text.clone(),
         })
     }
@@ -140,6 +143,7 @@ impl PolicyVersion {
         let row: store::PolicyVersionRow = format::decode(ROW, bytes)?;
         Ok(Self {
             account: row.account.parse().map_err(|_| field(ROW, "account"))?,
+            number: row.number,
             text: row.document,
         })
     }

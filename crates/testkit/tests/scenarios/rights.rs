@@ -8,6 +8,7 @@ mod iam_upgrade;
 mod keys;
 mod lenient;
 mod manual;
+mod policy_versions;
 mod reused_names;
 mod second_person;
 mod sessions;

@@ -12,7 +12,7 @@ use crate::{
         creation::EntityOptions,
         entities::{Entity, EntityView},
         iam::require_no_iam_denial,
-        policies::versions::version_row,
+        policies::versions::version_rows,
         rights::Ask,
         teams::{is_team_policy, require_team_settings},
     },
@@ -228,7 +228,7 @@ pub fn delete_policy(
     let ask = Ask::new(Operation::DeletePolicy, Action::IamDeletePolicy);
     let event = name.event(caller, ask.operation);
     let mut reading = Reading::by(basis, caller);
-    let edit = or_refuse!(reading, event, PolicyEdit::begin(&mut reading, caller, ask, name)?);
+    or_refuse!(reading, event, PolicyEdit::begin(&mut reading, caller, ask, name)?);
     let row = name.row(basis);
     let uses = Uses::read(&mut reading, row)?;
     if uses.count > 0 {
@@ -239,8 +239,7 @@ pub fn delete_policy(
 
     let mut rows = vec![(RowTable::Policies, row)];
     rows.extend(reading.find::<PolicyDetails>(row)?.map(|_| (RowTable::PolicyDetails, row)));
-    for number in edit.details.versions.keys() {
-        let row = version_row(basis, name.as_str(), *number);
+    for row in version_rows(basis, name.as_str()) {
         rows.extend(reading.find::<PolicyVersion>(row)?.map(|_| (RowTable::PolicyVersions, row)));
     }
     let mut writing = reading.settle();

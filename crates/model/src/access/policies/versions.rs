@@ -26,8 +26,14 @@ use crate::{
     },
 };
 
-pub(super) fn version_row(basis: &Basis<'_>, name: &str, number: u64) -> RowId {
-    basis.index.name(RowTable::PolicyVersions, &[&number.to_be_bytes(), name.as_bytes()].concat())
+/// The rows that can hold the versions of a policy that are not in force.
+///
+/// They are overwritten, and deleted only with their policy. A deletion supersedes every concurrent
+/// creation in its table, so changes of different policies would conflict.
+pub(super) fn version_rows(basis: &Basis<'_>, name: &str) -> Vec<RowId> {
+    let row =
+        |slot| basis.index.name(RowTable::PolicyVersions, format!("{slot}/{name}").as_bytes());
+    (1..limits::POLICY_VERSIONS_MAX).map(row).collect()
 }
 
 /// The text of a version.
@@ -37,16 +43,19 @@ pub(super) fn version_text(
     number: u64,
 ) -> Viewed<String> {
     let details = policy.details(reading)?;
-    Ok(if number == details.default_version {
-        Ok(policy.text().to_owned())
-    } else if details.versions.contains_key(&number) {
-        Ok(reading
-            .must_find::<PolicyVersion>(version_row(reading.basis, policy.name(), number))?
-            .text
-            .clone())
-    } else {
-        Err(Refusal::PolicyVersionNotFound)
-    })
+    if number == details.default_version {
+        return Ok(Ok(policy.text().to_owned()));
+    }
+    if details.versions.contains_key(&number) {
+        for row in version_rows(reading.basis, policy.name()) {
+            if let Some(version) = reading.find::<PolicyVersion>(row)?
+                && version.number == number
+            {
+                return Ok(Ok(version.text.clone()));
+            }
+        }
+    }
+    Ok(Err(Refusal::PolicyVersionNotFound))
 }
 
 /// The changes of one policy in one decision.
@@ -101,6 +110,28 @@ impl PolicyEdit {
         self.new_default = Some(document);
     }
 
+    /// Puts new texts into free rows, and empties the other rows that become free.
+    fn changed_versions(
+        &self,
+        reading: &mut Reading<'_>,
+    ) -> Result<Vec<(RowId, PolicyVersion)>, ReadError> {
+        let mut added =
+            self.texts.iter().filter_map(|(number, text)| Some((*number, text.clone()?)));
+        let mut changed = Vec::new();
+        for row in version_rows(reading.basis, &self.policy.name) {
+            let held = reading.find::<PolicyVersion>(row)?.map_or(0, |version| version.number);
+            let is_freed = self.texts.contains_key(&held);
+            if held != 0 && !is_freed {
+                continue;
+            }
+            if let Some((number, text)) = added.next().or(is_freed.then(|| (0, String::new()))) {
+                let account = reading.basis.cluster.account.clone();
+                changed.push((row, PolicyVersion { account, number, text }));
+            }
+        }
+        Ok(changed)
+    }
+
     /// Writes the changes, if no second person has to approve them first.
     pub(super) fn finish<R>(
         self,
@@ -113,13 +144,7 @@ impl PolicyEdit {
         or_refuse!(reading, event, second_person(&mut reading, caller, request)?);
         let basis = reading.basis;
         let Policy { name, path, created, .. } = &*self.policy;
-        let mut versions = Vec::new();
-        for (number, text) in self.texts {
-            let row = version_row(basis, name, number);
-            if reading.find::<PolicyVersion>(row)?.is_some() || text.is_some() {
-                versions.push((row, text));
-            }
-        }
+        let versions = self.changed_versions(&mut reading)?;
 
         let mut writing = reading.settle();
         let row = PolicyName::row_of(basis, name);
@@ -139,12 +164,8 @@ impl PolicyEdit {
         // Older members know only the default version.
         if basis.cluster.version >= Cluster::VERSION_WITH_IAM {
             writing.put(row, self.details);
-            for (row, text) in versions {
-                match text {
-                    Some(text) => writing
-                        .put(row, PolicyVersion { account: basis.cluster.account.clone(), text }),
-                    None => writing.delete(RowTable::PolicyVersions, row),
-                }
+            for (row, version) in versions {
+                writing.put(row, version);
             }
         }
         Ok(writing.allow(event, result))
