@@ -15,7 +15,7 @@ use strongroom_base::limits;
 use strongroom_wire::FILE_DESCRIPTOR_SET;
 
 /// Maximum number of fields of one message that are checked.
-pub(super) const FIELDS_MAX: usize = 4;
+pub(super) const FIELDS_MAX: usize = 6;
 
 /// A message: its fields that may repeat, or contain one that may.
 #[derive(Debug, Default)]
