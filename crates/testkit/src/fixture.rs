@@ -24,6 +24,7 @@ pub mod objects;
 mod reader;
 mod revocations;
 mod shell;
+pub mod teams;
 pub mod unattended;
 pub mod uses;
 
