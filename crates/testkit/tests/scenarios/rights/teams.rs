@@ -4,7 +4,10 @@ mod every_method;
 
 use std::time::Duration;
 
+use strongroom_testkit::{Who, fixture::teams};
+
 use super::*;
+use crate::backups::{backup, restore};
 
 struct Team {
     token: String,
@@ -139,6 +142,16 @@ async fn no_known_way_raises_the_rights_of_a_lead() {
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 
+    let request = json!({ "principal_name": "shop-new", "role": "ROLE_POLICY" });
+    refused(patiently(&shop.lead, "Access/CreateToken", &request).await, "PRINCIPAL_NOT_FOUND", "");
+
+    // A denial would quote a session's policy.
+    for (team, is_allowed) in [("shop", true), ("bank", false)] {
+        let policy = arn(&format!("policy/teams/{team}/{team}-app"));
+        let request = json!({ "role": "shop-app", "session_name": "two", "policy_arns": [policy] });
+        assert_eq!(patiently(&shop.lead, "Access/AssumeRole", &request).await.is_ok(), is_allowed);
+    }
+
     // Not even an administrator gives an outsider what the lead can change.
     let shell = Shell::new(&site.cluster, &site.token);
     shell.says("policy attach shop-app --user shop-outsider", 1, "only the team shop");
@@ -146,5 +159,58 @@ async fn no_known_way_raises_the_rights_of_a_lead() {
     shell.says("role attach shop-job auditor", 0, "");
     let request = json!({ "principal": "shop-job" });
     refused(patiently(&shop.lead, "Access/CreateAccessKey", &request).await, DENIED, "");
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_team_gets_existing_keys_only_on_request() {
+    let site = Site::new("teams-adopt").await;
+    let shell = Shell::new(&site.cluster, &site.token);
+    shell.says("key create --tag Team=shop", 0, "");
+    shell.says("team create shop", 1, "--adopt-keys");
+    shell.says("team create shop --adopt-keys", 0, "");
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_waiting_changes_of_one_team_leave_room_for_another() {
+    let site = Site::new("teams-waiting").await;
+    let shop = Team::create(&site, "shop").await;
+    let bank = Team::create(&site, "bank").await;
+    let second = site.token("second", "ROLE_ADMINISTRATOR").await;
+    assert!(!site.command("approval rule on").0);
+    let waiting = site.administer("Policies/ListPendingChanges", json!({})).await;
+    let change = json!({ "change_id": waiting["changes"][0]["change_id"] });
+    second.call("Policies/ApproveChange", change).await.unwrap();
+    assert!(site.command("approval rule on").0);
+
+    let put = async |team: &Team, name: &str| {
+        let request = json!({ "policy_name": name, "document": document(&allow("kms:Sign")) });
+        patiently(&team.lead, "Policies/PutPolicy", &request).await
+    };
+    for number in 0..strongroom_base::limits::PENDING_CHANGES_OF_TEAM_MAX {
+        refused(put(&shop, &format!("shop-{number}")).await, "APPROVAL_REQUIRED", "");
+    }
+    refused(put(&shop, "shop-more").await, "LIMIT_EXCEEDED", "");
+    refused(put(&bank, "bank-first").await, "APPROVAL_REQUIRED", "");
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_cluster_has_its_teams_versions_and_reused_names() {
+    let site = Site::new("teams-backup").await;
+    let shell = Shell::new(&site.cluster, &site.token);
+    teams::make(&shell, site.cluster.folder()).unwrap();
+    let before = teams::shown(&shell).unwrap();
+    let saved = backup(&site.root).await.unwrap();
+
+    let builder = Cluster::builder("teams-restored").nodes(1).cluster(site.cluster.pki().cluster());
+    let restored = builder.start().await.unwrap();
+    let operator = restored.node(1).caller_as(Who::Operator).unwrap();
+    restore(&operator, &saved, false).await.unwrap();
+    restored.remember(site.cluster.ceremony());
+    restored.unseal_all().await.unwrap();
+    assert_eq!(teams::shown(&Shell::new(&restored, &site.token)).unwrap(), before);
+    restored.finish().await.unwrap();
     site.finish().await;
 }
