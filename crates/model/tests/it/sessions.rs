@@ -145,6 +145,7 @@ fn revoked_sessions_and_those_of_a_deleted_role_end_and_supersede_what_they_bega
     world.administer(&root, |basis, by, _| delete_role(basis, by, &role)).ok().unwrap();
     let gone = world.enter(Presented::AccessKey(&session.key));
     assert_eq!(gone.err(), Some(Rejection::Unknown));
+    world.now.cluster.version = strongroom_model::Cluster::VERSION_WITH_IAM;
     let reused = world.administer(&root, |basis, by, entropy| {
         create_role(
             basis,
@@ -282,7 +283,7 @@ fn a_certificate_is_enough_only_for_users_who_may_use_it_so() {
 }
 
 #[test]
-fn a_deleted_user_is_gone_and_its_name_stays_taken() {
+fn a_deleted_user_is_gone_and_its_name_is_free_after_the_upgrade() {
     let (mut world, root) = World::new();
     let app = world.token(&root, "app", Role::User, 0);
     let of = user("app");
@@ -314,6 +315,10 @@ fn a_deleted_user_is_gone_and_its_name_stays_taken() {
         world.administer(&root, |basis, by, _| attach_role(basis, by, &user("app"), Role::User));
     assert_eq!(attached.unwrap_err(), Refusal::PrincipalNotFound);
     let again = strongroom_model::CreateToken::new("app", Role::User.number(), 0).ok().unwrap();
+    let early =
+        world.administer(&root, |basis, by, entropy| create_token(basis, by, &again, entropy));
+    assert_eq!(early.err(), Some(Refusal::PrincipalDeleted));
+    world.now.cluster.version = strongroom_model::Cluster::VERSION_WITH_IAM;
     assert!(
         world
             .administer(&root, |basis, by, entropy| create_token(basis, by, &again, entropy))

@@ -193,9 +193,11 @@ fn document(kind: Kind, statements: &str) -> Document {
     Document::parse(kind, text.as_bytes()).unwrap()
 }
 
-/// Why a new document with these statements is refused; empty if it is not.
+/// Why a cluster without IAM permissions refuses a new document; empty if it does not.
 fn refused(kind: Kind, statements: &str) -> String {
-    refusal(&document(kind, statements), None).map(|it| it.to_string()).unwrap_or_default()
+    refusal(&document(kind, statements).without_iam(), None)
+        .map(|it| it.to_string())
+        .unwrap_or_default()
 }
 
 fn conditional(effect: &str, condition: &str) -> String {
@@ -265,6 +267,7 @@ fn other_limits_that_limit_nothing_are_refused() {
 fn a_statement_is_judged_with_what_other_documents_and_keys_make_of_it() {
     let alone = r#"{"Effect": "Deny", "Action": "iam:CreateAccessKey", "Resource": "*"}"#;
     assert!(refused(Kind::Managed, alone).contains("strongroom:CreateAccessKey"));
+    assert!(refusal(&document(Kind::Managed, alone), None).is_none());
     let of_service = r#"{"Effect": "Allow", "Principal": {"Service": "logs.amazonaws.com"}, "Action": "kms:Encrypt",
         "Resource": "*", "Condition": {"StringEqualsIfExists": {"aws:SourceAccount": "111122223333"}}}"#;
     assert_eq!(refused(Kind::Key, of_service), "");

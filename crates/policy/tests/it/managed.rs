@@ -44,7 +44,7 @@ fn allows(managed: &Managed, action: Action) -> bool {
 fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
     let table = include_str!("../../testdata/roles.txt");
     let rows: Vec<_> = table.lines().filter_map(|line| line.split_once(" | ")).skip(1).collect();
-    assert_eq!(rows.len(), 146);
+    assert_eq!(rows.len(), 164);
     for (role, name) in
         [("administrator", "AdministratorRole"), ("user", "UserRole"), ("auditor", "AuditorRole")]
     {
@@ -57,10 +57,13 @@ fn a_role_as_a_policy_has_exactly_the_rights_of_the_role() {
             assert_eq!(found, expected, "{role}: {operation}");
             allowed.extend(actions.iter().filter(|_| expected));
         }
-        // And nothing beyond these operations.
-        let more = Action::ALL
-            .iter()
-            .find(|action| allows(managed, **action) && !allowed.contains(action));
+        // And nothing beyond these operations, under their own names or those of IAM.
+        let is_expected = |action: &Action| match action.counterparts() {
+            [] => allowed.contains(action),
+            own => own.iter().all(|own| allowed.contains(own)),
+        };
+        let more =
+            Action::ALL.iter().find(|action| allows(managed, **action) && !is_expected(action));
         assert_eq!(more, None, "{role}");
     }
 }

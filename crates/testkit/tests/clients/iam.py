@@ -108,7 +108,8 @@ def every_call_has_its_own_right():
     refused("NoSuchEntity", iam.delete_access_key, UserName="narrow", AccessKeyId=key)
     exactly("DeleteAccessKey", user, UserName="one", AccessKeyId=key)
     exactly("UpdateRole", role, RoleName="one", MaxSessionDuration=7200)
-    changed = exactly("UpdateRoleDescription", role, RoleName="one", Description="<&>")
+    assert "Role" not in exactly("UpdateRoleDescription", role, RoleName="one", Description="a")
+    changed = iam.update_role_description(RoleName="one", Description="<&>")
     assert changed["Role"]["Description"] == "<&>"
     exactly("UpdateAssumeRolePolicy", role, RoleName="one", PolicyDocument=TRUST)
 

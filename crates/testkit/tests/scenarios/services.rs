@@ -182,7 +182,7 @@ async fn reflection_lists_every_service_of_the_interface() {
         .iter()
         .map(|path| path.split('/').nth(1).unwrap().to_owned())
         .collect();
-    assert_eq!(own.len(), 12, "{own:?}");
+    assert_eq!(own.len(), 13, "{own:?}");
     let others = ["grpc.health.v1.Health", "grpc.reflection.v1.ServerReflection"];
     for service in own.iter().map(String::as_str).chain(others) {
         assert!(listed.contains(service), "{service} is not in {listed:?}");

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::ensure;
 use futures::TryFutureExt as _;
-use strongroom_client::proto::{self, *};
+use strongroom_client::proto::*;
 use strongroom_policy::Kind;
 
 use super::{

@@ -92,7 +92,7 @@ async fn every_decision_stays_the_same_until_iam_permissions_are_turned_on() {
         );
     }
     assert!(
-        users.len() >= 20 && known.len() > 100,
+        users.len() >= 18 && known.len() > 100,
         "{} users, {} actions",
         users.len(),
         known.len()

@@ -97,10 +97,8 @@ async fn old_certificates_and_kmip_objects_are_not_for_the_new_user() {
     let site = Site::new("reused-kmip").await;
     let shell = Shell::new(&site.cluster, &site.token);
     let old = kmip::Client::create(&site.cluster, "db").await.unwrap();
-    let object = old.register("a", &[1; 32]).await.unwrap();
     let user = site.administer("Policies/GetUser", json!({ "principal": "db" })).await;
     let policy = text(&user["user"]["policy_names"][0]);
-    shell.says(&format!("kmip schedule-deletion {object} --user db"), 0, "");
     shell.says(&format!("policy detach {policy} --user db"), 0, "");
     shell.says("user delete db", 0, "");
 
@@ -109,6 +107,12 @@ async fn old_certificates_and_kmip_objects_are_not_for_the_new_user() {
     shell.says("user certificate-login db on", 1, "--certificate-id");
     shell.says("user certificate-login db on --certificate-id 00000000000000aa", 0, "");
     assert_eq!(old.register("b", &[2; 32]).await.err().unwrap().reason(), "UNAUTHENTICATED");
-    assert!(!shell.says("kmip list --user db", 0, "").contains(&object));
+
+    // No object can outlive its user.
+    let owner = kmip::Client::create(&site.cluster, "owner").await.unwrap();
+    let object = owner.register("a", &[1; 32]).await.unwrap();
+    shell.says(&format!("kmip schedule-deletion {object} --user owner"), 0, "");
+    shell.says(&format!("policy detach {policy} --user owner"), 0, "");
+    shell.says("user delete owner", 1, "has KMIP objects");
     site.finish().await;
 }
