@@ -101,10 +101,15 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
 /// For the cases in which a grant would not help, or would undo a limit that somebody set.
 fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
     let first = cause.split(';').next().unwrap_or_default();
-    Some(if first.contains("denied by statement") {
+    Some(if first.contains("denied by statement") && first.contains(" of team.") {
+        "The request goes beyond the caller's team. Somebody outside the team has to send it."
+    } else if first.contains("denied by statement") {
         "A Deny wins over every Allow. Change or remove that statement, or send a request that it does not match."
     } else if first.contains("denied: the role ") {
         "No policy adds to a fixed role. Use a token with another role, or an access key."
+    } else if cause.contains("it is about other actions, and") {
+        "The caller is limited to other encryption contexts. Allow this action with the same limit, \
+         and send a context that meets it."
     } else if cause.contains("` is false") {
         "Send a request that meets the condition. If the condition is wrong, change that statement."
     } else if first.contains("no permissions boundary") {

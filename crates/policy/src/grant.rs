@@ -192,14 +192,18 @@ impl Grant {
         self.is_met(action, values).then_some(named)
     }
 
-    /// Whether only its constraint keeps it from allowing a request.
+    pub(crate) fn has_action(&self, action: Action) -> bool {
+        self.actions.contains(action)
+    }
+
+    /// Whether it limits the caller to other encryption contexts than that of a request.
     pub(crate) fn is_too_narrow(
         &self,
         caller: Caller<'_>,
         action: Action,
         values: &dyn Values,
     ) -> bool {
-        self.actions.contains(action)
+        (self.has_action(action) || action.takes(Key::EncryptionContext))
             && self.grantee.names(caller).is_some()
             && !self.is_met(action, values)
     }

@@ -8,6 +8,8 @@ use crate::{
     document::{Effect, Statement},
     explain::{Decision, Denial, Layer, Place},
     glob::Steps,
+    grant::Grant,
+    keys::Key,
 };
 
 /// Most statements that [`cause`] names as nearly allowing a request.
@@ -65,8 +67,8 @@ pub fn trace<'a>(request: &Request<'_>, policies: &Policies<'a>) -> Vec<Finding<
 }
 
 /// Why a request is denied, for those who manage access: the statement that denies it, or what is
-/// missing and which statements nearly allow it. It has names of documents and of condition keys, but
-/// no values.
+/// missing and which statements nearly allow it. For a false condition, it has the expected and the
+/// actual value.
 #[must_use]
 pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>) -> String {
     let mut text = Decision::Denied(denial).to_string();
@@ -81,7 +83,8 @@ pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>)
     if let Denial::Explicit { place, .. } = denial {
         let denying = statements(sources).find(|(own, _)| *own == place);
         let conditions = denying.map_or(&[][..], |(_, statement)| &statement.conditions);
-        let keys: Vec<_> = conditions.iter().map(Condition::key_text).collect();
+        let mut keys: Vec<_> = conditions.iter().map(Condition::key_text).collect();
+        keys.dedup();
         if !keys.is_empty() {
             let _ = write!(text, ": its condition on `{}` is true", keys.join("` and `"));
         }
@@ -97,32 +100,74 @@ pub fn cause(request: &Request<'_>, policies: &Policies<'_>, denial: Denial<'_>)
         _ => &[],
     };
     let mut near = Vec::new();
+    let mut limits = Vec::new();
     let mut elsewhere = Vec::new();
     for (place, statement) in statements(sources).chain(statements(others)) {
         match outcome(request, policies, statement, &scope) {
             _ if statement.effect == Effect::Deny => {}
-            outcome @ Outcome::Condition { .. } => {
-                let mismatch = false_condition(statement, &scope)
-                    .and_then(|condition| condition.mismatch(request.values));
-                near.push(match mismatch {
-                    Some(mismatch) => format!("{place}: {outcome}: {mismatch}"),
-                    None => format!("{place}: {outcome}"),
-                });
+            Outcome::Condition { .. } => {
+                let condition = false_condition(statement, &scope);
+                near.extend(
+                    condition
+                        .map(|condition| format!("{place}: {}", why_false(condition, request))),
+                );
+            }
+            Outcome::OtherAction => {
+                if let Some(condition) =
+                    false_context_condition(request, policies, statement, &scope)
+                {
+                    let why = why_false(condition, request);
+                    limits.push(format!("{place}: it is about other actions, and {why}"));
+                }
             }
             outcome @ Outcome::OtherResource => elsewhere.push(format!("{place}: {outcome}")),
             _ => {}
         }
     }
-    let mut grants = policies.grants.iter();
-    let narrow =
-        grants.find(|grant| grant.is_too_narrow(request.caller, request.action, request.values));
-    near.extend(
-        narrow.map(|grant| format!("grant {}: it is for another encryption context", grant.id())),
-    );
+    let is_too_narrow =
+        |grant: &Grant| grant.is_too_narrow(request.caller, request.action, request.values);
+    let narrow = policies.grants.iter().filter(|grant| is_too_narrow(grant));
+    if let Some(grant) = narrow.min_by_key(|grant| !grant.has_action(request.action)) {
+        let id = grant.id();
+        if grant.has_action(request.action) {
+            near.push(format!("grant {id}: it is for another encryption context"));
+        } else {
+            limits.push(format!(
+                "grant {id}: it is about other actions, and another encryption context"
+            ));
+        }
+    }
+    // The limits on other actions matter only if nothing else nearly allows the request.
+    let near = if near.is_empty() { limits } else { near };
     for miss in near.iter().chain(&elsewhere).take(NEAR_MISSES_MAX) {
         let _ = write!(text, "; {miss}");
     }
     text
+}
+
+fn why_false(condition: &Condition, request: &Request<'_>) -> String {
+    let outcome = Outcome::Condition { key: condition.key_text() };
+    match condition.mismatch(request.values) {
+        Some(mismatch) => format!("{outcome}: {mismatch}"),
+        None => outcome.to_string(),
+    }
+}
+
+/// The condition by which a statement limits the caller to other encryption contexts of the key.
+fn false_context_condition<'a>(
+    request: &Request<'_>,
+    policies: &Policies<'_>,
+    statement: &'a Statement,
+    scope: &Scope<'_>,
+) -> Option<&'a Condition> {
+    statement.names(request.caller, policies.boundary.is_some())?;
+    if !request.action.takes(Key::EncryptionContext) || !statement.covers(request.resource, scope) {
+        return None;
+    }
+    statement.conditions.iter().find(|condition| {
+        matches!(condition.key, Key::EncryptionContext | Key::EncryptionContextKeys)
+            && !condition.holds(statement.effect, scope)
+    })
 }
 
 fn statements<'a>(sources: &[Source<'a>]) -> impl Iterator<Item = (Place<'a>, &'a Statement)> {

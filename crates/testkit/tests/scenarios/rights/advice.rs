@@ -38,5 +38,16 @@ async fn no_grant_gets_around_a_condition_and_others_are_for_one_context() {
     encrypt(&other, &plain_key, json!({ "tenant": "a" })).await.unwrap();
     refused(encrypt(&other, &plain_key, json!({})).await, DENIED, "");
     assert!(explained()["fix"].is_null());
+
+    // The limit of a policy or grant also holds for the actions that it does not name.
+    for person in [&tenant, &other] {
+        let request = json!({ "key_id": plain_key, "number_of_bytes": 32 });
+        refused(person.grpc.call("Crypto/GenerateDataKey", request).await, DENIED, "");
+        let advice = explained();
+        assert!(
+            advice["fix"].is_null() && text(&advice["cause"]).contains("other actions"),
+            "{advice}"
+        );
+    }
     site.finish().await;
 }
