@@ -106,10 +106,15 @@ impl Failure {
             reason: other.reason.clone(),
             message: other.message.clone(),
         });
+        let hint = if error.is::<MissingAlias>() {
+            Some(MissingAlias::hint(call))
+        } else {
+            hint(call, error.is::<NoToken>())
+        };
         Self {
             reason: call.reason().to_owned(),
             message,
-            hint: hint(call, error.is::<NoToken>()).map(|hint| with_ids(hint, call)),
+            hint: hint.map(|hint| with_ids(hint, call)),
             code: Some(format!("{:?}", call.code())),
             metadata: call.metadata().clone(),
             retry_after_ms: call.retry_after().map(|delay| delay.as_millis()),
@@ -257,6 +262,35 @@ fn argument_of(command: &clap::Command, field: &str) -> Option<String> {
     ))
 }
 
+/// Context of an error: a key was created, but not its alias.
+#[derive(Debug)]
+pub(crate) struct MissingAlias {
+    pub(crate) alias_name: String,
+    pub(crate) key_id: String,
+}
+
+impl MissingAlias {
+    fn hint(error: &Error) -> &'static str {
+        if error.reason() == "APPROVAL_REQUIRED" {
+            "after somebody else has run `strongroom approval approve {change}`, create the alias. \
+             Repeating `key create` would make another key"
+        } else {
+            "give the key an alias that you may use, or schedule its deletion. \
+             Repeating `key create` would make another key"
+        }
+    }
+}
+
+impl std::fmt::Display for MissingAlias {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { alias_name, key_id } = self;
+        write!(
+            f,
+            "the key was created, but still needs `strongroom alias create {alias_name} {key_id}`"
+        )
+    }
+}
+
 /// Puts the ids of the error into a hint.
 fn with_ids(hint: &str, error: &Error) -> String {
     let request = error.request_id().map(|id| id.to_string());
@@ -299,8 +333,8 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
              ARN), or use --bypass-lockout-check"
         }
         "APPROVAL_REQUIRED" => {
-            "after somebody else has run `strongroom approval approve {change}`, repeat your command or run \
-             `strongroom approval complete {change}`"
+            "after somebody else has run `strongroom approval approve {change}`, repeat your command. \
+             Outside a team, `strongroom approval complete {change}` does the same"
         }
         "INVITATION_INVALID" => {
             "an administrator creates another one with `strongroom cluster add ID --invitation FILE`"
@@ -308,6 +342,9 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
         "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => "`strongroom key list WORD` finds keys",
         "KEY_DISABLED" => "an administrator enables it with `strongroom key enable KEY`",
         "PRINCIPAL_NOT_FOUND" => "see `strongroom user list` and `strongroom role list`",
+        "POLICY_NOT_FOUND" if error.message().contains("no such version") => {
+            "see `strongroom policy versions NAME`"
+        }
         "POLICY_NOT_FOUND" => "see `strongroom policy list`",
         "GROUP_NOT_FOUND" => "see `strongroom group list`",
         "CHANGE_NOT_FOUND" => "see `strongroom approval list`",
@@ -326,6 +363,11 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
                 "give a valid token with --token-file or STRONGROOM_TOKEN; yours may be revoked or \
                  expired. If you signed in, run `strongroom login` again"
             }
+            Code::PermissionDenied if is_beyond_team(error.message()) => {
+                "the team TEAM has only keys with --tag team=TEAM, aliases TEAM/..., and names TEAM-...; \
+                 audit commands need --key-id. An administrator sees the cause with \
+                 `strongroom audit explain {request}`"
+            }
             Code::PermissionDenied => {
                 "`strongroom whoami` shows the role of your token, and --profile or --token-file chooses another. \
                  An administrator sees the cause with \
@@ -334,6 +376,12 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
             _ => return None,
         },
     })
+}
+
+/// Whether a denial is for a member of a team, and can come from its boundary.
+fn is_beyond_team(message: &str) -> bool {
+    let caller = message.split(" is not authorized").next().unwrap_or_default();
+    caller.contains(":user/teams/") && message.contains("explicit deny")
 }
 
 #[cfg(test)]

@@ -512,6 +512,10 @@ pub enum Limit {
         max = limits::PENDING_CHANGES_MAX
     )]
     PendingChanges,
+    /// Those of a team or a KMIP client.
+    #[error("too many changes wait for a second person ({of_team} of one team, or {all} in all): \
+         have some approved or rejected first", of_team = limits::PENDING_CHANGES_OF_TEAM_MAX, all = limits::PENDING_CHANGES_MAX / 2)]
+    ShareOfPendingChanges,
     /// Services that have keys.
     #[error("at most {max} services can have keys", max = limits::SERVICE_KEYS_MAX)]
     ServiceKeys,

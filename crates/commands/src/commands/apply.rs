@@ -200,7 +200,7 @@ impl<'a> Plan<'a> {
         let waits = waiting.len();
         if let Some(first) = waiting.into_iter().next() {
             return Err(first).context(format!(
-                "{waits} of {count} changes wait for a second person (`strongroom approval list`){postponed}: then apply the file again"
+                "{waits} of {count} changes wait for a second person{postponed}: then apply the file again"
             ));
         }
         if output.is_json() {

@@ -266,8 +266,9 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
                 alias_name: alias_name.clone(),
                 target_key_id: id.clone(),
             };
-            client.create_alias(request).await.with_context(|| {
-                format!("the key was created, but still needs `strongroom alias create {alias_name} {id}`")
+            client.create_alias(request).await.with_context(|| crate::failure::MissingAlias {
+                alias_name: alias_name.clone(),
+                key_id: id.clone(),
             })?;
         }
         let entry = AliasListEntry { alias_name, target_key_id: id.clone(), ..<_>::default() };

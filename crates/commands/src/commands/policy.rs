@@ -180,7 +180,11 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
         }
         PolicyCommand::Delete { name } => {
             let request = DeletePolicyRequest { policy_name: name.clone() };
-            waiting(output, "deleting the policy", client.delete_policy(request)).await?;
+            if let Err(error) =
+                waiting(output, "deleting the policy", client.delete_policy(request)).await
+            {
+                return Err(with_holders(error, &name, client).await);
+            }
             format!("{name} is deleted")
         }
         PolicyCommand::Attach(args) => {
@@ -331,4 +335,27 @@ pub(super) async fn all(
         Ok((page.policies, page.next_marker))
     })
     .await
+}
+
+/// Names some of those who keep a policy from being deleted, if the caller may know them.
+async fn with_holders(
+    error: strongroom_client::Error,
+    name: &str,
+    client: &strongroom_client::Client,
+) -> anyhow::Error {
+    let request = strongroom_client::proto::ListPolicyHoldersRequest {
+        policy_name: name.to_owned(),
+        limit: 10,
+        ..<_>::default()
+    };
+    if error.reason() == "POLICY_IN_USE"
+        && let Ok(page) = client.list_policy_holders(request).await
+        && !page.holders.is_empty()
+    {
+        let holders: Vec<_> =
+            page.holders.into_iter().filter_map(|holder| Some(holder.entity?.arn)).collect();
+        return anyhow::Error::from(error)
+            .context(format!("it is a policy or the boundary of {}", holders.join(", ")));
+    }
+    error.into()
 }

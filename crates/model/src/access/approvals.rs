@@ -144,7 +144,8 @@ pub(crate) fn second_person(
     if waiting.0.len() >= limits::PENDING_CHANGES_MAX / share
         || of_team >= limits::PENDING_CHANGES_OF_TEAM_MAX
     {
-        return Ok(Err(Refusal::LimitExceeded(Limit::PendingChanges)));
+        let limit = if share == 1 { Limit::PendingChanges } else { Limit::ShareOfPendingChanges };
+        return Ok(Err(Refusal::LimitExceeded(limit)));
     }
     let expires = now.plus_ms(u64::from(rule.valid_hours) * HOUR_MS);
     waiting.0.insert(id, expires);

@@ -10,7 +10,7 @@ use strongroom_policy::Kind;
 use super::{
     Plan, canonical, difference,
     file::{self, Document, File},
-    found, require_exists,
+    found,
 };
 use crate::commands::{entity::require_obeyed, policy::advise};
 
@@ -64,8 +64,13 @@ impl<'a> Plan<'a> {
                 &present.policy_names,
                 &present.inline_policy_names,
             )?;
-            self.attachments(file, (name, true), group.policies.as_ref(), &present.policy_names)
-                .await?;
+            self.attachments(
+                &present.arn,
+                (name, true),
+                group.policies.as_ref(),
+                &present.policy_names,
+            )
+            .await?;
         }
         for (name, user) in &file.users {
             self.subject = format!("user {name}");
@@ -73,7 +78,7 @@ impl<'a> Plan<'a> {
         }
         for (name, role) in trusted_first(file)? {
             self.subject = format!("role {name}");
-            self.role(file, name, role).await?;
+            self.role(name, role).await?;
         }
         Ok(())
     }
@@ -158,7 +163,7 @@ impl<'a> Plan<'a> {
     /// Attaches before it detaches, so that a `Deny` which moves to another policy always holds.
     pub(super) async fn attachments(
         &mut self,
-        file: &File,
+        holder_arn: &str,
         (holder, is_group): (&str, bool),
         wanted: Option<&BTreeSet<String>>,
         present: &[String],
@@ -166,12 +171,7 @@ impl<'a> Plan<'a> {
         use {attach_policy_request::Holder as To, detach_policy_request::Holder as From};
         let (client, (more, less)) = (self.client, difference(wanted, present));
         for policy_name in more {
-            require_exists(
-                file.policies.contains_key(&policy_name)
-                    || self.policy(&policy_name).await?.is_some(),
-                "policy",
-                &policy_name,
-            )?;
+            self.require_policy(&policy_name, holder_arn).await?;
             let holder =
                 Some(if is_group { To::GroupName } else { To::Principal }(holder.to_owned()));
             self.add(

@@ -152,6 +152,35 @@ impl Plan<'_> {
         }
     }
 
+    /// Refuses a team's policy or group for somebody outside the team. A new holder has no ARN, and
+    /// gets the caller's team.
+    pub(super) async fn require_same_team(
+        &self,
+        arn: &str,
+        holder_arn: &str,
+    ) -> anyhow::Result<()> {
+        let team_of = |arn: &str| strongroom_policy::Team::of_path(&arn[arn.find('/')?..]);
+        let holder_arn = if holder_arn.is_empty() { &self.caller.arn } else { holder_arn };
+        // The ARN of a session does not show its team.
+        let is_known = !holder_arn.contains(":assumed-role/");
+        if is_known
+            && let Some(team) = team_of(arn)
+            && team_of(holder_arn).as_ref() != Some(&team)
+            && let Ok(Some(_)) = self.policy(&team.policy_name()).await
+        {
+            bail!("only the team {} can have {arn}", team.name());
+        }
+        Ok(())
+    }
+
+    /// Requires that a policy exists or will, and that this holder can have it.
+    pub(super) async fn require_policy(&self, name: &str, holder_arn: &str) -> anyhow::Result<()> {
+        match self.policy(name).await? {
+            Some(policy) => self.require_same_team(&policy.arn, holder_arn).await,
+            None => super::require_exists(self.file.policies.contains_key(name), "policy", name),
+        }
+    }
+
     /// The ARN of a resource of IAM in the cluster's account.
     fn arn(&self, resource: &str) -> String {
         let part = |index| self.caller.arn.split(':').nth(index).unwrap_or_default();

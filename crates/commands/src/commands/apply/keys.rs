@@ -73,13 +73,22 @@ fn require_same_kind(key: &Key, present: &KeyMetadata) -> anyhow::Result<()> {
 
 impl<'a> Plan<'a> {
     pub(super) async fn keys(&mut self, file: &'a File) -> anyhow::Result<()> {
-        let (client, mut ids) = (self.client, BTreeMap::new());
+        let client = self.client;
+        let mut ids = BTreeMap::new();
+        let mut names_by_id = BTreeMap::new();
         for (name, key) in &file.keys {
             self.subject = format!("key {}", alias(name));
             let present = match (describe(client, alias(name)).await?, &key.id) {
                 (None, Some(id)) => describe(client, id.clone()).await?,
                 (present, _) => present,
             };
+            if let Some(present) = &present
+                && let Some(other) = names_by_id.insert(present.key_id.clone(), name)
+            {
+                anyhow::bail!(
+                    "it is the same key as {other}: move its alias back, or list one of both under [aliases]"
+                );
+            }
             let id = match &present {
                 Some(present) => self.existing_key(key, present).await?,
                 None => self.new_key(name, key).await?,

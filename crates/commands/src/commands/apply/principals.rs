@@ -41,7 +41,7 @@ impl Plan<'_> {
     /// What users and roles have alike.
     async fn principal(
         &mut self,
-        file: &File,
+
         (name, present): (&str, &User),
         (boundary, tags): (Option<&String>, Option<&file::Tags>),
         policies: Option<&BTreeSet<String>>,
@@ -49,13 +49,9 @@ impl Plan<'_> {
         let (client, principal, old) =
             (self.client, || name.to_owned(), &present.permissions_boundary);
         if let Some(new) = differing(boundary, old) {
-            require_exists(
-                new.is_empty()
-                    || file.policies.contains_key(new)
-                    || self.policy(new).await?.is_some(),
-                "policy",
-                new,
-            )?;
+            if !new.is_empty() {
+                self.require_policy(new, &present.arn).await?;
+            }
             let request = SetPermissionsBoundaryRequest {
                 principal: principal(),
                 policy_name: new.clone(),
@@ -80,7 +76,7 @@ impl Plan<'_> {
             );
         }
         check_count(policies, &present.policy_names, &present.inline_policy_names)?;
-        self.attachments(file, (name, false), policies, &present.policy_names).await
+        self.attachments(&present.arn, (name, false), policies, &present.policy_names).await
     }
 
     pub(super) async fn user(
@@ -103,7 +99,6 @@ impl Plan<'_> {
             self.new_principal(name)
         });
         self.principal(
-            file,
             (&principal(), &present),
             (user.boundary.as_ref(), user.tags.as_ref()),
             user.policies.as_ref(),
@@ -111,11 +106,12 @@ impl Plan<'_> {
         .await?;
         let (more, less) = difference(user.groups.as_ref(), &present.group_names);
         for group_name in more {
-            require_exists(
-                file.groups.contains_key(&group_name) || self.group(&group_name).await?.is_some(),
-                "group",
-                &group_name,
-            )?;
+            match self.group(&group_name).await? {
+                Some(group) => self.require_same_team(&group.arn, &present.arn).await?,
+                None => {
+                    require_exists(file.groups.contains_key(&group_name), "group", &group_name)?
+                }
+            }
             self.add(
                 format!("add to {group_name}"),
                 client.add_user_to_group(AddUserToGroupRequest {
@@ -175,12 +171,7 @@ impl Plan<'_> {
         Ok(())
     }
 
-    pub(super) async fn role(
-        &mut self,
-        file: &File,
-        name: &str,
-        role: &file::Role,
-    ) -> anyhow::Result<()> {
+    pub(super) async fn role(&mut self, name: &str, role: &file::Role) -> anyhow::Result<()> {
         let (client, principal, trust) = (self.client, format!("role/{name}"), &role.trust.0);
         let seconds = role
             .max_session
@@ -248,7 +239,6 @@ impl Plan<'_> {
         let present =
             present.and_then(|it| it.principal).unwrap_or_else(|| self.new_principal(&principal));
         self.principal(
-            file,
             (&principal, &present),
             (role.boundary.as_ref(), role.tags.as_ref()),
             role.policies.as_ref(),

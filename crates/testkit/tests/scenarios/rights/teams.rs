@@ -214,3 +214,25 @@ async fn a_restored_cluster_has_its_teams_versions_and_reused_names() {
     restored.finish().await.unwrap();
     site.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn mistakes_with_teams_are_named_before_they_do_harm() {
+    let site = Site::new("teams-mistakes").await;
+    let shop = Team::create(&site, "shop").await;
+    let lead = Shell::new(&site.cluster, &shop.token);
+    lead.says("key create", 1, "--tag team=TEAM");
+    lead.says("alias create shop/second shop/first", 0, "");
+
+    let shell = Shell::new(&site.cluster, &site.token);
+    shell.says("audit explain", 0, "beyond the caller's team");
+    shell.says("policy delete team.shop", 1, "shop-lead");
+    for (file, words) in [
+        ("users.outsider.policies = ['shop-app']", "only the team shop"),
+        ("users.outsider.groups = ['shop-app']", "only the team shop"),
+        ("[keys.'shop/first']\n[keys.'shop/second']", "the same key"),
+    ] {
+        fs::write(site.cluster.folder().join("wanted.toml"), file).unwrap();
+        shell.says("apply wanted.toml --dry-run", 1, words);
+    }
+    site.finish().await;
+}
