@@ -4,10 +4,7 @@ use strongroom_aws::iam::Members;
 use strongroom_wire::v1;
 use tonic::Status;
 
-use super::{
-    request::{IamRequest, invalid},
-    shapes,
-};
+use super::request::{IamRequest, invalid};
 
 fn metadata(user: &str, key: &v1::AccessKeyMetadata) -> Members {
     Members::default()

@@ -177,11 +177,13 @@ async fn the_waiting_changes_of_one_team_leave_room_for_another() {
     let site = Site::new("teams-waiting").await;
     let shop = Team::create(&site, "shop").await;
     let bank = Team::create(&site, "bank").await;
-    let second = site.token("second", "ROLE_ADMINISTRATOR").await;
+    let shell = Shell::new(&site.cluster, &site.token);
+    shell.says("token create --user second --role administrator --token-out given", 0, "");
+    shell.says("--token-file given token renew --token-out second", 0, "");
     assert!(!site.command("approval rule on").0);
     let waiting = site.administer("Policies/ListPendingChanges", json!({})).await;
-    let change = json!({ "change_id": waiting["changes"][0]["change_id"] });
-    second.call("Policies/ApproveChange", change).await.unwrap();
+    let change = text(&waiting["changes"][0]["change_id"]);
+    shell.says(&format!("--token-file second approval approve {change}"), 0, "");
     assert!(site.command("approval rule on").0);
 
     let put = async |team: &Team, name: &str| {
@@ -203,8 +205,9 @@ async fn a_restored_cluster_has_its_teams_versions_and_reused_names() {
     teams::make(&shell, site.cluster.folder()).unwrap();
     let before = teams::shown(&shell).unwrap();
     let saved = backup(&site.root).await.unwrap();
+    site.cluster.node(1).stop(Duration::from_secs(60)).await.unwrap();
 
-    let builder = Cluster::builder("teams-restored").nodes(1).cluster(site.cluster.pki().cluster());
+    let builder = Cluster::builder("teams-restored").nodes(1).succeeding(&site.cluster);
     let restored = builder.start().await.unwrap();
     let operator = restored.node(1).caller_as(Who::Operator).unwrap();
     restore(&operator, &saved, false).await.unwrap();

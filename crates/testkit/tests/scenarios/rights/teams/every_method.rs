@@ -12,8 +12,25 @@ const OPEN: &[&str] = &[
     "Access/ListTokens",
     "Access/RenewToken",
     "Access/WhoAmI",
+    "Cluster/Diagnose",
+    "Cluster/NodeStatus",
     "Crypto/GenerateRandom",
     "Iam/ListAssumableRoles",
+    "Seal/SealStatus",
+];
+
+/// Methods that first ask for something other than a token: a share, a ceremony, a transfer, or what
+/// a node or a client of S3 has signed. Any refusal will do.
+const NEED_MORE: &[&str] = &[
+    "Certificates/IssueNodeCertificate",
+    "Keys/SynchronizeMultiRegionKey",
+    "Objects/AccessObject",
+    "Seal/GetTerms",
+    "Seal/SubmitEmergencyShare",
+    "Seal/SubmitHandoverShare",
+    "Seal/SubmitRekeyShare",
+    "Seal/SubmitShare",
+    "Seal/VerifyShare",
 ];
 
 /// A request with the fields of `values`. `Message.field` comes before `field`, and `null` leaves it out.
@@ -38,6 +55,8 @@ async fn values(bank: &Team) -> Value {
         call("Crypto/Encrypt", json!({ "key_id": bank.key, "plaintext": "aGk=" })).await;
     let access_key = call("Access/CreateAccessKey", json!({ "principal": "bank-app" })).await;
     let grants = call("Keys/ListGrants", json!({ "key_id": bank.key })).await;
+    let tags = json!([{ "tag_key": "team", "tag_value": "bank" }]);
+    let multi_region = call("Keys/CreateKey", json!({ "multi_region": true, "tags": tags })).await;
     let mut values = include_str!("../../../../testdata/other-team.json").to_owned();
     for (name, value) in [
         ("ACCESS_KEY", &access_key["access_key_id"]),
@@ -45,6 +64,7 @@ async fn values(bank: &Team) -> Value {
         ("GRANT", &grants["grants"][0]["grant_id"]),
         ("KEY", &json!(bank.key)),
         ("KEY_POLICY", &json!(key_policy(allow("kms:*")))),
+        ("MULTI_REGION_KEY", &multi_region["key_metadata"]["key_id"]),
         ("POLICY", &json!(document(&allow("*")))),
         ("TOKEN", &call("Access/WhoAmI", json!({})).await["token_id"]),
         ("TRUST", &json!(document(&trust("AWS", ACCOUNT)))),
@@ -75,6 +95,7 @@ async fn every_method_is_denied_for_what_another_team_has() {
                 Err(status) => {
                     status.code() == tonic::Code::PermissionDenied
                         || status.reason() == "GRANT_NOT_FOUND"
+                        || NEED_MORE.contains(&name.as_str())
                 }
             };
             let said = format!("{:?}", answer.map_err(Refused::from));
@@ -89,5 +110,9 @@ async fn every_method_is_denied_for_what_another_team_has() {
         }
     }
     assert!(failures.is_empty() && denied > 150, "{denied} denied\n{}", failures.join("\n"));
+
+    let serving = json!({ "principal": "shop-lead", "actions": ["strongroom:ServeObjects"] });
+    let simulated = site.administer("Policies/SimulatePrincipalPolicy", serving).await;
+    assert_eq!(simulated["decisions"][0]["allowed"], false);
     site.finish().await;
 }
