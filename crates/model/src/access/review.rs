@@ -83,7 +83,7 @@ impl HolderSearch {
         }))
     }
 
-    /// Looks at a row of [`RowTable::Principals`].
+    /// Looks at a row of [`crate::RowTable::Principals`].
     ///
     /// # Errors
     ///
@@ -110,7 +110,7 @@ impl HolderSearch {
         }))
     }
 
-    /// Looks at a row of [`RowTable::Groups`], in a search for a policy.
+    /// Looks at a row of [`crate::RowTable::Groups`], in a search for a policy.
     ///
     /// # Errors
     ///
@@ -232,7 +232,7 @@ impl<'a> KeyUserSearch<'a> {
         Ok(request.map(|request| Self { caller, request }))
     }
 
-    /// Looks at a row of [`RowTable::Principals`].
+    /// Looks at a row of [`crate::RowTable::Principals`].
     ///
     /// # Errors
     ///
