@@ -82,19 +82,25 @@ impl<'a> Plan<'a> {
                 (None, Some(id)) => describe(client, id.clone()).await?,
                 (present, _) => present,
             };
-            if let Some(present) = &present
-                && let Some(other) = names_by_id.insert(present.key_id.clone(), name)
-            {
-                anyhow::bail!(
-                    "it is the same key as {other}: move its alias back, or list one of both under [aliases]"
-                );
-            }
+            let planned = self.changes.len();
             let id = match &present {
                 Some(present) => self.existing_key(key, present).await?,
                 None => self.new_key(name, key).await?,
             };
             self.alias(name, &id, "it").await?;
             self.rotation_and_state(key, &id, present.as_ref()).await?;
+            let is_changed = self.changes.len() > planned;
+            if present.is_some()
+                && let Some((other, is_other_changed)) =
+                    names_by_id.insert(id.text(), (name, is_changed))
+            {
+                let advice = format!(
+                    "{name} is the same key as {other}: move its alias back, or list one of them under [aliases]"
+                );
+                // A change would go to a key that it may not be meant for.
+                ensure!(!is_changed && !is_other_changed, advice);
+                eprintln!("warning: {}", crate::output::printable(&advice));
+            }
             ids.insert(alias(name), id);
         }
         for (name, target) in &file.aliases {

@@ -232,10 +232,13 @@ async fn mistakes_with_teams_are_named_before_they_do_harm() {
     for (file, words) in [
         ("users.outsider.policies = ['shop-app']", "only the team shop"),
         ("users.outsider.groups = ['shop-app']", "only the team shop"),
-        ("[keys.'shop/first']\n[keys.'shop/second']", "the same key"),
+        ("[keys.'shop/first']\n[keys.'shop/second']\nenabled = false", "the same key"),
     ] {
         fs::write(site.cluster.folder().join("wanted.toml"), file).unwrap();
         shell.says("apply wanted.toml --dry-run", 1, words);
     }
+    let harmless = "[keys.'shop/first']\n[keys.'shop/second']";
+    fs::write(site.cluster.folder().join("wanted.toml"), harmless).unwrap();
+    shell.says("apply wanted.toml", 0, "Nothing to change");
     site.finish().await;
 }
