@@ -1,6 +1,7 @@
 //! `strongroom apply`: compares a file with the cluster, then makes the calls that remove the difference.
 //!
-//! It keeps no state of its own, and deletes nothing. A run that was interrupted can be repeated.
+//! It keeps no state of its own, and deletes only with `--prune`.
+//! A run that was interrupted can be repeated.
 
 mod access;
 mod checks;

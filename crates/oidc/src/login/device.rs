@@ -85,6 +85,7 @@ impl Login<'_> {
         let mut interval = code.interval;
         let polls = async {
             loop {
+                // The provider can only be polled, and says how often (RFC 8628).
                 tokio::time::sleep(interval).await;
                 let answer = match self.exchange(&endpoints.token, form.clone()).await {
                     Err(FetchError::Request { source, .. }) if source.is_timeout() => {
