@@ -80,9 +80,8 @@ impl History {
         let written: BTreeSet<u64> =
             self.applied.values().filter_map(|(_, value)| *value).collect();
         assert!(self.refused.is_disjoint(&written), "a refused write was applied");
-        // A call without answer or effect would only make the search longer.
-        let matters = |call: &&Event<_, _>| call.output.is_some() || written.contains(&call.index);
-        let calls: Vec<_> = self.calls.values().filter(matters).cloned().collect();
+        let mut calls = [self.writes_in_log_order(), self.decisive_reads()].concat();
+        calls.sort_by_key(|call| call.invoked);
         match search(&Register, &calls, 5_000_000) {
             Search::Linearizable(_) => {}
             Search::Not(stuck) => {
@@ -90,6 +89,37 @@ impl History {
             }
             Search::GaveUp { .. } => panic!("the checker gave up"),
         }
+    }
+
+    /// The writes that took effect, each as a compare-and-set on the one before it in the log. The
+    /// search would otherwise try every order of the writes that a slow disk has held up.
+    fn writes_in_log_order(&self) -> Vec<Event<Access, Read>> {
+        let mut previous = Value::Nil;
+        let mut writes = Vec::new();
+        for call in self.applied.values().filter_map(|(_, value)| *value) {
+            let value = Value::Int(call.cast_signed());
+            let input = Access::Cas(previous, value.clone());
+            writes.push(Event { input, output: Some(Read::Done), ..self.calls[&call] });
+            previous = value;
+        }
+        writes
+    }
+
+    /// Of the reads of each value, the first to end and the last to begin. A value is written only
+    /// once, so if both overlap the time in which the register held it, all others do.
+    fn decisive_reads(&self) -> Vec<Event<Access, Read>> {
+        let mut by_value: BTreeMap<&Value, Vec<_>> = BTreeMap::new();
+        for call in self.calls.values() {
+            if let Some(Read::Value(value)) = &call.output {
+                by_value.entry(value).or_default().push(call);
+            }
+        }
+        let mut decisive = BTreeSet::new();
+        for reads in by_value.values() {
+            decisive.extend(reads.iter().min_by_key(|read| read.ended).map(|read| read.index));
+            decisive.extend(reads.iter().max_by_key(|read| read.invoked).map(|read| read.index));
+        }
+        decisive.iter().map(|call| self.calls[call].clone()).collect()
     }
 }
 
@@ -179,4 +209,35 @@ async fn answer(raft: &RaftNode, caller: NodeId, batch: Bytes) -> Option<Verdict
     };
     raft.tell_commit(caller, index);
     Some(Verdict::Applied(peer::Applied { log_index: index.0, ..Default::default() }))
+}
+
+/// Forty writes and forty reads at the same time; then a read that returns the write at `position`.
+fn crowded_history(position: usize) -> History {
+    let mut history = History::default();
+    let writes: Vec<u64> = (0..40).map(|_| history.begin(Access::Write)).collect();
+    let reads: Vec<u64> = (0..40).map(|_| history.begin(|_| Access::Read)).collect();
+    let value = |position: usize| Read::Value(Value::Int(writes[position].cast_signed()));
+    // The log has them in reverse, so the first write is the newest.
+    for (index, write) in (0..).zip(writes.iter().rev()) {
+        let log_id = openraft::testing::log_id::<TypeConfig>(1, 1, index);
+        history.applied.insert(index, (log_id, Some(*write)));
+        history.end(*write, Read::Done);
+    }
+    for read in reads {
+        history.end(read, value(1));
+    }
+    let last = history.begin(|_| Access::Read);
+    history.end(last, value(position));
+    history
+}
+
+#[test]
+fn the_check_copes_with_many_calls_at_once() {
+    crowded_history(0).check();
+}
+
+#[test]
+#[should_panic(expected = "not linearizable")]
+fn the_check_finds_one_stale_read_among_many_of_its_value() {
+    crowded_history(1).check();
 }
