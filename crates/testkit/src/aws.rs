@@ -135,10 +135,21 @@ impl AwsClient {
         signed: &str,
         sent: &str,
     ) -> reqwest::Result<AwsAnswer> {
+        let request = self.kms_request(operation, headers, signed).body(sent.to_owned());
+        AwsAnswer::read(request.send().await?).await
+    }
+
+    /// A request to AWS KMS that is signed for the body `signed`, but has no body yet.
+    pub fn kms_request(
+        &self,
+        operation: &str,
+        headers: &[(&str, &str)],
+        signed: &str,
+    ) -> RequestBuilder {
         let target = format!("TrentService.{operation}");
         let own = [("content-type", "application/x-amz-json-1.1"), ("x-amz-target", &target)];
         let to = Target { service: "kms", path: "/", headers: &own, unsigned: headers };
-        AwsAnswer::read(self.send(to, signed, sent).await?).await
+        self.signed(Method::POST, to, &hash(signed))
     }
 
     /// Calls AWS STS; returns the HTTP status and the answer, XML.

@@ -153,7 +153,7 @@ fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) -> anyhow
             anyhow::ensure!(slice.refused.is_empty(), "{way}: {:?}", slice.refused);
             latency_us.add(&slice.latency_us)?;
         }
-        figures.data_keys(&name, rounds.iter().map(|round| &round[at]));
+        figures.calls(&name, rounds.iter().map(|round| &round[at]));
         figures.round(format!("{name}: p50"), quantile_ms(&latency_us, 0.5), 2, "ms");
         figures.round(format!("{name}: p99"), quantile_ms(&latency_us, 0.99), 2, "ms");
     }

@@ -21,7 +21,7 @@ mod joining;
 mod keys;
 mod measured;
 mod objects;
-mod openbao;
+
 mod outages;
 mod own_processors;
 mod pages;
@@ -71,7 +71,7 @@ enum What {
     Rights(rights::Rights),
     /// Compare the protocol of AWS KMS with moto, a stand-in for it, and with gRPC
     Aws(aws::Aws),
-    /// Compare data keys with those of three nodes of OpenBao
+    /// Compare key operations and new connections with those of three nodes of OpenBao
     Peers(peers::Peers),
     /// Compare uses at all nodes, at the leader, and where the client library sends them
     Spread(spread::Spread),

@@ -1,28 +1,49 @@
-//! Data keys of three nodes, beside those of three nodes of OpenBao on the same cores.
+//! Key operations of three nodes, beside those of three nodes of OpenBao on the same cores.
 //!
-//! Both clusters run all the time, and are loaded in turn. OpenBao is called in two ways, and the
-//! faster one counts. Its audit is a file on the node that answers, which is not synced.
+//! Both clusters have their default threads, run all the time, and are loaded in turn by the same
+//! client. OpenBao's audit is a file on the node that answers, which is not synced.
 
-use std::{sync::Arc, time::Duration};
+mod flood;
+mod library;
+mod openbao;
+mod replay;
+mod requests;
+mod workload;
+
+use std::time::Duration;
 
 use anyhow::ensure;
-use clap::Args;
+use clap::{Args, ValueEnum as _};
 use strongroom_benches::{
-    lanes::Lanes,
-    load::{Call, Slice, Target, closed, quantile_ms},
-    rounds::Thrown,
+    load::{Slice, closed, quantile_ms},
     stats::Sample,
 };
+use strongroom_testkit::Cluster;
 
-use crate::{openbao::OpenBao, ratios::Disturbance, report::Figures, stand};
+use self::{
+    openbao::OpenBao,
+    replay::{PreparedRequest, Replayer},
+    requests::Users,
+    workload::Workload,
+};
+use crate::{ratios::Disturbance, report::Figures};
 
-const NAMES: [&str; 3] = ["OpenBao, at its leader", "OpenBao, at all nodes", "Strongroom"];
+/// The measurements of a round, in their order.
+const NAMES: [&str; 3] = ["OpenBao", "AWS's protocol", "gRPC"];
+/// Calls in flight, except for data keys.
+const IN_FLIGHT: usize = 64;
 
 #[derive(Args)]
 pub(crate) struct Peers {
-    /// Calls in flight
+    /// Only these workloads; `rsa4096` includes the flood
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    only: Vec<Workload>,
+    /// Calls in flight for data keys; the other workloads have 64
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 64, 256])]
     in_flight: Vec<usize>,
+    /// Spread the callers over all nodes, instead of calling the leaders
+    #[arg(long)]
+    all_nodes: bool,
     /// Good rounds; each measures both clusters, one after the other. At most three times as many are tried
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
@@ -33,69 +54,115 @@ pub(crate) struct Peers {
     disturbance: Disturbance,
 }
 
+/// Both clusters.
+struct Contestants {
+    cluster: Cluster,
+    users: Users,
+    openbao: OpenBao,
+}
+
 impl Peers {
     pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
-        let cluster = stand::cluster("peers", 3).serving().await?;
-        let (tenant, other) =
-            (cluster.tenant().await?, OpenBao::start(cluster.folder(), cluster.pki()).await?);
-        let lanes =
-            Lanes::connect(&stand::servers(cluster.nodes())?, 2, cluster.pki(), &tenant.user)
-                .await?;
-        let ours = cluster.nodes().iter().map(|node| node.pid());
-        let (ours, theirs) = (ours.collect::<anyhow::Result<Vec<_>>>()?, other.processes());
-        let keys: Arc<[String]> = [tenant.key_id].into();
-        let target = Target { lanes: &lanes, keys, call: Call::DataKey, servers: &ours };
-
-        let (mut figures, length) = (Figures::default(), Duration::from_millis(self.slice_ms));
-        figures.add("version of OpenBao", other.version.as_str(), "");
-        for in_flight in self.in_flight.iter().copied() {
-            let (mut rounds, mut thrown, tolerance) =
-                (Vec::new(), Thrown::default(), self.disturbance.tolerance());
-            // The first round opens connections, and does not count.
-            for tried in 0..=3 * u32::from(self.rounds) {
-                let at_leader = std::iter::repeat_n(other.leader().await?.clone(), in_flight);
-                let at_all = other.nodes.iter().cycle().take(in_flight).cloned();
-                let round = [
-                    closed::slice_of(at_leader, &theirs, length).await?,
-                    closed::slice_of(at_all, &theirs, length).await?,
-                    closed::slice(&target, in_flight, length).await?,
-                ];
-                for (name, slice) in NAMES.iter().zip(&round) {
-                    ensure!(slice.refused.is_empty(), "{name}: {:?}", slice.refused);
-                }
-                match round.iter().filter_map(|slice| tolerance.spoiler(slice)).max() {
-                    _ if tried == 0 => {}
-                    Some(spoiler) => thrown.count(spoiler),
-                    None => rounds.push(round),
-                }
-                if rounds.len() == usize::from(self.rounds) {
-                    break;
-                }
+        let cluster = Cluster::builder("peers").direct_links().serving().await?;
+        let both = Contestants {
+            users: Users::create(&cluster).await?,
+            openbao: OpenBao::start(cluster.folder(), cluster.pki()).await?,
+            cluster,
+        };
+        let mut figures = Figures::default();
+        figures.add("version of OpenBao", both.openbao.version.as_str(), "");
+        let workloads = if self.only.is_empty() { Workload::value_variants() } else { &self.only };
+        for &workload in workloads {
+            if let Some(times) = library::measure(workload)? {
+                let name = format!("{workload:?}: the library alone");
+                figures.round(&name, times.with_parsed_key_us, 1, "µs");
+                figures.round(
+                    format!("{name}, with parsing the key"),
+                    times.with_parsing_us,
+                    1,
+                    "µs",
+                );
             }
-            figures.add(format!("{in_flight} in flight: rounds kept"), rounds.len(), "");
-            figures.add(format!("{in_flight} in flight: rounds discarded"), thrown.all(), "");
-            add(&mut figures, in_flight, &rounds);
+            let counts =
+                if workload == Workload::DataKey { &self.in_flight[..] } else { &[IN_FLIGHT] };
+            for &in_flight in counts {
+                let rounds = self.good_rounds(&both, workload, in_flight).await?;
+                add(&mut figures, &format!("{workload:?}, {in_flight} in flight"), &rounds);
+            }
         }
-        drop(other);
-        cluster.finish().await?;
+        drop(both.openbao);
+        if workloads.contains(&Workload::Rsa4096) {
+            // A p99 needs more calls than a rate.
+            let length = 2 * Duration::from_millis(self.slice_ms);
+            flood::measure(&both.cluster, &both.users, self.rounds, length, &mut figures).await?;
+        }
+        both.cluster.finish().await?;
         Ok(figures)
+    }
+
+    async fn good_rounds(
+        &self,
+        both: &Contestants,
+        workload: Workload,
+        in_flight: usize,
+    ) -> anyhow::Result<Vec<[Slice; 3]>> {
+        let Contestants { cluster, users, openbao } = both;
+        let load = async |requests: &[PreparedRequest], servers: &[u32]| {
+            let callers =
+                Replayer::connect_all(requests, in_flight, workload, cluster.pki()).await?;
+            closed::slice_of(callers.into_iter(), servers, Duration::from_millis(self.slice_ms))
+                .await
+        };
+        let processes: Vec<u32> =
+            cluster.nodes().iter().map(|node| node.pid()).collect::<anyhow::Result<_>>()?;
+        let request = users.request(workload).await?;
+        let to_openbao = openbao.requests(workload, self.all_nodes).await?;
+        let tolerance = self.disturbance.tolerance();
+
+        let mut rounds = Vec::new();
+        for _ in 0..3 * u32::from(self.rounds) {
+            let leader = cluster.leader().await?.id;
+            let mut by_aws = Vec::new();
+            let mut by_grpc = Vec::new();
+            for node in cluster.nodes().iter().filter(|node| self.all_nodes || node.id == leader) {
+                by_aws.push(users.by_aws(&request, node.client_address()?)?);
+                by_grpc.push(users.by_grpc(&request, node.client_address()?)?);
+            }
+            let round = [
+                load(&to_openbao, &openbao.processes()).await?,
+                load(&by_aws, &processes).await?,
+                load(&by_grpc, &processes).await?,
+            ];
+            for (name, slice) in NAMES.iter().zip(&round) {
+                ensure!(slice.refused.is_empty(), "{workload:?}, {name}: {:?}", slice.refused);
+            }
+            if round.iter().all(|slice| tolerance.spoiler(slice).is_none()) {
+                rounds.push(round);
+            }
+            if rounds.len() == usize::from(self.rounds) {
+                break;
+            }
+        }
+        Ok(rounds)
     }
 }
 
-fn add(figures: &mut Figures, in_flight: usize, rounds: &[[Slice; 3]]) {
+fn add(figures: &mut Figures, row: &str, rounds: &[[Slice; 3]]) {
     if rounds.is_empty() {
-        return figures.add(format!("{in_flight} in flight"), serde_json::Value::Null, "");
+        return figures.add(row, serde_json::Value::Null, "");
     }
+    figures.add(format!("{row}: rounds kept"), rounds.len(), "");
     for (at, name) in NAMES.iter().enumerate() {
-        let name = format!("{in_flight} in flight: {name}");
+        let name = format!("{row}: {name}");
         let median =
             |of: fn(&Slice) -> f64| Sample::new(rounds.iter().map(|it| of(&it[at]))).median();
-        figures.data_keys(&name, rounds.iter().map(|round| &round[at]));
+        figures.calls(&name, rounds.iter().map(|round| &round[at]));
         figures.round(format!("{name}: p50"), median(Slice::p50_ms), 2, "ms");
         let p99 = median(|slice| quantile_ms(&slice.latency_us, 0.99));
         figures.round(format!("{name}: p99"), p99, 2, "ms");
+        if at > 0 {
+            let ratios = rounds.iter().map(|round| round[at].rate() / round[0].rate());
+            figures.rounds(&format!("{name}, divided by OpenBao"), ratios.collect(), 2, "x");
+        }
     }
-    let ratios = rounds.iter().map(|[leader, all, own]| own.rate() / leader.rate().max(all.rate()));
-    let name = format!("{in_flight} in flight: Strongroom, divided by OpenBao");
-    figures.rounds(&name, ratios.collect(), 2, "x");
 }

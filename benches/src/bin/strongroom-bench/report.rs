@@ -40,8 +40,8 @@ impl Figures {
         self.round(format!("{name}: half the range of the rounds"), spread * 100.0, 0, "%");
     }
 
-    /// The median rate of some rounds of data keys, and the median CPU time of each side.
-    pub(crate) fn data_keys<'a>(
+    /// The median rate of some rounds of calls, and the median CPU time of each side.
+    pub(crate) fn calls<'a>(
         &mut self,
         name: &str,
         rounds: impl Iterator<Item = &'a Slice> + Clone,
@@ -50,7 +50,7 @@ impl Figures {
             let sample = Sample::new(rounds.clone().map(of));
             self.round(format!("{name}: {what}"), sample.median(), 0, unit);
         };
-        median("data keys a second", Slice::rate, "/s");
+        median("calls a second", Slice::rate, "/s");
         median("server CPU for each", Slice::server_cpu_us, "µs");
         median("client CPU for each", Slice::client_cpu_us, "µs");
     }

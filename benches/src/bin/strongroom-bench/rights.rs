@@ -55,7 +55,7 @@ impl Rights {
         let by = cluster.administrator(&cluster.nodes()[0]);
         let ways = [
             way(&cluster, "role", &tenant.user).await?,
-            way(&cluster, "policy", &with_policy(&by).await?).await?,
+            way(&cluster, "policy", &with_policy(&by, DOCUMENT).await?).await?,
             way(&cluster, "grant", &with_grant(&by, &tenant.key_id).await?).await?,
         ];
         let processes = cluster.nodes().iter().map(|node| node.pid());
@@ -105,12 +105,12 @@ async fn way(cluster: &Cluster, name: &'static str, token: &str) -> anyhow::Resu
     Ok(Way { name, lanes: Lanes::connect(&servers, 2, cluster.pki(), token).await? })
 }
 
-/// The token of a user whose policy allows the use.
-async fn with_policy(by: &Caller) -> anyhow::Result<String> {
+/// The token of a user with this policy.
+pub(crate) async fn with_policy(by: &Caller, document: &str) -> anyhow::Result<String> {
     let token = by.create_token("by-policy", Role::Policy).await.explain("a token")?.token;
     let policy_name = "uses".to_owned();
     let request =
-        PutPolicyRequest { policy_name: policy_name.clone(), document: DOCUMENT.to_owned() };
+        PutPolicyRequest { policy_name: policy_name.clone(), document: document.to_owned() };
     by.policies().put_policy(request).await.explain("a policy")?;
     let holder = Some(Holder::Principal("by-policy".to_owned()));
     by.policies().attach_policy(AttachPolicyRequest { policy_name, holder }).await.explain("it")?;

@@ -11,12 +11,17 @@ use std::{
 };
 
 use anyhow::{Context as _, ensure};
+use data_encoding::BASE64;
+use http::Request;
 use reqwest::{Certificate, Client, Method};
 use serde_json::{Value, json};
-use strongroom_benches::load::Calling;
-use strongroom_testkit::{Pki, free_address, wait};
-use tonic::Status;
 
+use strongroom_testkit::{Pki, free_address, wait};
+
+use super::{
+    replay::PreparedRequest,
+    workload::{MESSAGE, Workload},
+};
 use crate::stand;
 
 const VERSION: &str = "2.7.2";
@@ -29,13 +34,13 @@ pub(crate) struct OpenBao {
     /// As its program reports it.
     pub(crate) version: String,
     processes: Vec<Child>,
-    /// One for each node, with a token that may ask for data keys.
-    pub(crate) nodes: Vec<Api>,
+    /// One for each node, with a token that may create and use keys.
+    nodes: Vec<Api>,
 }
 
 /// The interface of one node.
 #[derive(Clone)]
-pub(crate) struct Api {
+struct Api {
     http: Client,
     address: SocketAddr,
     token: String,
@@ -59,15 +64,6 @@ impl Api {
 
     async fn get(&self, path: &str) -> anyhow::Result<Value> {
         Ok(serde_json::from_slice(&self.ask(Method::GET, path, &json!({})).await?)?)
-    }
-}
-
-impl Calling for Api {
-    async fn call(&mut self, _pick: usize) -> Result<(), Status> {
-        let answer = self.ask(Method::POST, DATA_KEY, &json!({ "bits": 256 })).await;
-        let answer = answer.map_err(|error| Status::unknown(error.to_string()))?;
-        let has_key = str::from_utf8(&answer).is_ok_and(|json| json.contains("\"plaintext\":\""));
-        if has_key { Ok(()) } else { Err(Status::unknown("the answer has no data key")) }
     }
 }
 
@@ -128,7 +124,7 @@ impl OpenBao {
         .await?;
         root.post("sys/mounts/transit", json!({ "type": "transit" })).await?;
         root.post("transit/keys/bench", json!({})).await?;
-        let policy = format!(r#"path "{DATA_KEY}" {{ capabilities = ["update"] }}"#);
+        let policy = r#"path "transit/*" { capabilities = ["create", "update"] }"#;
         root.post("sys/policies/acl/bench", json!({ "policy": policy })).await?;
         let token = root.post("auth/token/create", json!({ "policies": ["bench"] })).await?;
         text(&token["auth"]["client_token"])
@@ -138,8 +134,44 @@ impl OpenBao {
         self.processes.iter().map(Child::id).collect()
     }
 
+    /// Creates a key for the workload, and returns the request that uses it: for each node, or
+    /// only for the leader.
+    pub(super) async fn requests(
+        &self,
+        workload: Workload,
+        at_all_nodes: bool,
+    ) -> anyhow::Result<Vec<PreparedRequest>> {
+        let leader = self.leader().await?;
+        let input = json!({ "input": BASE64.encode(&MESSAGE) });
+        let (path, body, expected) = if let Some(names) = workload.signature() {
+            let name = names.openbao_type;
+            leader.post(&format!("transit/keys/{name}"), json!({ "type": name })).await?;
+            let hash = if workload == Workload::P384 { "sha2-384" } else { "sha2-256" };
+            (format!("transit/sign/{name}/{hash}"), input, "signature")
+        } else if workload == Workload::Mac {
+            ("transit/hmac/bench".to_owned(), input, "hmac")
+        } else if workload == Workload::Decrypt {
+            let data_key = leader.post(DATA_KEY, json!({})).await?;
+            let body = json!({ "ciphertext": data_key["data"]["ciphertext"] });
+            ("transit/decrypt/bench".to_owned(), body, "plaintext")
+        } else {
+            (DATA_KEY.to_owned(), json!({ "bits": 256 }), "plaintext")
+        };
+        let mut requests = Vec::new();
+        for node in self.nodes.iter().filter(|it| at_all_nodes || it.address == leader.address) {
+            // A follower may not have the key yet.
+            node.post(&path, body.clone()).await?;
+            let request = Request::post(format!("/v1/{path}"))
+                .header("host", node.address.to_string())
+                .header("x-vault-token", &node.token)
+                .body(body.to_string().into())?;
+            requests.push(PreparedRequest { address: node.address, request, expected });
+        }
+        Ok(requests)
+    }
+
     /// The node that is active now.
-    pub(crate) async fn leader(&self) -> anyhow::Result<&Api> {
+    async fn leader(&self) -> anyhow::Result<&Api> {
         for node in &self.nodes {
             if node.get("sys/leader").await?["is_self"] == true {
                 return Ok(node);
