@@ -47,7 +47,7 @@ pub(crate) struct Peers {
     /// Good rounds; each measures both clusters, one after the other. At most three times as many are tried
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     rounds: u16,
-    /// Length of one measurement, in milliseconds
+    /// Length of one measurement, in milliseconds; those of RSA are longer
     #[arg(long, default_value_t = 1500)]
     slice_ms: u64,
     #[command(flatten)]
@@ -63,7 +63,11 @@ struct Contestants {
 
 impl Peers {
     pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
-        let cluster = Cluster::builder("peers").direct_links().serving().await?;
+        let cluster = Cluster::builder("peers")
+            .direct_links()
+            .set("limits", "worker_threads", 0)
+            .serving()
+            .await?;
         let both = Contestants {
             users: Users::create(&cluster).await?,
             openbao: OpenBao::start(cluster.folder(), cluster.pki()).await?,
@@ -107,11 +111,18 @@ impl Peers {
         in_flight: usize,
     ) -> anyhow::Result<Vec<[Slice; 3]>> {
         let Contestants { cluster, users, openbao } = both;
+        // Calls that are unfinished at the end don't count. They must be few, or a server that works
+        // on all calls at once would seem slower than one with a queue.
+        let factor = match workload {
+            Workload::Rsa4096 => 8,
+            Workload::Rsa2048 => 2,
+            _ => 1,
+        };
+        let length = Duration::from_millis(factor * self.slice_ms);
         let load = async |requests: &[PreparedRequest], servers: &[u32]| {
             let callers =
                 Replayer::connect_all(requests, in_flight, workload, cluster.pki()).await?;
-            closed::slice_of(callers.into_iter(), servers, Duration::from_millis(self.slice_ms))
-                .await
+            closed::slice_of(callers.into_iter(), servers, length).await
         };
         let processes: Vec<u32> =
             cluster.nodes().iter().map(|node| node.pid()).collect::<anyhow::Result<_>>()?;
