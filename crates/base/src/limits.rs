@@ -368,6 +368,13 @@ pub const KMIP_CLIENT_CONNECTIONS_MAX: usize = 128;
 pub const ROW_CACHE_ROWS_MAX: usize = 65_536;
 /// Bytes of a row that count as one place in the cache: 64 MiB in total.
 pub const ROW_CACHE_UNIT_BYTES: usize = 1024;
+/// Parsed private keys that a node keeps. They are outside its locked memory.
+pub const PARSED_KEYS_MAX: usize = 128;
+/// All of them are wiped this often. Parsing the largest key again takes a thousandth of this time.
+pub const PARSED_KEYS_WIPE_EVERY_MS: u64 = 5000;
+/// TLS sessions that callers without a certificate can resume, of about 200 bytes each. The oldest
+/// one is dropped first.
+pub const TLS_SESSIONS_MAX: usize = 4096;
 
 /// What expires is announced this long before, milliseconds: 30 days.
 pub const EXPIRY_NOTICE_MS: u64 = 30 * 24 * 3_600_000;

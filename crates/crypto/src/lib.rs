@@ -66,6 +66,7 @@ mod material;
 mod named;
 mod operations;
 mod pair;
+mod parsed_key;
 mod sealed;
 mod sealed_row;
 mod session;
@@ -116,6 +117,7 @@ pub use operations::{
     generate_mac, sign, verify, verify_mac,
 };
 pub use pair::KeyPair;
+pub use parsed_key::ParsedKey;
 pub use sealed::{OpenError, SEALED_OVERHEAD_BYTES};
 pub use sealed_row::{RowAddress, open_row, row_epoch, row_tag, seal_row};
 pub use session::{open_session, seal_session};

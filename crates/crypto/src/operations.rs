@@ -9,7 +9,7 @@ use strongroom_secmem::SecretBytes;
 
 use crate::{
     EncryptionAlgorithm, Entropy, InvalidCiphertext, KeyMaterial, KeySpec, MacAlgorithm,
-    MessageType, SigningAlgorithm, pair,
+    MessageType, ParsedKey, SigningAlgorithm, pair,
 };
 
 /// The key, the algorithm and the message's type and length don't go together.
@@ -43,9 +43,7 @@ pub fn sign(
     message: &[u8],
     entropy: &mut impl Entropy,
 ) -> Result<Vec<u8>, Unfit> {
-    let pair = fitting(material, algorithm, message_type, message)?;
-    let private = &pair.private;
-    pair::sign(material.spec(), private, algorithm, message_type, message, entropy).ok_or(Unfit)
+    ParsedKey::new(material).sign(algorithm, message_type, message, entropy)
 }
 
 /// Verifies a signature with the public half alone.
@@ -65,7 +63,7 @@ pub fn verify(
     if valid.ok_or(Unfit)? { Ok(()) } else { Err(VerifyError::Invalid) }
 }
 
-fn fitting<'a>(
+pub(crate) fn fitting<'a>(
     material: &'a KeyMaterial,
     algorithm: SigningAlgorithm,
     message_type: MessageType,
@@ -143,9 +141,7 @@ pub fn decrypt_rsa(
     algorithm: EncryptionAlgorithm,
     ciphertext: &[u8],
 ) -> Result<SecretBytes, InvalidCiphertext> {
-    let fits = algorithm.rsa_plaintext_bytes_max(material.spec()).is_some();
-    let pair = material.pair().filter(|_| fits).ok_or(InvalidCiphertext)?;
-    pair::decrypt(&pair.private, algorithm, ciphertext).ok_or(InvalidCiphertext)
+    ParsedKey::new(material).decrypt_rsa(algorithm, ciphertext)
 }
 
 /// The secret that this key shares with the owner of `peer`: the x-coordinate of ECDH, as many

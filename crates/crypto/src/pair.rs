@@ -6,9 +6,9 @@
 //!
 //! # Secret memory
 //!
-//! Private halves are in secret memory. The library parses one again for each operation: its own
-//! copy is on the ordinary heap during that time, and is wiped when it is freed. Parsed keys are
-//! never kept.
+//! Private halves are in secret memory. The library works with a parsed copy, which is on the
+//! ordinary heap, and is wiped when it is freed. That copy lives for one operation, or as long as a
+//! [`ParsedKey`](crate::ParsedKey).
 //!
 //! # Randomness
 //!
@@ -24,6 +24,12 @@ mod rsa;
 #[cfg(test)]
 mod wycheproof;
 
+use std::sync::OnceLock;
+
+use aws_lc_rs::{
+    rsa::OaepPrivateDecryptingKey,
+    signature::{EcdsaKeyPair, Ed25519KeyPair, PqdsaKeyPair, RsaKeyPair},
+};
 use strongroom_secmem::SecretBytes;
 
 use crate::{Entropy, KeySpec, MessageType, SigningAlgorithm};
@@ -73,6 +79,16 @@ impl KeyPair {
     }
 }
 
+/// The library's forms of one private half. Each is parsed when an operation first needs it.
+#[derive(Default)]
+pub(crate) struct ParsedForms {
+    rsa_signing: OnceLock<RsaKeyPair>,
+    rsa_decrypting: OnceLock<OaepPrivateDecryptingKey>,
+    ecdsa: OnceLock<EcdsaKeyPair>,
+    ed25519: OnceLock<Ed25519KeyPair>,
+    ml_dsa: OnceLock<PqdsaKeyPair>,
+}
+
 /// Reads a private key from another source, and encodes it in our own form; `None` if it does not
 /// fit this spec.
 pub(crate) fn import(spec: KeySpec, private: &[u8]) -> Option<KeyPair> {
@@ -90,6 +106,7 @@ pub(crate) fn import(spec: KeySpec, private: &[u8]) -> Option<KeyPair> {
 pub(crate) fn sign(
     spec: KeySpec,
     private: &SecretBytes,
+    parsed: &ParsedForms,
     algorithm: SigningAlgorithm,
     message_type: MessageType,
     message: &[u8],
@@ -98,14 +115,16 @@ pub(crate) fn sign(
     use SigningAlgorithm as Algorithm;
     match algorithm {
         Algorithm::EcdsaSha256 | Algorithm::EcdsaSha384 | Algorithm::EcdsaSha512 => {
-            ec::sign(spec, private, algorithm, message_type, message)
+            ec::sign(spec, private, parsed, algorithm, message_type, message)
         }
         Algorithm::Ed25519Sha512 | Algorithm::Ed25519PhSha512 => {
             let fits = spec == KeySpec::EccNistEdwards25519;
-            fits.then(|| ed25519::sign(private, algorithm, message_type, message))
+            fits.then(|| ed25519::sign(private, parsed, algorithm, message_type, message))
         }
-        Algorithm::MlDsaShake256 => ml_dsa::sign(spec, private, message_type, message, entropy),
-        _ => rsa::sign(spec, private, algorithm, message_type, message),
+        Algorithm::MlDsaShake256 => {
+            ml_dsa::sign(spec, private, parsed, message_type, message, entropy)
+        }
+        _ => rsa::sign(spec, private, parsed, algorithm, message_type, message),
     }
 }
 

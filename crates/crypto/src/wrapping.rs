@@ -186,7 +186,8 @@ fn unwrap(
     let pair = wrapping_key.pair().ok_or(InvalidCiphertext)?;
     let (under_rsa, rest) = wrapped.split_at_checked(modulus).ok_or(InvalidCiphertext)?;
     let opened =
-        pair::decrypt(&pair.private, algorithm.oaep(), under_rsa).ok_or(InvalidCiphertext)?;
+        pair::decrypt(&pair.private, &pair::ParsedForms::default(), algorithm.oaep(), under_rsa)
+            .ok_or(InvalidCiphertext)?;
     if !algorithm.has_aes_key() {
         return if rest.is_empty() { Ok(opened) } else { Err(InvalidCiphertext) };
     }

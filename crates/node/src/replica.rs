@@ -7,6 +7,7 @@ pub(crate) mod hash_points;
 pub mod key_index;
 pub(crate) mod observer;
 pub(crate) mod outcomes;
+pub mod parsed_keys;
 pub mod read_index;
 pub mod recall;
 pub mod recover;

@@ -33,7 +33,7 @@ use strongroom_node::{
     },
     monitoring::{metrics, readiness, samples},
     open,
-    replica::{key_index, recall},
+    replica::{key_index, parsed_keys, recall},
     seal::{ceremony, cluster_seal, presence, unattended, unseal, unsealers, verify},
 };
 
@@ -239,6 +239,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(ahead::watch(Arc::clone(core)));
     node.spawn(readiness::ask(Arc::clone(core)));
     node.spawn(key_index::run(Arc::clone(core)));
+    node.spawn(parsed_keys::expire(Arc::clone(&core.replica.rows)));
     node.spawn(metrics::watch_elections(Arc::clone(core)));
     let disk = Arc::clone(&core.replica.disk);
     node.spawn(async move { disk.watch().await });

@@ -18,7 +18,7 @@ use aws_lc_rs::{
 };
 use strongroom_secmem::SecretBytes;
 
-use super::{KeyPair, verify_with};
+use super::{KeyPair, ParsedForms, verify_with};
 use crate::{Entropy, KeySpec, MessageType, SigningAlgorithm};
 
 struct Curve {
@@ -108,13 +108,16 @@ fn encoded(pair: &EcdsaKeyPair) -> KeyPair {
 pub(super) fn sign(
     spec: KeySpec,
     private: &SecretBytes,
+    parsed: &ParsedForms,
     algorithm: SigningAlgorithm,
     message_type: MessageType,
     message: &[u8],
 ) -> Option<Vec<u8>> {
     let curve = curve(spec).filter(|curve| curve.algorithm == algorithm)?;
-    let pair = EcdsaKeyPair::from_pkcs8(curve.signing, private.expose())
-        .expect("a stored key was made here");
+    let pair = parsed.ecdsa.get_or_init(|| {
+        EcdsaKeyPair::from_pkcs8(curve.signing, private.expose())
+            .expect("a stored key was made here")
+    });
     let signature = match message_type {
         MessageType::Raw => pair.sign(&SystemRandom::new(), message),
         MessageType::Digest | MessageType::ExternalMu | MessageType::PreHash => {

@@ -11,7 +11,7 @@ use ed25519_dalek::{Digest as _, Sha512, Signature, SigningKey, VerifyingKey};
 use sha2::digest::{FixedOutput, HashMarker, Output, OutputSizeUser, Update};
 use strongroom_secmem::{Secret, SecretBytes, scrubbed};
 
-use super::KeyPair;
+use super::{KeyPair, ParsedForms};
 use crate::{Entropy, MessageType, SigningAlgorithm};
 
 const SEED_BYTES: usize = 32;
@@ -73,6 +73,7 @@ impl FixedOutput for Prehash {
 
 pub(super) fn sign(
     private: &SecretBytes,
+    parsed: &ParsedForms,
     algorithm: SigningAlgorithm,
     message_type: MessageType,
     message: &[u8],
@@ -86,8 +87,10 @@ pub(super) fn sign(
         });
         return signature.expect("only a context can be too long").to_bytes().to_vec();
     }
-    let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(private.expose())
-        .expect("a stored key was made here");
+    let pair = parsed.ed25519.get_or_init(|| {
+        Ed25519KeyPair::from_pkcs8_maybe_unchecked(private.expose())
+            .expect("a stored key was made here")
+    });
     pair.sign(message).as_ref().to_vec()
 }
 

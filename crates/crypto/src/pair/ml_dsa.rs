@@ -21,7 +21,7 @@ use ml_dsa::{
 };
 use strongroom_secmem::{Secret, SecretBytes, scrubbed_deep};
 
-use super::KeyPair;
+use super::{KeyPair, ParsedForms};
 use crate::{Entropy, KeySpec, MessageType};
 
 const SEED_BYTES: usize = 32;
@@ -59,6 +59,7 @@ pub(super) fn generate(spec: KeySpec, entropy: &mut impl Entropy) -> Option<KeyP
 pub(super) fn sign(
     spec: KeySpec,
     private: &SecretBytes,
+    parsed: &ParsedForms,
     message_type: MessageType,
     message: &[u8],
     entropy: &mut impl Entropy,
@@ -72,8 +73,9 @@ pub(super) fn sign(
             _ => sign_mu::<MlDsa87>(private, mu, entropy),
         });
     }
-    let pair =
-        PqdsaKeyPair::from_pkcs8(algorithm, private.expose()).expect("a stored key was made here");
+    let pair = parsed.ml_dsa.get_or_init(|| {
+        PqdsaKeyPair::from_pkcs8(algorithm, private.expose()).expect("a stored key was made here")
+    });
     let mut signature = vec![0; algorithm.signature_len()];
     let written = pair.sign(message, &mut signature).expect("signing fails only without memory");
     signature.truncate(written);

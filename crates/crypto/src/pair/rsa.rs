@@ -24,7 +24,7 @@ use pkcs8::{
 };
 use strongroom_secmem::SecretBytes;
 
-use super::{KeyPair, verify_with};
+use super::{KeyPair, ParsedForms, verify_with};
 use crate::{EncryptionAlgorithm, KeySpec, MessageType, SigningAlgorithm};
 
 pub(super) fn generate(spec: KeySpec) -> Option<KeyPair> {
@@ -110,12 +110,15 @@ fn scheme(spec: KeySpec, algorithm: SigningAlgorithm) -> Option<Scheme> {
 pub(super) fn sign(
     spec: KeySpec,
     private: &SecretBytes,
+    parsed: &ParsedForms,
     algorithm: SigningAlgorithm,
     message_type: MessageType,
     message: &[u8],
 ) -> Option<Vec<u8>> {
     let Scheme { signing, digest, .. } = scheme(spec, algorithm)?;
-    let pair = RsaKeyPair::from_pkcs8(private.expose()).expect("a stored key was made or tried");
+    let pair = parsed.rsa_signing.get_or_init(|| {
+        RsaKeyPair::from_pkcs8(private.expose()).expect("a stored key was made or tried")
+    });
     let mut signature = vec![0; pair.public_modulus_len()];
     let signed = match message_type {
         MessageType::Raw => pair.sign(signing, &SystemRandom::new(), message, &mut signature),
@@ -166,12 +169,15 @@ pub(crate) fn encrypt(
 /// Decrypts; `None` whatever is wrong, without detail: that would be an oracle.
 pub(crate) fn decrypt(
     private: &SecretBytes,
+    parsed: &ParsedForms,
     algorithm: EncryptionAlgorithm,
     ciphertext: &[u8],
 ) -> Option<SecretBytes> {
-    let key =
-        PrivateDecryptingKey::from_pkcs8(private.expose()).expect("a stored key was made here");
-    let key = OaepPrivateDecryptingKey::new(key).expect("the key is one of RSA");
+    let key = parsed.rsa_decrypting.get_or_init(|| {
+        let key =
+            PrivateDecryptingKey::from_pkcs8(private.expose()).expect("a stored key was made here");
+        OaepPrivateDecryptingKey::new(key).expect("the key is one of RSA")
+    });
     let algorithm = oaep(algorithm)?;
     let mut written = 0;
     let decrypted = SecretBytes::try_init_with(key.min_output_size(), |plaintext| {

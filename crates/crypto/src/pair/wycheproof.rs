@@ -168,8 +168,9 @@ fn rsaes_oaep_agrees() {
                 continue;
             }
             let private = SecretBytes::copy_from(&group.pkcs8);
+            let parsed = super::ParsedForms::default();
             for test in group.tests {
-                let opened = decrypt(&private, algorithm, &test.ct);
+                let opened = decrypt(&private, &parsed, algorithm, &test.ct);
                 let same = opened.is_some_and(|opened| opened.expose() == &test.pt[..]);
                 let labelled = !test.label.is_empty();
                 let expected = if labelled { TestResult::Invalid } else { test.result };
@@ -286,6 +287,7 @@ fn ml_dsa_signing_agrees() {
                 let signature = sign(
                     spec,
                     &pair.private,
+                    &super::ParsedForms::default(),
                     Algorithm::MlDsaShake256,
                     MessageType::ExternalMu,
                     mu,

@@ -26,7 +26,7 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyId, KeyVersion, MaterialId, UnixMillis, limits};
 use strongroom_crypto::{
     BlobHeader, BlobKey, Context, ContextError, EncryptionAlgorithm, Entropy, KeyMaterial, Nonces,
-    encrypt_blob, encrypt_rsa,
+    ParsedKey, encrypt_blob, encrypt_rsa,
 };
 
 pub use agreement::{
@@ -59,7 +59,7 @@ use crate::{
         Authenticated,
         rights::{Ask, Target, permit, permitted_key, require_role},
     },
-    decision::Reading,
+    decision::{Basis, Reading},
     errors::{Problem, Refusal},
     hold,
     keys::{
@@ -196,6 +196,10 @@ impl Usable {
         let material = reading.must_find::<KeyMaterial>(RowId::material(key.id, version))?;
         let arn = reading.basis.cluster.arn(key.id);
         Ok(Self { key, version, material, arn })
+    }
+
+    fn private_key(&self, basis: &Basis<'_>) -> Arc<ParsedKey> {
+        basis.rows.parsed_key(self.key.id, &self.material)
     }
 
     fn used(&self) -> KeyUsed {

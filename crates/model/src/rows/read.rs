@@ -12,6 +12,7 @@ use std::{
 };
 
 use strongroom_base::{AuditSequence, BarrierEpoch, KeyId, LogIndex, Revision, UnixMillis};
+use strongroom_crypto::{KeyMaterial, ParsedKey};
 use strongroom_store_proto::store;
 
 use crate::{
@@ -89,6 +90,12 @@ pub trait Rows {
     /// [`ReadError`] if the state can't be read.
     fn material_after(&self, _index: LogIndex) -> Result<Vec<RowId>, ReadError> {
         Err(ReadError::dangling(RowTable::KeyMaterials))
+    }
+
+    /// `material` in the form that signs and decrypts, after its use was allowed. It may be kept
+    /// for the next use of `key`.
+    fn parsed_key(&self, _key: KeyId, material: &KeyMaterial) -> Arc<ParsedKey> {
+        Arc::new(ParsedKey::new(material))
     }
 
     /// Whether the result of the decision is no longer needed. A long decision checks this from

@@ -13,12 +13,13 @@ use parking_lot::RwLock;
 use quick_cache::{Weighter, sync::Cache};
 use strongroom_barrier::Keyring;
 use strongroom_base::{AuditSequence, KeyId, LogIndex, Revision, UnixMillis, limits};
-use strongroom_crypto::{Nonces, RowAddress, SecretBytes, TokenSecret};
+use strongroom_crypto::{KeyMaterial, Nonces, ParsedKey, RowAddress, SecretBytes, TokenSecret};
 use strongroom_model::{Cluster, NameIndex, Opened, ReadError, RowId, RowTable, Rows, TypedRow};
 use strongroom_state::{Order, StoredRow, TablesError, new_material};
 use strongroom_storage::StateDb;
 use strongroom_store_proto::store::{self, guard::Expect};
 
+use super::parsed_keys::ParsedKeys;
 use crate::{commit::turns::Patience, seal::lifecycle::Secrets};
 
 type Key = (RowTable, RowId);
@@ -45,9 +46,12 @@ impl Weighter<Key, Kept> for BySize {
 /// Decrypted rows of one unsealing.
 pub struct RowCache {
     rows: Cache<Key, Kept, BySize>,
-    /// Incremented by each change that `apply` reports. A row that was read before a change is not
+    pub(super) parsed_keys: ParsedKeys,
+    /// Incremented at the end of each change that `apply` reports. A row that was read before a change is not
     /// cached after it.
-    changes: RwLock<u64>,
+    changes: AtomicU64,
+    /// Held for writing during a change, and for reading while something is added.
+    changing: RwLock<()>,
     hits: AtomicU64,
     misses: AtomicU64,
 }
@@ -57,7 +61,9 @@ impl Default for RowCache {
         let rows = limits::ROW_CACHE_ROWS_MAX;
         Self {
             rows: Cache::with_weighter(rows, rows as u64, BySize),
-            changes: RwLock::new(0),
+            parsed_keys: ParsedKeys::default(),
+            changes: AtomicU64::new(0),
+            changing: RwLock::default(),
             hits: AtomicU64::new(0),
             misses: AtomicU64::new(0),
         }
@@ -67,18 +73,22 @@ impl Default for RowCache {
 impl RowCache {
     /// Drops rows that changed.
     pub fn changed(&self, rows: impl Iterator<Item = Key>) {
-        let mut changes = self.changes.write();
-        *changes += 1;
+        let _changing = self.changing.write();
         for key in rows {
             self.rows.remove(&key);
+            if let (RowTable::Keys, id) = key {
+                self.parsed_keys.remove(&id);
+            }
         }
+        self.changes.fetch_add(1, Ordering::Release);
     }
 
     /// Drops everything. The rows are wiped when their last borrowers drop them.
     pub(crate) fn clear(&self) {
-        let mut changes = self.changes.write();
-        *changes += 1;
+        let _changing = self.changing.write();
         self.rows.clear();
+        self.parsed_keys.clear();
+        self.changes.fetch_add(1, Ordering::Release);
     }
 
     /// Drops the rows that guards name, because what was read of them is outdated.
@@ -101,9 +111,25 @@ impl RowCache {
         (self.hits.load(Ordering::Relaxed), self.misses.load(Ordering::Relaxed))
     }
 
+    /// For a decision that began after `seen` changes. A later change may have disabled the key, so
+    /// nothing new is kept after one.
+    pub(super) fn parsed_key(
+        &self,
+        seen: u64,
+        key: RowId,
+        material: &KeyMaterial,
+    ) -> Arc<ParsedKey> {
+        let _unchanging = self.changing.read();
+        self.parsed_keys.find_or_create(key, material, self.changes() == seen)
+    }
+
+    fn changes(&self) -> u64 {
+        self.changes.load(Ordering::Acquire)
+    }
+
     fn keep(&self, seen: u64, key: Key, kept: Kept) {
-        let changes = self.changes.read();
-        if *changes == seen {
+        let _unchanging = self.changing.read();
+        if self.changes() == seen {
             self.rows.insert(key, kept);
         }
     }
@@ -115,13 +141,15 @@ pub(crate) struct RowView<'a> {
     cache: &'a RowCache,
     secrets: &'a Secrets,
     patience: Option<Patience<'a>>,
+    /// The count of changes in `cache` before any row was read.
+    changes_seen: u64,
 }
 
 impl<'a> RowView<'a> {
     /// A view of `state` under `secrets`.
     #[must_use]
     pub(crate) fn new(state: &'a StateDb, cache: &'a RowCache, secrets: &'a Secrets) -> Self {
-        Self { state, cache, secrets, patience: None }
+        Self { state, cache, secrets, patience: None, changes_seen: cache.changes() }
     }
 
     /// The same for a decision that a caller waits for.
@@ -183,7 +211,7 @@ impl Rows for RowView<'_> {
             return Ok(kept.row);
         }
         self.cache.misses.fetch_add(1, Ordering::Relaxed);
-        let seen = *self.cache.changes.read();
+        let seen = self.cache.changes();
         let kept = self.open(table, id)?;
         let row = kept.row.clone();
         let is_worth_it = match row {
@@ -230,6 +258,10 @@ impl Rows for RowView<'_> {
             .iter()
             .filter_map(|new| RowId::from_slice(&new.row_id).ok())
             .collect())
+    }
+
+    fn parsed_key(&self, key: KeyId, material: &KeyMaterial) -> Arc<ParsedKey> {
+        self.cache.parsed_key(self.changes_seen, RowId::key(key), material)
     }
 
     fn abandoned(&self) -> bool {

@@ -1,6 +1,8 @@
 //! Imported key material is in no file, log or core file of a node, and disappears from the memory
 //! of running nodes when it is deleted.
 
+mod parsed_keys;
+
 use std::{sync::Arc, time::Duration};
 
 use strongroom_client::Material;
@@ -41,19 +43,22 @@ impl Entropy for Random {
 
 /// The bytes that distinguish this material from all others: for a private key, the part without
 /// the common frame.
-fn canary(material: &KeyMaterial) -> Canary {
+fn secret_part(material: &KeyMaterial) -> &[u8] {
     let bytes = material.expose();
-    let part = match material.spec() {
+    match material.spec() {
         // PKCS #8: version and algorithm, then version and scalar.
-        KeySpec::EccNistP384 => {
-            let start = bytes.windows(5).position(|part| part == [2, 1, 1, 4, 48]).unwrap() + 5;
-            &bytes[start..start + 48]
+        KeySpec::EccNistP256 | KeySpec::EccNistP384 => {
+            let length_at = bytes.windows(4).position(|part| part == [2, 1, 1, 4]).unwrap() + 4;
+            &bytes[length_at + 1..][..bytes[length_at].into()]
         }
         // Within the private exponent.
         KeySpec::Rsa2048 => &bytes[350..414],
         _ => bytes,
-    };
-    Canary::new(material.spec().name(), part)
+    }
+}
+
+fn canary(material: &KeyMaterial) -> Canary {
+    Canary::new(material.spec().name(), secret_part(material))
 }
 
 async fn parameters(
@@ -122,6 +127,7 @@ async fn make_use(user: &Caller, key_id: &str, spec: KeySpec) {
         _ => {
             let signing_algorithm = match spec {
                 KeySpec::Rsa2048 => v1::SigningAlgorithm::RsassaPssSha256,
+                KeySpec::EccNistP256 => v1::SigningAlgorithm::EcdsaSha256,
                 _ => v1::SigningAlgorithm::EcdsaSha384,
             };
             let request = SignRequest {

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::KeyId;
-use strongroom_crypto::{
-    BlobHeader, Context, EncryptionAlgorithm, SecretBytes, decrypt_blob, decrypt_rsa,
-};
+use strongroom_crypto::{BlobHeader, Context, EncryptionAlgorithm, SecretBytes, decrypt_blob};
 
 use super::{
     Batch, KeyUsed, Usable,
@@ -209,7 +207,7 @@ fn open(
     request: &DecryptRequest,
 ) -> Result<Result<Decrypted, Refusal>, ReadError> {
     let usable = find(reading, caller, operation.into(), request)?;
-    let decrypted = usable.and_then(|usable| decrypt_with(&usable, request));
+    let decrypted = usable.and_then(|usable| decrypt_with(reading.basis, &usable, request));
     Ok(unless_dry(request.dry_run, decrypted))
 }
 
@@ -234,12 +232,13 @@ pub(super) fn find(
 }
 
 pub(super) fn decrypt_with(
+    basis: &Basis<'_>,
     usable: &Usable,
     request: &DecryptRequest,
 ) -> Result<Decrypted, Refusal> {
     let plaintext = match usable.material.symmetric() {
         Some(material) => decrypt_blob(material, &request.context, &request.blob),
-        None => decrypt_rsa(&usable.material, request.algorithm, &request.blob),
+        None => usable.private_key(basis).decrypt_rsa(request.algorithm, &request.blob),
     };
     let plaintext = plaintext.map_err(|_| Refusal::InvalidCiphertext)?;
     Ok(Decrypted { key: usable.used(), plaintext, algorithm: request.algorithm })

@@ -129,7 +129,7 @@ pub fn re_encrypt(
         }
     };
     to.version = Some(closing.version);
-    match move_over(request, &opening, &closing, entropy) {
+    match move_over(basis, request, &opening, &closing, entropy) {
         Ok(result) => {
             let event = event.version(closing.version).items(vec![from, to]);
             Ok(reading.allow(event, result))
@@ -164,12 +164,14 @@ enum Failed {
 }
 
 fn move_over(
+    basis: &Basis<'_>,
     request: &ReEncryptRequest,
     opening: &Usable,
     closing: &Usable,
     entropy: &mut dyn Entropy,
 ) -> Result<ReEncrypted, (Failed, Refusal)> {
-    let opened = decrypt_with(opening, &request.source).map_err(|no| (Failed::Opening, no))?;
+    let opened =
+        decrypt_with(basis, opening, &request.source).map_err(|no| (Failed::Opening, no))?;
     let blob = closing
         .encrypt_by(request.algorithm, &request.context, opened.plaintext.expose(), entropy)
         .and_then(|blob| unless_dry(request.dry_run, Ok(blob)))

@@ -5,7 +5,9 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::limits;
-use strongroom_crypto::{self as crypto, Entropy, MessageLength, MessageType, SigningAlgorithm};
+use strongroom_crypto::{
+    self as crypto, Entropy, KeySpec, MessageLength, MessageType, SigningAlgorithm,
+};
 
 use super::{
     Batch, KeyUsed, Usable,
@@ -21,7 +23,11 @@ use crate::{
     errors::{Problem, Refusal},
     events::EventDraft,
     keys::{KeyReference, algorithms::Algorithm},
-    rows::read::ReadError,
+    rows::{
+        Key,
+        read::{ReadError, ReadSet},
+        tables::RowId,
+    },
 };
 
 /// A message, in the form in which it is signed.
@@ -87,6 +93,24 @@ impl SignRequest {
     pub fn dry_run(self, dry_run: bool) -> Self {
         Self { dry_run, ..self }
     }
+
+    /// Whether the signature takes only some tens of microseconds: Ed25519 and P-256. This chooses
+    /// a thread, and decides nothing.
+    #[must_use]
+    pub fn is_quick(&self, basis: &Basis<'_>) -> bool {
+        match self.message.algorithm {
+            SigningAlgorithm::Ed25519Sha512 => true,
+            // secp256k1 has the same algorithm, and is far slower.
+            SigningAlgorithm::EcdsaSha256 => self.key_spec(basis) == Some(KeySpec::EccNistP256),
+            _ => false,
+        }
+    }
+
+    fn key_spec(&self, basis: &Basis<'_>) -> Option<KeySpec> {
+        let mut reads = ReadSet::default();
+        let id = self.key.resolve(basis, &mut reads).ok()?.ok()?;
+        Some(reads.find::<Key>(basis.rows, RowId::key(id)).ok()??.spec)
+    }
 }
 
 /// Asks for the verification of a signature.
@@ -105,6 +129,12 @@ impl VerifyRequest {
     pub fn new(asked: SignRequest, signature: Vec<u8>) -> Result<Self, Refusal> {
         bytes_field("signature", &signature, limits::BLOB_BYTES_MAX)?;
         Ok(Self { asked, signature })
+    }
+
+    /// As [`SignRequest::is_quick`].
+    #[must_use]
+    pub fn is_quick(&self, basis: &Basis<'_>) -> bool {
+        self.asked.is_quick(basis)
     }
 }
 
@@ -261,9 +291,10 @@ fn sign_one(
     let Message { algorithm, message_type, bytes } = &request.message;
     let usable = unless_dry(request.dry_run, key_of(reading, caller, operation, request)?);
     Ok(usable.map(|usable| {
-        let signature =
-            crypto::sign(&usable.material, *algorithm, *message_type, bytes, &mut entropy)
-                .expect("the key has the algorithm, and the request was checked by it");
+        let signature = usable
+            .private_key(reading.basis)
+            .sign(*algorithm, *message_type, bytes, &mut entropy)
+            .expect("the key has the algorithm, and the request was checked by it");
         Signed { key: usable.used(), signature, algorithm: *algorithm }
     }))
 }

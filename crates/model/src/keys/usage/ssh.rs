@@ -2,7 +2,7 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{UnixMillis, limits};
-use strongroom_crypto::{self as crypto, Entropy, MessageLength, MessageType, SigningAlgorithm};
+use strongroom_crypto::{Entropy, MessageLength, MessageType, SigningAlgorithm};
 use strongroom_policy::Key as Of;
 use strongroom_ssh::{self as ssh, Certificate, Invalid, Purpose};
 
@@ -84,7 +84,7 @@ pub fn sign_ssh_message(
     Ok(match usable(&mut reading, caller, ask, key)? {
         Ok(key) => {
             let signature =
-                crypto::sign(&key.material, *algorithm, MessageType::Raw, message, &mut entropy);
+                key.private_key(basis).sign(*algorithm, MessageType::Raw, message, &mut entropy);
             reading.allow(
                 event.version(key.version),
                 signature.expect("the key has the algorithm, which takes any message"),
@@ -215,14 +215,14 @@ pub fn sign_ssh_certificate(
         valid,
         &public,
         |scheme, message| {
-            crypto::sign(
-                &ca.material,
-                SigningAlgorithm::from_name(scheme.kms)?,
-                MessageType::Raw,
-                message,
-                &mut entropy,
-            )
-            .ok()
+            ca.private_key(basis)
+                .sign(
+                    SigningAlgorithm::from_name(scheme.kms)?,
+                    MessageType::Raw,
+                    message,
+                    &mut entropy,
+                )
+                .ok()
         },
     );
     let line = line.expect("the request was checked, and the algorithm follows from the key");
