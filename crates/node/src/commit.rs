@@ -7,6 +7,7 @@ pub mod callers;
 pub(crate) mod denials;
 pub mod errors;
 pub mod ledger;
+mod low_priority;
 pub mod own_acts;
 pub(crate) mod proposer;
 pub(crate) mod record;
@@ -43,8 +44,7 @@ pub struct CommitParts {
     pub callers: Arc<Callers>,
     /// Limits how many searches of the audit log and of keys run at a time.
     pub searches: Turns,
-    /// Limits how many slow computations run at a time: one fewer than there are threads, so that
-    /// one is left for Raft.
+    /// Limits how many slow computations run at a time.
     pub computations: Turns,
     /// Limits how many RSA keys are made at a time, in addition to those: each takes seconds.
     pub rsa_keys: Turns,
@@ -61,14 +61,23 @@ impl CommitParts {
             denials: DenialLimits::default(),
             callers: Arc::new(Callers::new(rates)),
             searches: Turns::new(limits::SEARCHES_MAX),
-            computations: Turns::new(computations()),
-            rsa_keys: Turns::new(computations().div_ceil(4)),
+            computations: computations(),
+            rsa_keys: Turns::new(processors_beside_raft().div_ceil(4)),
         }
     }
 }
 
-/// How many slow computations run at a time. If there are several processors, one is left for Raft.
-fn computations() -> usize {
-    let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    processors.saturating_sub(1).max(1)
+/// The turns of slow computations.
+fn computations() -> Turns {
+    match low_priority::pool() {
+        // One principal gets half of the turns: it can use every idle processor, and another
+        // principal still finds a free thread.
+        Some(pool) => Turns::new(2 * low_priority::processors()).on(pool),
+        None => Turns::new(processors_beside_raft()),
+    }
+}
+
+/// If there are several processors, one is left for Raft.
+fn processors_beside_raft() -> usize {
+    low_priority::processors().saturating_sub(1).max(1)
 }

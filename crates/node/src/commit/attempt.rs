@@ -9,10 +9,11 @@
 //! A read of metadata takes a ReadIndex first and is decided on that state.
 //!
 //! Decisions are made on the runtime's own threads, which Raft needs, too. Decisions that compute
-//! for long (those that make key pairs) run on separate threads, a few at a time.
+//! for long (most of those with key pairs) run on separate threads, a few at a time.
 
 mod blocking;
 mod credentials;
+mod gathering;
 mod unreadable_row;
 
 use std::{
@@ -30,7 +31,7 @@ use strongroom_model::{
 use strongroom_state::Verdict;
 use tonic::Status;
 
-pub use self::blocking::{commit_blocking, pregenerate_key, search, search_turn};
+pub use self::blocking::{commit_blocking, is_quick, pregenerate_key, search, search_turn};
 pub use self::credentials::known;
 use self::{
     credentials::{authenticate, unauthenticated},

@@ -19,8 +19,9 @@ use std::{
 use parking_lot::Mutex;
 use strongroom_base::PrincipalId;
 use tokio::{
+    runtime::Handle,
     sync::{AcquireError, OwnedSemaphorePermit, Semaphore},
-    task::{JoinHandle, spawn_blocking},
+    task::JoinHandle,
 };
 
 use crate::seal::lifecycle::Lifecycle;
@@ -37,6 +38,8 @@ pub struct Turns {
     shares: Mutex<HashMap<Owner, Weak<Semaphore>>>,
     /// Calls that wait for a turn.
     waiting: AtomicUsize,
+    /// Whose threads do the work; `None`: those of the caller's runtime.
+    pool: Option<Handle>,
 }
 
 /// Counts one waiting call until it is dropped.
@@ -60,6 +63,7 @@ impl Drop for Waiting<'_> {
 pub struct Turn {
     /// One permit from the owner's share, and one from the common total.
     _permits: Arc<[OwnedSemaphorePermit; 2]>,
+    pool: Handle,
 }
 
 impl Turns {
@@ -67,7 +71,18 @@ impl Turns {
     #[must_use]
     pub(crate) fn new(max: usize) -> Self {
         let (shares, waiting) = (Mutex::default(), AtomicUsize::new(0));
-        Self { all: Arc::new(Semaphore::new(max)), share: max.div_ceil(2), shares, waiting }
+        Self {
+            all: Arc::new(Semaphore::new(max)),
+            share: max.div_ceil(2),
+            shares,
+            waiting,
+            pool: None,
+        }
+    }
+
+    /// The same on the threads of another runtime.
+    pub(crate) fn on(self, pool: Handle) -> Self {
+        Self { pool: Some(pool), ..self }
     }
 
     /// Waits for a turn; `None` if there was none before the deadline.
@@ -78,7 +93,10 @@ impl Turns {
             Ok::<_, AcquireError>([own, Arc::clone(&self.all).acquire_owned().await?])
         };
         let permits = tokio::time::timeout_at(deadline.into(), permits).await.ok()?;
-        Some(Turn { _permits: Arc::new(permits.expect("no semaphore is ever closed")) })
+        Some(Turn {
+            _permits: Arc::new(permits.expect("no semaphore is ever closed")),
+            pool: self.pool.clone().unwrap_or_else(Handle::current),
+        })
     }
 
     /// Whether some work waits for a turn.
@@ -105,7 +123,7 @@ impl Turn {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> JoinHandle<T> {
         let turn = self.clone();
-        spawn_blocking(move || {
+        self.pool.spawn_blocking(move || {
             let _turn = turn;
             work()
         })

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use strongroom_model::{
     self as model, SignBatchRequest, SignRequest, Signed, VerifyBatchRequest, VerifyRequest,
 };
-use strongroom_node::{commit::caller::Caller, core::Core};
+use strongroom_node::{
+    commit::{attempt::is_quick, caller::Caller},
+    core::Core,
+};
 use strongroom_wire::v1;
 use tonic::Status;
 
@@ -49,7 +52,8 @@ pub(super) async fn sign(
     request: v1::SignRequest,
 ) -> Result<v1::SignResponse, Status> {
     let asked = sign_request(request)?;
-    let done = use_key(core, caller, true, move |basis, by, entropy| {
+    let slow = !is_quick(core, &caller, |basis| asked.is_quick(basis));
+    let done = use_key(core, caller, slow, move |basis, by, entropy| {
         model::sign(basis, by, &asked, entropy)
     })
     .await?;
@@ -83,7 +87,8 @@ pub(super) async fn verify(
     request: v1::VerifyRequest,
 ) -> Result<v1::VerifyResponse, Status> {
     let (asked, algorithm) = verify_request(request)?;
-    let done = use_key(core, caller, true, move |basis, by, _| model::verify(basis, by, &asked));
+    let slow = !is_quick(core, &caller, |basis| asked.is_quick(basis));
+    let done = use_key(core, caller, slow, move |basis, by, _| model::verify(basis, by, &asked));
     Ok(verify_response(done.await?, algorithm))
 }
 

@@ -1,6 +1,6 @@
 //! Calls that compute or read for long. They run on threads that Raft does not need.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, UnixMillis};
@@ -8,7 +8,7 @@ use strongroom_model::{Authenticated, Basis, Decided, KeySpec, ReadError, Viewed
 use tonic::Status;
 
 use super::{
-    DecisionContext, Effect, authenticate, commit_with_retry, decide_once, read_once,
+    DecisionContext, Effect, authenticate, commit_with_retry, decide_once, gathering, read_once,
     read_uncounted, read_with_retry, require_within_denial_limit,
 };
 use crate::{
@@ -54,8 +54,8 @@ pub async fn commit_blocking<R: Send + 'static>(
     commit_with_retry(core, &caller, effect, decide_next).await
 }
 
-/// Runs a long computation on a separate thread, as soon as one is free. A waiting call borrows no
-/// secrets.
+/// Runs a long computation on a separate thread, as soon as one is free. Until then, the call borrows
+/// no secrets.
 ///
 /// # Errors
 ///
@@ -107,14 +107,23 @@ async fn compute<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
     let deadline = caller.deadline().0;
+    let arrived = Instant::now();
     let turn = turns.take(owner(core, caller)?, deadline).await.ok_or_else(|| {
         core.monitoring.metrics.hit(Bound::Computations);
         errors::overloaded("slow computations")
     })?;
-    tokio::time::timeout_at(deadline.into(), turn.begin(work))
+    let queued = arrived.elapsed();
+    let running = turn.begin(work);
+    // The work has the turn now, and passes it on as soon as it ends.
+    drop(turn);
+    let result = tokio::time::timeout_at(deadline.into(), running)
         .await
         .map_err(|_| errors::deadline_exceeded())?
-        .map_err(|_| errors::fault("a computation failed unexpectedly"))
+        .map_err(|_| errors::fault("a computation failed unexpectedly"))?;
+    if turns.is_busy() {
+        gathering::wait_for_others(queued, deadline).await;
+    }
+    Ok(result)
 }
 
 /// The owner whose share of the turns a call takes.
@@ -123,6 +132,17 @@ fn owner(core: &Core, caller: &Caller) -> Result<Option<PrincipalId>, Status> {
     let rows = context.rows();
     let by = authenticate(context.core, &context.basis(&rows), &rows, caller);
     Ok(by.ok().and_then(Result::ok).map(|by| by.principal_id()))
+}
+
+/// Whether a call is too quick to be worth a thread, as `judge` sees this node's state. Nothing is
+/// looked up for an unknown caller, who could learn from the time that it takes.
+pub fn is_quick(core: &Core, caller: &Caller, judge: impl FnOnce(&Basis<'_>) -> bool) -> bool {
+    let Ok(context) = DecisionContext::new(core, caller, UnixMillis::default()) else {
+        return false;
+    };
+    let rows = context.rows();
+    let basis = context.basis(&rows);
+    matches!(authenticate(core, &basis, &rows, caller), Ok(Ok(_))) && judge(&basis)
 }
 
 /// Waits for a thread on which to search.

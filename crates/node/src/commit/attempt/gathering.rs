@@ -1,0 +1,47 @@
+//! Lets results that leave a long queue one by one share their commits (ADR 0078).
+//!
+//! A commit costs about as much CPU time as an RSA signature. If each signature had its own, the
+//! queue would move half as fast. A call that has not queued never waits here.
+
+use std::{
+    sync::LazyLock,
+    time::{Duration, Instant},
+};
+
+/// The longest wait. The commits that a longer one would save cost next to nothing.
+const PERIOD_MS_MAX: u32 = 64;
+
+/// The moment from which all calls count their periods.
+static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+
+/// Waits for other results, after `queued` in the queue for a thread.
+pub(super) async fn wait_for_others(queued: Duration, deadline: Instant) {
+    let left = deadline.saturating_duration_since(Instant::now());
+    if let Some(moment) = common_moment(ORIGIN.elapsed(), queued.min(left / 4)) {
+        // Until the moment that the other calls of the queue choose, too.
+        tokio::time::sleep_until((*ORIGIN + moment).into()).await;
+    }
+}
+
+/// The next multiple of a period that is at most `patience`. Periods are powers of two, so that
+/// calls with different periods still meet.
+fn common_moment(now: Duration, patience: Duration) -> Option<Duration> {
+    let period_ms = 1 << patience.as_millis().min(PERIOD_MS_MAX.into()).checked_ilog2()?;
+    let now_ms = u64::try_from(now.as_millis()).ok()?;
+    Some(Duration::from_millis((now_ms + 1).next_multiple_of(period_ms)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn calls_that_have_queued_meet_and_others_do_not_wait() {
+        let ms = Duration::from_millis;
+        assert_eq!(common_moment(ms(1000), Duration::from_micros(900)), None);
+        for (now, queued) in [(961, 5000), (1000, 40), (1009, 20), (1023, 1)] {
+            assert_eq!(common_moment(ms(now), ms(queued)), Some(ms(1024)));
+        }
+        assert_eq!(common_moment(ms(1024), ms(5000)), Some(ms(1088)));
+    }
+}
