@@ -200,6 +200,7 @@ impl Front {
             // for a moment.
             connections_max: connections.saturating_add(connections / 8 + HANDSHAKES_MAX),
             handshakes_max: HANDSHAKES_MAX,
+            resumes_sessions: true,
             handshake_timeout: Duration::from_millis(HANDSHAKE_TIMEOUT_MS),
         };
         let (certificates, stats) = (Arc::clone(&shared.certificates), Arc::clone(&shared.stats));

@@ -29,6 +29,7 @@ use crate::{
     credentials::Credentials,
     handshake::{self, HandshakeError},
     listen::canonical,
+    sessions::HandshakeSessions,
     stats::{AcceptorStats, OpenGuard},
     store::CertStore,
 };
@@ -64,6 +65,8 @@ pub struct AcceptorLimits {
     /// Time until the first byte, and for one handshake. Once half of the handshakes are taken, it
     /// is a tenth of that, so that slow ones can't hold the rest for long.
     pub handshake_timeout: Duration,
+    /// Whether callers without a certificate may resume their TLS sessions.
+    pub resumes_sessions: bool,
 }
 
 impl AcceptorLimits {
@@ -77,6 +80,7 @@ impl AcceptorLimits {
             },
             handshakes_max: HANDSHAKES_MAX,
             handshake_timeout: Duration::from_millis(HANDSHAKE_TIMEOUT_MS),
+            resumes_sessions: listener == Listener::Client,
         }
     }
 }
@@ -201,8 +205,10 @@ impl Incoming {
         };
         let (credentials, listener) = (self.store.current(), self.listener);
         let timeout = self.timeout();
+        // A client that resumes would not notice that the certificate has expired.
+        let resumes = self.limits.resumes_sessions && credentials.is_valid_at(crate::clock::now());
         self.handshakes.spawn(async move {
-            let work = shake_hands(&credentials, listener, tcp, remote, open);
+            let work = shake_hands(&credentials, listener, resumes, tcp, remote, open);
             match tokio::time::timeout(timeout, work).await {
                 Ok(result) => result.map(|connection| connection.admitted(admitted)),
                 Err(_) => Err(too_long(timeout)),
@@ -308,13 +314,20 @@ impl Stream for Incoming {
 pub(crate) async fn shake_hands(
     credentials: &Credentials,
     listener: Listener,
+    resumes: bool,
     tcp: TcpStream,
     remote: SocketAddr,
     open: OpenGuard,
 ) -> Result<TlsConn, HandshakeError> {
-    let acceptor = TlsAcceptor::from(Arc::clone(credentials.server_config(listener)));
-    let stream = acceptor.accept(tcp).await?;
+    let mut config = credentials.server_config(listener).as_ref().clone();
+    let sessions = HandshakeSessions::new(Arc::clone(&credentials.sessions));
+    if resumes {
+        config.session_storage = Arc::<HandshakeSessions>::clone(&sessions);
+        config.send_tls13_tickets = 1;
+    }
+    let stream = TlsAcceptor::from(Arc::new(config)).accept(tcp).await?;
     let session = stream.get_ref().1;
+    sessions.finish(session.peer_certificates().is_some());
     if listener == Listener::Peer && session.alpn_protocol().is_none() {
         return Err(HandshakeError::NoHttp2);
     }

@@ -14,10 +14,10 @@ use std::{
 
 use rustls::{
     CertificateError, RootCertStore, ServerConfig, crypto::aws_lc_rs::sign::any_supported_type,
-    sign::CertifiedKey,
+    server::ServerSessionMemoryCache, sign::CertifiedKey,
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
-use strongroom_base::UnixMillis;
+use strongroom_base::{UnixMillis, limits::TLS_SESSIONS_MAX};
 pub(crate) use strongroom_cert_identity::validity;
 use strongroom_cert_identity::{Expiry, IdentityError, Link, PeerIdentity, require_server_chain};
 use strongroom_files::{
@@ -194,6 +194,8 @@ pub struct Credentials {
     trust: CancellationToken,
     peer: Arc<ServerConfig>,
     client: Arc<ServerConfig>,
+    /// Sessions end with the credentials under which they began.
+    pub(crate) sessions: Arc<ServerSessionMemoryCache>,
 }
 
 impl fmt::Debug for Credentials {
@@ -238,6 +240,7 @@ impl Credentials {
         Ok(Self {
             peer: config(Listener::Peer)?,
             client: config(Listener::Client)?,
+            sessions: ServerSessionMemoryCache::new(TLS_SESSIONS_MAX),
             identity,
             not_before,
             not_after,

@@ -158,8 +158,7 @@ pub(crate) fn server_config(
         Listener::Peer => vec![ALPN_LINK.to_vec(), ALPN_HTTP2.to_vec()],
         Listener::Client => vec![ALPN_HTTP2.to_vec(), ALPN_HTTP1.to_vec()],
     };
-    // A resumed session skips the verifier: a ticket would keep an expired certificate valid, or
-    // one of a removed CA.
+    // Only the acceptor knows which sessions are safe to resume (module `sessions`).
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
     Ok(config)

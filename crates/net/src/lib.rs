@@ -16,7 +16,7 @@
 //! | [`Authority`], [`SigningRequest`] | issues certificates for keys that stay where they are |
 //!
 //! Neither nodes nor the client trust host names and addresses: the identity is the URI in the
-//! certificate. TLS sessions are never resumed: each connection proves its certificate again. An
+//! certificate. A session with one is never resumed: each connection proves it again. An
 //! open connection ends when its peer's certificate expires, and when a CA is removed.
 
 #![allow(
@@ -38,6 +38,7 @@ mod listen;
 mod places;
 mod rest;
 mod roots;
+mod sessions;
 mod signing_request;
 mod source;
 mod stats;

@@ -154,6 +154,8 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
 async fn kmip(node: Arc<Running>, tcp: TcpListener) -> std::io::Result<()> {
     let limits = AcceptorLimits {
         connections_max: limits::KMIP_CONNECTIONS_MAX,
+        // Every client has a certificate.
+        resumes_sessions: false,
         ..AcceptorLimits::of(Listener::Client)
     };
     let (certificates, stats) =

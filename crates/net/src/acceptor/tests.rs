@@ -221,7 +221,12 @@ async fn stalled(address: SocketAddr) -> TcpStream {
 }
 
 fn limits() -> AcceptorLimits {
-    AcceptorLimits { connections_max: 64, handshakes_max: 8, handshake_timeout: LONG }
+    AcceptorLimits {
+        connections_max: 64,
+        handshakes_max: 8,
+        handshake_timeout: LONG,
+        resumes_sessions: true,
+    }
 }
 
 #[tokio::test]
@@ -350,23 +355,32 @@ async fn a_connection_over_the_limit_is_closed_and_counted_until_one_ends() {
 }
 
 #[tokio::test]
-async fn no_session_is_resumed() {
+async fn only_a_session_of_tls_13_without_a_certificate_is_resumed() {
+    use HandshakeKind::{Full, Resumed};
     let pki = Pki::new(cluster(1));
     let store = pki.store(1);
     let mut server = Server::start(Arc::clone(&store), Listener::Client, limits()).await;
-    for versions in [vec![&TLS13], vec![&TLS12]] {
-        // One configuration for all three, so that they share the cache of sessions.
-        let client = Client { versions, ..Client::anonymous() };
-        let config = Arc::new(client.config(&store));
-        for _ in 0..3 {
+    let files = pki.issue(&pki.client_identity("app"), crate::testing::valid());
+    for (client, version, later) in [
+        (Client::anonymous(), &TLS13, Resumed),
+        (Client::anonymous(), &TLS12, Full),
+        (Client::with(&files), &TLS13, Full),
+        (Client::with(&files), &TLS12, Full),
+    ] {
+        // One configuration for all connections, so that they share the cache of sessions.
+        let config = Arc::new(Client { versions: vec![version], ..client }.config(&store));
+        let mut connect = async || {
             let mut client = dial(server.address, Arc::clone(&config)).await.unwrap();
             let mut accepted = server.accepted().await;
-            // A ticket, if there were one, comes before the first bytes.
+            // A ticket comes before the first bytes.
             accepted.write_all(b"x").await.unwrap();
             accepted.flush().await.unwrap();
             client.read_exact(&mut [0]).await.unwrap();
-            assert_eq!(client.get_ref().1.handshake_kind(), Some(HandshakeKind::Full));
-        }
+            client.get_ref().1.handshake_kind().unwrap()
+        };
+        assert_eq!([connect().await, connect().await, connect().await], [Full, later, later]);
+        store.reload().unwrap();
+        assert_eq!(connect().await, Full, "the client must see the node's new certificate");
     }
 }
 

@@ -1,0 +1,63 @@
+//! TLS sessions that callers without a certificate may resume (ADR 0079).
+//!
+//! A resumed session skips the verifier, so it would keep an expired certificate valid, or one of a
+//! removed CA. The session of a caller with a certificate is therefore never stored.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use rustls::server::{ServerSessionMemoryCache, StoresServerSessions};
+
+/// The store that one handshake sees. It finds the sessions of `shared`, but holds a new one back:
+/// the library does not tell a store whether the caller has presented a certificate.
+pub(crate) struct HandshakeSessions {
+    shared: Arc<ServerSessionMemoryCache>,
+    new: Mutex<Option<NewSession>>,
+}
+
+struct NewSession {
+    ticket: Vec<u8>,
+    state: Vec<u8>,
+}
+
+impl HandshakeSessions {
+    pub(crate) fn new(shared: Arc<ServerSessionMemoryCache>) -> Arc<Self> {
+        Arc::new(Self { shared, new: Mutex::default() })
+    }
+
+    /// Stores or drops the session of the handshake, which has ended.
+    pub(crate) fn finish(&self, has_certificate: bool) {
+        if let Some(session) = self.new.lock().take().filter(|_| !has_certificate) {
+            self.shared.put(session.ticket, session.state);
+        }
+    }
+}
+
+impl StoresServerSessions for HandshakeSessions {
+    fn put(&self, ticket: Vec<u8>, state: Vec<u8>) -> bool {
+        *self.new.lock() = Some(NewSession { ticket, state });
+        true
+    }
+
+    fn take(&self, ticket: &[u8]) -> Option<Vec<u8>> {
+        self.shared.take(ticket)
+    }
+
+    // The other two are for TLS 1.2, which stays without resumption: its stored secret would
+    // decrypt the earlier connection.
+
+    fn get(&self, _: &[u8]) -> Option<Vec<u8>> {
+        None
+    }
+
+    fn can_cache(&self) -> bool {
+        false
+    }
+}
+
+/// Without the secret of the session.
+impl std::fmt::Debug for HandshakeSessions {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HandshakeSessions").finish_non_exhaustive()
+    }
+}
