@@ -30,6 +30,19 @@ fn size(folder: &Path) -> (usize, u64) {
     (files.len(), files.iter().filter_map(|it| fs::metadata(it).ok()).map(|it| it.len()).sum())
 }
 
+/// Waits until no rotation is overdue by a clock that is `ahead_seconds` ahead. If the clock jumped
+/// again before that, one rotation would stand for two.
+async fn rotated(shell: &Shell<'_>, key_id: &str, ahead_seconds: i64) {
+    let done = wait::until("the key is rotated", PATIENCE, || async {
+        let versions = shell.says(&format!("key rotations {key_id}"), 0, "next at ");
+        let (_, date) = versions.rsplit_once("next at ").unwrap();
+        let next: Timestamp = date.trim().parse()?;
+        ensure!(next.as_second() > Timestamp::now().as_second() + ahead_seconds, "{versions}");
+        Ok(())
+    });
+    done.await.unwrap();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_of_a_quiet_cluster_leave_no_files_behind() {
     let cluster = Cluster::builder("quiet").nodes(1).serving().await.unwrap();
@@ -91,6 +104,7 @@ async fn ten_years_of_backups_rotations_tokens_and_renewals() {
                 Ok(())
             });
         backed_up.await.unwrap();
+        rotated(&shell, &tenant.key_id, step * STEP_SECONDS).await;
         assert!(table_files(node) < TABLE_FILES_MAX, "{} in step {step}", table_files(node));
         if step == STEPS / 2 {
             halfway = size(node.data_dir());
@@ -109,7 +123,7 @@ async fn ten_years_of_backups_rotations_tokens_and_renewals() {
     println!("after five years {halfway:?} files and bytes, after ten {:?}", (files, bytes));
     assert!(files < 3 * TABLE_FILES_MAX && bytes < 64 << 20);
     let versions = shell.says(&format!("key rotations {}", tenant.key_id), 0, "");
-    assert!(versions.lines().count() > 30, "{versions}");
+    assert_eq!(versions.matches("AUTOMATIC").count(), 40, "{versions}");
 
     let last = fs::read(files_under(&place).unwrap().into_iter().max().unwrap()).unwrap();
     let (id, ceremony) = (cluster.pki().cluster(), cluster.ceremony());
