@@ -744,3 +744,15 @@ tests:
               summary: "the front f serves nobody"
               description: "It is down, or reaches no node that serves."
               runbook_url: "docs/runbook.md#strongroomfrontnotready"
+
+  - name: an alert keeps its namespace, and a healthy cluster in another one does not hide it
+    interval: 15s
+    input_series:
+      - series: 'strongroom_raft_role{namespace="broken", job="strongroom", instance="a", role="leader"}'
+        values: 0x10
+      - series: 'strongroom_raft_role{namespace="healthy", job="strongroom", instance="a", role="leader"}'
+        values: 1x10
+    promql_expr_test:
+      - expr: count by (namespace) (ALERTS{alertname="StrongroomNoLeader", alertstate="firing"})
+        eval_time: 2m
+        exp_samples: [{ labels: '{namespace="broken"}', value: 1 }]

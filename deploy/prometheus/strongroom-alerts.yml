@@ -6,6 +6,9 @@
 #
 # Each cluster is one job in Prometheus. Some rules name the job "strongroom", or "strongroom-front"
 # for its fronts. A comment marks thresholds that depend on the configuration.
+#
+# Aggregations keep the label `namespace`, so that Alertmanager can route by it in Kubernetes.
+# Elsewhere the series need no such label.
 
 groups:
   - name: strongroom-availability
@@ -21,7 +24,7 @@ groups:
 
       - alert: StrongroomClusterDown
         # Every other critical alert needs a node that reports. This one also fires if the targets are gone.
-        expr: max by (job) (up{job="strongroom"}) == 0 or absent(up{job="strongroom"})
+        expr: max by (namespace, job) (up{job="strongroom"}) == 0 or absent(up{job="strongroom"})
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -40,7 +43,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomnodesealed"
 
       - alert: StrongroomNoNodeUnsealed
-        expr: sum by (job) (strongroom_seal_state{state="unsealed"}) == 0
+        expr: sum by (namespace, job) (strongroom_seal_state{state="unsealed"}) == 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -49,7 +52,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
 
       - alert: StrongroomNoLeader
-        expr: sum by (job) (strongroom_raft_role{role="leader"}) == 0
+        expr: sum by (namespace, job) (strongroom_raft_role{role="leader"}) == 0
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -64,8 +67,8 @@ groups:
           strongroom_raft_quorum_ack_age_seconds > 2
           or
           (strongroom_ready == 0
-          and on (job, instance) strongroom_seal_state{state="unsealed"} == 1
-          unless on (job, instance) strongroom_disk_low == 1)
+          and on (namespace, job, instance) strongroom_seal_state{state="unsealed"} == 1
+          unless on (namespace, job, instance) strongroom_disk_low == 1)
         for: 30s
         labels: { severity: critical }
         annotations:
@@ -75,9 +78,9 @@ groups:
 
       - alert: StrongroomUsesRefused
         expr: >-
-          sum by (job) (strongroom_uses_answered) == 0
-          and on (job)
-          sum by (job) (strongroom_seal_state{state="unsealed"}) > 0
+          sum by (namespace, job) (strongroom_uses_answered) == 0
+          and on (namespace, job)
+          sum by (namespace, job) (strongroom_seal_state{state="unsealed"}) > 0
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -122,7 +125,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomrestarts"
 
       - alert: StrongroomVersionsDiffer
-        expr: count by (job) (count by (job, version) (strongroom_build_info)) > 1
+        expr: count by (namespace, job) (count by (namespace, job, version) (strongroom_build_info)) > 1
         for: 6h
         labels: { severity: info }
         annotations:
@@ -154,9 +157,9 @@ groups:
       - alert: StrongroomAuditSilent
         # Impossible unless the server is broken or replaced: each released use has a record.
         expr: >-
-          sum by (job) (rate(strongroom_calls_total{code="OK", operation=~"GenerateDataKey.*|Encrypt|Decrypt.*|ReEncrypt"}[5m])) > 0
-          and on (job)
-          max by (job) (increase(strongroom_audit_records_total[5m])) == 0
+          sum by (namespace, job) (rate(strongroom_calls_total{code="OK", operation=~"GenerateDataKey.*|Encrypt|Decrypt.*|ReEncrypt"}[5m])) > 0
+          and on (namespace, job)
+          max by (namespace, job) (increase(strongroom_audit_records_total[5m])) == 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -196,7 +199,7 @@ groups:
       - alert: StrongroomLogSyncSlow
         # A tenth of raft.election_min_ms.
         expr: >-
-          histogram_quantile(0.99, sum by (job, instance, le) (rate(strongroom_raft_log_sync_duration_seconds_bucket[5m]))) > 0.075
+          histogram_quantile(0.99, sum by (namespace, job, instance, le) (rate(strongroom_raft_log_sync_duration_seconds_bucket[5m]))) > 0.075
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -226,9 +229,9 @@ groups:
         # A failed attempt is repeated within an hour, and does not move the date. 0 means that the
         # cluster has no schedule, or that the node was not unsealed yet.
         expr: >-
-          time() - max by (job) (strongroom_backup_due_timestamp_seconds) > 2 * 3600
+          time() - max by (namespace, job) (strongroom_backup_due_timestamp_seconds) > 2 * 3600
           and
-          max by (job) (strongroom_backup_due_timestamp_seconds) > 0
+          max by (namespace, job) (strongroom_backup_due_timestamp_seconds) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -239,9 +242,9 @@ groups:
       - alert: StrongroomKeysInNoBackup
         # The node that is most up to date has the latest time. 0 means that there is no such key version.
         expr: >-
-          max by (job) (strongroom_backup_missing_key_versions)
+          max by (namespace, job) (strongroom_backup_missing_key_versions)
           and
-          time() - max by (job) (strongroom_backup_missing_since_timestamp_seconds > 0) > 3600
+          time() - max by (namespace, job) (strongroom_backup_missing_since_timestamp_seconds > 0) > 3600
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -251,7 +254,7 @@ groups:
 
       - alert: StrongroomFeedLags
         # Above the longest --every of your feeds.
-        expr: min by (job) (strongroom_audit_feed_lag_seconds and on (job, instance) strongroom_uses_answered == 1) > 900
+        expr: min by (namespace, job) (strongroom_audit_feed_lag_seconds and on (namespace, job, instance) strongroom_uses_answered == 1) > 900
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -331,7 +334,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomclockoffset"
 
       - alert: StrongroomClusterTimeAhead
-        expr: max by (job) (strongroom_cluster_time_ahead_seconds) > 60
+        expr: max by (namespace, job) (strongroom_cluster_time_ahead_seconds) > 60
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -343,10 +346,10 @@ groups:
         # Counts only calls of applications and administrators. Ignores less than one refusal in two
         # seconds.
         expr: >-
-          sum by (job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo", code!~"OK|CANCELLED"}[5m]))
-          / sum by (job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo"}[5m])) > 0.05
-          and on (job)
-          sum by (job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo", code!~"OK|CANCELLED"}[5m])) > 0.5
+          sum by (namespace, job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo", code!~"OK|CANCELLED"}[5m]))
+          / sum by (namespace, job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo"}[5m])) > 0.05
+          and on (namespace, job)
+          sum by (namespace, job) (rate(strongroom_calls_total{operation!~"Check|Watch|List|ServerReflectionInfo", code!~"OK|CANCELLED"}[5m])) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -355,7 +358,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomrefusals"
 
       - alert: StrongroomUnauthenticated
-        expr: sum by (job) (rate(strongroom_unauthenticated_total[5m])) > 1
+        expr: sum by (namespace, job) (rate(strongroom_unauthenticated_total[5m])) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -364,7 +367,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomunauthenticated"
 
       - alert: StrongroomShareRefused
-        expr: sum by (job, reason) (increase(strongroom_shares_refused_total[15m])) > 0
+        expr: sum by (namespace, job, reason) (increase(strongroom_shares_refused_total[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} refused shares: {{ $labels.reason }}"
@@ -374,7 +377,7 @@ groups:
       - alert: StrongroomFaults
         # The first fault of a kind begins its series, so that shows no increase.
         expr: >-
-          sum by (job, instance, operation, code) (
+          sum by (namespace, job, instance, operation, code) (
           increase(strongroom_calls_total{code=~"INTERNAL|DATA_LOSS|UNKNOWN"}[10m]) > 0
           or (strongroom_calls_total{code=~"INTERNAL|DATA_LOSS|UNKNOWN"} > 0 unless strongroom_calls_total offset 10m))
         labels: { severity: warning }
@@ -384,7 +387,7 @@ groups:
           runbook_url: "docs/runbook.md#strongroomfaults"
 
       - alert: StrongroomBoundHit
-        expr: sum by (job, instance, bound) (rate(strongroom_bound_hits_total[5m])) > 0.1
+        expr: sum by (namespace, job, instance, bound) (rate(strongroom_bound_hits_total[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -1,0 +1,48 @@
+{{/* Takes the root. Yields the groups of recording rules and alerts, limited to this release, as a list in YAML. */}}
+{{- define "strongroom.ruleGroups" -}}
+{{- $groups := list -}}
+{{- range list "files/records.yml" "files/alerts.yml" -}}
+  {{- $text := $.Files.Get . | replace "docs/runbook.md" $.Values.monitoring.runbookUrl -}}
+  {{- $groups = concat $groups (fromYaml $text).groups -}}
+{{- end -}}
+{{- range $group := $groups -}}
+  {{- range $rule := $group.rules -}}
+    {{- $_ := set $rule "expr" (include "strongroom.scopedQuery" (list $ $rule.expr)) -}}
+    {{- /* A fixed label, because absent() has no series to take the namespace from. */ -}}
+    {{- $_ := set $rule "labels" (merge (dict "namespace" $.Release.Namespace) ($rule.labels | default dict)) -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $groups -}}
+{{- end }}
+
+{{/* Takes the root and a query in PromQL. Limits each selector of the query to this release. */}}
+{{- define "strongroom.scopedQuery" -}}
+{{- $root := first . -}}
+{{- $query := last . -}}
+{{- /* The name of a metric or of a recorded series, and its matchers if it has any. */ -}}
+{{- $pattern := `\b(up|process_\w+|strongroom_\w+|job\w*:[\w:]+)\b(\{[^}]*\})?` -}}
+{{- $textBetween := regexSplit $pattern $query -1 -}}
+{{- range $index, $selector := regexFindAll $pattern $query -1 -}}
+  {{- index $textBetween $index -}}
+  {{- include "strongroom.scopedSelector" (list $root $selector) -}}
+{{- end -}}
+{{- last $textBetween -}}
+{{- end }}
+
+{{/* Takes the root and one selector. The jobs are those that the ServiceMonitors set. */}}
+{{- define "strongroom.scopedSelector" -}}
+{{- $root := first . -}}
+{{- $selector := last . -}}
+{{- $metric := regexFind `^[\w:]+` $selector -}}
+{{- $matchers := regexFindAll `\w+\s*[=!~]+\s*"[^"]*"` $selector -1 -}}
+{{- $job := printf "%s/%s" $root.Release.Namespace (include "strongroom.name" $root) -}}
+{{- $scope := printf `job="%s"` $job -}}
+{{- if or (hasPrefix "strongroom_front_" $metric) (has `job="strongroom-front"` $matchers) -}}
+  {{- $scope = printf `job="%s-front"` $job -}}
+{{- else if regexMatch `^strongroom_(s3|watch)_` $metric -}}
+  {{- /* The chart deploys neither gateways nor `audit watch`, so it does not know their jobs. */ -}}
+  {{- $scope = printf `namespace="%s"` $root.Release.Namespace -}}
+{{- end -}}
+{{- $otherMatchers := without $matchers `job="strongroom"` `job="strongroom-front"` -}}
+{{- printf "%s{%s}" $metric (prepend $otherMatchers $scope | join ", ") -}}
+{{- end }}
