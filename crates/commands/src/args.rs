@@ -248,8 +248,13 @@ impl Cli {
         let mut all = command_of(version);
         let matches = all.try_get_matches_from_mut(std::env::args_os())?;
         let (mut command, mut below) = (&all, &matches);
+        let mut path = Vec::new();
         while let Some((name, further)) = below.subcommand() {
+            path.push(name);
             (command, below) = (command.find_subcommand(name).unwrap_or(command), further);
+        }
+        for warning in crate::empty_values::check(&path.join(" "), command, below)? {
+            eprintln!("warning: {warning}");
         }
         Ok((Self::from_arg_matches(&matches)?, command.clone()))
     }

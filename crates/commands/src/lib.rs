@@ -18,6 +18,7 @@ mod bytes;
 pub mod commands;
 pub mod connect;
 mod context;
+mod empty_values;
 mod expiry;
 mod failure;
 pub mod files;

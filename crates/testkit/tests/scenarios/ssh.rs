@@ -45,6 +45,10 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
     root.call("Policies/AttachPolicy", json!({ "policy_name": "ssh", "principal": "ann" }))
         .await
         .unwrap();
+    for line in ["policy boundary ann ", "user create bob --boundary=", "kmip disable a --user="] {
+        administrator.says(line, 1, "is empty. Give it a value");
+    }
+    administrator.says("alias list --prefix=", 0, "warning: '--prefix");
     let ann = Shell::new(&cluster, &token);
     for (more, words) in [
         ("ca --principal root", "for the principal root"),
@@ -53,6 +57,7 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
         ("ca --principal deploy --host", "ACCESS_DENIED"),
         ("ca --principal dep*", "--principal must"),
         ("ca --principal=", "--principal must"),
+        ("ca --principal deploy --force-command=", "'--force-command <COMMAND>' is empty"),
         ("plain --principal deploy", "INVALID_KEY_USAGE"),
     ] {
         ann.says(&sign(more), 1, words);
