@@ -211,3 +211,11 @@ impl<F: FnMut(Scheme, &[u8]) -> Option<Vec<u8>>> signature::Signer<Signature> fo
         signed().ok_or_else(signature::Error::new)
     }
 }
+
+/// The type and base64 of the public key with which a line begins, without its comment.
+#[must_use]
+pub fn public_key_in_line(line: &str) -> Option<String> {
+    let mut words = line.split_whitespace();
+    let key = format!("{} {}", words.next()?, words.next()?);
+    PublicKey::from_openssh(&key).is_ok().then_some(key)
+}

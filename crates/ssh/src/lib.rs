@@ -11,7 +11,7 @@ mod key;
 pub mod krl;
 mod message;
 
-pub use certificate::{Certificate, Invalid, USUAL_EXTENSIONS};
+pub use certificate::{Certificate, Invalid, USUAL_EXTENSIONS, public_key_in_line};
 pub use key::{Key, Scheme};
 pub use message::Purpose;
 

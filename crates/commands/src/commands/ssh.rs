@@ -1,6 +1,7 @@
 //! `strongroom ssh`.
 
 pub(crate) mod agent;
+mod key_file;
 pub(crate) mod revoke;
 
 use std::path::{Path, PathBuf};
@@ -120,22 +121,15 @@ fn read_key_file(path: &Path) -> anyhow::Result<zeroize::Zeroizing<String>> {
 
 async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
     let (output, path) = (session.output, &args.public_key);
-    let text = read_key_file(path)?;
-    // It must not be sent.
-    ensure!(
-        !text.contains("PRIVATE KEY") && !text.starts_with("PuTTY"),
-        "{} is a private key: give the file that ends with .pub",
-        path.display()
-    );
+    let public_key = key_file::public_key(path)?;
     ensure!(args.ttl > 0, "--ttl must be at least a second");
     let (out, existing) = match args.out {
         Some(out) => (out, args.force.into()),
         None => {
-            let name = path
-                .to_str()
-                .and_then(|it| it.strip_suffix(".pub"))
-                .context("--in does not end with .pub: give --out")?;
-            (PathBuf::from(format!("{name}-cert.pub")), Existing::Replace)
+            let is_stream =
+                path.metadata().is_ok_and(|found| !found.is_file()) || path.starts_with("/dev");
+            ensure!(!is_stream, "--in is not an ordinary file: give --out");
+            (key_file::certificate_path(path), Existing::Replace)
         }
     };
     let target = (!strongroom_files::is_standard_output(&out))
@@ -148,7 +142,7 @@ async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
     };
     let request = SignSshCertificateRequest {
         key_id: args.key_id,
-        public_key: text.to_string(),
+        public_key,
         host: args.host,
         principals: args.principals,
         ttl_seconds: u32::try_from(args.ttl).unwrap_or(u32::MAX),

@@ -1,6 +1,6 @@
 //! What a CA of SSH refuses. `cargo xtask deploy services` logs in to a real server.
 
-use std::fs;
+use std::{fs, path::Path};
 
 use serde_json::json;
 use strongroom_testkit::{Cluster, fixture::Shell};
@@ -64,6 +64,7 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
     }
     assert!(!cluster.folder().join("id-cert.pub").exists());
     ann.says(&sign("ca --principal deploy,ann"), 0, "id-cert.pub");
+    key_files_are_read_as_by_ssh_keygen(&ann, cluster.folder());
 
     let (caller, algorithm) = (root.with_token(&token), "SIGNING_ALGORITHM_ECDSA_SHA_256");
     let message =
@@ -81,4 +82,22 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
         assert!(refusal.message().contains(words), "{method}: {refusal:?}");
     }
     cluster.finish().await.unwrap();
+}
+
+fn key_files_are_read_as_by_ssh_keygen(shell: &Shell<'_>, folder: &Path) {
+    let sign = |file: &str| format!("ssh sign --key-id ca --principal deploy --in {file}");
+    for content in [
+        format!("# my laptop\n\n{PUBLIC_KEY}\n").into_bytes(),
+        format!("  {}\tnot a PRIVATE KEY", PUBLIC_KEY.replace(' ', "\t ")).into_bytes(),
+        format!("{PUBLIC_KEY}\n{PUBLIC_KEY}\n").into_bytes(),
+        [PUBLIC_KEY.as_bytes(), b" ren\xe9\n"].concat(),
+    ] {
+        fs::write(folder.join("laptop"), content).unwrap();
+        shell.says(&sign("laptop"), 0, "laptop-cert.pub");
+    }
+    // Only the first has a file with `.pub` beside it.
+    for (name, code, words) in [("id", 0, "id-cert.pub"), ("alone", 1, "is a private key")] {
+        fs::write(folder.join(name), "-----BEGIN OPENSSH PRIVATE KEY-----\n").unwrap();
+        shell.says(&sign(name), code, words);
+    }
 }

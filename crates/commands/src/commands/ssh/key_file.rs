@@ -1,0 +1,48 @@
+//! Finds a public key as `ssh-keygen -s` does. Nothing else of the file is sent to the cluster.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use strongroom_files::text;
+use zeroize::Zeroizing;
+
+use crate::files;
+
+const FILE_BYTES_MAX: usize = 1024 * 1024;
+
+/// The first public key in `path`, or else in `path` with `.pub` added.
+pub(super) fn public_key(path: &Path) -> anyhow::Result<String> {
+    first_key(path).or_else(|error| first_key(&with_suffix(path, ".pub")).map_err(|_| error))
+}
+
+/// Where `ssh` looks for the certificate of the key in `path`.
+pub(super) fn certificate_path(path: &Path) -> PathBuf {
+    match path.to_str().and_then(|name| name.strip_suffix(".pub")) {
+        Some(stem) => with_suffix(Path::new(stem), "-cert.pub"),
+        None => with_suffix(path, "-cert.pub"),
+    }
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
+}
+
+fn first_key(path: &Path) -> anyhow::Result<String> {
+    let bytes = files::read_bounded(files::open(path)?, FILE_BYTES_MAX)
+        .with_context(|| format!("can't read {}", path.display()))?;
+    // A comment can have any encoding.
+    let text = text::decode(&bytes)
+        .unwrap_or_else(|_| Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()));
+    match text.lines().find_map(strongroom_ssh::public_key_in_line) {
+        Some(key) => Ok(key),
+        None if text.contains("PRIVATE KEY") || text.starts_with("PuTTY") => {
+            bail!("{} is a private key: give the file that ends with .pub", path.display())
+        }
+        None => bail!(
+            "{} has no public key in OpenSSH's form: `ssh-keygen -i` converts other forms",
+            path.display()
+        ),
+    }
+}
