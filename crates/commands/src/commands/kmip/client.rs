@@ -66,6 +66,22 @@ enum Product {
     Other,
 }
 
+impl Product {
+    /// What it does not check about the server, according to its source.
+    fn warning(self) -> Option<&'static str> {
+        match self {
+            Self::Ceph | Self::PgTde => Some(
+                "this product does not check the server's certificate, and has no setting for that",
+            ),
+            Self::PerconaMysql => Some(
+                "versions before 8.4.10 ignore the tls_ settings, and don't check the server's certificate",
+            ),
+            Self::Pykmip => Some("PyKMIP checks the server's CA, but not its name"),
+            Self::Mongodb | Self::MongodbDriver | Self::Openbao | Self::Other => None,
+        }
+    }
+}
+
 pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Result<()> {
     let ca = DevelopmentCa::load(&args.dir)?;
     let identity = PeerIdentity { cluster: ca.cluster(), role: Role::Client(args.name.clone()) };
@@ -132,7 +148,10 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
 
     let settings = settings(args, session, &out.display().to_string())?;
     if session.output.is_json() {
-        return session.output.json(&json!({ "user": args.name, "certificate": issued.cert, "key": issued.key, "ca": trusted, "settings": settings }));
+        return session.output.json(&json!({ "user": args.name, "certificate": issued.cert, "key": issued.key, "ca": trusted, "settings": settings, "warning": args.product.warning() }));
+    }
+    if let Some(warning) = args.product.warning() {
+        eprintln!("warning: {warning} (docs/kmip.md#does-the-client-check-the-server)");
     }
     eprintln!(
         "Copy {} to the client's machine, for its account only. Its settings:\n",
