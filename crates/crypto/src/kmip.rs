@@ -108,3 +108,10 @@ pub fn decrypt_gcm(
     .ok()?;
     Some(data)
 }
+
+/// The SHA-256 of an object's bytes.
+#[must_use]
+pub fn digest(secret: &[u8]) -> [u8; 32] {
+    use sha2::{Digest as _, Sha256};
+    strongroom_secmem::scrubbed(|| Sha256::digest(secret).into())
+}

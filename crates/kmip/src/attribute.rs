@@ -4,15 +4,20 @@ use crate::{Cause, Failure, Fields, Item, Tag, Value, Version};
 
 pub(crate) const ACTIVATION: &str = "Activation Date";
 pub(crate) const ALGORITHM: &str = "Cryptographic Algorithm";
+pub(crate) const ALWAYS_SENSITIVE: &str = "Always Sensitive";
 pub(crate) const CHANGED: &str = "Last Change Date";
 pub(crate) const COMPROMISE: &str = "Compromise Date";
 pub(crate) const CREATED: &str = "Initial Date";
 pub(crate) const DEACTIVATION: &str = "Deactivation Date";
+pub(crate) const DIGEST: &str = "Digest";
 pub(crate) const EXTRACTABLE: &str = "Extractable";
 pub(crate) const ID: &str = "Unique Identifier";
 pub(crate) const LENGTH: &str = "Cryptographic Length";
+pub(crate) const LINK: &str = "Link";
 pub(crate) const NAME: &str = "Name";
+pub(crate) const NEVER_EXTRACTABLE: &str = "Never Extractable";
 pub(crate) const OCCURRENCE: &str = "Compromise Occurrence Date";
+pub(crate) const ORIGINALLY_CREATED: &str = "Original Creation Date";
 pub(crate) const PARAMETERS: &str = "Cryptographic Parameters";
 const POLICY: &str = "Operation Policy Name";
 pub(crate) const PROCESS_START: &str = "Process Start Date";
@@ -52,6 +57,7 @@ const KNOWN: &[(&str, u8, Setter, u8)] = &[
     (ACTIVATION, TIME, Setter::Date, 0),
     (ALGORITHM, CHOICE, Setter::Creator, 0),
     ("Alternative Name", STRUCTURE, Setter::Several, 2),
+    (ALWAYS_SENSITIVE, BOOLEAN, Setter::Server, 4),
     ("Application Specific Information", STRUCTURE, Setter::Several, 0),
     (CHANGED, TIME, Setter::Server, 0),
     ("Comment", TEXT, Setter::Client, 4),
@@ -60,14 +66,16 @@ const KNOWN: &[(&str, u8, Setter, u8)] = &[
     (CREATED, TIME, Setter::Server, 0),
     (DEACTIVATION, TIME, Setter::Date, 0),
     ("Description", TEXT, Setter::Client, 4),
+    (DIGEST, STRUCTURE, Setter::Server, 0),
     (EXTRACTABLE, BOOLEAN, Setter::Creator, 4),
     (ID, TEXT, Setter::Server, 0),
     (LENGTH, INTEGER, Setter::Creator, 0),
-    ("Link", STRUCTURE, Setter::Several, 0),
+    (LINK, STRUCTURE, Setter::Several, 0),
     (NAME, STRUCTURE, Setter::Several, 0),
+    (NEVER_EXTRACTABLE, BOOLEAN, Setter::Server, 4),
     ("Object Group", TEXT, Setter::Several, 0),
     (OCCURRENCE, TIME, Setter::Server, 0),
-    ("Original Creation Date", TIME, Setter::Creator, 2),
+    (ORIGINALLY_CREATED, TIME, Setter::Creator, 2),
     (PARAMETERS, STRUCTURE, Setter::Several, 0),
     (POLICY, TEXT, Setter::Creator, 0),
     (PROCESS_START, TIME, Setter::Date, 0),
@@ -125,6 +133,13 @@ impl Attribute {
 
     pub(crate) fn read_all(fields: &mut Fields) -> Result<Vec<Self>, Failure> {
         fields.all(Tag::ATTRIBUTE).into_iter().map(Self::read).collect()
+    }
+
+    /// Those in the Template-Attribute of a request, if it has one.
+    pub(crate) fn read_template(fields: &mut Fields) -> Result<Vec<Self>, Failure> {
+        let mut template = fields.structure(Tag::TEMPLATE_ATTRIBUTE)?.unwrap_or_default();
+        let attributes = Self::read_all(&mut template)?;
+        template.finish().map(|()| attributes)
     }
 
     /// As messages have it.

@@ -64,6 +64,7 @@ impl Cause {
     pub fn of_reason(reason: u32) -> Option<Self> {
         let all = [
             Self::NotFound,
+            Self::TooLarge,
             Self::Missing,
             Self::Invalid,
             Self::Unsupported,

@@ -62,6 +62,8 @@ impl Fields {
         text: Text String;
         bytes: Bytes Zeroizing<Vec<u8>>;
         time: Time i64;
+        long: Long i64;
+        interval: Interval u32;
     }
 
     /// The structure with this tag.

@@ -26,6 +26,7 @@ fn request(random: &mut Random) -> Vec<u8> {
     let second = [
         (code::LOCATE, attributes.to_vec()),
         (code::GET, Vec::new()),
+        (code::REKEY, vec![Tag::OFFSET.with(Value::Interval(60)), template[1].clone()]),
         (code::ENCRYPT, vec![gcm, Tag::DATA.bytes(b"text")]),
         (
             *random.pick(&[code::ADD_ATTRIBUTE, code::MODIFY_ATTRIBUTE]),
@@ -52,6 +53,9 @@ fn request(random: &mut Random) -> Vec<u8> {
 fn apply(request: Request, object: Option<Object>) -> Option<(Object, Vec<Item>)> {
     Some(match (request, object) {
         (Request::New(new), _) => (new.object.created_at(9), Vec::new()),
+        (Request::Rekey(_, rekey), Some(old)) => {
+            (rekey.replacement(&old, "a", 9).ok()?.object, Vec::new())
+        }
         (Request::Locate(locate), Some(object)) => locate
             .matches("a", &object, 9)
             .then(|| (object, locate.page(&["a".to_owned()], Version(4))))?,

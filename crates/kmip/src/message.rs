@@ -58,6 +58,36 @@ pub struct BatchItem {
     id: Option<Zeroizing<Vec<u8>>>,
 }
 
+impl BatchItem {
+    fn fields(&self) -> Vec<Item> {
+        let operation = self.operation.map(|it| Tag::OPERATION.choice(it));
+        operation
+            .into_iter()
+            .chain(self.id.iter().map(|id| Tag::UNIQUE_BATCH_ITEM_ID.bytes(id)))
+            .collect()
+    }
+}
+
+/// The bytes that are left for the payload of one operation.
+#[derive(Clone, Copy)]
+pub struct PayloadRoom(usize);
+
+impl PayloadRoom {
+    /// Call it before a change is made, so that none is reported as a failure.
+    ///
+    /// # Errors
+    ///
+    /// If the payload does not fit.
+    pub fn require(self, payload: &[Item]) -> Result<(), Failure> {
+        let bytes: usize = payload.iter().map(Item::encoded_len).sum();
+        if bytes <= self.0 { Ok(()) } else { Err(too_large()) }
+    }
+}
+
+fn too_large() -> Failure {
+    Cause::TooLarge.because("the response is too large")
+}
+
 impl Message {
     /// Reads a request. What is wrong with all of it is the failure of its first operation.
     #[must_use]
@@ -121,7 +151,31 @@ impl Message {
             )));
         }
         self.read_header(header)?;
-        fields.finish()
+        fields.finish()?;
+        self.require_room_for_ids()
+    }
+
+    /// Refuses a batch that would create objects, and then lack the room for its ids.
+    fn require_room_for_ids(&self) -> Result<(), Failure> {
+        let id = Tag::UNIQUE_IDENTIFIER.text("00000000-0000-0000-0000-000000000000");
+        let mut shortest = self.response(0);
+        let mut creates = false;
+        for (item, request) in &self.items {
+            creates |= matches!(request, Ok(Request::New(_) | Request::Rekey(..)));
+            let payload = match request {
+                Ok(Request::New(new)) if !new.is_registered => {
+                    vec![new.object.type_item(), id.clone()]
+                }
+                Ok(Request::Versions(_) | Request::Query(_) | Request::Locate(_)) | Err(_) => {
+                    Vec::new()
+                }
+                Ok(_) => vec![id.clone()],
+            };
+            if !shortest.push(item, Ok(payload)) && creates {
+                return Err(too_large());
+            }
+        }
+        Ok(())
     }
 
     fn read_header(&mut self, mut header: Fields) -> Result<(), Failure> {
@@ -187,10 +241,17 @@ pub struct Response {
 }
 
 impl Response {
+    /// The room of the next operation.
+    #[must_use]
+    pub fn room_for(&self, item: &BatchItem) -> PayloadRoom {
+        let mut fields = item.fields();
+        fields.extend([Tag::RESULT_STATUS.choice(0), Tag::RESPONSE_PAYLOAD.holding([])]);
+        PayloadRoom(self.room.saturating_sub(Tag::BATCH_ITEM.holding(fields).encoded_len()))
+    }
+
     /// Adds the result of an operation. Returns whether that is a success.
     pub fn push(&mut self, of: &BatchItem, result: Result<Vec<Item>, Failure>) -> bool {
-        let mut fields = Vec::from_iter(of.operation.map(|it| Tag::OPERATION.choice(it)));
-        fields.extend(of.id.iter().map(|id| Tag::UNIQUE_BATCH_ITEM_ID.bytes(id)));
+        let mut fields = of.fields();
         let is_success = result.is_ok();
         match result {
             Ok(payload) => fields
@@ -203,7 +264,7 @@ impl Response {
         }
         let item = Tag::BATCH_ITEM.holding(fields);
         if is_success && item.encoded_len() > self.room {
-            return self.push(of, Err(Cause::TooLarge.because("the response is too large")));
+            return self.push(of, Err(too_large()));
         }
         self.room = self.room.saturating_sub(item.encoded_len());
         self.items.push(item);

@@ -2,14 +2,19 @@
 //!
 //! Times are Unix seconds.
 
+mod replacement;
+mod shown;
+
 use crate::{
     Attribute, Cause, Edit, Failure, Fields, Item, Tag, Value, Version,
     attribute::{
-        ACTIVATION, ALGORITHM, CHANGED, COMPROMISE, CREATED, DEACTIVATION, EXTRACTABLE, ID, LENGTH,
-        OCCURRENCE, PARAMETERS, PROCESS_START, PROTECT_STOP, REVOCATION, SENSITIVE, STATE, Setter,
-        TYPE, USAGE,
+        ACTIVATION, ALGORITHM, ALWAYS_SENSITIVE, CHANGED, COMPROMISE, CREATED, DEACTIVATION,
+        DIGEST, EXTRACTABLE, ID, LENGTH, NEVER_EXTRACTABLE, OCCURRENCE, ORIGINALLY_CREATED,
+        PARAMETERS, PROCESS_START, PROTECT_STOP, REVOCATION, SENSITIVE, STATE, Setter, TYPE, USAGE,
     },
 };
+
+pub use self::{replacement::Rekey, shown::AttributeQuery};
 
 pub(crate) const SYMMETRIC_KEY: u32 = 2;
 pub(crate) const SECRET_DATA: u32 = 7;
@@ -89,6 +94,16 @@ impl Object {
         let mut object = self.clone();
         object.set(CREATED, Value::Time(now));
         object.changed(now);
+        object
+    }
+
+    /// The same, with bytes that the cluster has generated now.
+    #[must_use]
+    pub fn generated_at(&self, now: i64) -> Self {
+        let mut object = self.created_at(now);
+        if object.value(ORIGINALLY_CREATED).is_none() {
+            object.set(ORIGINALLY_CREATED, Value::Time(now));
+        }
         object
     }
 
@@ -204,42 +219,26 @@ impl Object {
         }
     }
 
-    /// All its attributes.
-    pub(crate) fn attributes(&self, id: &str, now: i64) -> impl Iterator<Item = Attribute> {
-        let state = Attribute::new(STATE, Value::Enumeration(self.state(now) as u32));
-        [Attribute::new(ID, Value::Text(id.to_owned())), state]
-            .into_iter()
-            .chain(self.attributes.iter().cloned())
+    fn is_sensitive(&self) -> bool {
+        self.value(SENSITIVE) == Some(&Value::Boolean(true))
     }
 
-    /// The response to `Get Attributes`.
-    #[must_use]
-    pub fn show_attributes(
-        &self,
-        id: &str,
-        names: &[String],
-        version: Version,
-        now: i64,
-    ) -> Vec<Item> {
-        // PyKMIP fails on the reason of a revocation, so only clients that ask for it get it.
-        let is_wanted = |it: &Attribute| {
-            if names.is_empty() {
-                it.exists_in(version) && it.name != REVOCATION
-            } else {
-                names.contains(&it.name)
-            }
-        };
-        self.attributes(id, now).filter(is_wanted).map(|it| it.item()).collect()
+    fn is_extractable(&self) -> bool {
+        self.value(EXTRACTABLE) != Some(&Value::Boolean(false))
     }
 
-    /// The response to `Get Attribute List`.
-    #[must_use]
-    pub fn list_attributes(&self, version: Version) -> Vec<Item> {
-        let names = self.attributes("", 0).filter(|it| it.exists_in(version)).map(|it| it.name);
-        std::collections::BTreeSet::from_iter(names)
-            .iter()
-            .map(|name| Tag::ATTRIBUTE_NAME.text(name))
-            .collect()
+    /// `Check`: whether its Cryptographic Usage Mask has these bits.
+    ///
+    /// # Errors
+    ///
+    /// If it does not.
+    pub fn allow_usage(&self, bits: i32) -> Result<(), Failure> {
+        if matches!(self.value(USAGE), Some(Value::Integer(mask)) if mask & bits != bits) {
+            return Err(
+                Cause::Usage.because("the Cryptographic Usage Mask of the key forbids this")
+            );
+        }
+        Ok(())
     }
 
     /// Its Object Type.
@@ -254,9 +253,7 @@ impl Object {
     ///
     /// If its creator has forbidden that, or it can't have this format.
     pub fn expose(&self, secret: &[u8], format: Option<u32>) -> Result<Item, Failure> {
-        if self.value(SENSITIVE) == Some(&Value::Boolean(true))
-            || self.value(EXTRACTABLE) == Some(&Value::Boolean(false))
-        {
+        if self.is_sensitive() || !self.is_extractable() {
             return Err(Cause::Usage.because("the object is Sensitive or not Extractable"));
         }
         let format = format.unwrap_or(self.format);
@@ -290,12 +287,7 @@ impl Object {
         {
             return Err(Cause::Usage.because("only AES keys encrypt and decrypt"));
         }
-        let bit = if encrypts { 4 } else { 8 };
-        if matches!(self.value(USAGE), Some(Value::Integer(mask)) if mask & bit == 0) {
-            return Err(
-                Cause::Usage.because("the Cryptographic Usage Mask of the key forbids this")
-            );
-        }
+        self.allow_usage(if encrypts { 4 } else { 8 })?;
         let states: &[_] = if encrypts {
             &[State::Active]
         } else {
@@ -382,7 +374,19 @@ impl Object {
         let at = self.attributes.iter().position(|it| it.name == name && it.index == index);
         let fixed = || Cause::Usage.because(format!("the attribute {name} can't be changed"));
         match at.map(|at| (at, self.attributes[at].setter())) {
-            None if [ID, STATE].contains(&name) => Err(fixed()),
+            None if [
+                ID,
+                STATE,
+                DIGEST,
+                SENSITIVE,
+                ALWAYS_SENSITIVE,
+                EXTRACTABLE,
+                NEVER_EXTRACTABLE,
+            ]
+            .contains(&name) =>
+            {
+                Err(fixed())
+            }
             None => Err(Cause::NotFound
                 .because(format!("the object has no attribute {name} with the index {index}"))),
             Some((at, Ok(setter @ (Setter::Date | Setter::Client | Setter::Several)))) => {

@@ -3,8 +3,8 @@
 use zeroize::Zeroizing;
 
 use crate::{
-    Attribute, Cause, Cipher, Failure, Fields, Item, Object, Tag, Value, Version,
-    attribute::{ALGORITHM, LENGTH, USAGE},
+    Attribute, Cause, Cipher, Failure, Fields, Item, Object, Rekey, Tag, Value, Version,
+    attribute::{ALGORITHM, DIGEST, LENGTH, USAGE},
     object::{AES, OPAQUE, RAW, SECRET_DATA, SYMMETRIC_KEY, TRANSPARENT},
 };
 
@@ -26,7 +26,9 @@ macro_rules! codes {
 codes! {
     CREATE = 1,
     REGISTER = 3,
+    REKEY = 4,
     LOCATE = 8,
+    CHECK = 9,
     GET = 10,
     GET_ATTRIBUTES = 11,
     GET_ATTRIBUTE_LIST = 12,
@@ -50,6 +52,10 @@ pub enum Request {
     Query(Vec<Value>),
     /// `Create` or `Register`.
     New(New),
+    /// `Re-key` of an object.
+    Rekey(Option<String>, Rekey),
+    /// `Check` of an object, for these bits of the Cryptographic Usage Mask.
+    Check(Option<String>, i32),
     /// `Locate`.
     Locate(Locate),
     /// `Get Attributes` of an object; `None` for the names: `Get Attribute List`.
@@ -132,6 +138,16 @@ impl Request {
             code::QUERY => Self::Query(fields.all(Tag::QUERY_FUNCTION)),
             code::CREATE | code::REGISTER => {
                 Self::New(New::read(operation == code::REGISTER, &mut fields)?)
+            }
+            code::REKEY => {
+                Self::Rekey(fields.text(Tag::UNIQUE_IDENTIFIER)?, Rekey::read(&mut fields)?)
+            }
+            code::CHECK => {
+                // No object has a limit of uses or a lease, so any amount is allowed.
+                fields.long(Tag::USAGE_LIMITS_COUNT)?;
+                fields.interval(Tag::LEASE_TIME)?;
+                let usage = fields.integer(Tag::CRYPTOGRAPHIC_USAGE_MASK)?.unwrap_or(0);
+                Self::Check(fields.text(Tag::UNIQUE_IDENTIFIER)?, usage)
             }
             code::LOCATE => Self::Locate(Locate::read(&mut fields)?),
             code::GET_ATTRIBUTE_LIST => {
@@ -222,9 +238,7 @@ impl Step {
 
 impl New {
     fn read(is_registered: bool, fields: &mut Fields) -> Result<Self, Failure> {
-        let mut template = fields.structure(Tag::TEMPLATE_ATTRIBUTE)?.unwrap_or_default();
-        let mut attributes = Attribute::read_all(&mut template)?;
-        template.finish()?;
+        let mut attributes = Attribute::read_template(fields)?;
         let mut content = match (fields.required(Tag::OBJECT_TYPE, Fields::choice)?, is_registered) {
             (SYMMETRIC_KEY, false) => return Self::random(Object::new(attributes, RAW, None)?),
             (SYMMETRIC_KEY, true) => (fields.required(Tag::SYMMETRIC_KEY, Fields::structure)?, None),
@@ -256,7 +270,7 @@ impl New {
         Ok(Self { object, secret, is_registered })
     }
 
-    fn random(object: Object) -> Result<Self, Failure> {
+    pub(crate) fn random(object: Object) -> Result<Self, Failure> {
         match (object.value(ALGORITHM), object.value(LENGTH)) {
             (Some(Value::Enumeration(AES)), Some(Value::Integer(bits @ (128 | 192 | 256)))) => {
                 Ok(Self {
@@ -320,6 +334,10 @@ pub struct Locate {
 impl Locate {
     fn read(fields: &mut Fields) -> Result<Self, Failure> {
         let mut conditions = Attribute::read_all(fields)?;
+        conditions.extend(Attribute::read_template(fields)?);
+        if conditions.iter().any(|it| it.name == DIGEST) {
+            return Err(Cause::Unsupported.because("a search by Digest is not supported"));
+        }
         // MySQL sends it as an attribute.
         let masks =
             conditions.extract_if(.., |it| it.name == "Storage Status Mask").map(|it| it.value);
@@ -350,7 +368,7 @@ impl Locate {
     /// Whether an object has all that is asked for.
     #[must_use]
     pub fn matches(&self, id: &str, object: &Object, now: i64) -> bool {
-        let present: Vec<_> = object.attributes(id, now).collect();
+        let present = object.attributes(id, now);
         let is_met = |wanted: &Attribute| {
             present.iter().any(|it| it.name == wanted.name && self.fits(wanted, &it.value))
         };

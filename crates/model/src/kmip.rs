@@ -5,6 +5,8 @@
 
 mod administration;
 mod client;
+mod creation;
+mod views;
 
 use std::collections::BTreeSet;
 
@@ -14,7 +16,9 @@ use strongroom_kmip::Cause;
 
 pub use self::{
     administration::{ObjectView, Update, list, update},
-    client::{attributes, create, locate, operation_of, step},
+    client::{operation_of, step},
+    creation::{create, rekey},
+    views::{attributes, check, locate},
 };
 pub use crate::rows::{KmipCount, KmipName, KmipObject, KmipSecret};
 use crate::{
@@ -83,6 +87,8 @@ impl Change {
         row: Option<T>,
     ) -> Result<(), ReadError> {
         reading.find::<T>(id)?;
+        // A name that moves is first deleted, then written.
+        self.0.retain(|earlier| (earlier.table, earlier.id) != (T::TABLE, id));
         self.0.push(RowChange { table: T::TABLE, id, row: row.map(Row::into_typed) });
         Ok(())
     }
@@ -93,12 +99,23 @@ impl Change {
         before: Option<&KmipObject>,
         after: KmipObject,
     ) -> Result<Result<Self, Refusal>, ReadError> {
-        let (basis, mut change) = (reading.basis, Self::default());
+        Self::default().and(reading, before, after)
+    }
+
+    /// Adds another object, which can take the names that an earlier one gave up.
+    fn and(
+        mut self,
+        reading: &mut Reading<'_>,
+        before: Option<&KmipObject>,
+        after: KmipObject,
+    ) -> Result<Result<Self, Refusal>, ReadError> {
+        let basis = reading.basis;
         let (had, has) =
             (before.map(KmipObject::held_names).unwrap_or_default(), after.held_names());
         for name in had.symmetric_difference(&has) {
             let (row, is_new) = (name_row(basis, after.owner, name), has.contains(name));
-            if let Some(other) = reading.find::<KmipName>(row)?.filter(|_| is_new) {
+            let is_given_up = self.0.iter().any(|it| it.id == row && it.row.is_none());
+            if let Some(other) = reading.find::<KmipName>(row)?.filter(|_| is_new && !is_given_up) {
                 return Ok(Err(Cause::NameTaken
                     .because(format!(
                         "the object {} has this name: rename or destroy it first",
@@ -106,16 +123,16 @@ impl Change {
                     ))
                     .into()));
             }
-            change.set(reading, row, is_new.then_some(KmipName(after.id)))?;
+            self.set(reading, row, is_new.then_some(KmipName(after.id)))?;
         }
         let (had, has) = (before.and_then(KmipObject::scheduled), after.scheduled());
         for (task, stays) in [(had, false), (has, true)] {
             if let Some(task) = task.filter(|_| had != has) {
-                change.set(reading, task.row_id(basis.index), stays.then_some(task))?;
+                self.set(reading, task.row_id(basis.index), stays.then_some(task))?;
             }
         }
-        change.set(reading, after.row(), Some(after))?;
-        Ok(Ok(change))
+        self.set(reading, after.row(), Some(after))?;
+        Ok(Ok(self))
     }
 
     /// Counts one object more or less. Returns how many there are then.

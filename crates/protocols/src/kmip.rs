@@ -5,7 +5,8 @@ use std::{io, sync::Arc, time::Duration};
 use strongroom_api::{KmipCall, layers::CallLayer, perform_kmip};
 use strongroom_base::RequestId;
 use strongroom_kmip::{
-    Cause, Failure, HEAD_BYTES, Item, MESSAGE_BYTES_MAX, Message, Request, Tag, Value, Version,
+    Cause, Failure, HEAD_BYTES, Item, MESSAGE_BYTES_MAX, Message, PayloadRoom, Request, Tag, Value,
+    Version,
 };
 use strongroom_net::{ConnectInfo, Role, TlsConn};
 use strongroom_node::{cluster::clock, commit::errors, core::Core, seal::lifecycle::Phase};
@@ -71,7 +72,8 @@ pub async fn serve(
         };
         let mut response = message.response((clock::wall_now().0 / 1000).cast_signed());
         for (item, request) in message.items {
-            let result = async { batch.run(request?).await }.await;
+            let room = response.room_for(&item);
+            let result = async { batch.run(request?, room).await }.await;
             if !response.push(&item, result) && !message.continues {
                 break;
             }
@@ -101,7 +103,7 @@ struct Batch<'a> {
 }
 
 impl Batch<'_> {
-    async fn run(&mut self, request: Request) -> Result<Vec<Item>, Failure> {
+    async fn run(&mut self, request: Request, room: PayloadRoom) -> Result<Vec<Item>, Failure> {
         // A client with several addresses must not take this node for one that works.
         let phase = self.core.seal.lifecycle.phase();
         if phase != Phase::Unsealed && matches!(request, Request::Versions(_) | Request::Query(_)) {
@@ -122,16 +124,19 @@ impl Batch<'_> {
                 return Ok(Request::capabilities(&functions, self.version));
             }
             Request::New(new) => KmipCall::New(new),
+            Request::Rekey(given, rekey) => KmipCall::Rekey(id(given)?, rekey),
+            Request::Check(given, usage) => KmipCall::Check(id(given)?, usage),
             Request::Locate(locate) => KmipCall::Locate(locate),
             Request::Attributes(given, names) => KmipCall::Attributes(id(given)?, names),
             Request::Step(given, step) => KmipCall::Step(id(given)?, step),
         };
-        let (core, version, finds) =
-            (self.core, self.version, matches!(call, KmipCall::New(_) | KmipCall::Locate(_)));
+        let core = self.core;
+        let version = self.version;
+        let finds = !matches!(call, KmipCall::Attributes(..) | KmipCall::Step(..));
         let done = self.limits.run(
             call.operation().name(),
             (self.connection, self.request_id),
-            |caller| async move { perform_kmip(core, &caller, call, version).await },
+            |caller| async move { perform_kmip(core, &caller, call, version, room).await },
         );
         let done = done.await;
         if finds {

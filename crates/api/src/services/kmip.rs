@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, PrincipalId, limits};
-use strongroom_kmip::{Item, Locate, New, Step, Version};
+use strongroom_kmip::{Item, Locate, New, PayloadRoom, Rekey, Step, Version};
 use strongroom_model::{
     Authenticated, Basis, PrincipalReference, ReadError, RowTable,
     kmip::{self, ObjectView, Update},
@@ -35,6 +35,10 @@ const PAGE_MAX: usize = 1000;
 pub enum KmipCall {
     /// `Create` or `Register`.
     New(New),
+    /// `Re-key`.
+    Rekey(Option<KeyId>, Rekey),
+    /// `Check`, for these bits of the usage mask.
+    Check(Option<KeyId>, i32),
     /// `Locate`.
     Locate(Locate),
     /// `Get Attributes`; without names, `Get Attribute List`.
@@ -49,9 +53,9 @@ impl KmipCall {
     pub fn operation(&self) -> Operation {
         match self {
             Self::New(new) if new.is_registered => Operation::KmipRegister,
-            Self::New(_) => Operation::KmipCreate,
+            Self::New(_) | Self::Rekey(..) => Operation::KmipCreate,
             Self::Locate(_) => Operation::KmipLocate,
-            Self::Attributes(..) => Operation::KmipGetAttributes,
+            Self::Attributes(..) | Self::Check(..) => Operation::KmipGetAttributes,
             Self::Step(_, step) => kmip::operation_of(step),
         }
     }
@@ -67,15 +71,25 @@ pub async fn perform(
     caller: &Caller,
     call: KmipCall,
     version: Version,
+    room: PayloadRoom,
 ) -> Result<Vec<Item>, Status> {
     require_kmip_and_ssh(&core.replica)?;
     let operation = call.operation();
     match call {
         KmipCall::New(new) => {
             commit(core, caller, Effect::Create, |basis, by, entropy| {
-                kmip::create(basis, by, &new, entropy)
+                kmip::create(basis, by, &new, room, entropy)
             })
             .await
+        }
+        KmipCall::Rekey(id, rekey) => {
+            commit(core, caller, Effect::Create, |basis, by, entropy| {
+                kmip::rekey(basis, by, id, &rekey, room, entropy)
+            })
+            .await
+        }
+        KmipCall::Check(id, usage) => {
+            read(core, caller, operation, None, |basis, by| kmip::check(basis, by, id, usage)).await
         }
         KmipCall::Attributes(id, names) => {
             read(core, caller, operation, None, |basis, by| {
@@ -102,7 +116,7 @@ pub async fn perform(
                 Step::Destroy => Effect::Schedule,
             };
             commit(core, caller, effect, |basis, by, entropy| {
-                kmip::step(basis, by, id, &step, entropy)
+                kmip::step(basis, by, id, &step, room, entropy)
             })
             .await
         }

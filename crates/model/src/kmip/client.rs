@@ -1,37 +1,36 @@
 //! What a KMIP client does with its own objects. Results are the payloads of its responses.
 
-use std::cmp::Reverse;
+use std::ops::Deref;
 
 use strongroom_audit::Operation;
-use strongroom_base::{KeyId, limits};
-use strongroom_crypto::{Entropy, SecretBytes, kmip as aes};
-use strongroom_kmip::{Cause, Cipher, Edit, Failure, Item, Locate, Mode, New, Step, Tag, Version};
+use strongroom_base::KeyId;
+use strongroom_crypto::{Entropy, kmip as aes};
+use strongroom_kmip::{Cause, Cipher, Edit, Failure, Item, Mode, PayloadRoom, Step, Tag};
 
-use super::{Change, id_of, name_row, not_found, now};
+use super::{Change, not_found, now};
 use crate::{
     access::{
         Authenticated,
         approvals::{ChangeRequest, second_person},
-        rights::{permit_call, view},
+        rights::permit_call,
     },
-    decision::{Basis, Decided, Reading, Viewed},
+    decision::{Basis, Decided, Reading, Viewed, or_refuse},
     errors::Refusal,
     events::{EventDraft, facts},
-    fresh::fresh_id,
     hold,
     rows::{
-        KmipName, KmipObject, KmipSecret,
-        read::{Found, ReadError, ReadSet},
-        tables::{RowId, RowTable},
+        KmipObject, KmipSecret,
+        read::{Found, ReadError},
+        tables::RowId,
     },
 };
 
-fn identifier(id: KeyId) -> Item {
+pub(super) fn identifier(id: KeyId) -> Item {
     Tag::UNIQUE_IDENTIFIER.text(&id.to_string())
 }
 
 /// An object of the caller that is not destroyed.
-fn own(
+pub(super) fn own(
     reading: &mut Reading<'_>,
     caller: &Authenticated,
     id: Option<KeyId>,
@@ -43,119 +42,11 @@ fn own(
     Ok(found.filter(|it| it.deletion.is_none()).ok_or_else(not_found))
 }
 
-/// `Create` and `Register`.
-///
-/// # Errors
-///
-/// [`ReadError`] if a row can't be read.
-pub fn create(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    new: &New,
-    entropy: &mut dyn Entropy,
-) -> Result<Decided<Vec<Item>>, ReadError> {
-    let operation = if new.is_registered { Operation::KmipRegister } else { Operation::KmipCreate };
-    let (event, mut reading) = (EventDraft::by(caller, operation), Reading::by(basis, caller));
-    if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
-        return Ok(reading.refuse(event, refusal));
+pub(super) fn enabled<T: Deref<Target = KmipObject>>(object: T) -> Result<T, Refusal> {
+    if object.disabled {
+        return Err(Cause::Disabled.because("an administrator has disabled the object").into());
     }
-    let (id, owner) = (KeyId::from_random(fresh_id(entropy)), caller.principal_id());
-    let object = KmipObject {
-        id,
-        owner,
-        content: new.object.created_at(now(basis)),
-        disabled: false,
-        deletion: None,
-    };
-    let (row, made) = (object.row(), object.recorded_in(event.clone()));
-    let mut change = match Change::prepare(&mut reading, None, object)? {
-        Ok(change) => change,
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
-    if change.count(&mut reading, owner, 1)? > limits::KMIP_OBJECTS_MAX {
-        let message = format!(
-            "a user can have {} objects, including destroyed ones that are not deleted yet",
-            limits::KMIP_OBJECTS_MAX
-        );
-        return Ok(reading.refuse(event, Cause::Limit.because(message).into()));
-    }
-    let secret = match new.is_registered {
-        true => SecretBytes::copy_from(&new.secret),
-        false => SecretBytes::init_with(new.secret.len(), |key| entropy.fill(key)),
-    };
-    change.set(&mut reading, row, Some(KmipSecret(secret)))?;
-    let mut writing = reading.settle();
-    change.write(&mut writing);
-    let kind = (!new.is_registered).then(|| new.object.type_item());
-    Ok(writing.allow(made, kind.into_iter().chain([identifier(id)]).collect()))
-}
-
-/// `Locate`: the ids of the caller's objects that match, the newest first. `rows` lists the row ids of all of them.
-///
-/// # Errors
-///
-/// [`ReadError`] if a row can't be read.
-pub fn locate(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    search: &Locate,
-    rows: impl FnOnce() -> Result<Vec<Vec<u8>>, ReadError>,
-) -> Viewed<Vec<String>> {
-    view(basis, caller, Operation::KmipLocate, || {
-        let owner = caller.principal_id();
-        let ids: Vec<_> = match search.name() {
-            Some(name) => Vec::from_iter(
-                ReadSet::default()
-                    .find::<KmipName>(basis.rows, name_row(basis, owner, name))?
-                    .map(|it| it.0),
-            ),
-            None => rows()?.iter().filter_map(|row| id_of(row)).collect(),
-        };
-        let mut found = Vec::new();
-        for id in ids {
-            if basis.rows.abandoned() {
-                return Err(ReadError::abandoned(RowTable::KmipObjects));
-            }
-            let (object, text) = (
-                ReadSet::default().find::<KmipObject>(basis.rows, RowId::kmip(owner, id))?,
-                id.to_string(),
-            );
-            let object = object.filter(|it| {
-                it.deletion.is_none() && search.matches(&text, &it.content, now(basis))
-            });
-            found.extend(object.map(|it| (Reverse(it.content.created()), text)));
-        }
-        found.sort_unstable();
-        Ok(Ok(found.into_iter().map(|(_, id)| id).collect()))
-    })
-}
-
-/// `Get Attributes` with these names, or else `Get Attribute List`.
-///
-/// # Errors
-///
-/// [`ReadError`] if a row can't be read.
-pub fn attributes(
-    basis: &Basis<'_>,
-    caller: &Authenticated,
-    id: Option<KeyId>,
-    names: Option<&[String]>,
-    version: Version,
-) -> Viewed<Vec<Item>> {
-    view(basis, caller, Operation::KmipGetAttributes, || {
-        Ok(own(&mut Reading::by(basis, caller), caller, id)?.map(|object| {
-            // Some clients watch the state, and stop when their key is withdrawn.
-            let withdrawn = object.disabled.then(|| object.content.deactivated(now(basis)));
-            let content = withdrawn.as_ref().unwrap_or(&object.content);
-            let shown = match names {
-                Some(names) => {
-                    content.show_attributes(&object.id.to_string(), names, version, now(basis))
-                }
-                None => content.list_attributes(version),
-            };
-            [identifier(object.id)].into_iter().chain(shown).collect()
-        }))
-    })
+    Ok(object)
 }
 
 /// The operation as which a step is decided and recorded.
@@ -182,6 +73,7 @@ pub fn step(
     caller: &Authenticated,
     id: Option<KeyId>,
     step: &Step,
+    room: PayloadRoom,
     entropy: &mut dyn Entropy,
 ) -> Result<Decided<Vec<Item>>, ReadError> {
     let operation = operation_of(step);
@@ -194,16 +86,8 @@ pub fn step(
     if let Step::Edit(edit) = step {
         event = event.parameter("change", &edit.summary());
     }
-    let object = match permit_call(&mut reading, caller, operation)?.and(found) {
-        Ok(object) if !object.disabled => object,
-        Ok(_) => {
-            return Ok(reading.refuse(
-                event,
-                Cause::Disabled.because("an administrator has disabled the object").into(),
-            ));
-        }
-        Err(refusal) => return Ok(reading.refuse(event, refusal)),
-    };
+    let permitted = permit_call(&mut reading, caller, operation)?;
+    let object = or_refuse!(reading, event, permitted.and(found).and_then(enabled));
     let makes_something = matches!(operation, Operation::KmipGet | Operation::KmipEncrypt);
     if makes_something && hold::is_object_held(basis, &object)? {
         return Ok(reading.refuse(event, Refusal::MaterialHeld { key: object.id }));
@@ -231,6 +115,7 @@ pub fn step(
             content.allow_destruction(now).map(|()| (Some(object.destroyed(basis)), vec![id]))
         }
     };
+    let done = done.and_then(|(after, payload)| room.require(&payload).map(|()| (after, payload)));
     let (after, payload) = match done {
         Ok((Some(after), payload)) => (after, payload),
         Ok((None, payload)) => return Ok(reading.allow(event, payload)),

@@ -1,6 +1,8 @@
 //! A KMIP client reaches its own objects, and nothing else. `cargo xtask deploy kmip-clients` has
 //! the clients of others.
 
+mod life_cycle;
+
 use std::time::Duration;
 
 use serde_json::json;
@@ -14,8 +16,9 @@ use strongroom_testkit::{
 use strongroom_wire::v1::{EventFilter, Role};
 
 /// Every operation that names an object, in an order in which all succeed.
-const ON_AN_OBJECT: [u32; 11] = [
+const ON_AN_OBJECT: [u32; 13] = [
     code::GET,
+    code::CHECK,
     code::GET_ATTRIBUTES,
     code::GET_ATTRIBUTE_LIST,
     code::ADD_ATTRIBUTE,
@@ -24,6 +27,7 @@ const ON_AN_OBJECT: [u32; 11] = [
     code::ACTIVATE,
     code::ENCRYPT,
     code::DECRYPT,
+    code::REKEY,
     code::REVOKE,
     code::DESTROY,
 ];
@@ -196,6 +200,11 @@ async fn a_disabled_object_stays_on_every_node_and_none_is_released_without_a_qu
         state.field(Tag::ATTRIBUTE).unwrap().field(Tag::ATTRIBUTE_VALUE)
             == Some(&Value::Enumeration(3))
     );
+    for (state, found) in [(2, ""), (3, id.as_str())] {
+        let filter = attribute(Attribute::new("State", Value::Enumeration(state)));
+        let located = client.call(code::LOCATE, vec![Tag::TEMPLATE_ATTRIBUTE.holding([filter])]);
+        assert_eq!(text(&located.await.unwrap(), Tag::UNIQUE_IDENTIFIER), found);
+    }
     for client in &clients {
         refused(client.fetch(&id).await, PERMISSION_DENIED, "KEY_DISABLED");
         refused(client.on(code::DESTROY, &id).await, PERMISSION_DENIED, "KEY_DISABLED");
