@@ -16,6 +16,7 @@ const RESTRICTIONS: &[(&str, &[&str])] = &[
     ("kmip cancel-deletion", &["user"]),
     ("kmip disable", &["user"]),
     ("kmip enable", &["user"]),
+    ("kmip give-name", &["user"]),
     ("kmip schedule-deletion", &["user"]),
     ("policy boundary", &["name"]),
     ("re-encrypt", &["source_key_id"]),

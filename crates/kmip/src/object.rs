@@ -182,6 +182,15 @@ impl Object {
         self.attributes.iter().filter_map(Attribute::as_name).filter(|name| Self::is_unique(name))
     }
 
+    /// The same without this name.
+    #[must_use]
+    pub fn without_name(&self, name: &str, now: i64) -> Self {
+        let mut after = self.clone();
+        after.attributes.retain(|it| it.as_name() != Some(name));
+        after.changed(now);
+        after
+    }
+
     pub(crate) fn is_unique(name: &str) -> bool {
         !NO_NAMES.contains(&name)
     }

@@ -128,7 +128,7 @@ impl Region {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 17;
+    pub const VERSION_KNOWN: u32 = 18;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -172,6 +172,8 @@ impl Cluster {
     pub const VERSION_WITH_REQUESTS: u32 = 16;
     /// From this version on, there are IAM permissions, inline policies, versions and reused names.
     pub const VERSION_WITH_IAM: u32 = 17;
+    /// From this version on, a destroyed KMIP object can wait for a second person (ADR 0080).
+    pub const VERSION_WITH_KMIP_WITHDRAWAL: u32 = 18;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

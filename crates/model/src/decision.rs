@@ -251,6 +251,8 @@ pub(crate) enum Approval {
     Given(ChangeId, Approver, Vec<RowChange>),
     /// The change has to wait. The rows are written with the refusal.
     Needed(ChangeId, Vec<RowChange>),
+    /// The change has to wait, but a part that can be undone is made now, together with these rows.
+    Deferred(Vec<RowChange>),
 }
 
 impl<'a> Reading<'a> {
@@ -406,6 +408,16 @@ impl<'a> Reading<'a> {
         self.approval = approval;
     }
 
+    /// Goes on although the change has to wait. Returns its id, unless it could not be listed.
+    pub(crate) fn defer_approval(&mut self) -> Option<ChangeId> {
+        let Approval::Needed(id, writes) = mem::replace(&mut self.approval, Approval::Unneeded)
+        else {
+            return None;
+        };
+        self.approval = Approval::Deferred(writes);
+        Some(id)
+    }
+
     /// Ends the reading; the revision of all writes is known from here on.
     pub(crate) fn settle(self) -> Writing {
         let Self { basis, reads, not_after, approval, tolerated, .. } = self;
@@ -413,6 +425,10 @@ impl<'a> Reading<'a> {
         (writing.asked, writing.approved) = match approval {
             Approval::Unasked | Approval::Needed(..) => (false, None),
             Approval::Unneeded => (true, None),
+            Approval::Deferred(writes) => {
+                writing.writes = writes;
+                (true, None)
+            }
             Approval::Given(id, approver, writes) => {
                 writing.writes = writes;
                 (true, Some((id, approver)))

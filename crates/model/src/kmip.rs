@@ -20,7 +20,7 @@ pub use self::{
     creation::{create, rekey},
     views::{attributes, check, locate},
 };
-pub use crate::rows::{KmipCount, KmipName, KmipObject, KmipSecret};
+pub use crate::rows::{KmipCount, KmipName, KmipObject, KmipSecret, KmipWithdrawal};
 use crate::{
     decision::{Basis, Reading, RowChange, Writing},
     errors::Refusal,
@@ -47,9 +47,14 @@ impl KmipObject {
         RowId::kmip(self.owner, self.id)
     }
 
+    /// Whether it is gone for its client.
+    fn is_destroyed(&self) -> bool {
+        self.deletion.is_some() || self.withdrawal.is_some()
+    }
+
     /// A destroyed object leaves its names to others.
     fn held_names(&self) -> BTreeSet<&str> {
-        self.content.names().filter(|_| self.deletion.is_none()).collect()
+        self.content.names().filter(|_| !self.is_destroyed()).collect()
     }
 
     fn scheduled(&self) -> Option<Scheduled> {
@@ -60,7 +65,11 @@ impl KmipObject {
     /// `basis.cluster_time` must be the present.
     fn destroyed(&self, basis: &Basis<'_>) -> Self {
         let date = basis.cluster_time.plus_ms(days_ms(limits::DELETION_DAYS_MAX));
-        Self { deletion: Some(Deletion { date, announced: false }), ..self.clone() }
+        Self {
+            deletion: Some(Deletion { date, announced: false }),
+            withdrawal: None,
+            ..self.clone()
+        }
     }
 
     /// Lets people recognise it in the audit log.
@@ -118,7 +127,7 @@ impl Change {
             if let Some(other) = reading.find::<KmipName>(row)?.filter(|_| is_new && !is_given_up) {
                 return Ok(Err(Cause::NameTaken
                     .because(format!(
-                        "the object {} has this name: rename or destroy it first",
+                        "the object {} has this name: rename or destroy it first, or use `strongroom kmip give-name`",
                         other.0
                     ))
                     .into()));

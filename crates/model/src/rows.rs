@@ -38,7 +38,7 @@ pub use iam::{IamPermissions, InlinePolicy, NameGeneration, PolicyDetails, Polic
 pub use identities::{AccessKeyUse, IdentityProvider, RoleTrust, UserAccessKey};
 pub use import::{ImportParameters, ImportedMaterial, KeyImports, OpenImport};
 pub use key::{ClientToken, Deletion, Key, KeyManager, KeyState, Origin, Rotation};
-pub use kmip::{KmipCount, KmipName, KmipObject, KmipSecret};
+pub use kmip::{KmipCount, KmipName, KmipObject, KmipSecret, KmipWithdrawal};
 pub(crate) use multi_region::{MultiRegion, OtherRegion};
 pub(crate) use names::stored_tags;
 pub use names::{Alias, KeyAliases, KeyTags};

@@ -22,7 +22,6 @@ fn is_supported(operation: Operation) -> bool {
         | Operation::DeleteImportedKeyMaterial
         | Operation::DropBarrierEpoch
         | Operation::ImportKeyMaterial
-        | Operation::KmipDestroy
         | Operation::RemoveCertificateAuthority
         | Operation::RenewToken
         | Operation::ReplaceMember
@@ -65,7 +64,8 @@ pub async fn complete<C: Calls>(
     caller: &str,
 ) -> Result<Completed, C::Error> {
     let refused = |message: &str| Err(C::refusal(message.to_owned()));
-    if change.requested_by != caller {
+    // A database does not come back for its change.
+    if change.requested_by != caller && change.operation != Operation::KmipDestroy.name() {
         return refused(&format!(
             "only {} can complete this change",
             names::principal(&change.requested_by)
@@ -333,16 +333,17 @@ async fn of_cluster<C: Calls>(
         Operation::DeleteAuditFeed => {
             _ = calls.call(DeleteAuditFeedRequest { name: text("name") }).await?
         }
-        Operation::UpdateKmipObject => {
-            let change = if text("change") == "Enable" {
-                KmipChange::Enable
-            } else {
-                KmipChange::ScheduleDeletion
+        Operation::UpdateKmipObject | Operation::KmipDestroy => {
+            let change = match text("change").as_str() {
+                "Enable" => KmipChange::Enable,
+                "GiveName" => KmipChange::GiveName,
+                _ => KmipChange::ScheduleDeletion,
             };
             calls
                 .call(UpdateKmipObjectRequest {
                     user: text("user"),
                     object_id: text("object"),
+                    name: text("name"),
                     change: change.into(),
                 })
                 .await?;

@@ -162,6 +162,7 @@ fn shown(ObjectView { object, user, state }: ObjectView) -> v1::KmipObject {
         kind: object.content.kind(),
         state: state.name().to_owned(),
         disabled: object.disabled,
+        withdrawn: object.withdrawal.is_some(),
         created_ms: object.content.created().unsigned_abs() * 1000,
         deletion_ms: object.deletion.map_or(0, |deletion| deletion.date.0),
     }
@@ -208,10 +209,14 @@ impl Kmip for KmipService {
             KmipChange::Enable => (Update::Enable, Effect::Change),
             KmipChange::ScheduleDeletion => (Update::ScheduleDeletion, Effect::Schedule),
             KmipChange::CancelDeletion => (Update::CancelDeletion, Effect::Change),
+            KmipChange::GiveName => (Update::GiveName(&request.name), Effect::Change),
             KmipChange::Unspecified => {
                 return Err(errors::invalid_argument("change", "is required"));
             }
         };
+        if request.change() != KmipChange::GiveName && !request.name.is_empty() {
+            return Err(errors::invalid_argument("name", "is only for KMIP_CHANGE_GIVE_NAME"));
+        }
         let owner = user(&request.user)?;
         let id = request
             .object_id

@@ -36,6 +36,13 @@ pub(crate) enum KmipCommand {
     ScheduleDeletion(ObjectArgs),
     /// Undo that, or the client's Destroy; the object is then disabled
     CancelDeletion(ObjectArgs),
+    /// Give an object a name, and take it from the object that has it
+    GiveName {
+        #[command(flatten)]
+        object: ObjectArgs,
+        /// The name by which its client looks for it
+        name: String,
+    },
 }
 
 #[derive(Args)]
@@ -48,6 +55,7 @@ pub(crate) struct ObjectArgs {
 }
 
 pub(crate) async fn run(command: KmipCommand, session: Session) -> anyhow::Result<u8> {
+    let mut given_name = String::new();
     let (args, change) = match command {
         KmipCommand::CreateClient(args) => {
             return client::create(&args, &session).await.map(|()| DONE);
@@ -59,12 +67,15 @@ pub(crate) async fn run(command: KmipCommand, session: Session) -> anyhow::Resul
         KmipCommand::Enable(args) => (args, KmipChange::Enable),
         KmipCommand::ScheduleDeletion(args) => (args, KmipChange::ScheduleDeletion),
         KmipCommand::CancelDeletion(args) => (args, KmipChange::CancelDeletion),
+        KmipCommand::GiveName { object, name } => {
+            given_name = name;
+            (object, KmipChange::GiveName)
+        }
     };
     // A destroyed object can have the name of another one.
     let is_meant = |it: &KmipObject| {
         it.object_id.eq_ignore_ascii_case(&args.object)
-            || (it.names.contains(&args.object)
-                && (it.deletion_ms != 0) == (change == KmipChange::CancelDeletion))
+            || (it.names.contains(&args.object) && can_get(it, change))
     };
     let found: Vec<_> = all(&session, &args.user).await?.into_iter().filter(is_meant).collect();
     let request = match found.as_slice() {
@@ -72,6 +83,7 @@ pub(crate) async fn run(command: KmipCommand, session: Session) -> anyhow::Resul
             user: one.user.clone(),
             object_id: one.object_id.clone(),
             change: change.into(),
+            name: given_name,
         },
         [] => bail!(
             "no object for which this is possible has that id or name: see `strongroom kmip list`"
@@ -89,6 +101,17 @@ pub(crate) async fn run(command: KmipCommand, session: Session) -> anyhow::Resul
         eprintln!("Its client can use it after `strongroom kmip enable {}`.", found[0].object_id);
     }
     Ok(DONE)
+}
+
+/// Whether a name can mean this object.
+fn can_get(object: &KmipObject, change: KmipChange) -> bool {
+    let is_destroyed = object.deletion_ms != 0 || object.withdrawn;
+    match change {
+        KmipChange::CancelDeletion => is_destroyed,
+        // If a withdrawn object and its successor have the name, the person must choose.
+        KmipChange::ScheduleDeletion => object.deletion_ms == 0,
+        _ => !is_destroyed,
+    }
 }
 
 async fn all(session: &Session, user: &str) -> anyhow::Result<Vec<KmipObject>> {
@@ -115,6 +138,7 @@ fn show(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {
             json!({
                 "object_id": it.object_id, "user": it.user, "names": it.names, "kind": it.kind, "state": it.state,
                 "disabled": it.disabled, "created_ms": it.created_ms, "deletion_ms": it.deletion_ms,
+                "withdrawn": it.withdrawn,
             })
         };
         return output.json(&json!({ "objects": Vec::from_iter(objects.iter().map(view)) }));

@@ -68,6 +68,7 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
         user: user.to_owned(),
         object_id: form.text("object").to_owned(),
         change: change.into(),
+        ..Default::default()
     };
     visitor.report(visitor.api.ask(request).await, done);
     let user: String = form_urlencoded::byte_serialize(user.as_bytes()).collect();

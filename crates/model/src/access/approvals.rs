@@ -159,6 +159,17 @@ pub(crate) fn second_person(
     Ok(Err(Refusal::ApprovalRequired { change: id }))
 }
 
+/// Uses up the approval of a change that somebody else asked for; `false` if there is none. The
+/// decision must make exactly that change.
+pub(crate) fn use_approval(reading: &mut Reading<'_>, id: ChangeId) -> Result<bool, ReadError> {
+    let Some((change, mut waiting)) = find(reading, id)? else { return Ok(false) };
+    let Some(approver) = standing_approver(reading, &change)? else { return Ok(false) };
+    reading.until(change.expires);
+    waiting.0.remove(&id);
+    reading.approval(Approval::Given(id, approver, vec![deleted(id), listed(waiting)]));
+    Ok(true)
+}
+
 fn count_of_team(
     basis: &Basis<'_>,
     waiting: &PendingChanges,

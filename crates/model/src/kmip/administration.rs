@@ -2,21 +2,21 @@
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, PrincipalId};
-use strongroom_kmip::{Cause, State};
+use strongroom_kmip::{Attribute, Cause, Edit, Failure, State};
 
-use super::{Change, not_found, now};
+use super::{Change, name_row, not_found, now};
 use crate::{
     access::{
         Authenticated,
-        approvals::{ChangeRequest, second_person},
+        approvals::{ChangeRequest, second_person, use_approval},
         principals::{PrincipalReference, find_principal},
         rights::{permit_call, view},
     },
-    decision::{Approval, Basis, Decided, Reading, Viewed},
+    decision::{Approval, Basis, Decided, Reading, Viewed, or_refuse},
     errors::Refusal,
     events::{EventDraft, facts},
     rows::{
-        KmipObject, Principal,
+        KmipName, KmipObject, Principal,
         read::{ReadError, ReadSet},
         tables::{RowId, RowTable},
     },
@@ -69,7 +69,7 @@ pub fn list(
 
 /// What an administrator does with an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Update {
+pub enum Update<'a> {
     /// Its owner can't fetch, use or change it.
     Disable,
     /// Its owner can again.
@@ -78,6 +78,21 @@ pub enum Update {
     ScheduleDeletion,
     /// It is back, and disabled.
     CancelDeletion,
+    /// It gets this name, and the object that has the name loses it.
+    GiveName(&'a str),
+}
+
+impl Update<'_> {
+    /// As audit events and changes that wait have it.
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Disable => "Disable",
+            Self::Enable => "Enable",
+            Self::ScheduleDeletion => "ScheduleDeletion",
+            Self::CancelDeletion => "CancelDeletion",
+            Self::GiveName(_) => "GiveName",
+        }
+    }
 }
 
 /// Changes an object. `basis.cluster_time` must be the present.
@@ -89,12 +104,14 @@ pub fn update(
     basis: &Basis<'_>,
     caller: &Authenticated,
     (user, id): (&PrincipalReference, KeyId),
-    update: Update,
+    update: Update<'_>,
 ) -> Result<Decided<ObjectView>, ReadError> {
     const OPERATION: Operation = Operation::UpdateKmipObject;
-    let what = format!("{update:?}");
-    let (event, mut reading) =
-        (EventDraft::by(caller, OPERATION).parameter("change", &what), Reading::by(basis, caller));
+
+    let (event, mut reading) = (
+        EventDraft::by(caller, OPERATION).parameter("change", update.name()),
+        Reading::by(basis, caller),
+    );
     if let Err(refusal) = permit_call(&mut reading, caller, OPERATION)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -105,47 +122,63 @@ pub fn update(
         return Ok(reading.refuse(event, not_found()));
     };
     let mut event = before.recorded_in(event.fact(facts::principal(user.id)));
-    let after = match (update, before.deletion) {
-        (Update::Disable, None) | (Update::CancelDeletion, Some(_)) => {
-            KmipObject { disabled: true, deletion: None, ..KmipObject::clone(&before) }
+    let after = or_refuse!(reading, event, updated(basis, &before, update).map_err(Refusal::from));
+    let mut change = Change::default();
+    let mut request = ChangeRequest::new(OPERATION)
+        .with("change", update.name())
+        .with("user", &user.name)
+        .with("object", id)
+        .with("names", Vec::from_iter(before.content.names()).join(", "));
+    if let Update::GiveName(name) = update {
+        request = request.with("name", name);
+        let holder = reading.find::<KmipName>(name_row(basis, user.id, name))?;
+        if let Some(holder) = holder.filter(|holder| holder.0 != id) {
+            let other = reading.must_find::<KmipObject>(RowId::kmip(user.id, holder.0))?;
+            let content = other.content.without_name(name, now(basis));
+            let nameless = KmipObject { content, ..KmipObject::clone(&other) };
+            change = or_refuse!(reading, event, change.and(&mut reading, Some(&other), nameless)?);
+            request = request.with("taken_from", other.id);
+            event = event.parameter("taken_from", &other.id.to_string());
         }
-        (Update::Enable, None) => KmipObject { disabled: false, ..KmipObject::clone(&before) },
-        (Update::ScheduleDeletion, None) => before.destroyed(basis),
-        (_, deletion) => {
-            let message = if deletion.is_some() {
-                "the object waits for its deletion"
-            } else {
-                "the object is not destroyed"
-            };
-            return Ok(reading.refuse(event, Cause::State.because(message).into()));
-        }
-    };
-    let view = ObjectView {
-        state: after.content.state(now(basis)),
-        object: after.clone(),
-        user: user.name.clone(),
-    };
-    let mut change = Change::prepare(&mut reading, Some(&before), after)?;
-    if matches!(update, Update::Enable | Update::ScheduleDeletion) && view.object != *before {
-        let names = Vec::from_iter(before.content.names()).join(", ");
-        let request = ChangeRequest::new(OPERATION)
-            .with("change", what)
-            .with("user", &user.name)
-            .with("object", id)
-            .with("names", names);
-        change = second_person(&mut reading, caller, request)?.and(change);
-    } else {
-        reading.approval(Approval::Unneeded);
     }
-    if let Some(deletion) = view.object.deletion {
+    let change =
+        or_refuse!(reading, event, change.and(&mut reading, Some(&before), after.clone())?);
+    if let Some(deletion) = after.deletion {
         event = event.fact(facts::due(deletion.date));
     }
-    match change {
-        Ok(change) => {
-            let mut writing = reading.settle();
-            change.write(&mut writing);
-            Ok(writing.allow(event, view))
+
+    match (update, before.withdrawal.and_then(|withdrawal| withdrawal.change)) {
+        (Update::Disable | Update::CancelDeletion, _) => reading.approval(Approval::Unneeded),
+        (Update::Enable, _) if !before.disabled => reading.approval(Approval::Unneeded),
+        // The client has asked for this deletion, and somebody has approved it.
+        (Update::ScheduleDeletion, Some(asked)) if use_approval(&mut reading, asked)? => {}
+        _ => or_refuse!(reading, event, second_person(&mut reading, caller, request)?),
+    }
+    let mut writing = reading.settle();
+    change.write(&mut writing);
+    let state = after.content.state(now(basis));
+    Ok(writing.allow(event, ObjectView { object: after, user: user.name.clone(), state }))
+}
+
+fn updated(
+    basis: &Basis<'_>,
+    before: &KmipObject,
+    update: Update<'_>,
+) -> Result<KmipObject, Failure> {
+    let same = before.clone();
+    match (update, before.is_destroyed()) {
+        (Update::Disable, false) | (Update::CancelDeletion, true) => {
+            Ok(KmipObject { disabled: true, deletion: None, withdrawal: None, ..same })
         }
-        Err(refusal) => Ok(reading.refuse(event, refusal)),
+        (Update::Enable, false) => Ok(KmipObject { disabled: false, ..same }),
+        (Update::ScheduleDeletion, _) if before.deletion.is_none() => Ok(before.destroyed(basis)),
+        (Update::GiveName(name), _) if before.content.names().any(|own| own == name) => Ok(same),
+        (Update::GiveName(name), _) => {
+            let (content, _) =
+                before.content.edited(&Edit::Add(Attribute::named(name)), now(basis))?;
+            Ok(KmipObject { content, ..same })
+        }
+        (_, true) => Err(Cause::State.because("the object waits for its deletion")),
+        (_, false) => Err(Cause::State.because("the object is not destroyed")),
     }
 }

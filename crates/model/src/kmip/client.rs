@@ -14,12 +14,13 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         rights::permit_call,
     },
+    cluster::Cluster,
     decision::{Basis, Decided, Reading, Viewed, or_refuse},
     errors::Refusal,
     events::{EventDraft, facts},
     hold,
     rows::{
-        KmipObject, KmipSecret,
+        KmipObject, KmipSecret, KmipWithdrawal,
         read::{Found, ReadError},
         tables::RowId,
     },
@@ -31,6 +32,15 @@ pub(super) fn identifier(id: KeyId) -> Item {
 
 /// An object of the caller that is not destroyed.
 pub(super) fn own(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    id: Option<KeyId>,
+) -> Viewed<Found<KmipObject>> {
+    let found = own_or_withdrawn(reading, caller, id)?;
+    Ok(found.ok().filter(|it| !it.is_destroyed()).ok_or_else(not_found))
+}
+
+fn own_or_withdrawn(
     reading: &mut Reading<'_>,
     caller: &Authenticated,
     id: Option<KeyId>,
@@ -78,7 +88,11 @@ pub fn step(
 ) -> Result<Decided<Vec<Item>>, ReadError> {
     let operation = operation_of(step);
     let (mut event, mut reading) = (EventDraft::by(caller, operation), Reading::by(basis, caller));
-    let found = own(&mut reading, caller, id)?;
+    let found = match step {
+        // A client can complete the deletion by repeating its call.
+        Step::Destroy => own_or_withdrawn(&mut reading, caller, id)?,
+        _ => own(&mut reading, caller, id)?,
+    };
     // Only an own object is named: the id could be that of a key, whose events nobody else may add to.
     if let Ok(object) = &found {
         event = object.recorded_in(event);
@@ -121,24 +135,44 @@ pub fn step(
         Ok((None, payload)) => return Ok(reading.allow(event, payload)),
         Err(failure) => return Ok(reading.refuse(event, failure.into())),
     };
-    let deletion = after.deletion;
-    let mut change = Change::prepare(&mut reading, Some(&object), after)?;
-    if let Some(deletion) = deletion {
-        let request = ChangeRequest::new(operation)
-            .with("user", &caller.principal.name)
-            .with("object", object.id)
-            .with("names", Vec::from_iter(content.names()).join(", "));
-        change = second_person(&mut reading, caller, request)?.and(change);
+    let after = match step {
+        Step::Destroy => {
+            or_refuse!(reading, event, destroy_or_withdraw(&mut reading, caller, after)?)
+        }
+        _ => after,
+    };
+    if let Some(deletion) = after.deletion {
         event = event.fact(facts::due(deletion.date));
     }
-    match change {
-        Ok(change) => {
-            let mut writing = reading.settle();
-            change.write(&mut writing);
-            Ok(writing.allow(event, payload))
-        }
-        Err(refusal) => Ok(reading.refuse(event, refusal)),
+    if let Some(change) = after.withdrawal.and_then(|withdrawal| withdrawal.change) {
+        event = event.fact(facts::change(change));
     }
+    let change = or_refuse!(reading, event, Change::prepare(&mut reading, Some(&object), after)?);
+    let mut writing = reading.settle();
+    change.write(&mut writing);
+    Ok(writing.allow(event, payload))
+}
+
+/// Returns `destroyed` if one person is enough, or a second has approved. Otherwise the object is
+/// only withdrawn, because some clients never repeat their `Destroy`.
+fn destroy_or_withdraw(
+    reading: &mut Reading<'_>,
+    caller: &Authenticated,
+    destroyed: KmipObject,
+) -> Viewed<KmipObject> {
+    let request = ChangeRequest::new(Operation::KmipDestroy)
+        .with("user", &caller.principal.name)
+        .with("object", destroyed.id)
+        .with("names", Vec::from_iter(destroyed.content.names()).join(", "));
+    let can_withdraw = reading.basis.cluster.version >= Cluster::VERSION_WITH_KMIP_WITHDRAWAL;
+    Ok(match second_person(reading, caller, request)? {
+        Ok(()) => Ok(destroyed),
+        Err(Refusal::ApprovalRequired { .. } | Refusal::LimitExceeded(_)) if can_withdraw => {
+            let withdrawal = Some(KmipWithdrawal { change: reading.defer_approval() });
+            Ok(KmipObject { deletion: None, withdrawal, ..destroyed })
+        }
+        Err(refusal) => Err(refusal),
+    })
 }
 
 fn run(

@@ -104,7 +104,10 @@ fn rows_of(
             SecretBytes::init_with(new.secret.len(), |key| entropy.fill(key)),
         )
     };
-    (KmipObject { id, owner, content, disabled: false, deletion: None }, KmipSecret(secret))
+    (
+        KmipObject { id, owner, content, disabled: false, deletion: None, withdrawal: None },
+        KmipSecret(secret),
+    )
 }
 
 /// Adds the rows of a new object to `change`.

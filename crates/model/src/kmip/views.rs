@@ -64,7 +64,7 @@ pub fn locate(
                 id.to_string(),
             );
             let object = object.filter(|it| {
-                it.deletion.is_none() && search.matches(&text, &as_seen(it, now(basis)), now(basis))
+                !it.is_destroyed() && search.matches(&text, &as_seen(it, now(basis)), now(basis))
             });
             found.extend(object.map(|it| (Reverse(it.content.created()), text)));
         }

@@ -1,6 +1,6 @@
 //! Rows of the objects of KMIP clients. No row of a key is among them, or refers to them.
 
-use strongroom_base::{KeyId, PrincipalId, UnixMillis};
+use strongroom_base::{ChangeId, KeyId, PrincipalId, UnixMillis};
 use strongroom_crypto::SecretBytes;
 use strongroom_kmip::Object;
 use strongroom_store_proto::{self as format, store};
@@ -21,6 +21,15 @@ pub struct KmipObject {
     pub disabled: bool,
     /// Set once it is destroyed.
     pub deletion: Option<Deletion>,
+    /// Set instead of that while its deletion needs a second person.
+    pub withdrawal: Option<KmipWithdrawal>,
+}
+
+/// An object is gone for its client, but no deletion is scheduled yet (ADR 0080).
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct KmipWithdrawal {
+    /// The change that asks for the deletion. It may have expired since.
+    pub change: Option<ChangeId>,
 }
 
 impl KmipObject {
@@ -32,6 +41,12 @@ impl KmipObject {
             disabled: self.disabled,
             deletion_ms: self.deletion.map_or(0, |deletion| deletion.date.0),
             deletion_announced: self.deletion.is_some_and(|deletion| deletion.announced),
+            withdrawn: self.withdrawal.is_some(),
+            change_id: self
+                .withdrawal
+                .and_then(|it| it.change)
+                .map(|id| id.as_bytes().to_vec())
+                .unwrap_or_default(),
         })
     }
 
@@ -40,12 +55,15 @@ impl KmipObject {
         let row: store::KmipObjectRow = format::decode(ROW, bytes)?;
         let deletion =
             Deletion { date: UnixMillis(row.deletion_ms), announced: row.deletion_announced };
+        let change = (!row.change_id.is_empty()).then(|| ChangeId::from_slice(&row.change_id));
+        let change = change.transpose().map_err(|_| field(ROW, "change_id"))?;
         Ok(Self {
             id: format::key_id("object_id", &row.object_id)?,
             owner: format::principal_id("owner", &row.owner)?,
             content: Object::decode(&row.content).map_err(|_| field(ROW, "content"))?,
             disabled: row.disabled,
             deletion: (row.deletion_ms != 0).then_some(deletion),
+            withdrawal: row.withdrawn.then_some(KmipWithdrawal { change }),
         })
     }
 }

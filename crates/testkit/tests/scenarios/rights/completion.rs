@@ -48,7 +48,8 @@ async fn every_change_that_can_be_completed_makes_the_round_trip() {
     let eve = eve.with_token(&new_token);
 
     let pending = async || site.call(ListPendingChangesRequest::default()).await.unwrap().changes;
-    let mut completed = BTreeSet::new();
+    // It has no call of gRPC. The scenario `second_person` completes it.
+    let mut completed = BTreeSet::from(["KmipDestroy".to_owned()]);
     for line in requests.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let (method, request) = line.split_once(' ').unwrap();
         let Err(status) = site.root.call(method, request.parse().unwrap()).await else {

@@ -132,11 +132,40 @@ async fn destroying_or_enabling_a_kmip_object_waits() {
         approve().await;
         site.administer(method, request).await;
     }
-    let waits = client.on(kmip::code::DESTROY, &id).await.err().unwrap();
-    assert_eq!(waits.reason(), "APPROVAL_REQUIRED");
-    client.fetch(&id).await.unwrap();
+
+    // The name is free at once, but nothing is deleted.
+    let token = site.cluster.ceremony().administrator_token;
+    let shell = strongroom_testkit::fixture::Shell::new(&site.cluster, &token);
+    client.on(kmip::code::DESTROY, &id).await.unwrap();
+    assert_eq!(client.fetch(&id).await.unwrap_err().reason(), "KEY_NOT_FOUND");
+    let successor = client.register("a", &[2; 32]).await.unwrap();
+    shell.says("kmip list", 0, "its deletion needs a second person");
+    shell.says("kmip schedule-deletion a", 1, "2 objects have that name");
+    let complete = async || {
+        let waiting = site.administer("Policies/ListPendingChanges", json!({})).await;
+        let line = format!("approval complete {}", text(&waiting["changes"][0]["change_id"]));
+        shell.says(&line, 1, "nobody has approved");
+        approve().await;
+        shell.says(&line, 0, "done");
+    };
+    complete().await;
+    shell.says("kmip list", 0, "deleted on");
+
+    // The first object comes back with its name.
+    shell.says("kmip cancel-deletion a", 1, "kmip give-name");
+    shell.says(&format!("kmip give-name {id} a"), 1, "APPROVAL_REQUIRED");
+    complete().await;
+    shell.says("kmip cancel-deletion a", 0, "");
+    shell.says("kmip enable a", 1, "APPROVAL_REQUIRED");
+    complete().await;
+    assert_eq!(client.fetch(&client.locate("a").await.unwrap()).await.unwrap(), [1; 32]);
+    assert_eq!(client.fetch(&successor).await.unwrap(), [2; 32]);
+
+    // A client that repeats its call completes the change itself.
+    client.on(kmip::code::DESTROY, &id).await.unwrap();
     approve().await;
     client.on(kmip::code::DESTROY, &id).await.unwrap();
+    shell.says("kmip list", 0, "deleted on");
     site.administer("Kmip/UpdateKmipObject", update("CANCEL_DELETION")).await;
     refused(
         site.root.call("Kmip/UpdateKmipObject", update("SCHEDULE_DELETION")).await,

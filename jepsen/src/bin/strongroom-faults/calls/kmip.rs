@@ -59,6 +59,7 @@ impl Scribe {
             user: USER.to_owned(),
             object_id: object.to_owned(),
             change: change.into(),
+            ..Default::default()
         };
         self.ask(Question::new(f, caller, about_key(object)), |id| async move {
             KmipClient::new(caller.channel())
