@@ -211,6 +211,25 @@ pub fn public_key(file: &[u8]) -> Result<Vec<u8>, PemError> {
     }
 }
 
+/// The request for a certificate, in DER. The file can be DER itself.
+///
+/// # Errors
+///
+/// [`PemError`].
+pub fn certificate_request(file: &[u8]) -> Result<Vec<u8>, PemError> {
+    const REQUEST: &str = "CERTIFICATE REQUEST";
+    if let Some(der) = without_borders(file) {
+        return Ok(der.to_vec());
+    }
+    let file = as_ascii(file)?;
+    let sections = sections(&file)?;
+    // Java and Windows write NEW before it.
+    match only(&sections, |label| label.ends_with(REQUEST))? {
+        Some(request) => Ok(request.der()?.to_vec()),
+        None => Err(missing(&file, &sections, REQUEST)),
+    }
+}
+
 /// The section whose label fits. The same key may be there several times, but no other.
 fn only<'a>(
     sections: &'a [Section<'a>],

@@ -232,6 +232,12 @@ impl DevelopmentCa {
         self.authority.cluster()
     }
 
+    /// Signs requests, without writing a file.
+    #[must_use]
+    pub fn authority(&self) -> &Authority {
+        &self.authority
+    }
+
     /// The CA's certificate file.
     #[must_use]
     pub fn cert_path(&self) -> &Path {

@@ -3,8 +3,14 @@
 
 use std::net::IpAddr;
 
-use rcgen::{CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKey, SanType};
-use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer as _};
+use rcgen::{
+    CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData as _, SanType,
+    SubjectPublicKeyInfo,
+};
+use x509_parser::{
+    certificate::X509Certificate, certification_request::X509CertificationRequest,
+    extensions::GeneralName, prelude::FromDer as _,
+};
 use zeroize::Zeroizing;
 
 use crate::issue::{IssueError, Names};
@@ -15,7 +21,7 @@ const NAMES_MAX: usize = 32;
 /// A request that was made with the private key of its public key.
 pub struct SigningRequest {
     names: Names,
-    key: PublicKey,
+    key: SubjectPublicKeyInfo,
 }
 
 /// A private key that stays on this machine.
@@ -79,21 +85,39 @@ impl SigningRequest {
         if names.dns.len() + names.ips.len() > NAMES_MAX {
             return Err(IssueError::Request);
         }
-        Ok(Self { names, key: request.public_key })
+        let key = SubjectPublicKeyInfo::from_der(&request.public_key.subject_public_key_info());
+        Ok(Self { names, key: key.map_err(|_| IssueError::Request)? })
+    }
+
+    /// The same for the request of another program. Only its public key is taken.
+    ///
+    /// # Errors
+    ///
+    /// [`IssueError::Request`], also for RSA with fewer than 2,048 bits.
+    pub fn parse_key_only(request: &[u8]) -> Result<Self, IssueError> {
+        let (_, request) =
+            X509CertificationRequest::from_der(request).map_err(|_| IssueError::Request)?;
+        request.verify_signature().map_err(|_| IssueError::Request)?;
+        let key = &request.certification_request_info.subject_pki;
+        if matches!(key.parsed(), Ok(x509_parser::public_key::PublicKey::RSA(rsa)) if rsa.key_size() < 2048)
+        {
+            return Err(IssueError::Request);
+        }
+        let key = SubjectPublicKeyInfo::from_der(key.raw).map_err(|_| IssueError::Request)?;
+        Ok(Self { names: Names::default(), key })
     }
 
     pub(crate) fn names(&self) -> &Names {
         &self.names
     }
 
-    pub(crate) fn public_key(&self) -> &PublicKey {
+    pub(crate) fn public_key(&self) -> &SubjectPublicKeyInfo {
         &self.key
     }
 
     /// The public key, as certificates contain it.
     #[must_use]
     pub fn key_bytes(&self) -> &[u8] {
-        use rcgen::PublicKeyData as _;
         self.key.der_bytes()
     }
 }

@@ -1,19 +1,21 @@
 //! `strongroom kmip create-client`.
 
-use std::{fs, path::PathBuf, time::SystemTime};
+mod issuance;
+
+use std::{fs, path::PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use strongroom_admin_workflows::{credentials, names::find_principal};
+use strongroom_admin_workflows::names::find_principal;
 use strongroom_base::CertificateId;
 use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListCertificatesRequest,
     ListKmipObjectsRequest, SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
-use strongroom_net::{DevelopmentCa, IssuedFiles, Names, PeerIdentity, Role, Validity};
-use zeroize::Zeroizing;
+use strongroom_net::{DevelopmentCa, IssuedFiles, PeerIdentity, Role, Validity};
 
+use self::issuance::Issuance;
 use crate::{
     commands::certificate,
     connect::{Session, read_pem},
@@ -43,6 +45,9 @@ pub(crate) struct ClientArgs {
     /// Directory for its certificate, its key and the CA's certificate [default: NAME]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Certificate request of a client that keeps its own key. Only its public key is used
+    #[arg(long, value_name = "FILE")]
+    csr: Option<PathBuf>,
     /// HOST:PORT at which the client reaches KMIP [default: the first host of --address, port 5696]
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Option<strongroom_client::Address>,
@@ -98,57 +103,41 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
         "--dir has the CA of another cluster"
     );
     let out = std::path::absolute(args.out.clone().unwrap_or_else(|| PathBuf::from(&args.name)))?;
-    let (issued, both, trusted) =
-        (IssuedFiles::named(&out, "client"), out.join("client-and-key.pem"), out.join("ca.pem"));
+    let issued = IssuedFiles::named(&out, "client");
+    let trusted = out.join("ca.pem");
     ensure!(
         args.renew || !(issued.key.exists() || issued.cert.exists()),
         "{} has a certificate already: use --renew, or another --out",
         out.display()
     );
-    files::private_directory(&out)?;
-    let user = find_user(args, session).await?;
-    let validity = Validity::days(SystemTime::now(), args.days);
     if issued.cert.exists() {
-        let present = strongroom_files::pem::certificates(&read_pem(&issued.cert)?)?;
         ensure!(
-            PeerIdentity::from_certificate(&present[0].as_slice().into())
-                .is_ok_and(|it| it == identity),
+            *certificate::summary(&issued.cert)?.identity == identity,
             "{} is the certificate of somebody else",
             issued.cert.display()
         );
-        require_not_revoked(&issued, session).await?;
-        ca.renew(&issued, None, validity)?;
-    } else {
-        // An approval is for one key, so a second run must find the same.
-        let pending = IssuedFiles::named(&out, "pending");
-        if !pending.cert.exists() {
-            ca.issue_to(&pending, &identity, &Names::default(), validity)?;
-        }
-        let new = certificate::summary(&pending.cert)?;
-        ensure!(
-            *new.identity == identity,
-            "{} is the certificate of somebody else",
-            pending.cert.display()
-        );
-        let_in(args, &user, new.id, session).await?;
-        fs::rename(&pending.key, &issued.key)?;
-        fs::rename(&pending.cert, &issued.cert)?;
+    }
+    files::private_directory(&out)?;
+    let issuance = Issuance { args, session, ca: &ca, identity, out: &out };
+    match &args.csr {
+        Some(request) => issuance.for_request(request, &issued).await?,
+        None => issuance.with_key(&issued).await?,
     }
     keep_copy(args, &issued);
-    let key = Zeroizing::new(fs::read(&issued.key)?);
-    files::write(
-        &both,
-        &Zeroizing::new([&fs::read(&issued.cert)?[..], &key].concat()),
-        Privacy::Owner,
-        Existing::Replace,
-    )?;
     // What the nodes' certificates are checked with: during a change of the CA there are two.
     let roots = read_pem(session.settings.ca.as_deref().unwrap_or(ca.cert_path()))?;
     files::write(&trusted, &roots, Privacy::Usual, Existing::Replace)?;
 
     let settings = settings(args, session, &out.display().to_string())?;
     if session.output.is_json() {
-        return session.output.json(&json!({ "user": args.name, "certificate": issued.cert, "key": issued.key, "ca": trusted, "settings": settings, "warning": args.product.warning() }));
+        return session.output.json(&json!({
+            "user": args.name,
+            "certificate": issued.cert,
+            "key": args.csr.is_none().then_some(&issued.key),
+            "ca": trusted,
+            "settings": settings,
+            "warning": args.product.warning(),
+        }));
     }
     if let Some(warning) = args.product.warning() {
         eprintln!("warning: {warning} (docs/kmip.md#does-the-client-check-the-server)");
@@ -168,17 +157,6 @@ fn keep_copy(args: &ClientArgs, issued: &IssuedFiles) {
     if let Err(error) = copied {
         eprintln!("note: {} has no copy of the certificate: {error:#}", args.dir.display());
     }
-}
-
-async fn require_not_revoked(issued: &IssuedFiles, session: &Session) -> anyhow::Result<()> {
-    let id = certificate::summary(&issued.cert)?.id.to_string();
-    let known = credentials::certificates(session).await?;
-    ensure!(
-        !known.iter().any(|known| known.revoked && known.certificate_id == id),
-        "the key of {} is revoked: leave out --renew, and give an empty --out",
-        issued.cert.display()
-    );
-    Ok(())
 }
 
 /// The client's user, which is created if there is none.
@@ -279,5 +257,11 @@ fn settings(args: &ClientArgs, session: &Session, dir: &str) -> anyhow::Result<S
         .find_map(|it| it.strip_prefix(product.get_name())?.strip_prefix('\n'))
         .context("every product has settings")?;
     let port = if args.endpoint.is_some() { port } else { "5696" };
-    Ok(own.trim_end().replace("{host}", host).replace("{port}", port).replace("{dir}", dir))
+    let mut own = own.trim_end().to_owned();
+    if args.csr.is_some() {
+        own = own
+            .replace("{dir}/client-key.pem", "ITS-OWN-KEY")
+            .replace("{dir}/client-and-key.pem", "CERTIFICATE-AND-ITS-OWN-KEY");
+    }
+    Ok(own.replace("{host}", host).replace("{port}", port).replace("{dir}", dir))
 }

@@ -1,0 +1,98 @@
+//! Writes the certificate of a KMIP client, once the cluster lets it in.
+
+use std::{fs, path::Path, time::SystemTime};
+
+use anyhow::{Context as _, ensure};
+use strongroom_admin_workflows::credentials;
+use strongroom_base::CertificateId;
+use strongroom_files::pem;
+use strongroom_net::{
+    CertificateSummary, DevelopmentCa, IssuedFiles, Names, PeerIdentity, SigningRequest, Validity,
+};
+use zeroize::Zeroizing;
+
+use super::{ClientArgs, find_user, let_in};
+use crate::{
+    commands::certificate,
+    connect::{Session, read_pem},
+    files::{self, Existing, Privacy},
+};
+
+pub(super) struct Issuance<'a> {
+    pub(super) args: &'a ClientArgs,
+    pub(super) session: &'a Session,
+    pub(super) ca: &'a DevelopmentCa,
+    pub(super) identity: PeerIdentity,
+    pub(super) out: &'a Path,
+}
+
+impl Issuance<'_> {
+    /// For a new private key, or the one that `issued` has.
+    pub(super) async fn with_key(&self, issued: &IssuedFiles) -> anyhow::Result<()> {
+        let user = find_user(self.args, self.session).await?;
+        if issued.cert.exists() {
+            ensure!(issued.key.exists(), "{} has no private key: give --csr", self.out.display());
+            ensure!(
+                !self.is_revoked(certificate::summary(&issued.cert)?.id).await?,
+                "the key of {} is revoked: leave out --renew, and give an empty --out",
+                issued.cert.display()
+            );
+            self.ca.renew(issued, None, self.validity())?;
+        } else {
+            // An approval is for one key, so a second run must find the same.
+            let pending = IssuedFiles::named(self.out, "pending");
+            if !pending.cert.exists() {
+                self.ca.issue_to(&pending, &self.identity, &Names::default(), self.validity())?;
+            }
+            let new = certificate::summary(&pending.cert)?;
+            ensure!(
+                *new.identity == self.identity,
+                "{} is the certificate of somebody else",
+                pending.cert.display()
+            );
+            let_in(self.args, &user, new.id, self.session).await?;
+            fs::rename(&pending.key, &issued.key)?;
+            fs::rename(&pending.cert, &issued.cert)?;
+        }
+        let key = Zeroizing::new(fs::read(&issued.key)?);
+        let both = Zeroizing::new([&fs::read(&issued.cert)?[..], &key].concat());
+        files::write(&self.out.join("client-and-key.pem"), &both, Privacy::Owner, Existing::Replace)
+    }
+
+    /// For the public key of the request in `path`.
+    pub(super) async fn for_request(
+        &self,
+        path: &Path,
+        issued: &IssuedFiles,
+    ) -> anyhow::Result<()> {
+        ensure!(
+            !issued.key.exists(),
+            "{} has a private key: give another --out",
+            self.out.display()
+        );
+        let request = pem::certificate_request(&read_pem(path)?)
+            .with_context(|| format!("can't use {}", path.display()))?;
+        let request = SigningRequest::parse_key_only(&request).context(
+            "--csr must be signed by its key: RSA from 2,048 bits, P-256, P-384 or Ed25519",
+        )?;
+        let text = self.ca.authority().issue(&request, &self.identity, self.validity())?;
+        let id = CertificateSummary::of(&pem::certificates(text.as_bytes())?[0])?.id;
+        ensure!(
+            !self.is_revoked(id).await?,
+            "the key of --csr is revoked: the client needs a new one"
+        );
+
+        let user = find_user(self.args, self.session).await?;
+        let_in(self.args, &user, id, self.session).await?;
+        files::write(&issued.cert, text.as_bytes(), Privacy::Usual, Existing::Replace)
+    }
+
+    fn validity(&self) -> Validity {
+        Validity::days(SystemTime::now(), self.args.days)
+    }
+
+    async fn is_revoked(&self, id: CertificateId) -> anyhow::Result<bool> {
+        let known = credentials::certificates(self.session).await?;
+        Ok(known.iter().any(|known| known.revoked && known.certificate_id == id.to_string()))
+    }
+}
