@@ -20,7 +20,7 @@ use tokio::{
     task::{JoinError, JoinSet},
     time::Sleep,
 };
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
 use tokio_stream::Stream;
 use tonic::transport::server::TcpIncoming;
 
@@ -29,9 +29,11 @@ use crate::{
     credentials::Credentials,
     handshake::{self, HandshakeError},
     listen::canonical,
+    offer::ClientOffer,
     sessions::HandshakeSessions,
     stats::{AcceptorStats, OpenGuard},
     store::CertStore,
+    web::WebCertificate,
 };
 
 /// Idle time after which the kernel probes whether the other end is still there.
@@ -97,6 +99,7 @@ pub struct Incoming {
     limits: AcceptorLimits,
     stats: Arc<AcceptorStats>,
     gate: Option<Gate>,
+    certificate: Option<Arc<WebCertificate>>,
     /// Connections on which nothing has arrived yet. Each costs only a descriptor, and no other
     /// connection waits for them.
     silent: JoinSet<Result<TcpStream, HandshakeFailed>>,
@@ -109,6 +112,16 @@ pub struct Incoming {
 struct HandshakeFailed {
     remote: SocketAddr,
     error: HandshakeError,
+    offer: Option<ClientOffer>,
+}
+
+/// What one handshake does differently, and what it has seen.
+#[derive(Default)]
+pub(crate) struct Handshake {
+    resumes: bool,
+    /// Presented instead of the node's own.
+    certificate: Option<Arc<WebCertificate>>,
+    offer: Option<ClientOffer>,
 }
 
 /// Lets one line through per [`LOG_EVERY`].
@@ -137,6 +150,7 @@ impl Incoming {
             limits,
             stats,
             gate: None,
+            certificate: None,
             silent: JoinSet::new(),
             handshakes: JoinSet::new(),
             pause: None,
@@ -149,6 +163,12 @@ impl Incoming {
     #[must_use]
     pub fn with_gate(self, gate: Gate) -> Self {
         Self { gate: Some(gate), ..self }
+    }
+
+    /// The same, but it presents this certificate if there is one. Callers still need the cluster's CA.
+    #[must_use]
+    pub fn with_certificate(self, certificate: Option<Arc<WebCertificate>>) -> Self {
+        Self { certificate, ..self }
     }
 
     /// The address of the listener.
@@ -170,7 +190,9 @@ impl Incoming {
         self.silent.spawn(async move {
             let heard = tokio::time::timeout(patience, tcp.peek(&mut [0])).await;
             match (heard, tcp.peer_addr()) {
-                (Err(_), Ok(remote)) => Err(HandshakeFailed { remote, error: too_long(patience) }),
+                (Err(_), Ok(remote)) => {
+                    Err(HandshakeFailed { remote, error: too_long(patience), offer: None })
+                }
                 // Any other problem of the connection shows in the handshake.
                 _ => Ok(tcp),
             }
@@ -207,13 +229,15 @@ impl Incoming {
         let timeout = self.timeout();
         // A client that resumes would not notice that the certificate has expired.
         let resumes = self.limits.resumes_sessions && credentials.is_valid_at(crate::clock::now());
+        let mut handshake =
+            Handshake { resumes, certificate: self.certificate.clone(), offer: None };
         self.handshakes.spawn(async move {
-            let work = shake_hands(&credentials, listener, resumes, tcp, remote, open);
+            let work = shake_hands(&credentials, listener, &mut handshake, tcp, remote, open);
             match tokio::time::timeout(timeout, work).await {
                 Ok(result) => result.map(|connection| connection.admitted(admitted)),
                 Err(_) => Err(too_long(timeout)),
             }
-            .map_err(|error| HandshakeFailed { remote, error })
+            .map_err(|error| HandshakeFailed { remote, error, offer: handshake.offer })
         });
     }
 
@@ -235,6 +259,7 @@ impl Incoming {
                 listener = ?self.listener,
                 remote = %failed.remote,
                 error = %handshake::chain(&failed.error),
+                offered = failed.offer.as_ref().map(tracing::field::display),
                 suppressed,
                 "TLS handshake refused"
             );
@@ -314,18 +339,23 @@ impl Stream for Incoming {
 pub(crate) async fn shake_hands(
     credentials: &Credentials,
     listener: Listener,
-    resumes: bool,
+    handshake: &mut Handshake,
     tcp: TcpStream,
     remote: SocketAddr,
     open: OpenGuard,
 ) -> Result<TlsConn, HandshakeError> {
     let mut config = credentials.server_config(listener).as_ref().clone();
     let sessions = HandshakeSessions::new(Arc::clone(&credentials.sessions));
-    if resumes {
+    if handshake.resumes {
         config.session_storage = Arc::<HandshakeSessions>::clone(&sessions);
         config.send_tls13_tickets = 1;
     }
-    let stream = TlsAcceptor::from(Arc::new(config)).accept(tcp).await?;
+    if let Some(certificate) = &handshake.certificate {
+        certificate.present_in(&mut config);
+    }
+    let begun = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), tcp).await?;
+    handshake.offer = Some(ClientOffer::of(&begun.client_hello()));
+    let stream = begun.into_stream(Arc::new(config)).await?;
     let session = stream.get_ref().1;
     sessions.finish(session.peer_certificates().is_some());
     if listener == Listener::Peer && session.alpn_protocol().is_none() {

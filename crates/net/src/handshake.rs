@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, ServerConfig,
+    AlertDescription, CertificateError, ClientConfig, PeerIncompatible, ServerConfig,
     client::Resumption,
     crypto::CryptoProvider,
     server::NoServerSessionStorage,
@@ -65,6 +65,12 @@ pub enum HandshakeError {
     /// The other end refused the handshake; its log has the reason.
     #[error("the other end refused the connection: {0:?}")]
     RefusedByPeer(AlertDescription),
+    /// The other end speaks only TLS 1.1 or older.
+    #[error("the other end offers only versions of TLS before 1.2")]
+    OldVersion,
+    /// The two ends have no version, cipher suite, group or kind of signature in common.
+    #[error("the other end offers nothing that this end and its certificate support: {0:?}")]
+    NothingInCommon(PeerIncompatible),
     /// Anything else that TLS forbids.
     #[error("the other end violated the TLS protocol")]
     Tls(#[source] rustls::Error),
@@ -79,6 +85,12 @@ impl From<rustls::Error> for HandshakeError {
         match error {
             Error::NoCertificatesPresented => Self::NoCertificate,
             Error::NoApplicationProtocol => Self::NoHttp2,
+            // Clients send this extension from TLS 1.2 on.
+            Error::PeerIncompatible(
+                PeerIncompatible::SignatureAlgorithmsExtensionRequired
+                | PeerIncompatible::Tls12NotOffered,
+            ) => Self::OldVersion,
+            Error::PeerIncompatible(what) => Self::NothingInCommon(what),
             Error::AlertReceived(alert) => Self::RefusedByPeer(alert),
             Error::InvalidCertificate(reason) => match reason {
                 CertificateError::UnknownIssuer | CertificateError::BadSignature => {

@@ -35,6 +35,7 @@ mod gather;
 mod handshake;
 mod issue;
 mod listen;
+mod offer;
 mod places;
 mod rest;
 mod roots;

@@ -214,7 +214,8 @@ pub(crate) async fn both_ends(
     let (tcp, remote) = tcp.accept().await.unwrap();
     let open = OpenGuard::open(&Arc::new(AcceptorStats::default()), 1).unwrap();
     let credentials = server.current();
-    let work = shake_hands(&credentials, listener, false, tcp, remote, open);
+    let mut handshake = crate::acceptor::Handshake::default();
+    let work = shake_hands(&credentials, listener, &mut handshake, tcp, remote, open);
     let result = tokio::time::timeout(LONG, work).await.expect("a handshake over loopback ends");
     (dialled.await.unwrap(), result)
 }

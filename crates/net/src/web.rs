@@ -55,6 +55,11 @@ impl WebCertificate {
         **self.expiry.load()
     }
 
+    /// Makes another configuration present this certificate.
+    pub(crate) fn present_in(&self, config: &mut ServerConfig) {
+        config.cert_resolver = Arc::clone(&self.current.load().cert_resolver);
+    }
+
     /// Does the server's part of a handshake. The caller must limit its time.
     ///
     /// # Errors

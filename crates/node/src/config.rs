@@ -48,6 +48,9 @@ pub struct Config {
     pub listen: ListenConfig,
     /// Certificates.
     pub tls: TlsConfig,
+    /// Another certificate for the KMIP listener.
+    #[serde(default)]
+    pub kmip: Option<crate::kmip_certificate::KmipConfig>,
     /// Timing of Raft.
     #[serde(default)]
     pub raft: RaftConfig,
@@ -351,6 +354,7 @@ impl Config {
             .chain(&mut config.backup.directory)
             .chain(&mut config.audit.directory)
             .chain(&mut config.feeds.directory)
+            .chain(config.kmip.iter_mut().flat_map(|it| [&mut it.certificate, &mut it.key]))
             .chain(config.traces.iter_mut().flat_map(|it| &mut it.ca))
             .chain(config.unsealers.iter_mut().flat_map(strongroom_unsealer::Config::paths_mut))
             .chain(of_regions);
@@ -403,6 +407,9 @@ impl Config {
         self.raft.check()?;
         self.check_regions()?;
         self.check_unsealers()?;
+        require(self.kmip.is_none() || self.listen.kmip.is_some(), "kmip.certificate", || {
+            "needs listen.kmip".to_owned()
+        })?;
         let region = &self.cluster.region;
         let fits = (1..=32).contains(&region.len())
             && region.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');

@@ -29,6 +29,7 @@ pub mod fatal;
 #[cfg(test)]
 mod interface;
 pub mod jobs;
+pub mod kmip_certificate;
 pub mod monitoring;
 pub mod open;
 pub mod replica;

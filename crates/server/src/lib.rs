@@ -123,6 +123,7 @@ fn check(config: &Config) -> anyhow::Result<()> {
     strongroom_node::jobs::regions::check(&config.regions)?;
     config.traces.as_ref().map(strongroom_traces::Config::receiver).transpose()?;
     strongroom_protocols::console::provider(&config.console)?;
+    config.kmip.as_ref().map(strongroom_node::kmip_certificate::KmipConfig::load).transpose()?;
     open::certificates(config).map(drop)
 }
 

@@ -14,9 +14,10 @@ use serde::Serialize;
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
 use strongroom_console::Console;
-use strongroom_net::{AcceptorLimits, Incoming, Listener, listen};
+use strongroom_net::{AcceptorLimits, Incoming, Listener, WebCertificate, listen};
 use strongroom_node::{
     config::Config,
+    kmip_certificate::{self, KmipConfig},
     monitoring::{lag::Lag, readiness},
 };
 use strongroom_protocols::{
@@ -83,6 +84,7 @@ pub(super) struct Listeners {
     peer: TcpListener,
     monitor: TcpListener,
     kmip: Option<TcpListener>,
+    kmip_certificate: Option<Arc<WebCertificate>>,
 }
 
 /// Binds all listeners.
@@ -91,6 +93,7 @@ pub(super) async fn bind(config: &Config) -> anyhow::Result<Listeners> {
         listen(address).await.with_context(|| format!("can't listen on {address} (listen.{name})"))
     };
     Ok(Listeners {
+        kmip_certificate: config.kmip.as_ref().map(KmipConfig::load).transpose()?,
         client: bind("client", config.listen.client).await?,
         peer: bind("peer", config.listen.peer).await?,
         monitor: bind("monitor", config.listen.monitor).await?,
@@ -134,7 +137,11 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
     node.watch_part("the client listener", until, serving);
 
     if let Some(tcp) = listeners.kmip {
-        node.watch_part("the KMIP listener", node.serving.clone(), kmip(Arc::clone(node), tcp));
+        if let Some(certificate) = listeners.kmip_certificate.clone() {
+            node.spawn(kmip_certificate::watch(Arc::clone(&node.core), certificate));
+        }
+        let serving = kmip(Arc::clone(node), tcp, listeners.kmip_certificate);
+        node.watch_part("the KMIP listener", node.serving.clone(), serving);
     }
 
     let until = node.peers_serving.clone();
@@ -151,7 +158,11 @@ pub(super) fn serve(node: &Arc<Running>, listeners: Listeners) {
 }
 
 /// Accepts KMIP clients until the node drains. A request in progress is still answered.
-async fn kmip(node: Arc<Running>, tcp: TcpListener) -> std::io::Result<()> {
+async fn kmip(
+    node: Arc<Running>,
+    tcp: TcpListener,
+    certificate: Option<Arc<WebCertificate>>,
+) -> std::io::Result<()> {
     let limits = AcceptorLimits {
         connections_max: limits::KMIP_CONNECTIONS_MAX,
         // Every client has a certificate.
@@ -160,7 +171,8 @@ async fn kmip(node: Arc<Running>, tcp: TcpListener) -> std::io::Result<()> {
     };
     let (certificates, stats) =
         (Arc::clone(&node.core.cluster.certificates), Arc::clone(&node.core.monitoring.kmip_stats));
-    let mut incoming = Incoming::new(tcp, Listener::Client, certificates, limits, stats);
+    let mut incoming = Incoming::new(tcp, Listener::Client, certificates, limits, stats)
+        .with_certificate(certificate);
     // Each connection holds a reference to the entry of its caller.
     let mut callers = std::collections::HashMap::<_, Arc<()>>::new();
     while let Some(Some(stream)) = node.serving.run_until_cancelled(incoming.next()).await {

@@ -132,6 +132,7 @@ const FAILURES: &[(Kind, u64, &str)] = &[
     (Kind::AuditFeed, QUICK, "it can't read the feeds of audit events"),
     (Kind::AuditRetention, QUICK, "it can't prune audit events, or give their space back"),
     (Kind::BackupFailing, 90, "the result of a scheduled backup can't be recorded"),
+    (Kind::CertificateFilesRefused, QUICK, "it can't use the new files of [kmip]"),
     (Kind::BackupLog, QUICK, "it can't record how far the log is copied"),
     (Kind::CertificateList, QUICK, "it can't add to the list of certificates"),
     (Kind::CertificateRenewal, 900, "it can't renew its certificate"),
@@ -205,7 +206,12 @@ impl Warnings {
 }
 
 /// What the jobs report as about to expire, and what to do about it.
-const EXPIRIES: [(Kind, &str, &str); 5] = [
+const EXPIRIES: [(Kind, &str, &str); 6] = [
+    (
+        Kind::CertificateExpiry,
+        "the certificate of the KMIP listener",
+        "replace the file of kmip.certificate",
+    ),
     (
         Kind::FeedCertificateExpiry,
         "the client certificate of a feed",

@@ -1,6 +1,7 @@
 //! A KMIP client reaches its own objects, and nothing else. `cargo xtask deploy kmip-clients` has
 //! the clients of others.
 
+mod appliances;
 mod life_cycle;
 
 use std::time::Duration;
