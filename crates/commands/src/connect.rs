@@ -40,8 +40,7 @@ impl Session {
     }
 
     pub(crate) fn new(settings: Settings, environment: &Environment) -> anyhow::Result<Self> {
-        let client = Client::new(&config(&settings, environment)?)
-            .map_err(|error| with_file(error, &settings))?;
+        let client = client(&settings, environment)?;
         let output = Output::new(settings.format);
         // Programs read standard error as one JSON document.
         for notice in expiry::of(&settings).iter().filter(|_| !output.is_json()) {
@@ -113,6 +112,11 @@ pub(crate) fn runtime() -> anyhow::Result<tokio::runtime::Runtime> {
         .enable_all()
         .build()
         .context("can't start the runtime")
+}
+
+/// Reads certificates and token; does not connect yet.
+pub(crate) fn client(settings: &Settings, environment: &Environment) -> anyhow::Result<Client> {
+    Client::new(&config(settings, environment)?).map_err(|error| with_file(error, settings))
 }
 
 fn config(settings: &Settings, environment: &Environment) -> anyhow::Result<Config> {

@@ -28,7 +28,7 @@ const RESTRICTIONS: &[(&str, &[&str])] = &[
 ];
 
 /// The arguments that may well be empty.
-const MAY_BE_EMPTY: [&str; 5] = ["command", "description", "marker", "page_token", "scopes"];
+const MAY_BE_EMPTY: [&str; 5] = ["command", "description", "marker", "page_token", "scope"];
 
 /// Refuses an empty restriction. Returns warnings about other empty options, such as the filters of
 /// a list. `path` is the name of the command, such as `ssh sign`.

@@ -1,10 +1,15 @@
 //! The KMS v2 plugin: the API server has the seeds of its data keys encrypted by the cluster.
 
+mod health;
+mod key_ids;
+
 use std::{
     collections::BTreeMap,
-    fs, io,
+    fs,
+    net::SocketAddr,
     os::unix::fs::{FileTypeExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -12,15 +17,15 @@ use strongroom_client::{
     Client,
     proto::{self, DescribeKeyRequest, KeySpec},
 };
-use strongroom_files::{Existing, Privacy, Target, read};
 use tokio::{
-    net::{UnixListener, UnixStream},
+    net::{TcpListener, UnixListener, UnixStream},
     signal::unix::{SignalKind, signal},
-    sync::Mutex,
+    sync::{Mutex, Notify},
 };
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{Request, Response, Status, transport::Server};
 
+use self::key_ids::{KeyId, KeyIdHistory};
 use self::v2::key_management_service_server::{KeyManagementService, KeyManagementServiceServer};
 
 #[allow(clippy::all, clippy::too_many_lines, unreachable_pub, reason = "generated")]
@@ -31,43 +36,30 @@ mod v2 {
 /// The encryption context of a seed is `{CONTEXT: "seed"}`: a stored format.
 const CONTEXT: &str = "kubernetes";
 
-/// A key id as Kubernetes gets it: `ARN#VERSION`, or `ARN#VERSION.TURN`.
-///
-/// Kubernetes takes every other id for a newer one, and must never see an earlier one again. So the turn rises whenever
-/// the alias leads to another key, or a restore has taken versions away.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct KeyId {
-    arn: String,
-    version: u32,
-    turn: u32,
-}
+/// Returns a client with the current credentials.
+pub type ClientSource = Box<dyn Fn() -> Client + Send + Sync>;
 
-impl KeyId {
-    fn parse(text: &str) -> Option<Self> {
-        let (arn, numbers) = text.trim().split_once('#')?;
-        let (version, turn) = numbers.split_once('.').unwrap_or((numbers, "0"));
-        Some(Self { arn: arn.to_owned(), version: version.parse().ok()?, turn: turn.parse().ok()? })
-    }
-
-    fn after(last: Option<&Self>, arn: String, version: u32) -> Self {
-        let turn =
-            last.map_or(0, |last| last.turn + u32::from(last.arn != arn || last.version > version));
-        Self { arn, version, turn }
-    }
-
-    fn text(&self) -> String {
-        match self {
-            Self { arn, version, turn: 0 } => format!("{arn}#{version}"),
-            Self { arn, version, turn } => format!("{arn}#{version}.{turn}"),
-        }
-    }
+/// How the plugin runs.
+pub struct PluginOptions {
+    /// Key id, alias, or ARN.
+    pub key: String,
+    /// Where the API server connects.
+    pub socket: PathBuf,
+    /// The file with the last key id.
+    pub state: PathBuf,
+    /// The address for probes.
+    pub monitor: Option<SocketAddr>,
+    /// Whether it ends when the cluster refuses its token.
+    pub exits_if_unauthenticated: bool,
+    /// Writes a line of its log.
+    pub report: fn(&str),
 }
 
 struct Plugin {
-    client: Client,
+    client: ClientSource,
     key: String,
-    state: PathBuf,
-    last: Mutex<Option<KeyId>>,
+    history: Mutex<KeyIdHistory>,
+    unauthenticated: Notify,
     report: fn(&str),
 }
 
@@ -79,27 +71,43 @@ impl Plugin {
     /// The present id. It is on disk before anybody sees it.
     async fn key_id(&self) -> anyhow::Result<KeyId> {
         // One at a time, so that an earlier answer can't come later.
-        let mut last = self.last.lock().await;
-        let key = self.client.describe_key(DescribeKeyRequest { key_id: self.key.clone() }).await?;
-        let key = key.key_metadata.unwrap_or_default();
+        let mut history = self.history.lock().await;
+        let described =
+            (self.client)().describe_key(DescribeKeyRequest { key_id: self.key.clone() }).await?;
+        let key = described.key_metadata.unwrap_or_default();
         ensure!(
             key.key_spec() == KeySpec::SymmetricDefault,
             "{} is no key of the spec SYMMETRIC_DEFAULT",
             self.key
         );
-        let id = KeyId::after(last.as_ref(), key.arn, key.current_version);
-        if last.as_ref() != Some(&id) {
-            Target::open(&self.state, Privacy::Owner, Existing::Replace)
-                .and_then(|file| file.write(format!("{}\n", id.text()).as_bytes()))?;
-            (self.report)(&format!("the key id is {}", id.text()));
-            *last = Some(id.clone());
+        let before = history.last().cloned();
+        let id = history.advance(KeyId {
+            arn: key.arn,
+            version: key.current_version,
+            turn: described.generation,
+        })?;
+        if before.as_ref() != Some(&id) {
+            (self.report)(&format!("the key id is {id}"));
+            if described.generation != 0 && id.turn != described.generation {
+                (self.report)("warning: other machines may have another key id: rotate the key");
+            }
         }
         Ok(id)
     }
 
+    /// Returns the key id. It also decrypts: the API server would otherwise find out only at its next
+    /// start that it can't.
+    async fn check(&self) -> anyhow::Result<String> {
+        let v2::EncryptResponse { ciphertext, key_id, .. } =
+            self.wrap(vec![0], "status", "").await?;
+        self.unwrap((ciphertext, &key_id), "status", "").await?;
+        Ok(key_id)
+    }
+
     /// The audit event gets the id that the API server has logged.
     fn client_for(&self, uid: &str) -> Client {
-        uid.parse().map_or_else(|_| self.client.clone(), |id| self.client.with_request_id(id))
+        let client = (self.client)();
+        uid.parse().map_or_else(|_| client.clone(), |id| client.with_request_id(id))
     }
 
     async fn wrap(
@@ -116,7 +124,7 @@ impl Plugin {
             ..<_>::default()
         };
         let ciphertext = self.client_for(uid).encrypt(request).await?.ciphertext_blob;
-        Ok(v2::EncryptResponse { ciphertext, key_id: id.text(), ..<_>::default() })
+        Ok(v2::EncryptResponse { ciphertext, key_id: id.to_string(), ..<_>::default() })
     }
 
     async fn unwrap(
@@ -141,6 +149,9 @@ impl Plugin {
             let code = error
                 .downcast_ref::<strongroom_client::Error>()
                 .map(strongroom_client::Error::code);
+            if code == Some(tonic::Code::Unauthenticated) {
+                self.unauthenticated.notify_one();
+            }
             Status::new(code.unwrap_or(tonic::Code::FailedPrecondition), problem)
         })
     }
@@ -148,18 +159,16 @@ impl Plugin {
 
 #[tonic::async_trait]
 impl KeyManagementService for Plugin {
-    /// Also decrypts: the API server would otherwise find out only at its next start that it can't.
     async fn status(
         &self,
         _: Request<v2::StatusRequest>,
     ) -> Result<Response<v2::StatusResponse>, Status> {
-        let status = async {
-            let v2::EncryptResponse { ciphertext, key_id, .. } =
-                self.wrap(vec![0], "status", "").await?;
-            self.unwrap((ciphertext, &key_id), "status", "").await?;
-            Ok(v2::StatusResponse { version: "v2".to_owned(), healthz: "ok".to_owned(), key_id })
+        let status = |key_id| v2::StatusResponse {
+            version: "v2".to_owned(),
+            healthz: "ok".to_owned(),
+            key_id,
         };
-        self.answer("Status", status.await)
+        self.answer("Status", self.check().await.map(status))
     }
 
     async fn encrypt(
@@ -203,62 +212,38 @@ pub async fn listen(socket: &Path) -> anyhow::Result<UnixListener> {
     Ok(listener)
 }
 
-/// Serves until SIGTERM or SIGINT, also while the cluster does not answer. `state` keeps the last key id.
+/// Serves until SIGTERM or SIGINT, also while the cluster does not answer.
 ///
 /// # Errors
 ///
-/// If `socket` or `state` can't be used.
-pub async fn serve(
-    client: &Client,
-    key: String,
-    (socket, state): (&Path, &Path),
-    report: fn(&str),
-) -> anyhow::Result<()> {
-    let last = match read::text(state, 4096) {
-        Ok(text) => Some(
-            KeyId::parse(&text)
-                .with_context(|| format!("{} is no state file of this plugin", state.display()))?,
-        ),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(error) => bail!("can't read {}: {error}", state.display()),
-    };
-    Target::open(state, Privacy::Owner, Existing::Replace).and_then(|file| file.prove())?;
-    let (mut term, mut interrupt) =
-        (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+/// If a file or address of `options` can't be used.
+pub async fn serve(client: ClientSource, options: PluginOptions) -> anyhow::Result<()> {
+    let PluginOptions { key, socket, state, monitor, exits_if_unauthenticated, report } = options;
+    let history = Mutex::new(KeyIdHistory::open(&state)?);
+    let plugin = Arc::new(Plugin { client, key, history, unauthenticated: Notify::new(), report });
+    let mut term = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+
     let listener =
-        listen(socket).await.with_context(|| format!("can't listen on {}", socket.display()))?;
+        listen(&socket).await.with_context(|| format!("can't listen on {}", socket.display()))?;
+    if let Some(address) = monitor {
+        let tcp = TcpListener::bind(address)
+            .await
+            .with_context(|| format!("can't listen on {address}"))?;
+        tokio::spawn(axum::serve(tcp, health::routes(Arc::clone(&plugin))).into_future());
+    }
     report(&format!("listening on {}", socket.display()));
-    let plugin = Plugin {
-        client: client.clone(),
-        key,
-        state: state.to_owned(),
-        last: Mutex::new(last),
-        report,
-    };
     let server = Server::builder().serve_with_incoming(
-        KeyManagementServiceServer::new(plugin),
+        KeyManagementServiceServer::from_arc(Arc::clone(&plugin)),
         UnixListenerStream::new(listener),
     );
     tokio::select! {
         ended = server => ended?,
+        () = plugin.unauthenticated.notified(), if exits_if_unauthenticated => {
+            bail!("the cluster refuses the token");
+        }
         _ = term.recv() => {}
         _ = interrupt.recv() => {}
     }
     Ok(fs::remove_file(socket)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn no_key_id_comes_back_after_a_restore_or_a_moved_alias() {
-        let (mut last, mut texts) = (None, Vec::new());
-        for (arn, version) in [("a", 1), ("a", 1), ("a", 2), ("a", 1), ("a", 2), ("b", 1), ("a", 2)]
-        {
-            texts.push(KeyId::after(last.as_ref(), arn.to_owned(), version).text());
-            last = KeyId::parse(texts.last().unwrap());
-        }
-        assert_eq!(texts, ["a#1", "a#1", "a#2", "a#1.1", "a#2.1", "b#1.2", "a#2.3"]);
-    }
 }

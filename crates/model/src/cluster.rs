@@ -174,6 +174,8 @@ impl Cluster {
     pub const VERSION_WITH_IAM: u32 = 17;
     /// From this version on, a destroyed KMIP object can wait for a second person (ADR 0080).
     pub const VERSION_WITH_KMIP_WITHDRAWAL: u32 = 18;
+    /// From this version on, every node reports the generation of a key's name.
+    pub const VERSION_WITH_NAME_GENERATIONS: u32 = 18;
 
     /// The history to which the row with this revision is bound.
     #[must_use]

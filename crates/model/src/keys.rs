@@ -56,7 +56,7 @@ use crate::{
 };
 
 pub use description::{Description, update_key_description};
-pub use reference::{KeyReference, resolve_key};
+pub use reference::{KeyReference, name_generation, resolve_key};
 
 /// Metadata of a key (AWS KMS, `KeyMetadata`). No `Debug`: the description is private to its owner.
 #[derive(Clone, PartialEq, Eq)]

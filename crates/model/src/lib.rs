@@ -172,8 +172,8 @@ pub use keys::usage::{
 };
 pub use keys::{
     CreateKey, Description, KeyReference, KeyView, MultiRegionView, PublicKeyView, create_key,
-    describe_key, disable_key, enable_key, get_public_key, key_for_last_usage, resolve_key,
-    update_key_description,
+    describe_key, disable_key, enable_key, get_public_key, key_for_last_usage, name_generation,
+    resolve_key, update_key_description,
 };
 pub use rows::read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Version};
 pub use rows::tables::{RowId, RowIdError, RowTable};

@@ -102,11 +102,17 @@ impl Keys for KeysService {
     ) -> Result<Response<v1::DescribeKeyResponse>, Status> {
         let caller = Caller::of(&request)?;
         let asked = key("key_id", &request.into_inner().key_id)?;
-        let view = read(&self.core, &caller, Operation::DescribeKey, Some(&asked), |basis, by| {
-            model::describe_key(basis, by, &asked)
-        })
-        .await?;
-        Ok(Response::new(v1::DescribeKeyResponse { key_metadata: Some(key_metadata(&view)) }))
+        let (view, generation) =
+            read(&self.core, &caller, Operation::DescribeKey, Some(&asked), |basis, by| {
+                let view = model::describe_key(basis, by, &asked)?;
+                let generation = model::name_generation(basis, &asked)?;
+                Ok(view.map(|view| (view, generation)))
+            })
+            .await?;
+        Ok(Response::new(v1::DescribeKeyResponse {
+            key_metadata: Some(key_metadata(&view)),
+            generation,
+        }))
     }
 
     async fn get_public_key(

@@ -1,10 +1,22 @@
 //! `strongroom k8s-kms`.
 
-use std::path::PathBuf;
+use std::{
+    fs,
+    net::SocketAddr,
+    path::PathBuf,
+    sync::{Mutex, PoisonError},
+};
 
 use clap::Args;
+use strongroom_kubernetes::plugin::{self, ClientSource, PluginOptions};
+use zeroize::Zeroizing;
 
-use crate::{commands::DONE, connect::Session, output::printable};
+use crate::{
+    commands::DONE,
+    connect::{self, Session},
+    output::printable,
+    settings::{Environment, TokenSource},
+};
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -23,16 +35,50 @@ pub(crate) struct K8sKmsArgs {
     /// File that keeps the last key id, so that none is given twice
     #[arg(long, value_name = "FILE", default_value = "/var/lib/strongroom-k8s-kms/key-id")]
     state: PathBuf,
+    /// Address for /livez and /readyz (HTTP) [default: none]
+    #[arg(long, value_name = "IP:PORT")]
+    listen_monitor: Option<SocketAddr>,
+    /// Exit when the token is refused, so that systemd loads its credentials again
+    #[arg(long)]
+    exit_if_unauthenticated: bool,
 }
 
 pub(crate) async fn run(args: K8sKmsArgs, session: Session) -> anyhow::Result<u8> {
-    let report = |line: &str| eprintln!("{}", printable(line));
-    strongroom_kubernetes::plugin::serve(
-        &session.client,
-        args.key_id,
-        (&args.socket, &args.state),
+    let options = PluginOptions {
+        key: args.key_id,
+        socket: args.socket,
+        state: args.state,
+        monitor: args.listen_monitor,
+        exits_if_unauthenticated: args.exit_if_unauthenticated,
         report,
-    )
-    .await?;
+    };
+    plugin::serve(following_token_file(session), options).await?;
     Ok(DONE)
+}
+
+fn report(line: &str) {
+    eprintln!("{}", printable(line));
+}
+
+/// Makes a new client whenever the token's file has changed.
+fn following_token_file(session: Session) -> ClientSource {
+    let Session { settings, client, .. } = session;
+    let path = match &settings.token {
+        // A pipe can be read only once.
+        TokenSource::File(path) if path.is_file() => path.clone(),
+        _ => return Box::new(move || client.clone()),
+    };
+    let current = Mutex::new((Zeroizing::new(Vec::new()), client));
+    Box::new(move || {
+        let (seen, client) = &mut *current.lock().unwrap_or_else(PoisonError::into_inner);
+        let content = Zeroizing::new(fs::read(&path).unwrap_or_default());
+        if content != *seen {
+            *seen = content;
+            match connect::client(&settings, &Environment::process()) {
+                Ok(new) => *client = new,
+                Err(error) => report(&format!("the old token stays in use: {error:#}")),
+            }
+        }
+        client.clone()
+    })
 }

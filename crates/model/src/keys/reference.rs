@@ -183,6 +183,27 @@ impl KeyReference {
     }
 }
 
+/// Changes when an alias moves, and with each restore; 0 while some node could not tell. It has 30
+/// bits of a hash, and its highest bit is set. Plugins for Kubernetes put it into their key ids.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn name_generation(basis: &Basis<'_>, reference: &KeyReference) -> Result<u32, ReadError> {
+    use sha2::{Digest as _, Sha256};
+    if basis.cluster.version < Cluster::VERSION_WITH_NAME_GENERATIONS {
+        return Ok(0);
+    }
+    let mut hash = Sha256::new_with_prefix(basis.cluster.history.as_bytes());
+    if let Some(name) = reference.alias()
+        && let Some(alias) = ReadSet::default().find::<Alias>(basis.rows, name.row(basis))?
+    {
+        hash.update(alias.updated.0.to_be_bytes());
+    }
+    let bits = u32::from_be_bytes(*hash.finalize().first_chunk().expect("a hash has 32 bytes"));
+    Ok((1 << 31) | (bits >> 2))
+}
+
 /// The key in a filter for the audit log; `None` if there is none. An id needs no row: events
 /// outlive the keys that they name.
 ///

@@ -13,7 +13,7 @@ cluster = Cluster("kms", 7400).form()
 Path("kubernetes.toml").write_text(blocks(PAGE, "toml")[0])
 Path("encryption.yaml").write_text(blocks(PAGE, "yaml")[0])
 sh(f"export {cluster.variables}\n{commands(PAGE)[0]}\nmkdir /run/strongroom-k8s-kms /var/lib/strongroom-k8s-kms")
-PLUGIN = f"env {cluster.variables} strongroom k8s-kms --key-id alias/kubernetes --token-file token"
+PLUGIN = f"env {cluster.variables} strongroom k8s-kms --key-id alias/kubernetes --token-file token --listen-monitor 127.0.0.1:7500"
 plugin = start("plugin", PLUGIN)
 control_plane.etcd()
 server = control_plane.api_server()
@@ -73,14 +73,34 @@ write("third")
 say("all is read back after the leader, the plugin and the API server were killed")
 
 sh(f"export {cluster.variables}; echo '[keys.other]\ntags.for = \"kubernetes\"' | strongroom apply -")
-for name, target, end in ("moved", key_of("alias/other"), "#1.1"), ("back", key, "#2.2"):
+STATE = Path("/var/lib/strongroom-k8s-kms/key-id")
+ids = [STATE.read_text().strip()]
+for name, target in ("moved", key_of("alias/other")), ("back", key):
     cluster.run(f"alias update alias/kubernetes {target}")
     restart()
     write(name)
-    assert has_key_id(name, target + end), stored(name)
+    ids.append(STATE.read_text().strip())
+    assert target in ids[-1] and has_key_id(name, ids[-1]), stored(name)
+assert len(set(ids)) == 3, ids
 restart()
 say("an alias that moves there and back repeats no key id")
+
+sh("cp -p token copied-token")
+SECOND = PLUGIN.replace("7500", "7501").replace("file token", "file copied-token")
+second = start("second", f"{SECOND} --socket second.sock --state second-id --exit-if-unauthenticated")
+until("a new machine is ready", lambda: sh("strongroom health --monitor 127.0.0.1:7501"))
+assert Path("second-id").read_text() == STATE.read_text()
+say("a new machine reports the same key id")
+
+old = json.loads(cluster.run("access-key list kubernetes --output json"))["access_keys"][0]["access_key_id"]
+cluster.run("access-key create kubernetes --token-out new-token && mv new-token token")
+cluster.run(f"access-key delete {old}")
+sh("strongroom health --monitor 127.0.0.1:7500")
+until("the plugin with the old token ends", lambda: sh("strongroom health --monitor 127.0.0.1:7501", check=False) and second.poll() == 1)
+say("the plugin takes a new token")
 
 cluster.run(f"key disable {key}")
 until("the API server reports the disabled key", lambda: "kms-providers failed" in sh("kubectl get --raw /readyz", check=False))
 assert "KEY_DISABLED" in Path("plugin.log").read_text()
+until("the port reports it", lambda: "not ready" in sh("strongroom health --monitor 127.0.0.1:7500", check=False))
+sh("strongroom health --live --monitor 127.0.0.1:7500")

@@ -68,7 +68,7 @@ async fn only_the_public_key_of_a_request_counts_and_a_failed_handshake_shows_th
 
     let logged = wait::until("the offer is logged", Duration::from_secs(20), || async {
         assert!(!rsa_handshake(&cluster, folder, "-brief").status.success());
-        anyhow::ensure!(cluster.node(1).log().contains("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"));
+        anyhow::ensure!(cluster.node(1).log()?.contains("TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"));
         Ok(())
     });
     logged.await.unwrap();

@@ -1,0 +1,37 @@
+//! The plugin's port for probes.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{Router, extract::State, http::StatusCode, routing::get};
+use tokio::{sync::Mutex, time::Instant};
+
+use super::Plugin;
+
+/// How long a result is repeated. Each check has two audit events.
+const RESULT_LIFE: Duration = Duration::from_secs(10);
+
+struct Readiness {
+    plugin: Arc<Plugin>,
+    last_check: Mutex<Option<(Instant, bool)>>,
+}
+
+pub(super) fn routes(plugin: Arc<Plugin>) -> Router {
+    Router::new()
+        .route("/livez", get(async || "ok\n"))
+        .route("/readyz", get(ready))
+        .route("/healthz", get(ready))
+        .with_state(Arc::new(Readiness { plugin, last_check: Mutex::default() }))
+}
+
+async fn ready(State(readiness): State<Arc<Readiness>>) -> (StatusCode, &'static str) {
+    let Readiness { plugin, last_check } = &*readiness;
+    let mut last_check = last_check.lock().await;
+    if last_check.is_none_or(|(at, _)| at.elapsed() > RESULT_LIFE) {
+        let works = plugin.answer("/readyz", plugin.check().await).is_ok();
+        *last_check = Some((Instant::now(), works));
+    }
+    match *last_check {
+        Some((_, true)) => (StatusCode::OK, "ok\n"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "the key can't be used: the log has the reason\n"),
+    }
+}

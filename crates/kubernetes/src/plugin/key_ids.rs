@@ -1,0 +1,147 @@
+//! The key ids that Kubernetes gets: `ARN#VERSION.TURN`, or `ARN#VERSION` for the turn 0.
+//!
+//! Kubernetes takes every other id for a newer one. All its API servers must see the same id, and
+//! none may see an earlier one again. So the turn is the generation that the cluster reports. Only
+//! if that would bring an id back does a machine choose a turn of its own.
+
+use std::{
+    fmt, io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, bail};
+use strongroom_files::{Existing, Privacy, Target, read};
+
+/// Earlier ids that a machine remembers: one for each restore or change of the key.
+const RETIRED_MAX: usize = 1000;
+
+/// Plugins of every version must be able to read it: they share one etcd during an upgrade.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct KeyId {
+    pub(super) arn: String,
+    pub(super) version: u32,
+    pub(super) turn: u32,
+}
+
+impl KeyId {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (arn, numbers) = text.trim().split_once('#')?;
+        let (version, turn) = numbers.split_once('.').unwrap_or((numbers, "0"));
+        Some(Self { arn: arn.to_owned(), version: version.parse().ok()?, turn: turn.parse().ok()? })
+    }
+
+    fn has_turn_of(&self, other: &Self) -> bool {
+        self.arn == other.arn && self.turn == other.turn
+    }
+}
+
+impl fmt::Display for KeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self { arn, version, turn: 0 } => write!(f, "{arn}#{version}"),
+            Self { arn, version, turn } => write!(f, "{arn}#{version}.{turn}"),
+        }
+    }
+}
+
+/// The ids that this machine has given out.
+pub(super) struct KeyIdHistory {
+    /// The file with the last id. The retired ones are beside it.
+    path: PathBuf,
+    last: Option<KeyId>,
+    retired: Vec<KeyId>,
+}
+
+impl KeyIdHistory {
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let last = read_ids(path)?.pop();
+        let retired = read_ids(&path.with_added_extension("retired"))?;
+        Target::open(path, Privacy::Owner, Existing::Replace).and_then(|file| file.prove())?;
+        Ok(Self { path: path.to_owned(), last, retired })
+    }
+
+    pub(super) fn last(&self) -> Option<&KeyId> {
+        self.last.as_ref()
+    }
+
+    /// The id to give out, from the one that the cluster suggests. It is on disk on return.
+    pub(super) fn advance(&mut self, mut id: KeyId) -> anyhow::Result<KeyId> {
+        // An older cluster reports no generation, so each machine counts for itself.
+        if let Some(last) = self.last.as_ref().filter(|_| id.turn == 0) {
+            id.turn = last.turn + u32::from(last.arn != id.arn);
+        }
+        while self.would_come_back(&id) {
+            id.turn += 1;
+        }
+        if self.last.as_ref() == Some(&id) {
+            return Ok(id);
+        }
+
+        if let Some(last) = self.last.clone().filter(|last| !last.has_turn_of(&id)) {
+            self.retired.retain(|earlier| *earlier != last);
+            self.retired.push(last);
+            self.retired.drain(..self.retired.len().saturating_sub(RETIRED_MAX));
+            write_ids(&self.path.with_added_extension("retired"), &self.retired)?;
+        }
+        write_ids(&self.path, std::slice::from_ref(&id))?;
+        self.last = Some(id.clone());
+        Ok(id)
+    }
+
+    fn would_come_back(&self, id: &KeyId) -> bool {
+        self.last.iter().any(|last| last.has_turn_of(id) && last.version > id.version)
+            || self
+                .retired
+                .iter()
+                .any(|earlier| earlier.has_turn_of(id) && earlier.version >= id.version)
+    }
+}
+
+fn read_ids(path: &Path) -> anyhow::Result<Vec<KeyId>> {
+    let text = match read::text(path, 256 * RETIRED_MAX) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) => bail!("can't read {}: {error}", path.display()),
+    };
+    let ids: Option<_> = text.trim().split('\n').map(KeyId::parse).collect();
+    ids.with_context(|| format!("{} is no state file of this plugin", path.display()))
+}
+
+fn write_ids(path: &Path, ids: &[KeyId]) -> anyhow::Result<()> {
+    let text: String = ids.iter().map(|id| format!("{id}\n")).collect();
+    Ok(Target::open(path, Privacy::Owner, Existing::Replace)?.write(text.as_bytes())?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What one machine makes of these suggestions, with a restart after each.
+    fn given_out(suggested: &str) -> String {
+        let folder = tempfile::tempdir().unwrap();
+        let next = |text| {
+            let mut history = KeyIdHistory::open(&folder.path().join("key-id")).unwrap();
+            history.advance(KeyId::parse(text).unwrap()).unwrap().to_string()
+        };
+        Vec::from_iter(suggested.split(' ').map(next)).join(" ")
+    }
+
+    #[test]
+    fn no_id_comes_back_from_a_cluster_without_generations() {
+        assert_eq!(given_out("a#1 a#1 a#2 a#1 a#2 b#1 a#2"), "a#1 a#1 a#2 a#1.1 a#2.1 b#1.2 a#2.3");
+    }
+
+    #[test]
+    fn an_old_and_a_new_machine_agree() {
+        assert_eq!(given_out("a#1 b#1 a#1.70 b#1.30 a#1.50"), "a#1 b#1.1 a#1.70 b#1.30 a#1.50");
+        assert_eq!(given_out("a#1.50"), "a#1.50");
+    }
+
+    #[test]
+    fn a_machine_that_is_set_back_to_a_key_has_its_own_id_until_a_rotation() {
+        assert_eq!(
+            given_out("a#1.70 b#1.70 a#1.70 a#1.70 a#2.70"),
+            "a#1.70 b#1.70 a#1.71 a#1.71 a#2.70"
+        );
+    }
+}
