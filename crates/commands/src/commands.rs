@@ -82,6 +82,13 @@ pub enum ServerCommand {
     Recover(recover::RecoverArgs),
     /// `strongroom doctor --config`
     Doctor(std::path::PathBuf),
+    /// For `strongroom chart`: whether these configurations are valid, without the files that they name
+    CheckChart {
+        /// That of a node
+        node: std::path::PathBuf,
+        /// That of a front
+        front: std::path::PathBuf,
+    },
     /// `strongroom backup drill`
     Drill(backup::drill::DrillArgs),
     /// For `strongroom backup verify`: whether these shares open the backup in this file
@@ -164,7 +171,7 @@ pub(crate) fn run(
         Command::Kmip(command) => {
             with_session(global, environment, |session| kmip::run(command, session))
         }
-        Command::Chart(args) => without_session(chart::run(args, environment, local())),
+        Command::Chart(args) => without_session(chart::run(args, environment, local(), serve)),
         Command::Key(command) => {
             with_session(global, environment, |session| key::run(command, session))
         }

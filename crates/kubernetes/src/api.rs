@@ -16,6 +16,7 @@ pub struct Api {
     client: Client,
     url: String,
     secrets: String,
+    namespace: String,
 }
 
 /// A Secret with texts in it. One that does not exist is empty.
@@ -65,7 +66,8 @@ impl Api {
     ///
     /// If this is no pod.
     pub fn of_this_pod() -> anyhow::Result<Self> {
-        let secrets = format!("/api/v1/namespaces/{}/secrets", account("namespace")?.trim());
+        let namespace = account("namespace")?.trim().to_owned();
+        let secrets = format!("/api/v1/namespaces/{namespace}/secrets");
         let variable = |name| std::env::var(name).with_context(|| format!("{name} is not set"));
         let (host, port) =
             (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
@@ -77,7 +79,7 @@ impl Api {
         let client =
             Client::builder().no_proxy().redirect(Policy::none()).timeout(Duration::from_secs(30));
         let tls = strongroom_outbound_tls::client(account("ca.crt")?.as_bytes())?;
-        Ok(Self { client: client.tls_backend_preconfigured(tls).build()?, url, secrets })
+        Ok(Self { client: client.tls_backend_preconfigured(tls).build()?, url, secrets, namespace })
     }
 
     /// `None`: a `GET` has found nothing.
@@ -112,6 +114,31 @@ impl Api {
         self.call(Method::GET, path, None)
             .await?
             .with_context(|| format!("the API server has no {path}"))
+    }
+
+    /// Whether a pod of this namespace exists, is ready, and is not being deleted.
+    ///
+    /// # Errors
+    ///
+    /// If the API server refuses, or can't be reached.
+    pub async fn is_pod_ready(&self, name: &str) -> anyhow::Result<bool> {
+        let path = format!("/api/v1/namespaces/{}/pods/{name}", self.namespace);
+        let pod = self.call(Method::GET, &path, None).await?.unwrap_or_default();
+        let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
+        Ok(pod["metadata"]["deletionTimestamp"].is_null()
+            && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
+    }
+
+    /// Deletes the jobs of this namespace that a label selector finds, with their pods.
+    ///
+    /// # Errors
+    ///
+    /// If the API server refuses, or can't be reached.
+    pub async fn delete_jobs(&self, selector: &str) -> anyhow::Result<()> {
+        ensure!(!selector.is_empty(), "an empty selector would find all jobs");
+        let jobs = format!("/apis/batch/v1/namespaces/{}/jobs", self.namespace);
+        let path = format!("{jobs}?propagationPolicy=Background&labelSelector={selector}");
+        self.call(Method::DELETE, &path, None).await.map(drop)
     }
 
     /// Reads a Secret of the pod's namespace.

@@ -2,6 +2,7 @@
 
 #![allow(clippy::print_stderr, reason = "warnings and advice of a command line")]
 
+mod chart;
 mod descriptors;
 mod dev;
 mod drill;
@@ -38,6 +39,7 @@ pub fn run(
         ServerCommand::Dev(args) => dev::run(&args, environment, output),
         ServerCommand::Recover(args) => recover::run(&args, environment, output),
         ServerCommand::Doctor(path) => server::doctor(path, output),
+        ServerCommand::CheckChart { node, front } => chart::check(node, front).map(|()| DONE),
         ServerCommand::Drill(args) => drill::run(&args, environment, output),
         ServerCommand::OpenBackup(mut file, shares) => {
             let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();

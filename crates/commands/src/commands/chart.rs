@@ -7,6 +7,7 @@ mod form;
 mod members;
 mod removals;
 mod restore;
+mod rollout;
 mod settings;
 
 use std::{
@@ -25,7 +26,11 @@ use strongroom_client::{
 use strongroom_kubernetes::api::{Api, Secret};
 use zeroize::Zeroizing;
 
-use crate::{commands::DONE, output::Output, settings::Environment};
+use crate::{
+    commands::{DONE, ServerCommand},
+    output::Output,
+    settings::Environment,
+};
 
 /// For pods to be scheduled, and their volumes to be attached.
 const PATIENCE: Duration = Duration::from_secs(600);
@@ -89,16 +94,26 @@ pub(crate) async fn run(
     args: ChartArgs,
     environment: &Environment,
     output: Output,
+    run_server: impl FnOnce(ServerCommand) -> anyhow::Result<u8>,
 ) -> anyhow::Result<u8> {
     let release = serde_json::from_str(&args.release)
         .context("the chart and the image have different versions")?;
     let chart = Chart { api: Api::of_this_pod()?, release };
     match args.step {
         Step::Prepare => {
+            let rollout = rollout::Rollout::of_this_job()?;
+            if let Some(rollout) = &rollout {
+                chart.api.delete_jobs(&rollout.old_hooks).await?;
+                rollout.check_configurations(run_server)?;
+                chart.require_quorum_during(rollout).await?;
+            }
             chart.require_same_holders().await?;
             chart.prepare_members().await?;
             chart.certificates(true).await?;
             chart.unsealer().await?;
+            if let Some(rollout) = &rollout {
+                chart.record_rollout(rollout).await?;
+            }
         }
         Step::Form => chart.form().await?,
         Step::Apply => {

@@ -12,7 +12,7 @@ impl Chart {
         self.release.pods.iter().map(|pod| pod.id).collect()
     }
 
-    async fn recorded(&self) -> anyhow::Result<Option<Vec<u64>>> {
+    pub(super) async fn recorded(&self) -> anyhow::Result<Option<Vec<u64>>> {
         Ok(self
             .secret("setup")
             .await?

@@ -1,0 +1,17 @@
+//! Checks the configurations of the Helm chart. Its job has none of the pods' volumes.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use strongroom_base::ClusterId;
+use strongroom_node::config::{Config, Sources};
+
+pub(super) fn check(node: PathBuf, front: PathBuf) -> anyhow::Result<()> {
+    // A new release has no cluster id yet.
+    let any_id = ("cluster.id".to_owned(), ClusterId::from_random([1; 16]).to_string());
+    let sources = |file| Sources { file: Some(file), overrides: vec![any_id.clone()] };
+    Config::load(&sources(node)).context("no node could start with these values")?;
+    strongroom_front::config::Config::load(&sources(front))
+        .context("no front could start with these values")?;
+    Ok(())
+}
