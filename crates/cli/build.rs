@@ -1,4 +1,4 @@
-//! Finds the commit that is built. Only this crate knows it, so a new commit compiles nothing else.
+//! Finds the commit that is built. Only the programs know it, so a new commit compiles nothing else.
 
 use std::{env, path::Path, process::Command};
 

@@ -91,8 +91,7 @@ pub fn harden_process() -> HardeningReport {
     let none = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: `setrlimit` reads the struct, which lives through the call.
     let core_files = Measure::of(unsafe { libc::setrlimit(libc::RLIMIT_CORE, &raw const none) });
-    // SAFETY: this option takes one integer and touches no memory of ours.
-    let undumpable = Measure::of(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) });
+    let undumpable = forbid_dumps();
     let reserved = slot::reserve();
     let memory = |outcome: fn(Reserved) -> Result<(), Errno>| -> Measure {
         reserved.and_then(outcome).into()
@@ -105,6 +104,17 @@ pub fn harden_process() -> HardeningReport {
         memory_wiped_on_fork: memory(|reserved| reserved.advice.wiped_on_fork),
         memlock_limit_bytes: memlock_limit(),
     }
+}
+
+#[cfg(target_os = "linux")]
+fn forbid_dumps() -> Measure {
+    // SAFETY: this option takes one integer and touches no memory of ours.
+    Measure::of(unsafe { libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0) })
+}
+
+#[cfg(not(target_os = "linux"))]
+fn forbid_dumps() -> Measure {
+    Measure::Refused(Errno(libc::ENOTSUP))
 }
 
 fn memlock_limit() -> Option<u64> {

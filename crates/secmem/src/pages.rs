@@ -30,7 +30,7 @@ pub(crate) struct Advice {
 pub(crate) fn page_bytes() -> usize {
     // SAFETY: `sysconf` reads a constant of the system and touches no memory.
     let size = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    usize::try_from(size).expect("a page has a positive size on every Linux")
+    usize::try_from(size).expect("a page has a positive size")
 }
 
 /// Maps `len` zeroed bytes (rounded up to whole pages) between guard pages, and asks for them to be
@@ -66,6 +66,10 @@ pub(crate) fn map(len: usize) -> Result<Pages, Errno> {
         unsafe { libc::munmap(start, usable + 2 * page) };
         return Err(errno);
     }
+    #[cfg(not(target_os = "linux"))]
+    let advice =
+        Advice { undumpable: Err(Errno(libc::ENOTSUP)), wiped_on_fork: Err(Errno(libc::ENOTSUP)) };
+    #[cfg(target_os = "linux")]
     let advise = |advice| {
         // SAFETY: advice on a range of the mapping made above. Neither kind
         // changes its content in this process.
@@ -74,6 +78,7 @@ pub(crate) fn map(len: usize) -> Result<Pages, Errno> {
             _ => Err(Errno::last()),
         }
     };
+    #[cfg(target_os = "linux")]
     let advice = Advice {
         undumpable: advise(libc::MADV_DONTDUMP),
         wiped_on_fork: advise(libc::MADV_WIPEONFORK),
@@ -114,5 +119,23 @@ pub(crate) fn lock(base: NonNull<u8>, len: usize) -> Result<(), Errno> {
 pub(crate) fn wipe(bytes: &mut [u8]) {
     // SAFETY: an exclusive slice is valid for writes of its length, and zeros
     // are valid bytes.
-    unsafe { libc::explicit_bzero(bytes.as_mut_ptr().cast(), bytes.len()) };
+    unsafe { wipe_raw(bytes.as_mut_ptr(), bytes.len()) };
+}
+
+/// The same for memory that may be uninitialised.
+///
+/// # Safety
+///
+/// `start` must be valid for writes of `len` bytes.
+pub(crate) unsafe fn wipe_raw(start: *mut u8, len: usize) {
+    #[cfg(target_os = "linux")]
+    // SAFETY: the caller's promise.
+    unsafe {
+        libc::explicit_bzero(start.cast(), len);
+    }
+    #[cfg(not(target_os = "linux"))]
+    for offset in 0..len {
+        // SAFETY: within the range of the caller's promise.
+        unsafe { start.add(offset).write_volatile(0) };
+    }
 }

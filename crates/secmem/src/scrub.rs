@@ -116,7 +116,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for WipingAllocator<A> {
         if wiping() {
             // SAFETY: the caller gives up a block of this size, valid until the
             // next line.
-            unsafe { libc::explicit_bzero(block.cast(), layout.size()) };
+            unsafe { crate::pages::wipe_raw(block, layout.size()) };
         }
         // SAFETY: the caller's promise is passed on.
         unsafe { self.0.dealloc(block, layout) };

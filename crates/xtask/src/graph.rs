@@ -278,6 +278,7 @@ const TABLE: &[Row] = &[
         Never(&[]),
     ),
     row("cli", &["commands", "secmem", "server"], Never(&[])),
+    row("ctl", &["commands", "secmem"], Never(&[])),
     row("fuzz", &[], Only(&[])),
     row("compat-check", &[], Only(&["serde", "serde_json"])),
     row(
