@@ -17,6 +17,11 @@ type Programs = &'static [(&'static str, &'static str)];
 const ALWAYS: Programs = &[("python3", "python3"), ("nft", "nftables")];
 const DOCKER: Programs = &[("dockerd", "docker.io")];
 const SYSTEMD: Programs = &[("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")];
+const PODS: Programs = &[
+    ("containerd", "containerd"),
+    ("iptables", "iptables"),
+    ("/usr/lib/cni/bridge", "containernetworking-plugins"),
+];
 const CEPH: Programs = &[
     ("ceph-mon", "ceph-mon"),
     ("ceph-osd", "ceph-osd"),
@@ -25,19 +30,12 @@ const CEPH: Programs = &[
 ];
 
 /// Each is a program in `crates/testkit/tests/deploy`.
-const TESTS: [(&str, Programs, &[Tool]); 10] = [
+const TESTS: [(&str, Programs, &[Tool]); 11] = [
     ("machines", SYSTEMD, &[]),
     ("image", DOCKER, &[]),
     ("compose", DOCKER, &[tools::COMPOSE]),
-    (
-        "chart",
-        &[
-            ("containerd", "containerd"),
-            ("iptables", "iptables"),
-            ("/usr/lib/cni/bridge", "containernetworking-plugins"),
-        ],
-        &[tools::KUBERNETES, tools::AGE],
-    ),
+    ("chart", PODS, &[tools::KUBERNETES, tools::AGE]),
+    ("gitops", PODS, &[tools::KUBERNETES, tools::AGE]),
     ("k8s-kms", &[], &[tools::KUBERNETES]),
     ("monitoring", &[("faketime", "faketime"), ("strace", "strace")], &[]),
     ("services", SYSTEMD, &[]),

@@ -1,9 +1,23 @@
 # docs/kubernetes.md explains these.
 
+# For `condition: strongroom.enabled` in a parent chart.
+enabled: true
+# Choose names before the first install: with other names, the chart forms another cluster.
+nameOverride: ""
+fullnameOverride: ""
+clusterDomain: cluster.local
+# On everything that the templates have.
+commonLabels: {}
+commonAnnotations: {}
+# Further manifests, as maps or texts. They are templates.
+extraObjects: []
+
 image:
   repository: strongroom
   # Empty: the chart's version.
   tag: ""
+  # sha256:…; it wins over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
   pullSecrets: []
 
@@ -13,6 +27,8 @@ replicas: 3
 nodeIds: {}
 # Empty: a new one. Needed for a restore, and with cert-manager.
 clusterId: ""
+# Lets one upgrade restart nodes although too few others are ready.
+acceptLossOfQuorum: false
 
 # Names with their public keys of age. Each gets one share. Without holders you form the cluster by hand.
 holders: {}
@@ -29,15 +45,18 @@ unsealer:
   others: []
 
 certificates:
-  # Further names under which applications reach the Service.
+  # Further names and IP addresses under which the Services are reached.
   hosts: []
-  # An issuer of cert-manager, instead of the chart's CA: {name: …, kind: ClusterIssuer}
+  # An issuer of cert-manager, instead of the chart's CA: {name: …, kind: Issuer}
+  # Give it a CA of its own: whoever else can use that CA can get the identity of a node.
   issuerRef: {}
 
 storage:
   size: 10Gi
   # Empty: the default class.
   className: ""
+  labels: {}
+  annotations: {}
 
 # Empty destination: none. s3://BUCKET/PREFIX, or /backups with existingClaim.
 backup:
@@ -54,6 +73,8 @@ backup:
   store: {}
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, also for an archive in `apply`.
   credentialsSecret: ""
+  # A Secret with the key ca.crt, if that store has a private CA.
+  caSecret: ""
   # A volume that all pods can write (ReadWriteMany), mounted at /backups.
   existingClaim: ""
 
@@ -89,22 +110,61 @@ node:
   extraVolumes: []
   extraVolumeMounts: []
   extraEnv: []
+  serviceAccountName: ""
+  # A podAntiAffinity here replaces ours.
+  affinity: {}
+  topologySpreadConstraints: []
+  # These three add to those for all pods.
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
 
 front:
   replicas: 2
   config: {}
   resources:
     requests: { cpu: 100m, memory: 128Mi }
+  extraEnv: []
+  affinity: {}
+  topologySpreadConstraints: []
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
 
+jobs:
+  # Empty: 10m and 32Mi, at most 256Mi.
+  resources: {}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+
+# For applications. It also takes labels, nodePort, externalTrafficPolicy, ipFamilyPolicy, loadBalancerClass, loadBalancerIP and loadBalancerSourceRanges.
 service:
   type: ClusterIP
   annotations: {}
+
+# The Service NAME-console, for those in networkPolicy.operators. `service` is as above.
+console:
+  enabled: false
+  service: {}
+
+# The listener, and the Service NAME-kmip, for those in networkPolicy.clients.
+kmip:
+  enabled: false
+  service: {}
+  # A Secret with tls.crt and tls.key, to present instead of the nodes' certificates.
+  certificateSecret: ""
+
+podDisruptionBudget:
+  enabled: true
 
 # For all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+podLabels: {}
+containerSecurityContext: {}
 # On OpenShift, set the three ids to null.
 podSecurityContext: { runAsUser: 65532, runAsGroup: 65532, fsGroup: 65532 }
 
@@ -121,6 +181,9 @@ monitoring:
   serviceMonitor: false
   rules: false
   labels: {}
+  interval: 15s
+  # Label matchers for the series of gateways and `audit watch`. Empty: this namespace, or none.
+  externalMatchers: ""
   # Where your copy of docs/runbook.md is.
   runbookUrl: docs/runbook.md
   # A ConfigMap with the label grafana_dashboard.

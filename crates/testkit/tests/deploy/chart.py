@@ -5,8 +5,9 @@ import json
 import re
 from pathlib import Path
 
-import control_plane
-from common import DIST, TOOLS, Aws, Load, blocks, commands, isolate, on_failure, prometheus_programs, say, sh, until
+import chart_alerts
+from common import DIST, TOOLS, Aws, Load, blocks, commands, isolate, prometheus_programs, say, sh, until
+from helm_release import ONE_MACHINE, has_members, hook_logs, kept, kubectl, members, notes, pods, service, start_kubernetes, strongroom, with_holders
 
 PAGE = "kubernetes.md"
 INSTALL, UPGRADE, REPLACE = commands(PAGE)
@@ -14,52 +15,11 @@ VALUES, POD, NEW_ID = blocks(PAGE, "yaml")
 isolate(prometheus_programs)
 sh(f"cp {DIST}/strongroom-*.tgz .")
 CHART = next(Path().glob("strongroom-*.tgz"))
-for holder in "alice", "bob", "carol":
-    VALUES = VALUES.replace("age1…", sh(f"age-keygen -pq -o {holder}.key; age-keygen -y {holder}.key").strip(), 1)
-ONE_MACHINE = "node: { antiAffinity: preferred, resources: { requests: { cpu: 10m } } }\n"
+VALUES = with_holders(VALUES)
 
 
 def values(more=""):
     Path("values.yaml").write_text(VALUES + ONE_MACHINE + more)
-
-
-def kubectl(line):
-    return json.loads(sh(f"kubectl {line} -o json"))
-
-
-def pods(component="node"):
-    """The ready ones, with their ids."""
-    found = kubectl(f"get pods -l app.kubernetes.io/component={component}")["items"]
-    ready = [it for it in found if any(c["type"] == "Ready" and c["status"] == "True" for c in it["status"].get("conditions", []))]
-    return {it["metadata"]["name"]: it["metadata"]["uid"] for it in ready if "deletionTimestamp" not in it["metadata"]}
-
-
-def service(name="strongroom"):
-    return kubectl(f"get service {name}")["spec"]["clusterIP"]
-
-
-def strongroom(line):
-    return sh(f"strongroom --ca ca.pem --token-file token --address {service('strongroom-0')}:7400 {line}")
-
-
-def members():
-    return json.loads(strongroom("cluster members --output json"))
-
-
-def has_members(ids):
-    def look():
-        voters = [it["node_id"] for it in members()["members"] if it["voter"] and it["state"] == "unsealed"]
-        return voters == ids and len(members()["members"]) == len(pods()) == len(ids)
-
-    until(f"the members {ids}", look, 180)
-
-
-def kept():
-    return {it: kubectl(f"get secret strongroom-{it}")["data"] for it in ("ca", "shares", "unsealer", "token")}
-
-
-def notes(release):
-    return re.findall(r"^  (\S.*)", sh(f"helm get notes {release}"), re.M)
 
 
 values()
@@ -72,18 +32,9 @@ assert rendered.count("kind: Certificate\n") == 5 and rendered.count("kind: Serv
 Path("rules.yml").write_text(rendered.split("kind: PrometheusRule")[1].split("\nspec:\n")[1].split("\n---")[0])
 sh(f"{TOOLS}/prometheus/usr/bin/promtool check rules rules.yml")
 
-control_plane.etcd()
-control_plane.api_server()
-control_plane.machine()
-on_failure("kubectl get pods,jobs,pvc -A; kubectl get events | tail -30; for it in $(kubectl get pods -o name); do echo $it; kubectl logs --tail 40 $it; done")
-for number in range(15):
-    control_plane.volume(f"data-{number}")
-control_plane.volume("backups", "ReadWriteMany", "shared")
-sh("kubectl create namespace kms; kubectl label namespace kms pod-security.kubernetes.io/enforce=restricted; kubectl config set-context test --namespace kms")
-sh("kubectl apply -f -", input="""{"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
-    "spec": {"storageClassName": "shared", "accessModes": ["ReadWriteMany"], "resources": {"requests": {"storage": "1Gi"}}}}""")
-say("Kubernetes runs")
+chart_alerts.check(CHART, f"{TOOLS}/prometheus/usr/bin/promtool")
 
+start_kubernetes()
 sh(INSTALL)
 say("helm install has ended")
 sh("\n".join(notes("strongroom")) + "\numask 077; age -d -i alice.key -o token administrator-token.age")
@@ -149,7 +100,7 @@ with Load(clients, "alias/orders") as load:
     assert new["node-6.crt"] != old["node-6.crt"] and new["node-6.key"] == old["node-6.key"]
     values("replicas: 5\nimage: { tag: next }\n")
     sh(f"! {UPGRADE}")
-    assert "next free one is 7" in sh("kubectl logs job/strongroom-prepare")
+    assert "next free one is 7" in hook_logs()
     values(f"{NEW_ID}image: {{ tag: next }}\n")
     sh(UPGRADE)
     has_members([1, 3, 6])
@@ -188,7 +139,7 @@ say("after the loss of volumes and Secrets, the newest key version is restored")
 
 OTHER_KEY = sh("age-keygen -pq -o other.key; age-keygen -y other.key").strip()
 sh(f"! {UPGRADE.strip()} --set holders.bob={OTHER_KEY}")
-assert "share of bob is for another public key" in sh("kubectl logs job/strongroom-prepare")
+assert "share of bob is for another public key" in hook_logs()
 VALUES = VALUES.split("serviceAccounts:")[0]
 values()
 sh(UPGRADE)

@@ -52,7 +52,7 @@ def check_scopes(release, rules):
         assert found, query
         for metric, matchers in found:
             if metric.startswith(("strongroom_s3_", "strongroom_watch_")):
-                allowed = [f'namespace="{namespace}"']
+                allowed = [f'namespace=~"{namespace}|"']
             elif metric.startswith("strongroom_front_"):
                 allowed = [f'job="{release}-front"']
             elif metric == "up":

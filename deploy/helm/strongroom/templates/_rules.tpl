@@ -41,7 +41,7 @@
   {{- $scope = printf `job="%s-front"` $job -}}
 {{- else if regexMatch `^strongroom_(s3|watch)_` $metric -}}
   {{- /* The chart deploys neither gateways nor `audit watch`, so it does not know their jobs. */ -}}
-  {{- $scope = printf `namespace="%s"` $root.Release.Namespace -}}
+  {{- $scope = $root.Values.monitoring.externalMatchers | default (printf `namespace=~"%s|"` $root.Release.Namespace) -}}
 {{- end -}}
 {{- $otherMatchers := without $matchers `job="strongroom"` `job="strongroom-front"` -}}
 {{- printf "%s{%s}" $metric (prepend $otherMatchers $scope | join ", ") -}}

@@ -1,3 +1,4 @@
+{{- if include "strongroom.isOn" .Values.enabled }}
 {{- if .Values.certificates.issuerRef }}
 {{- $release := include "strongroom.release" . | fromJson }}
 {{- $all := list (dict "name" "front" "role" "front/front" "hosts" $release.hosts) (dict "name" "operator" "role" "operator/helm") }}
@@ -16,8 +17,15 @@ spec:
   issuerRef: {{ toJson $.Values.certificates.issuerRef }}
   commonName: {{ .name }}
   uris: ["strongroom://cluster/{{ $.Values.clusterId }}/{{ .role }}"]
-  {{- with .hosts }}
+  {{- $names := list }}{{ $addresses := list }}
+  {{- range .hosts }}
+    {{- if regexMatch `^[0-9.]+$|:` . }}{{ $addresses = append $addresses . }}{{ else }}{{ $names = append $names . }}{{ end }}
+  {{- end }}
+  {{- with $names }}
   dnsNames: {{ toJson . }}
+  {{- end }}
+  {{- with $addresses }}
+  ipAddresses: {{ toJson . }}
   {{- end }}
   # Nodes warn a month before a certificate ends.
   duration: 8760h
@@ -25,5 +33,6 @@ spec:
   usages: [digital signature, client auth{{ if .hosts }}, server auth{{ end }}]
   # With a new key, nodes would go on warning about the operator's old certificate.
   privateKey: { algorithm: ECDSA, size: 256, encoding: PKCS8{{ if not .hosts }}, rotationPolicy: Never{{ end }} }
+{{- end }}
 {{- end }}
 {{- end }}

@@ -1,17 +1,13 @@
+{{- if include "strongroom.isOn" .Values.enabled }}
 {{- $name := include "strongroom.name" . }}
-{{- $nodes := list }}
-{{- range (include "strongroom.release" . | fromJson).pods }}{{ $nodes = append $nodes (print .host ":7400") }}{{ end }}
-{{- $config := merge (dict
-  "nodes" $nodes
-  "listen" (dict "client" "[::]:7400" "monitor" "[::]:7402")
-  "tls" (dict "certificate" "/tls/tls.crt" "key" "/tls/tls.key" "ca" "/tls/ca.crt")) .Values.front.config }}
+{{- $config := include "strongroom.frontConfig" . }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "strongroom.metadata" (list . "-front" "front") | nindent 2 }}
 data:
   front.toml: |
-    {{- include "strongroom.toml" $config | trim | nindent 4 }}
+    {{- $config | nindent 4 }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -24,26 +20,28 @@ spec:
     matchLabels:
       {{- include "strongroom.selector" (list . "front") | nindent 6 }}
   template:
-    metadata:
-      labels:
-        {{- include "strongroom.selector" (list . "front") | nindent 8 }}
-      annotations: {{ merge (dict "checksum/config" (toJson $config | sha256sum)) .Values.podAnnotations | toJson }}
-    spec:
-      {{- include "strongroom.pod" . | nindent 6 }}
+    {{- include "strongroom.pod" (list . "front" .Values.front (dict "checksum/config" (sha256sum $config))) | nindent 4 }}
+      {{- with .Values.front.affinity }}
+      affinity: {{ toJson . }}
+      {{- end }}
       automountServiceAccountToken: false
       topologySpreadConstraints:
+        {{- with .Values.front.topologySpreadConstraints }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels:
               {{- include "strongroom.selector" (list . "front") | nindent 14 }}
+        {{- end }}
       containers:
         - name: front
           {{- include "strongroom.container" . | nindent 10 }}
           args: [front, --config, /config/front.toml]
-          env:
-            {{- include "strongroom.clusterId" (list . "STRONGROOM_FRONT__CLUSTER__ID" "front") | nindent 12 }}
+          {{- $own := include "strongroom.clusterId" (list . "STRONGROOM_FRONT__CLUSTER__ID" "front") | fromYamlArray }}
+          env: {{ include "strongroom.env" (list $own .Values.front.extraEnv) }}
           ports:
             - { name: client, containerPort: 7400 }
             - { name: monitor, containerPort: 7402 }
@@ -56,6 +54,7 @@ spec:
       volumes:
         - { name: config, configMap: { name: {{ $name }}-front } }
         - { name: tls, secret: { secretName: {{ $name }}-front, defaultMode: 0440 } }
+{{- if include "strongroom.isOn" (.Values.podDisruptionBudget).enabled }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -67,3 +66,5 @@ spec:
   selector:
     matchLabels:
       {{- include "strongroom.selector" (list . "front") | nindent 6 }}
+{{- end }}
+{{- end }}

@@ -1,15 +1,30 @@
+{{- if include "strongroom.isOn" .Values.enabled }}
 {{- $name := include "strongroom.name" . }}
-# For applications.
+{{- $public := list (dict "suffix" "" "pods" "front" "port" (dict "name" "client" "port" 7400) "values" .Values.service) }}
+{{- range $part, $port := dict "console" 7400 "kmip" 5696 }}
+  {{- $values := index $.Values $part | default dict }}
+  {{- if $values.enabled }}
+    {{- $public = append $public (dict "suffix" (print "-" $part) "pods" "node" "port" (dict "name" $part "port" $port) "values" ($values.service | default dict)) }}
+  {{- end }}
+{{- end }}
+{{- range $public }}
+---
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "strongroom.metadata" (list . "" "") | nindent 2 }}
-  annotations: {{ toJson .Values.service.annotations }}
+  {{- include "strongroom.metadata" (list $ .suffix "" .values) | nindent 2 }}
 spec:
-  type: {{ .Values.service.type }}
+  {{- range $field, $value := omit .values "labels" "annotations" "nodePort" }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
+  {{- if eq .suffix "-console" }}
+  # A session is known only to the node where it began.
+  sessionAffinity: ClientIP
+  {{- end }}
   selector:
-    {{- include "strongroom.selector" (list . "front") | nindent 4 }}
-  ports: [{ name: client, port: 7400 }]
+    {{- include "strongroom.selector" (list $ .pods) | nindent 4 }}
+  ports: [{{ merge .port (pick .values "nodePort") | toJson }}]
+{{- end }}
 {{- range $component := list "node" "front" }}
 ---
 apiVersion: v1
@@ -34,4 +49,5 @@ spec:
   publishNotReadyAddresses: true
   selector: { statefulset.kubernetes.io/pod-name: {{ $name }}-{{ $ordinal }} }
   ports: [{ name: client, port: 7400 }, { name: peer, port: 7401 }]
+{{- end }}
 {{- end }}
