@@ -4,7 +4,7 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /source
 COPY . .
-RUN cargo xtask dist
+RUN cargo xtask dist --native
 
 FROM scratch
 COPY --from=build /source/target/dist/image /

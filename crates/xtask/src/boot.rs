@@ -21,6 +21,7 @@ const PROGRAMS: [(&str, &str); 4] = [
 pub(crate) fn run() -> anyhow::Result<bool> {
     ensure!(prerequisites::is_root(), "this task installs a system into a folder: run it as root");
     prerequisites::ensure_programs(&PROGRAMS)?;
+    prerequisites::ensure()?;
     if !dist::pack("build", build_tests)? {
         return Ok(false);
     }

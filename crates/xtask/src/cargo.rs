@@ -17,7 +17,7 @@ use crate::{rocksdb, root};
 /// Builds with the features that tests need, without building the tests: `--examples` makes cargo
 /// include development dependencies when it unifies features, and there are no examples.
 const BUILD: [&str; 4] = ["build", "--workspace", "--examples", MESSAGES];
-const MESSAGES: &str = "--message-format=json-render-diagnostics";
+pub(crate) const MESSAGES: &str = "--message-format=json-render-diagnostics";
 
 /// Builds the program with planted bugs (crate `base`): with the same features, but a separate
 /// compiler wrapper and target folder.
@@ -100,7 +100,8 @@ pub(crate) fn build_planted() -> anyhow::Result<BTreeMap<String, PathBuf>> {
     build(command)
 }
 
-fn build(mut command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
+/// Runs a build that prints [`MESSAGES`]; returns its programs by name.
+pub(crate) fn build(mut command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
     let mut child = command.stdout(Stdio::piped()).spawn().context("can't start cargo")?;
     let stdout = child.stdout.take().expect("standard output is piped");
     let mut programs = BTreeMap::new();

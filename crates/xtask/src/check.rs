@@ -35,11 +35,21 @@ pub(crate) fn run() -> anyhow::Result<bool> {
         Ok(()) => {
             steps.step("lints of shell scripts", || {
                 let mut shellcheck = tools::SHELLCHECK.command()?;
-                shellcheck.args(["deploy/compose/up", "deploy/compose/strongroom"]);
+                shellcheck.args([
+                    "deploy/compose/up",
+                    "deploy/compose/strongroom",
+                    "crates/xtask/macos-cc",
+                ]);
                 steps::run(shellcheck)
             });
         }
         Err(error) => steps.skipped("lints of shell scripts", &format!("{error:#}")),
+    }
+    match tools::ACTIONLINT.ensure() {
+        Ok(()) => {
+            steps.step("lints of workflows", || steps::run(tools::ACTIONLINT.command()?));
+        }
+        Err(error) => steps.skipped("lints of workflows", &format!("{error:#}")),
     }
     // Only a long test needs Go, and installs it.
     if std::path::Path::new(crate::prerequisites::GO_MODULE).is_dir() {

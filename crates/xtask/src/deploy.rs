@@ -30,7 +30,7 @@ const CEPH: Programs = &[
 ];
 
 /// Each is a program in `crates/testkit/tests/deploy`.
-const TESTS: [(&str, Programs, &[Tool]); 11] = [
+const TESTS: [(&str, Programs, &[Tool]); 13] = [
     ("machines", SYSTEMD, &[]),
     ("image", DOCKER, &[]),
     ("compose", DOCKER, &[tools::COMPOSE]),
@@ -42,6 +42,8 @@ const TESTS: [(&str, Programs, &[Tool]); 11] = [
     ("kmip-clients", CEPH, &[]),
     ("archives", &[("rclone", "rclone")], &[]),
     ("disaster-recovery", &[("script", "bsdutils")], &[]),
+    ("packages", &[("rpm", "rpm")], &[tools::AGE]),
+    ("publish", PODS, &[tools::KUBERNETES, tools::AGE]),
 ];
 
 pub(crate) fn names() -> [&'static str; TESTS.len()] {
@@ -49,6 +51,10 @@ pub(crate) fn names() -> [&'static str; TESTS.len()] {
 }
 
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
+    let (keeps_packages, args) = match args.split_first() {
+        Some((first, rest)) if first == "--built" => (true, rest),
+        _ => (false, args),
+    };
     let named = |arg: &OsString| {
         TESTS
             .iter()
@@ -61,7 +67,22 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         args.iter().map(named).collect::<Result<_, _>>()?
     };
     ensure!(prerequisites::is_root(), "these tests make namespaces and mounts: run them as root");
-    if !dist::pack("build", build_tests)? {
+    let needs_release = tests.iter().any(|test| matches!(test.0, "packages" | "publish"));
+    let has_packages = if keeps_packages {
+        ensure!(root().join("target/dist/SHA256SUMS").exists(), "run `cargo xtask dist` first");
+        true
+    } else if needs_release {
+        dist::run(&[])?
+    } else {
+        prerequisites::ensure()?;
+        dist::pack("build", build_tests)?
+    };
+    if needs_release {
+        // The tests themselves have no network.
+        dist::portable::toolchain()?;
+        crate::publish::tools()?;
+    }
+    if !has_packages {
         return Ok(false);
     }
     let mut steps = Steps::new();
@@ -74,6 +95,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
                 root().join(format!("crates/testkit/tests/deploy/{}.py", name.replace('-', "_"))),
             );
             test.env("STRONGROOM_TOOLS", build_directory()?.join("tools"));
+            test.env("STRONGROOM_XTASK", std::env::current_exe()?);
             steps::run(test)
         });
     }

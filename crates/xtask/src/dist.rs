@@ -1,11 +1,14 @@
-//! `dist`: a tarball, a Debian package, an image, the Helm chart, and a bill of materials.
+//! `dist`: a tarball, a Debian package, an RPM, an image, the Helm chart, and a bill of materials.
 //!
-//! The first two contain the program, its manual pages and completions, systemd units, example
+//! The first three contain the program, its manual pages and completions, systemd units, example
 //! configurations, alerts, the documents, and the licences of everything that is compiled in.
 
+pub(crate) mod archive;
 mod debian;
 mod image;
 mod licences;
+pub(crate) mod portable;
+mod rpm;
 mod sbom;
 
 use std::{
@@ -25,13 +28,18 @@ use crate::{
     steps::{self, Steps},
 };
 
-const USAGE: &str = "usage: cargo xtask dist [--profile release|dev]";
+const USAGE: &str = "usage: cargo xtask dist [--profile release|dev | --native | --programs DIR]";
+
+/// The files of programs, by name.
+type Programs = BTreeMap<String, PathBuf>;
 
 /// Common parts of file names and of the package.
 struct Release {
     version: String,
     /// The program that was built.
     binary: PathBuf,
+    /// The command line alone.
+    client: PathBuf,
     /// The folder for the results.
     out: PathBuf,
 }
@@ -39,22 +47,37 @@ struct Release {
 /// Writes the packages and their checksums to `target/dist`.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let words: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).collect();
-    let profile = match words[..] {
-        [] => "release",
-        ["--profile", profile @ ("release" | "dev")] => profile,
-        _ => bail!(USAGE),
+    let names = [program::SERVER, program::CLIENT];
+    let native = |profile| {
+        prerequisites::ensure()?;
+        pack(&format!("build with the profile {profile}"), || build_in_profile(&names, profile))
     };
-    pack(&format!("build strongroom with the profile {profile}"), || {
-        build_in_profile(&[program::SERVER], profile)
-    })
+    match words[..] {
+        [] | ["--profile", "release"] if prerequisites::works("micromamba".as_ref()) => {
+            prerequisites::ensure_packages()?;
+            pack("build portable programs", portable::build)
+        }
+        [] | ["--profile", "release"] | ["--native"] => native("release"),
+        ["--profile", "dev"] => native("dev"),
+        ["--programs", folder] => {
+            let folder = fs::canonicalize(folder).with_context(|| folder.to_owned())?;
+            ensure!(
+                !folder.starts_with(root().join("target/dist")),
+                "target/dist is emptied first: copy the programs"
+            );
+            pack("take the programs", || {
+                Ok(names.map(|name| (name.to_owned(), folder.join(name))).into())
+            })
+        }
+        _ => bail!(USAGE),
+    }
 }
 
 /// The same with the program that `build` makes; `doing` names that step.
 pub(crate) fn pack(
     doing: &str,
-    build: impl FnOnce() -> anyhow::Result<BTreeMap<String, PathBuf>>,
+    build: impl FnOnce() -> anyhow::Result<Programs>,
 ) -> anyhow::Result<bool> {
-    prerequisites::ensure()?;
     let mut steps = Steps::new();
     let mut release = None;
     steps.step(doing, || {
@@ -66,18 +89,31 @@ pub(crate) fn pack(
             fs::remove_dir_all(&out).with_context(|| out.display().to_string())?;
         }
         fs::create_dir_all(&out).with_context(|| out.display().to_string())?;
-        release = Some(Release { version: version(&binary)?, binary, out });
+        release = Some(Release {
+            version: version(&binary)?,
+            binary,
+            client: program::find(&programs, program::CLIENT)?,
+            out,
+        });
         Ok(())
     });
     if let Some(release) = release {
+        if portable::check(&release.binary).is_err() {
+            steps.skipped(
+                "portable programs",
+                "these need a system as new as this one; see CONTRIBUTING.md, Packages",
+            );
+        }
         let shared = release.out.join("files");
         if steps.step("manual pages, completions, licences", || release.write_shared(&shared)) {
             steps.step("tarball", || release.tarball(&shared));
             steps.step("Debian package", || debian::package(&release, &shared));
+            steps.optional_step("RPM", || rpm::package(&release, &shared));
+            steps.step("tarball of the client", || release.client_tarball(&shared));
             steps.step("image", || image::archive(&release, &shared));
             steps.step("Helm chart", || release.chart(&shared));
             steps.step("bill of materials", || sbom::write(&release));
-            steps.step("checksums", || release.checksums());
+            steps.step("checksums", || archive::checksums(&release.out));
         }
         fs::remove_dir_all(&shared).context("can't remove the folder of the files")?;
     }
@@ -120,56 +156,29 @@ impl Release {
     }
 
     fn tarball(&self, shared: &Path) -> anyhow::Result<()> {
-        let name = format!("strongroom-{}-{}-linux", self.version, std::env::consts::ARCH);
-        let mut tar = Command::new("tar");
-        tar.args([
-            "--create",
-            "--gzip",
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-            "--sort=name",
-        ])
-        .arg(format!("--transform=s,^\\.,{name},"))
-        .arg("--file")
-        .arg(self.out.join(format!("{name}.tar.gz")))
-        .arg("--directory")
-        .arg(shared)
-        .arg(".");
-        steps::run(tar)
+        self.tarball_of(program::SERVER, shared)
+    }
+
+    fn client_tarball(&self, shared: &Path) -> anyhow::Result<()> {
+        let folder = self.out.join("client");
+        let program = folder.join("bin").join(program::CLIENT);
+        copy(&self.client, &program, 0o755)?;
+        steps::run(quiet("strip", &[&program]))?;
+        for file in ["LICENSE", "THIRD-PARTY.txt"] {
+            copy(&shared.join(file), &folder.join(file), 0o644)?;
+        }
+        self.tarball_of(program::CLIENT, &folder)?;
+        Ok(fs::remove_dir_all(folder)?)
+    }
+
+    fn tarball_of(&self, program: &str, folder: &Path) -> anyhow::Result<()> {
+        let name = format!("{program}-{}-{}-linux", self.version, std::env::consts::ARCH);
+        archive::tar_gz(folder, &name, &self.out.join(format!("{name}.tar.gz")))
     }
 
     fn chart(&self, shared: &Path) -> anyhow::Result<()> {
-        let mut tar = Command::new("tar");
-        tar.args([
-            "--create",
-            "--gzip",
-            "--owner=0",
-            "--group=0",
-            "--numeric-owner",
-            "--sort=name",
-            "--file",
-        ]);
-        tar.arg(self.out.join(format!("strongroom-{}.tgz", self.version)));
-        tar.arg("--directory").arg(shared.join("deploy/helm")).arg("strongroom");
-        steps::run(tar)
-    }
-
-    fn checksums(&self) -> anyhow::Result<()> {
-        let mut names = Vec::new();
-        for entry in fs::read_dir(&self.out)? {
-            let entry = entry?;
-            if entry.file_type()?.is_file() {
-                names.push(entry.file_name());
-            }
-        }
-        names.sort();
-        let sums = Command::new("sha256sum").args(&names).current_dir(&self.out).output()?;
-        ensure!(sums.status.success(), "sha256sum failed");
-        fs::write(self.out.join("SHA256SUMS"), &sums.stdout)?;
-        println!("    in {}:", self.out.display());
-        print!("{}", String::from_utf8_lossy(&sums.stdout));
-        Ok(())
+        let file = self.out.join(format!("strongroom-{}.tgz", self.version));
+        archive::tar_gz(&shared.join("deploy/helm/strongroom"), "strongroom", &file)
     }
 }
 

@@ -23,8 +23,10 @@ mod fixture;
 mod fuzz;
 mod graph;
 mod jepsen;
+mod macos;
 mod prerequisites;
 mod program;
+mod publish;
 mod record;
 mod release_check;
 mod rocksdb;
@@ -61,13 +63,15 @@ Tasks:
   release-check  runs everything, for hours, and prints one table. Run it again to continue;
                  --status only prints the table, --restart forgets it, STEP... runs only those
   demo [--once]  builds the workspace and shows a cluster at work
-  dist           writes a tarball, a Debian package and an image of the release profile, the Helm
-                 chart, a bill of materials and checksums to target/dist; --profile dev builds faster
-  deploy [NAME]  tests those: machines, image, compose, chart, k8s-kms, monitoring. Needs root
+  dist           writes tarballs, a Debian package, an RPM, an image, the Helm chart and a bill of
+                 materials to target/dist; --profile dev builds faster
+  deploy [NAME]  tests those; with --built first, the ones that are there. Needs root
+  publish DIR... pushes and signs what dist wrote (CONTRIBUTING.md, Releases)
+  macos          checks that the client and strongroomctl compile for macOS
   bench quick    builds the workspace and measures the main ratios; takes two minutes
   bench keys     measures clusters with a thousand, a hundred thousand and a million keys;
                  takes 15 minutes
-  bench peers    measures data keys beside three nodes of OpenBao; takes two minutes
+  bench peers    measures key operations beside three nodes of OpenBao; takes ten minutes
   bench full     runs all benchmarks; takes hours. See --help. Each takes --release
   jepsen [args]  builds the workspace and tests a cluster under faults (see --help):
                  --short (two minutes), --nemesis, --workload, --time, --nodes, --seed,
@@ -105,6 +109,8 @@ fn main() -> ExitCode {
         Some("demo") => demo::run(&rest),
         Some("deploy") => deploy::run(&rest),
         Some("dist") => dist::run(&rest),
+        Some("publish") => publish::run(&rest),
+        Some("macos") if rest.is_empty() => macos::run(),
         Some("bench") => bench::run(&rest),
         Some("jepsen") => jepsen::run(&rest),
         Some("simulate") => simulate::run(&rest),

@@ -47,7 +47,7 @@ pub(crate) fn ensure() -> anyhow::Result<()> {
     Ok(())
 }
 
-fn ensure_packages() -> anyhow::Result<()> {
+pub(crate) fn ensure_packages() -> anyhow::Result<()> {
     let missing = missing();
     if missing.is_empty() {
         return Ok(());
@@ -191,7 +191,7 @@ pub(crate) fn cpp_compiler() -> Option<PathBuf> {
 }
 
 /// Whether a program answers `--version`.
-fn works(program: &OsStr) -> bool {
+pub(crate) fn works(program: &OsStr) -> bool {
     runs(program, &["--version"])
 }
 

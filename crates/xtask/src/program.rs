@@ -15,6 +15,8 @@ use crate::{
 
 /// The program that such programs start as servers, from `crates/cli`.
 pub(crate) const SERVER: &str = "strongroom";
+/// The command line alone, from `crates/ctl`.
+pub(crate) const CLIENT: &str = "strongroomctl";
 
 /// Builds the program `name`, and the programs in the same folder that it starts. Does not return
 /// once the program runs: the program replaces this process, so that it receives interrupts from

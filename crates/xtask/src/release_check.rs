@@ -15,7 +15,7 @@ use anyhow::{Context as _, bail, ensure};
 
 use crate::{cargo::cargo, deploy, git, root, steps, test::long};
 
-const USAGE: &str = "usage: cargo xtask release-check [--status | --restart | STEP...]";
+const USAGE: &str = "usage: cargo xtask release-check [--status | --restart | [--only] STEP...]";
 /// The fault matrix writes this file, so it does not count as source.
 const MATRIX_RESULTS: &str = "jepsen/RESULTS.md";
 
@@ -32,9 +32,14 @@ struct StepResult {
     took: Duration,
 }
 
-/// Succeeds only if all steps have passed, in this call or an earlier one.
+/// Succeeds only if all steps have passed, in this call or an earlier one. With `--only`, the named
+/// steps are enough.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
-    let words: Vec<_> = args.iter().map(|arg| arg.to_str().unwrap_or_default()).collect();
+    let only_named = args.len() > 1 && args[0] == "--only";
+    let words: Vec<_> = args[usize::from(only_named)..]
+        .iter()
+        .map(|arg| arg.to_str().unwrap_or_default())
+        .collect();
     let source = source_id()?;
     let folder = root().join("target/release-check").join(&source);
     let all: Vec<_> = tasks().iter().map(|task| Step::new(&folder, task)).collect();
@@ -55,7 +60,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     }
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
 
-    for step in chosen.into_iter().filter(|step| !step.has_passed()) {
+    for step in chosen.iter().filter(|step| !step.has_passed()) {
         println!("==> cargo xtask {} (log: {})", step.task, step.log.display());
         let mut command = cargo(["xtask"]);
         // As in continuous integration, a skipped test fails.
@@ -70,7 +75,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     all.iter().for_each(|step| println!("{}", step.row()));
     let passed = all.iter().filter(|step| step.has_passed()).count();
     println!("    {passed} of {} steps passed. Logs: {}", all.len(), folder.display());
-    Ok(passed == all.len())
+    Ok(if only_named { chosen.iter().all(|step| step.has_passed()) } else { passed == all.len() })
 }
 
 /// The quickest come first. `dist` follows the deployments, which write packages of the profile `dev`.
@@ -79,6 +84,7 @@ fn tasks() -> Vec<String> {
     tasks.extend(long::ALL.iter().map(|long| format!("test {}", long.name)));
     tasks.extend(deploy::names().map(|name| format!("deploy {name}")));
     let rest = [
+        "macos",
         "upgrade",
         "boot",
         "simulate",
@@ -198,5 +204,18 @@ mod tests {
         let results: BTreeSet<_> =
             tasks().iter().map(|task| Step::new(Path::new(""), task).result).collect();
         assert_eq!(results.len(), tasks().len());
+    }
+
+    #[test]
+    fn the_nightly_workflow_names_every_step() {
+        let workflow = fs::read_to_string(root().join(".github/workflows/nightly.yml")).unwrap();
+        let lists = workflow.lines().filter_map(|line| line.strip_prefix("          - "));
+        let names: Vec<_> = lists.flat_map(|list| list.split(' ')).collect();
+        for task in tasks() {
+            assert!(
+                names.iter().any(|name| Step::new(Path::new(""), &task).is_named(name)),
+                "{task}"
+            );
+        }
     }
 }

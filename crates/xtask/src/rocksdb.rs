@@ -109,7 +109,12 @@ fn has_own_library() -> bool {
 
 /// The folder with the library, which is compiled if it doesn't exist.
 fn library() -> anyhow::Result<PathBuf> {
-    let recipe = Recipe::new()?;
+    library_of(prerequisites::cpp_compiler().context("there is no C++ compiler")?)
+}
+
+/// The same from this compiler.
+pub(crate) fn library_of(compiler: PathBuf) -> anyhow::Result<PathBuf> {
+    let recipe = Recipe::new(compiler)?;
     let folder = recipe.build_directory.join("rocksdb").join(recipe.name());
     if folder.join(LIBRARY).is_file() {
         return Ok(folder);
@@ -147,7 +152,7 @@ struct Recipe {
 }
 
 impl Recipe {
-    fn new() -> anyhow::Result<Self> {
+    fn new(compiler: PathBuf) -> anyhow::Result<Self> {
         let output = cargo(["metadata", "--format-version=1"]).output()?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
         let metadata: Value = serde_json::from_slice(&output.stdout)?;
@@ -179,7 +184,6 @@ impl Recipe {
         let files = files.filter(|file| !file.is_empty() && *file != "util/build_version.cc");
         let files = files.map(|file| source.join("rocksdb").join(file));
         let files = files.chain([source.join("build_version.cc")]).collect();
-        let compiler = prerequisites::cpp_compiler().context("there is no C++ compiler")?;
         Ok(Self { build_directory: build_directory()?, version, flags, compiler, files })
     }
 

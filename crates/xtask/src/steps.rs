@@ -94,6 +94,15 @@ pub(crate) fn run(mut command: Command) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs a command to its end, and returns its output.
+pub(crate) fn printed(command: &mut Command) -> anyhow::Result<String> {
+    let output = command
+        .output()
+        .with_context(|| format!("can't start {}", command.get_program().display()))?;
+    anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(String::from_utf8(output.stdout)?)
+}
+
 /// The command as one would type it.
 fn shown(command: &Command) -> String {
     let mut words: Vec<String> = command

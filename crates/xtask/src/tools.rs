@@ -69,6 +69,25 @@ pub(crate) const SHELLCHECK: Tool =
 pub(crate) const RUFF: Tool =
     Tool { program: "ruff", version: "0.12.0", source: Source::CondaForge(&["ruff"]) };
 
+pub(crate) const ACTIONLINT: Tool =
+    Tool { program: "actionlint", version: "1.7.7", source: Source::CondaForge(&["actionlint"]) };
+
+/// The `bin` of an environment with these packages of conda-forge, whatever the `PATH` has.
+pub(crate) fn conda_environment(name: &str, packages: &[&str]) -> anyhow::Result<PathBuf> {
+    let prefix = folder()?.join(name);
+    let installed = prefix.join("packages.txt");
+    let wanted = packages.join("\n");
+    if !std::fs::read_to_string(&installed).is_ok_and(|list| list == wanted) {
+        println!("==> installing {name}, once for this machine");
+        let mut install = Command::new("micromamba");
+        install.args(["create", "--yes", "--quiet", "--channel=conda-forge", "--prefix"]);
+        install.arg(&prefix).args(packages);
+        steps::run(install)?;
+        std::fs::write(installed, wanted)?;
+    }
+    Ok(prefix.join("bin"))
+}
+
 impl Tool {
     /// Installs the program if it is missing or too old.
     ///
@@ -117,7 +136,11 @@ impl Tool {
 }
 
 fn folder() -> anyhow::Result<PathBuf> {
-    Ok(build_directory()?.join("tools"))
+    // Tests of deployments call this program where cargo can't run.
+    match env::var_os("STRONGROOM_TOOLS") {
+        Some(folder) => Ok(folder.into()),
+        None => Ok(build_directory()?.join("tools")),
+    }
 }
 
 /// The `PATH` of a tool, with those that were installed here first. No other tool gets Ruff's folder: it has a

@@ -88,6 +88,7 @@ def isolate(prepare=lambda: None):
         tools = [DIST / "image/usr/bin"] + [TOOLS / it / "bin" for it in ("kube-apiserver", "docker-compose", "age", "prometheus/usr")]
         path = ":".join(map(str, tools + ["/usr/sbin", "/usr/bin", os.environ["PATH"]]))
         environment = {"PATH": path, "HOME": work, "STRONGROOM_TOOLS": str(TOOLS), "STRONGROOM_ISOLATED": "1"}
+        environment |= {name: os.environ[name] for name in ("STRONGROOM_XTASK", "CARGO_MANIFEST_DIR") if name in os.environ}
         # The shell is process 1, and collects orphans.
         unshare = "unshare --net --mount --pid --uts --kill-child --mount-proc bash -c".split() + ['"$@"; exit $?', "-"]
         code = subprocess.run(unshare + [sys.executable, "-B", os.path.abspath(sys.argv[0])], cwd=work, env=environment).returncode

@@ -1,16 +1,11 @@
 //! The Debian package, put together by `dpkg-deb`.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::Path,
-    process::{Command, Stdio},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
 use anyhow::{Context as _, ensure};
 
-use super::{Release, copy, copy_folder, write};
-use crate::{root, steps};
+use super::{Release, archive, copy, copy_folder, portable, write};
+use crate::{prerequisites::works, root, steps};
 
 /// Scripts and lists that `dpkg` reads; in `deploy/debian`.
 const CONTROL: [(&str, u32); 4] =
@@ -18,7 +13,7 @@ const CONTROL: [(&str, u32); 4] =
 
 /// Writes the package beside the tarball. Without `dpkg-deb` it says so and writes no package.
 pub(super) fn package(release: &Release, shared: &Path) -> anyhow::Result<()> {
-    if !runs("dpkg-deb") || !runs("dpkg-shlibdeps") {
+    if !works("dpkg-deb".as_ref()) || !works("dpkg-shlibdeps".as_ref()) {
         println!("    skipped: dpkg-deb and dpkg-shlibdeps are missing (apt-get install dpkg-dev)");
         return Ok(());
     }
@@ -47,13 +42,16 @@ pub(super) fn package(release: &Release, shared: &Path) -> anyhow::Result<()> {
     }
     let name = format!("strongroom_{}_{architecture}.deb", release.version);
     let mut build = Command::new("dpkg-deb");
-    build.args(["--root-owner-group", "--build"]).arg(&tree).arg(release.out.join(name));
+    steps::printed(Command::new("chmod").args(["-R", "a+rX,go-w"]).arg(tree.join("DEBIAN")))?;
+    build.env("SOURCE_DATE_EPOCH", archive::source_date()?.to_string());
+    // Debian 10 can't read zstd, which is Ubuntu's default.
+    build.args(["-Zxz", "--root-owner-group", "--build"]).arg(&tree).arg(release.out.join(name));
     steps::run(build)?;
     fs::remove_dir_all(&tree).context("the package's folder can't be removed")
 }
 
 /// Puts the files where Debian requires them.
-fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
+pub(super) fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
     copy(&shared.join("bin/strongroom"), &tree.join("usr/bin/strongroom"), 0o755)?;
     for (from, to, mode) in [
         ("deploy/strongroom.service", "usr/lib/systemd/system/strongroom.service", 0o644),
@@ -101,6 +99,10 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
     let mut gzip = Command::new("gzip");
     gzip.args(["--recursive", "--best", "--no-name"]).arg(tree.join("usr/share/man/man1"));
     steps::run(gzip)?;
+    // Whatever this machine's umask is.
+    steps::printed(
+        Command::new("find").arg(tree).args(["-type", "d", "-exec", "chmod", "755", "{}", "+"]),
+    )?;
     for private in ["etc/strongroom", "etc/strongroom-front", "etc/strongroom-s3"] {
         fs::set_permissions(tree.join(private), fs::Permissions::from_mode(0o750))?;
     }
@@ -109,6 +111,9 @@ fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
 
 /// The packages of the shared libraries that the program needs, with their versions.
 fn libraries(out: &Path, program: &Path) -> anyhow::Result<String> {
+    if portable::check(program).is_ok() {
+        return Ok(format!("libc6 (>= 2.{})", portable::GLIBC));
+    }
     // `dpkg-shlibdeps` wants to be called in a source package.
     let source = out.join("source");
     write(
@@ -126,12 +131,6 @@ fn libraries(out: &Path, program: &Path) -> anyhow::Result<String> {
     let printed = String::from_utf8(output.stdout)?;
     let depends = printed.trim().strip_prefix("shlibs:Depends=");
     depends.map(str::to_owned).context("dpkg-shlibdeps names no packages")
-}
-
-fn runs(program: &str) -> bool {
-    let mut command = Command::new(program);
-    command.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    command.status().is_ok_and(|status| status.success())
 }
 
 #[cfg(test)]

@@ -11,23 +11,15 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use serde_json::{Value, json};
 
 use super::{Release, copy, write};
-use crate::steps;
+use crate::steps::{self, printed};
 
 const USER: &str = "65532";
 const HOME: &str = "var/lib/strongroom";
 const CERTIFICATES: &str = "etc/ssl/certs/ca-certificates.crt";
-
-fn printed(command: &mut Command) -> anyhow::Result<String> {
-    let output = command
-        .output()
-        .with_context(|| format!("can't start {}", command.get_program().display()))?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
-    Ok(String::from_utf8(output.stdout)?)
-}
 
 fn libraries(program: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let listed = printed(Command::new("ldd").arg(program))?;
@@ -179,6 +171,7 @@ pub(super) fn archive(release: &Release, shared: &Path) -> anyhow::Result<()> {
     ] {
         write(&layout.join(name), value.to_string().as_bytes())?;
     }
+    printed(Command::new("chmod").args(["-R", "a+rX,go-w"]).arg(&layout))?;
     let archive = release.out.join(format!("strongroom-{version}-{ARCH}.oci.tar"));
     tar(
         "--create",
