@@ -19,6 +19,14 @@ pub struct Api {
     namespace: String,
 }
 
+/// What the chart needs to know about a pod.
+pub struct PodState {
+    /// It is ready, and is not being deleted.
+    pub is_ready: bool,
+    /// The hash of the template that it was made from; empty if it has none.
+    pub template: String,
+}
+
 /// A Secret with texts in it. One that does not exist is empty.
 pub struct Secret(Value);
 
@@ -116,17 +124,20 @@ impl Api {
             .with_context(|| format!("the API server has no {path}"))
     }
 
-    /// Whether a pod of this namespace exists, is ready, and is not being deleted.
+    /// Looks at a pod of this namespace. One that does not exist is not ready.
     ///
     /// # Errors
     ///
     /// If the API server refuses, or can't be reached.
-    pub async fn is_pod_ready(&self, name: &str) -> anyhow::Result<bool> {
+    pub async fn pod(&self, name: &str) -> anyhow::Result<PodState> {
         let path = format!("/api/v1/namespaces/{}/pods/{name}", self.namespace);
         let pod = self.call(Method::GET, &path, None).await?.unwrap_or_default();
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-        Ok(pod["metadata"]["deletionTimestamp"].is_null()
-            && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True"))
+        let is_ready = pod["metadata"]["deletionTimestamp"].is_null()
+            && conditions.any(|it| it["type"] == "Ready" && it["status"] == "True");
+        let template =
+            pod["metadata"]["annotations"]["checksum/template"].as_str().unwrap_or_default();
+        Ok(PodState { is_ready, template: template.to_owned() })
     }
 
     /// Deletes the jobs of this namespace that a label selector finds, with their pods.

@@ -10,7 +10,10 @@ pub(super) fn check(node: PathBuf, front: PathBuf) -> anyhow::Result<()> {
     // A new release has no cluster id yet.
     let any_id = ("cluster.id".to_owned(), ClusterId::from_random([1; 16]).to_string());
     let sources = |file| Sources { file: Some(file), overrides: vec![any_id.clone()] };
-    Config::load(&sources(node)).context("no node could start with these values")?;
+    let node = Config::load(&sources(node)).context("no node could start with these values")?;
+    if let Some(traces) = node.traces.filter(|traces| traces.ca.is_none()) {
+        traces.receiver()?;
+    }
     strongroom_front::config::Config::load(&sources(front))
         .context("no front could start with these values")?;
     Ok(())

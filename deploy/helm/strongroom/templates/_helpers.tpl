@@ -17,7 +17,7 @@ Maps of users are merged with ours, never appended: a key must not be there twic
 
 {{/* Takes the root and a component; "" selects all. */}}
 {{- define "strongroom.selector" -}}
-app.kubernetes.io/name: strongroom
+app.kubernetes.io/name: {{ (first .).Values.nameOverride | default "strongroom" }}
 app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}
 {{- with last . }}
 app.kubernetes.io/component: {{ . }}

@@ -1,8 +1,9 @@
 {{- if include "strongroom.isOn" .Values.enabled }}
 {{- $name := include "strongroom.name" . }}
-{{- $pod := include "strongroom.nodePod" . }}
-{{- $volumes := list }}
-{{- range (fromYaml $pod).spec.volumes }}
+{{- $pod := include "strongroom.nodePod" . | fromYaml }}
+{{- $_ := set $pod.metadata.annotations "checksum/template" (toJson $pod | sha256sum) }}
+{{- $volumes := list "data" }}
+{{- range $pod.spec.volumes }}
   {{- if has .name $volumes }}{{ fail (printf "node.extraVolumes: the name %s is taken" .name) }}{{ end }}
   {{- $volumes = append $volumes .name }}
 {{- end }}
@@ -30,7 +31,7 @@ spec:
     matchLabels:
       {{- include "strongroom.selector" (list . "node") | nindent 6 }}
   template:
-    {{- $pod | nindent 4 }}
+    {{- toYaml $pod | nindent 4 }}
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim

@@ -8,8 +8,7 @@ use serde::Deserialize;
 use super::Chart;
 use crate::commands::ServerCommand;
 
-/// In the Secret `setup`: the hash of the nodes' pod template, and of the one before it.
-const TEMPLATE: &str = "template";
+/// In the Secret `setup`: the hash of the nodes' pod template before its last change.
 const PREVIOUS_TEMPLATE: &str = "previous-template";
 
 /// What the chart is about to roll out.
@@ -50,10 +49,10 @@ impl Rollout {
 impl Chart {
     pub(super) async fn require_quorum_during(&self, rollout: &Rollout) -> anyhow::Result<()> {
         let setup = self.secret("setup").await?;
-        let is_recorded = |key| setup.text(key).is_some_and(|hash| *hash == rollout.template);
-        // With the first, no pod restarts. The second is a rollback, which is often the repair.
-        if is_recorded(TEMPLATE) || is_recorded(PREVIOUS_TEMPLATE) || rollout.accept_loss_of_quorum
-        {
+        // A rollback is often the repair.
+        let is_rollback =
+            setup.text(PREVIOUS_TEMPLATE).is_some_and(|hash| *hash == rollout.template);
+        if is_rollback || rollout.accept_loss_of_quorum {
             return Ok(());
         }
 
@@ -62,14 +61,18 @@ impl Chart {
         let mut unready_names = Vec::new();
         for ordinal in 0..members {
             let name = format!("{}-{ordinal}", self.release.name);
-            let is_ready = self.api.is_pod_ready(&name).await?;
-            ready.push(is_ready);
-            unready_names.extend((!is_ready).then_some(name));
+            let pod = self.api.pod(&name).await?;
+            // Rollouts begin with the last pod, so this upgrade begins none.
+            if ordinal + 1 == members && pod.template == rollout.template {
+                return Ok(());
+            }
+            ready.push(pod.is_ready);
+            unready_names.extend((!pod.is_ready).then_some(name));
         }
         ensure!(
             !costs_quorum(&ready),
             "this upgrade restarts the nodes, and would cost the quorum. Not ready: {}. Repair or \
-             unseal them first. To go on with an outage, set acceptLossOfQuorum=true once",
+             unseal them first. To go on with an outage, set acceptLossOfQuorum=true, and remove it afterwards",
             unready_names.join(", ")
         );
         Ok(())
@@ -77,10 +80,15 @@ impl Chart {
 
     pub(super) async fn record_rollout(&self, rollout: &Rollout) -> anyhow::Result<()> {
         let mut setup = self.secret("setup").await?;
-        let before = setup.text(TEMPLATE).unwrap_or_default();
-        if *before != rollout.template {
-            setup.set(PREVIOUS_TEMPLATE, &before);
-            setup.set(TEMPLATE, &rollout.template);
+        let running = self.api.pod(&format!("{}-0", self.release.name)).await?.template;
+        if running != rollout.template {
+            // Trying again what was rolled back is no rollback.
+            let is_rollback =
+                setup.text(PREVIOUS_TEMPLATE).is_some_and(|hash| *hash == rollout.template);
+            setup.set(
+                PREVIOUS_TEMPLATE,
+                if is_rollback || running.is_empty() { "none" } else { &running },
+            );
             self.api.store(&mut setup).await?;
         }
         Ok(())
