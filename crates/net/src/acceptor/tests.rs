@@ -133,7 +133,7 @@ async fn tls_1_2_is_for_the_client_listener_only() {
     let pki = Pki::new(cluster(1));
     let client = Client { versions: vec![&TLS12], ..Client::with(&pki.node_files(2)) };
     let error = refusal(&pki, &client).await;
-    assert!(matches!(error, HandshakeError::Tls(_)), "{error:?}");
+    assert!(matches!(error, HandshakeError::NothingInCommon(_)), "{error:?}");
     assert!(handshake_at_server(&pki.store(1), Listener::Client, &client).await.is_ok());
 }
 

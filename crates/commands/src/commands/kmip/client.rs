@@ -48,6 +48,9 @@ pub(crate) struct ClientArgs {
     /// Certificate request of a client that keeps its own key. Only its public key is used
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
+    /// CA of the nodes' kmip.certificate, if they have one [default: the cluster's CA]
+    #[arg(long, value_name = "FILE")]
+    server_ca: Option<PathBuf>,
     /// HOST:PORT at which the client reaches KMIP [default: the first host of --address, port 5696]
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Option<strongroom_client::Address>,
@@ -57,6 +60,13 @@ pub(crate) struct ClientArgs {
     /// Only give an existing client a new certificate, and replace the files
     #[arg(long)]
     renew: bool,
+}
+
+impl ClientArgs {
+    /// Where the directory of the CA has a copy of this certificate.
+    fn copy_path(&self, id: CertificateId) -> PathBuf {
+        self.dir.join(format!("kmip-{}-{id}.pem", self.name))
+    }
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -117,6 +127,9 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
             issued.cert.display()
         );
     }
+    // What the nodes' certificates are checked with: during a change of the CA there are two.
+    let roots = args.server_ca.as_deref().or(session.settings.ca.as_deref());
+    let roots = read_pem(roots.unwrap_or(ca.cert_path()))?;
     files::private_directory(&out)?;
     let issuance = Issuance { args, session, ca: &ca, identity, out: &out };
     match &args.csr {
@@ -124,8 +137,7 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
         None => issuance.with_key(&issued).await?,
     }
     keep_copy(args, &issued);
-    // What the nodes' certificates are checked with: during a change of the CA there are two.
-    let roots = read_pem(session.settings.ca.as_deref().unwrap_or(ca.cert_path()))?;
+
     files::write(&trusted, &roots, Privacy::Usual, Existing::Replace)?;
 
     let settings = settings(args, session, &out.display().to_string())?;
@@ -151,9 +163,8 @@ pub(super) async fn create(args: &ClientArgs, session: &Session) -> anyhow::Resu
 
 /// Lets `certificate list --dir` find it. The CA's directory may be read-only.
 fn keep_copy(args: &ClientArgs, issued: &IssuedFiles) {
-    let copied = certificate::summary(&issued.cert).and_then(|summary| {
-        Ok(fs::copy(&issued.cert, args.dir.join(format!("kmip-{}-{}.pem", args.name, summary.id)))?)
-    });
+    let copied = certificate::summary(&issued.cert)
+        .and_then(|summary| Ok(fs::copy(&issued.cert, args.copy_path(summary.id))?));
     if let Err(error) = copied {
         eprintln!("note: {} has no copy of the certificate: {error:#}", args.dir.display());
     }

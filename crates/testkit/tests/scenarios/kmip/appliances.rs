@@ -58,6 +58,8 @@ async fn only_the_public_key_of_a_request_counts_and_a_failed_handshake_shows_th
         let id = client.register("disk", &[1; 32]).await.unwrap();
         shell.says(&format!("kmip list --user {name}"), 0, &id);
     }
+    shell.says("user certificate-login tape off", 0, "");
+    shell.says("kmip create-client tape --csr request --dir pki --out again", 1, "needs a new key");
     for setting in ["\"tls_peer_verification\": true", "\"tls_hostname_verification\": true"] {
         shell.says(
             "kmip create-client array --renew --product percona-mysql --dir pki --out mysql",

@@ -11,7 +11,7 @@ use strongroom_net::{
 };
 use zeroize::Zeroizing;
 
-use super::{ClientArgs, find_user, let_in};
+use super::{ClientArgs, find_user, let_in, was_locked_out};
 use crate::{
     commands::certificate,
     connect::{Session, read_pem},
@@ -83,7 +83,17 @@ impl Issuance<'_> {
         );
 
         let user = find_user(self.args, self.session).await?;
-        let_in(self.args, &user, id, self.session).await?;
+        // All certificates of one key have the same id, so a stolen one would be let in with the new one.
+        let is_known = self.args.copy_path(id).exists()
+            || certificate::summary(&issued.cert).is_ok_and(|present| present.id == id);
+        if !(is_known && self.args.renew) {
+            ensure!(
+                !is_known || !was_locked_out(&user, self.session).await?,
+                "{} was locked out, and this key has had a certificate: the client needs a new key",
+                self.args.name
+            );
+            let_in(self.args, &user, id, self.session).await?;
+        }
         files::write(&issued.cert, text.as_bytes(), Privacy::Usual, Existing::Replace)
     }
 
