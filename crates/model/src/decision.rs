@@ -251,8 +251,8 @@ pub(crate) enum Approval {
     Given(ChangeId, Approver, Vec<RowChange>),
     /// The change has to wait. The rows are written with the refusal.
     Needed(ChangeId, Vec<RowChange>),
-    /// The change has to wait, but a part that can be undone is made now, together with these rows.
-    Deferred(Vec<RowChange>),
+    /// One person is enough. The rows add or remove another change, which does need a second.
+    UnneededWith(Vec<RowChange>),
 }
 
 impl<'a> Reading<'a> {
@@ -414,7 +414,7 @@ impl<'a> Reading<'a> {
         else {
             return None;
         };
-        self.approval = Approval::Deferred(writes);
+        self.approval = Approval::UnneededWith(writes);
         Some(id)
     }
 
@@ -425,7 +425,7 @@ impl<'a> Reading<'a> {
         (writing.asked, writing.approved) = match approval {
             Approval::Unasked | Approval::Needed(..) => (false, None),
             Approval::Unneeded => (true, None),
-            Approval::Deferred(writes) => {
+            Approval::UnneededWith(writes) => {
                 writing.writes = writes;
                 (true, None)
             }

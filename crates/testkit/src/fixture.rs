@@ -27,6 +27,7 @@ mod shell;
 pub mod teams;
 pub mod unattended;
 pub mod uses;
+mod withdrawal;
 
 use std::{
     fs,

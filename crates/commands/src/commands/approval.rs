@@ -128,7 +128,7 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
             let request = ApproveChangeRequest { change_id: id.clone() };
             waiting(output, "approving the change", client.approve_change(request)).await?;
             format!(
-                "{id} is approved: the person who asked for it can now run `strongroom approval complete {id}`"
+                "{id} is approved: the person who asked for it (for a KMIP client, an administrator) can now run `strongroom approval complete {id}`"
             )
         }
         ApprovalCommand::Complete { id, token_out } => {

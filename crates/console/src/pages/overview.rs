@@ -171,6 +171,14 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
             ("Your change is approved: complete it.".to_owned(), "/console/approvals".to_owned());
         needs.push(Need { text, link, is_urgent: false });
     }
+    if changes.iter().any(|it| !it.approved_by.is_empty() && it.operation == "KmipDestroy") {
+        needs.push(Need {
+            text: "The deletion of a KMIP object is approved: an administrator must complete it."
+                .to_owned(),
+            link: "/console/approvals".to_owned(),
+            is_urgent: false,
+        });
+    }
     let voters = members.iter().filter(|member| member.voter).count();
     let serves = |member: &&Member| member.voter && member.state() == NodeState::Unsealed;
     let serving = members.iter().filter(serves).count();

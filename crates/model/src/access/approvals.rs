@@ -170,6 +170,17 @@ pub(crate) fn use_approval(reading: &mut Reading<'_>, id: ChangeId) -> Result<bo
     Ok(true)
 }
 
+/// Lets a decision that needs no second person remove a change that has lost its purpose.
+pub(crate) fn discard_change(reading: &mut Reading<'_>, id: ChangeId) -> Result<(), ReadError> {
+    let mut writes = Vec::new();
+    if let Some((_, mut waiting)) = find(reading, id)? {
+        waiting.0.remove(&id);
+        writes = vec![deleted(id), listed(waiting)];
+    }
+    reading.approval(Approval::UnneededWith(writes));
+    Ok(())
+}
+
 fn count_of_team(
     basis: &Basis<'_>,
     waiting: &PendingChanges,

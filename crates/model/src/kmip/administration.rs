@@ -8,7 +8,7 @@ use super::{Change, name_row, not_found, now};
 use crate::{
     access::{
         Authenticated,
-        approvals::{ChangeRequest, second_person, use_approval},
+        approvals::{ChangeRequest, discard_change, second_person, use_approval},
         principals::{PrincipalReference, find_principal},
         rights::{permit_call, view},
     },
@@ -124,6 +124,7 @@ pub fn update(
     let mut event = before.recorded_in(event.fact(facts::principal(user.id)));
     let after = or_refuse!(reading, event, updated(basis, &before, update).map_err(Refusal::from));
     let mut change = Change::default();
+    let mut event_of_other = None;
     let mut request = ChangeRequest::new(OPERATION)
         .with("change", update.name())
         .with("user", &user.name)
@@ -139,6 +140,9 @@ pub fn update(
             change = or_refuse!(reading, event, change.and(&mut reading, Some(&other), nameless)?);
             request = request.with("taken_from", other.id);
             event = event.parameter("taken_from", &other.id.to_string());
+            event_of_other = Some(other.recorded_in(
+                EventDraft::by(caller, OPERATION).parameter("name_taken_by", &id.to_string()),
+            ));
         }
     }
     let change =
@@ -148,6 +152,7 @@ pub fn update(
     }
 
     match (update, before.withdrawal.and_then(|withdrawal| withdrawal.change)) {
+        (Update::CancelDeletion, Some(asked)) => discard_change(&mut reading, asked)?,
         (Update::Disable | Update::CancelDeletion, _) => reading.approval(Approval::Unneeded),
         (Update::Enable, _) if !before.disabled => reading.approval(Approval::Unneeded),
         // The client has asked for this deletion, and somebody has approved it.
@@ -157,7 +162,10 @@ pub fn update(
     let mut writing = reading.settle();
     change.write(&mut writing);
     let state = after.content.state(now(basis));
-    Ok(writing.allow(event, ObjectView { object: after, user: user.name.clone(), state }))
+    let mut decided =
+        writing.allow(event, ObjectView { object: after, user: user.name.clone(), state });
+    decided.decision.further.extend(event_of_other);
+    Ok(decided)
 }
 
 fn updated(

@@ -161,6 +161,12 @@ async fn destroying_or_enabling_a_kmip_object_waits() {
     assert_eq!(client.fetch(&client.locate("a").await.unwrap()).await.unwrap(), [1; 32]);
     assert_eq!(client.fetch(&successor).await.unwrap(), [2; 32]);
 
+    // An approval does not outlive the cancelled deletion.
+    client.on(kmip::code::DESTROY, &successor).await.unwrap();
+    approve().await;
+    shell.says(&format!("kmip cancel-deletion {successor}"), 0, "Disabled");
+    assert!(!shell.says("approval list", 0, "").contains("KmipDestroy"));
+
     // A client that repeats its call completes the change itself.
     client.on(kmip::code::DESTROY, &id).await.unwrap();
     approve().await;
