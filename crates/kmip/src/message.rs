@@ -2,7 +2,7 @@
 
 use zeroize::Zeroizing;
 
-use crate::{Cause, Failure, Fields, Item, Request, Tag, Value, code};
+use crate::{Cause, Failure, Fields, Item, Request, Step, Tag, Value, code};
 
 /// Most operations of a request.
 const BATCH_MAX: usize = 64;
@@ -152,22 +152,30 @@ impl Message {
         }
         self.read_header(header)?;
         fields.finish()?;
-        self.require_room_for_ids()
+        self.require_room()
     }
 
-    /// Refuses a batch that would create objects, and then lack the room for its ids.
-    fn require_room_for_ids(&self) -> Result<(), Failure> {
+    /// Refuses a batch that would create objects, and then lack the room for its shortest response.
+    fn require_room(&self) -> Result<(), Failure> {
         let id = Tag::UNIQUE_IDENTIFIER.text("00000000-0000-0000-0000-000000000000");
         let mut shortest = self.response(0);
         let mut creates = false;
+        let mut newest = None;
         for (item, request) in &self.items {
             creates |= matches!(request, Ok(Request::New(_) | Request::Rekey(..)));
+            if let Ok(Request::New(new)) = request {
+                newest = Some(new);
+            }
             let payload = match request {
                 Ok(Request::New(new)) if !new.is_registered => {
                     vec![new.object.type_item(), id.clone()]
                 }
                 Ok(Request::Versions(_) | Request::Query(_) | Request::Locate(_)) | Err(_) => {
                     Vec::new()
+                }
+                Ok(Request::Step(None, Step::Get(format))) if let Some(new) = newest => {
+                    let object = new.object.expose(&new.secret, *format);
+                    [new.object.type_item(), id.clone()].into_iter().chain(object).collect()
                 }
                 Ok(_) => vec![id.clone()],
             };

@@ -6,7 +6,7 @@ mod replacement;
 mod shown;
 
 use crate::{
-    Attribute, Cause, Edit, Failure, Fields, Item, Tag, Value, Version,
+    Attribute, Cause, Edit, Failure, Fields, Item, Tag, Value,
     attribute::{
         ACTIVATION, ALGORITHM, ALWAYS_SENSITIVE, CHANGED, COMPROMISE, CREATED, DEACTIVATION,
         DIGEST, EXTRACTABLE, ID, LENGTH, NEVER_EXTRACTABLE, OCCURRENCE, ORIGINALLY_CREATED,

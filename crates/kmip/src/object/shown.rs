@@ -8,7 +8,8 @@ use super::{Object, TRANSPARENT, replacement};
 use crate::{
     Attribute, Item, Tag, Value, Version,
     attribute::{
-        ALWAYS_SENSITIVE, DIGEST, EXTRACTABLE, ID, NEVER_EXTRACTABLE, REVOCATION, SENSITIVE, STATE,
+        ALWAYS_SENSITIVE, DIGEST, EXTRACTABLE, ID, NEVER_EXTRACTABLE, ORIGINALLY_CREATED,
+        REVOCATION, SENSITIVE, STATE,
     },
 };
 
@@ -74,14 +75,24 @@ impl Object {
         let mut shown = self.attributes(id, now);
         shown.extend(digest.map(|digest| self.digest_attribute(&digest, query.version)));
         if query.names.is_empty() {
-            // PyKMIP fails on these two, so only clients that name them get them.
-            shown.retain(|it| it.name != REVOCATION && !replacement::is_link(it));
+            shown.retain(|it| !self.is_shown_only_by_name(it));
             shown.retain(|it| it.exists_in(query.version));
         } else {
             shown.retain(|it| query.names.contains(&it.name));
             shown.sort_by_cached_key(|it| query.names.iter().position(|name| *name == it.name));
         }
         shown.iter().map(Attribute::item).collect()
+    }
+
+    /// Some version of PyKMIP fails on a response that has one of these.
+    fn is_shown_only_by_name(&self, attribute: &Attribute) -> bool {
+        match attribute.name.as_str() {
+            REVOCATION | ALWAYS_SENSITIVE | NEVER_EXTRACTABLE => true,
+            // A client can read what it has set itself.
+            EXTRACTABLE => self.value(EXTRACTABLE).is_none(),
+            ORIGINALLY_CREATED => attribute.value == Value::Time(self.created()),
+            _ => replacement::is_link(attribute),
+        }
     }
 
     /// The response to `Get Attribute List`.

@@ -2,6 +2,7 @@
 
 import contextlib
 import glob
+import hashlib
 import json
 import os
 import site
@@ -93,6 +94,13 @@ def pykmip_round(version):
         assert len(material) == 32 and "State" in client.get_attribute_list(key)
         client.activate(key)
         assert client.get_attributes(key, ["State"])[1][0].attribute_value.value == enums.State.ACTIVE
+        found = {it.attribute_name.value: it.attribute_value for it in client.get_attributes(key)[1]}
+        assert version.value == 1.0 or found["Digest"].digest_value.value == hashlib.sha256(material).digest()
+        client.check(key, cryptographic_usage_mask=[enums.CryptographicUsageMask.ENCRYPT])
+        old = client.create(enums.CryptographicAlgorithm.AES, 128, name=f"re-{name}")
+        new = client.rekey(old, offset=0)
+        assert client.locate(attributes=[attribute(enums.AttributeType.NAME, f"re-{name}")]) == [new]
+        assert client.get(old).value != client.get(new).value and client.get_attributes(new)
         if version.value >= 1.2:
             mode = {"cryptographic_algorithm": enums.CryptographicAlgorithm.AES, "block_cipher_mode": enums.BlockCipherMode.CBC, "padding_method": enums.PaddingMethod.PKCS5}
             encrypted, iv = client.encrypt(SECRET, key, mode)
