@@ -5,7 +5,12 @@ use std::path::PathBuf;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use strongroom_files::text;
 
-use crate::{commands, output::Format};
+use crate::{
+    commands,
+    output::Format,
+    output::Output,
+    settings::{self, Environment},
+};
 
 /// Self-hosted key management: keys never leave the cluster, and a quorum of operators unseals it
 #[derive(Parser)]
@@ -238,7 +243,10 @@ pub(crate) enum Command {
 impl Cli {
     /// Reads the command line. Arguments are accepted as they are, because an encryption context
     /// may hold anything. Arguments that are probably a mistake cause a warning.
-    pub(crate) fn read(version: &'static str) -> Result<(Self, clap::Command), clap::Error> {
+    pub(crate) fn read(
+        version: &'static str,
+        environment: &Environment,
+    ) -> Result<(Self, clap::Command), clap::Error> {
         for (argument, number) in std::env::args_os().skip(1).zip(1..) {
             if let Some(found) = argument.to_str().and_then(text::unmeant) {
                 // Never print the argument itself: it may contain a secret.
@@ -253,10 +261,13 @@ impl Cli {
             path.push(name);
             (command, below) = (command.find_subcommand(name).unwrap_or(command), further);
         }
-        for warning in crate::empty_values::check(&path.join(" "), command, below)? {
-            eprintln!("warning: {warning}");
+        let warnings = crate::empty_values::check(&path.join(" "), command, below)?;
+        let cli = Self::from_arg_matches(&matches)?;
+        // Programs read standard error as one JSON document.
+        if !Output::new(settings::format_before_profile(&cli.global, environment)).is_json() {
+            warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
         }
-        Ok((Self::from_arg_matches(&matches)?, command.clone()))
+        Ok((cli, command.clone()))
     }
 }
 

@@ -45,11 +45,11 @@ use crate::{args::Cli, commands::RunServer, failure::Failure, settings::Environm
 /// Reads the arguments of the process, and runs the command. `--version` prints `version`.
 #[must_use]
 pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
-    let (cli, command) = match Cli::read(version) {
+    let environment = Environment::process();
+    let (cli, command) = match Cli::read(version, &environment) {
         Ok(read) => read,
         Err(error) => return misused(&error),
     };
-    let environment = Environment::process();
     let format = settings::format_before_profile(&cli.global, &environment);
     match commands::run(cli, &environment, run_server) {
         Ok(code) => ExitCode::from(code),

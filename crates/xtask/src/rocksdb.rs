@@ -298,12 +298,12 @@ mod tests {
 
     #[test]
     fn the_recipe_covers_every_file_that_the_crate_compiles() {
-        let recipe = Recipe::new().unwrap();
+        let recipe = Recipe::new("c++".into()).unwrap();
         assert!(recipe.files.len() > 300, "{}", recipe.files.len());
         for file in &recipe.files {
             assert!(file.is_file(), "{}", file.display());
         }
-        assert_eq!(recipe.name(), Recipe::new().unwrap().name());
+        assert_eq!(recipe.name(), Recipe::new("c++".into()).unwrap().name());
     }
 
     #[test]

@@ -73,9 +73,11 @@ fn following_token_file(session: Session) -> ClientSource {
         let (seen, client) = &mut *current.lock().unwrap_or_else(PoisonError::into_inner);
         let content = Zeroizing::new(fs::read(&path).unwrap_or_default());
         if content != *seen {
-            *seen = content;
             match connect::client(&settings, &Environment::process()) {
-                Ok(new) => *client = new,
+                Ok(new) => {
+                    *client = new;
+                    *seen = content;
+                }
                 Err(error) => report(&format!("the old token stays in use: {error:#}")),
             }
         }

@@ -23,6 +23,7 @@ pub(super) fn routes(plugin: Arc<Plugin>) -> Router {
         .with_state(Arc::new(Readiness { plugin, last_check: Mutex::default() }))
 }
 
+#[expect(clippy::disallowed_methods, reason = "it only limits how often the check runs")]
 async fn ready(State(readiness): State<Arc<Readiness>>) -> (StatusCode, &'static str) {
     let Readiness { plugin, last_check } = &*readiness;
     let mut last_check = last_check.lock().await;
