@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::{KeyId, PrincipalId, limits};
-use strongroom_kmip::{Item, Locate, New, PayloadRoom, Rekey, Step, Version};
+use strongroom_kmip::{AttributeQuery, Item, Locate, New, PayloadRoom, Rekey, Step, Version};
 use strongroom_model::{
     Authenticated, Basis, PrincipalReference, ReadError, RowTable,
     kmip::{self, ObjectView, Update},
@@ -92,10 +92,7 @@ pub async fn perform(
             read(core, caller, operation, None, |basis, by| kmip::check(basis, by, id, usage)).await
         }
         KmipCall::Attributes(id, names) => {
-            read(core, caller, operation, None, |basis, by| {
-                kmip::attributes(basis, by, id, names.as_deref(), version)
-            })
-            .await
+            attributes(core, caller, id, names.as_deref(), version).await
         }
         KmipCall::Locate(locate) => {
             let (is_quick, own) = (locate.name().is_some(), Arc::clone(core));
@@ -121,6 +118,26 @@ pub async fn perform(
             .await
         }
     }
+}
+
+async fn attributes(
+    core: &Arc<Core>,
+    caller: &Caller,
+    id: Option<KeyId>,
+    names: Option<&[String]>,
+    version: Version,
+) -> Result<Vec<Item>, Status> {
+    let mut operation = Operation::KmipGetAttributes;
+    // A denial is recorded for the operation that is named here, and a Digest can need two rights.
+    if names.is_some_and(|names| AttributeQuery { names, version }.names_digest()) {
+        read(core, caller, operation, None, |basis, by| {
+            kmip::attributes(basis, by, id, None, version)
+        })
+        .await?;
+        operation = Operation::KmipGet;
+    }
+    read(core, caller, operation, None, |basis, by| kmip::attributes(basis, by, id, names, version))
+        .await
 }
 
 /// Row ids of objects, of one owner or of all.
