@@ -19,7 +19,7 @@ sh(f"git -C {ROOT} -c safe.directory='*' archive 507bec91 deploy | tar -x; cp -r
 chart_values.check(CHART, "old")
 
 readme = (ROOT / "deploy/helm/strongroom/README.md").read_text().split("```yaml")[1].split("```")[0]
-Path("values.yaml").write_text(with_holders(readme) + ONE_MACHINE + "storage: { className: growing }\napply: { keys: { first: {} } }\n")
+Path("values.yaml").write_text(with_holders(readme) + ONE_MACHINE + "storage: { className: growing }\n")
 start_kubernetes("growing")
 sh("kubectl apply -f -", input="""{"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "growing"},
     "provisioner": "kubernetes.io/no-provisioner", "allowVolumeExpansion": true}""")
@@ -56,12 +56,12 @@ def refused(flags, words):
 
 
 sync("--set-json 'serviceAccounts.roles.shop={\"namespace\": \"a\", \"serviceAccount\": \"b\", \"policies\": []}'")
-sync("--set apply.keys=null,audit.maxSize=")
+sync("--set audit.maxSize=")
 assert "role shop: end its sessions" in hook_logs() and len(kubectl("get jobs -l strongroom/hook-of")["items"]) == 2
 sh("kubectl delete all,configmaps,pdb,networkpolicies,serviceaccounts,roles,rolebindings,secrets,pvc -l app.kubernetes.io/name=strongroom")
 say("helm template alone forms a cluster, and closes a removed role")
 
-sh(f"helm install strongroom old -f values.yaml --set image.tag={VERSION} --wait")
+sh(f"helm install strongroom old -f values.yaml --set image.tag={VERSION},apply.keys.first.rotation_days=365 --wait")
 sh("\n".join(notes("strongroom")) + "\numask 077; age -d -i alice.key -o token administrator-token.age")
 secrets = kept()
 key = strongroom("key describe first")

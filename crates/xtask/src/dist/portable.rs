@@ -37,6 +37,13 @@ pub(super) fn build() -> anyhow::Result<Programs> {
     let bin = toolchain()?;
     let tool = |name: &str| bin.join(format!("{ARCH}-conda-linux-gnu-{name}"));
 
+    // This file only makes programs look for libraries in the compiler's folder.
+    let specs = printed(Command::new(tool("gcc")).arg("-print-file-name=specs"))?;
+    let specs = Path::new(specs.trim());
+    if specs.is_absolute() {
+        fs::remove_file(specs)?;
+    }
+
     // Crates ask for these two as shared libraries. The linker finds scripts under their names first.
     let scripts = bin.with_file_name("static-runtime");
     fs::create_dir_all(&scripts)?;
