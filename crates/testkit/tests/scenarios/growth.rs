@@ -21,6 +21,8 @@ const TABLE_FILES_MAX: usize = 100;
 fn table_files(node: &Node) -> usize {
     let files = files_under(node.data_dir()).unwrap();
     let live = files.iter().filter(|it| !it.starts_with(node.data_dir().join("snapshots")));
+    // While the node checks its state, this folder has a second link to each file.
+    let live = live.filter(|it| !it.starts_with(node.data_dir().join("state/verifying")));
     live.filter(|file| file.extension().is_some_and(|it| it == "sst")).count()
 }
 
