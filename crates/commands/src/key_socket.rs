@@ -12,7 +12,7 @@
 
 use std::{
     io::{self, Write as _},
-    os::{fd::AsFd as _, linux::net::SocketAddrExt as _, unix::net::UnixStream},
+    os::{fd::AsFd as _, unix::net::UnixStream},
     time::Duration,
 };
 
@@ -50,7 +50,7 @@ impl Connection {
             "user {user} gets no secrets here: the socket should have mode 0600"
         );
         let address = self.0.peer_addr()?;
-        let name = address.as_abstract_name().and_then(|name| str::from_utf8(name).ok());
+        let name = crate::abstract_socket::name(&address);
         match name.unwrap_or_default().splitn(3, '/').collect::<Vec<_>>()[..] {
             [_random, found, wanted] if found == kind => Ok(wanted.to_owned()),
             _ => anyhow::bail!(

@@ -12,6 +12,7 @@
 #![allow(clippy::disallowed_methods, reason = "a command line: it reads clocks and draws ids")]
 #![allow(clippy::print_stderr, reason = "warnings and prompts of a command line")]
 
+mod abstract_socket;
 pub mod args;
 mod boot;
 mod bytes;

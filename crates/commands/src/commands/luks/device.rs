@@ -5,10 +5,7 @@
 use std::{
     env, fmt,
     io::{self, Write as _},
-    os::{
-        linux::net::SocketAddrExt as _,
-        unix::net::{SocketAddr, UnixDatagram},
-    },
+    os::unix::net::UnixDatagram,
     path::{Path, PathBuf},
     process::{Command, Output, Stdio},
 };
@@ -63,7 +60,7 @@ impl Device {
     ///
     /// The lock is the abstract name of a socket, because `cryptsetup` locks the file itself.
     pub(super) fn lock(&self) -> anyhow::Result<UnixDatagram> {
-        let name = SocketAddr::from_abstract_name(format!("strongroom-luks/{}", self.uuid()?))?;
+        let name = crate::abstract_socket::address(&format!("strongroom-luks/{}", self.uuid()?))?;
         match UnixDatagram::bind_addr(&name) {
             Err(error) if error.kind() == io::ErrorKind::AddrInUse => {
                 bail!("another command is changing {self}: try again when it has ended")

@@ -1,0 +1,24 @@
+//! Names of Unix sockets that are not in the file system. Only Linux has them.
+
+use std::{io, os::unix::net::SocketAddr};
+
+#[cfg(target_os = "linux")]
+pub(crate) fn address(name: &str) -> io::Result<SocketAddr> {
+    use std::os::linux::net::SocketAddrExt as _;
+    SocketAddr::from_abstract_name(name)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn address(_: &str) -> io::Result<SocketAddr> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "this command needs Linux"))
+}
+
+#[cfg(target_os = "linux")]
+pub(crate) fn name(address: &SocketAddr) -> Option<&str> {
+    str::from_utf8(std::os::linux::net::SocketAddrExt::as_abstract_name(address)?).ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn name(_: &SocketAddr) -> Option<&str> {
+    None
+}
