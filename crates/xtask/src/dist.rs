@@ -133,7 +133,7 @@ impl Release {
         copy(&self.binary, &shared.join("bin/strongroom"), 0o755)?;
         let program = shared.join("bin/strongroom");
         // The packages need no symbols; the build keeps its own copy.
-        steps::run(quiet("strip", &[&program]))?;
+        strip(&program)?;
 
         let mut pages = Command::new(&program);
         steps::run({
@@ -163,7 +163,7 @@ impl Release {
         let folder = self.out.join("client");
         let program = folder.join("bin").join(program::CLIENT);
         copy(&self.client, &program, 0o755)?;
-        steps::run(quiet("strip", &[&program]))?;
+        strip(&program)?;
         for file in ["LICENSE", "THIRD-PARTY.txt"] {
             copy(&shared.join(file), &folder.join(file), 0o644)?;
         }
@@ -182,10 +182,13 @@ impl Release {
     }
 }
 
-fn quiet(program: &str, paths: &[&Path]) -> Command {
-    let mut command = Command::new(program);
-    command.args(paths);
-    command
+/// Leaves a program without symbols as it is: stripping it again would change its bytes.
+fn strip(program: &Path) -> anyhow::Result<()> {
+    let sections = steps::printed(Command::new("readelf").arg("--sections").arg(program))?;
+    if sections.contains(".symtab") {
+        steps::printed(Command::new("strip").arg(program))?;
+    }
+    Ok(())
 }
 
 fn write(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
