@@ -63,7 +63,7 @@ def objects_of(user):
     return json.loads(cluster.run(f"kmip list --user {user} --output json"))["objects"]
 
 
-def survives(name, work):
+def survives(name, work, idle_seconds=0):
     """`work` succeeds without the leader, and after a restart of all nodes. A request that the leader had may fail."""
     work()
     leader = cluster.leader()
@@ -80,8 +80,8 @@ def survives(name, work):
                 time.sleep(0.2)
     say(f"{name}: three rounds within {time.monotonic() - began:.1f} s after the leader was killed; {len(failures)} failed")
     cluster.restart()
-    # The balancer checks each second.
-    time.sleep(2)
+    # The balancer checks each second, and a client may keep its dead connection for `idle_seconds`.
+    time.sleep(2 + idle_seconds)
     work()
 
 
@@ -251,7 +251,7 @@ rgw frontends = beast ssl_endpoint=127.0.0.1:7480 ssl_certificate={here}/pki/nod
         sh(f"rados --pool default.rgw.buckets.data get $(rados --pool default.rgw.buckets.data ls | grep {name}) stored")
         assert (SECRET in Path("stored").read_bytes(), Path("stored").stat().st_size) == (is_clear, 100 * len(SECRET))
     read = "aws s3 cp s3://holiday/first.jpg - | cmp - photo.jpg"
-    survives("Ceph's gateway", lambda: sh(upload + read))
+    survives("Ceph's gateway", lambda: sh(upload + read), idle_seconds=10)
     gateway.kill()
     start("rgw", "radosgw --foreground --name client.rgw")
     until("a new gateway reads the object", lambda: sh(read) == "")
