@@ -128,7 +128,8 @@ async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
         None => {
             let is_stream =
                 path.metadata().is_ok_and(|found| !found.is_file()) || path.starts_with("/dev");
-            ensure!(!is_stream, "--in is not an ordinary file: give --out");
+            let ends_with_pub = path.extension().is_some_and(|end| end == "pub");
+            ensure!(ends_with_pub || !is_stream, "--in is not an ordinary file: give --out");
             (key_file::certificate_path(path), Existing::Replace)
         }
     };
