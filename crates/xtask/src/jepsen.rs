@@ -2,13 +2,19 @@
 
 use std::ffi::{OsStr, OsString};
 
-use crate::program::{self, Build};
+use crate::{
+    prerequisites,
+    program::{self, Build},
+};
 
 /// The program that puts clusters through faults, of `jepsen`.
 pub(crate) const FAULTS: &str = "strongroom-faults";
 
 /// Arguments after the task are passed to the program: `--short`, `--nemesis`, `--help` …
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
+    // Without nftables and libfaketime, runs would use proxies and skip the wrong clocks.
+    prerequisites::ensure_for_tests([].iter())?;
+
     if args.iter().any(|arg| arg == "--release") {
         anyhow::ensure!(
             !args.iter().any(|arg| proves(arg)),
