@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use strongroom_testkit::{
     Caller, Clock, Cluster, Explain as _, Node, StatusExt as _, Who, evidence,
-    fixture::{As, Call, Fixture, Reader, Shell, unpack, uses},
+    fixture::{As, Call, Fixture, Printed, Reader, Shell, unpack, uses},
     wait,
 };
 use strongroom_wire::v1::{
@@ -175,6 +175,7 @@ impl Site {
         let refusal = revoked.access().who_am_i(WhoAmIRequest {}).await.unwrap_err();
         assert_eq!(refusal.reason(), "UNAUTHENTICATED");
         self.opens_the_envelope();
+        self.wait_for_warnings().await;
         self.prints_as_it_did();
     }
 
@@ -194,6 +195,22 @@ impl Site {
         shell.run(&[&decrypt[..], &[envelope.to_str().unwrap()]].concat()).unwrap();
         let text = fs::read(self.cluster.folder().join("text")).unwrap();
         assert!(text == Fixture::envelope_text(), "another text");
+    }
+
+    /// Waits until `status` has a warning, if it had one then. A node looks for their causes only
+    /// every five seconds, and can't see all of them while it is sealed.
+    async fn wait_for_warnings(&self) {
+        let warns = |it: &Printed| it.output.pointer("/nodes/0/status/warnings/0").is_some();
+        if !self.fixture.printed.iter().any(|(_, then)| warns(then)) {
+            return;
+        }
+        let shell = Shell::new(&self.cluster, self.fixture.token(As::Administrator));
+        let shown = wait::until("`status` has a warning", PATIENCE, || async {
+            let now = shell.print(&["status"])?;
+            anyhow::ensure!(warns(&now), "{}", now.output);
+            Ok(())
+        });
+        shown.await.unwrap();
     }
 
     /// Scripts from that time find the fields that they read.
