@@ -27,7 +27,7 @@ pub(crate) struct EarlierProgram {
     pub(crate) variable: &'static str,
 }
 
-/// Runs the long test `upgrade` from any commit.
+/// Runs the rolling upgrade of the long test `upgrade`, from any commit.
 pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let commit = match args {
         [] => FIRST,
@@ -35,7 +35,9 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         _ => bail!(USAGE),
     };
     let long = long::named(long::UPGRADE).into_iter().collect();
-    Selection { long, earlier: Some(commit), ..Selection::default() }.run()
+    // Its other scenario needs users and policies, which the first releases don't have.
+    let other = &["upgrades::a_cluster_of_an_earlier".into()];
+    Selection { long, other, earlier: Some(commit), ..Selection::default() }.run()
 }
 
 /// Builds the program of `commit` in a clone. It gets today's profiles, and so shares the compiled
