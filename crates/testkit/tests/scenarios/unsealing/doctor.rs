@@ -97,7 +97,19 @@ async fn the_doctor_says_what_to_do_and_a_bundle_has_no_secret() {
 impl Site {
     /// Makes the nodes handle every kind of secret.
     async fn restarts_and_uses(&self, tenant: &strongroom_testkit::Tenant) {
-        self.cluster.node(3).restart().await.unwrap();
+        // At the level `trace`, a node logs only that it misses a member. A quick restart can go unnoticed.
+        self.cluster.node(3).kill().unwrap();
+        let has_noticed = || async {
+            anyhow::ensure!(
+                self.cluster.node(1).log()?.contains("TRACE"),
+                "node 1 has logged nothing"
+            );
+            Ok(())
+        };
+        strongroom_testkit::wait::until("a trace", Duration::from_secs(30), has_noticed)
+            .await
+            .unwrap();
+        self.cluster.node(3).start().await.unwrap();
         self.serves().await;
         self.says("share verify --share-file share-2", 0, "");
         let user = self.cluster.node(1).caller().with_token(&tenant.user);
