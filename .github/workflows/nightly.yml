@@ -21,14 +21,22 @@ jobs:
           - simulate fuzz
           - jepsen
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
           # Tests of upgrades build earlier commits.
           fetch-depth: 0
       - uses: ./.github/actions/setup
+      # The dependencies that CI has built.
+      - uses: actions/cache/restore@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
+        with:
+          path: |
+            ~/.cargo/registry
+            ~/.cargo/strongroom-build
+          key: build-${{ runner.arch }}-
+          restore-keys: build-${{ runner.arch }}-
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask release-check --only ${{ matrix.steps }}
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         if: failure()
         with:
           name: logs-${{ strategy.job-index }}

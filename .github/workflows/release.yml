@@ -7,37 +7,42 @@ on:
 permissions:
   contents: read
 
+# Actions are pinned by hash, because they can see the signing key or change what it signs. For the same
+# reason, packages are built without a cache.
 jobs:
+  test:
+    uses: ./.github/workflows/ci.yml
+
   dist:
     strategy:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
       # Builds the packages, and runs a cluster from them.
       - run: sudo --preserve-env env "PATH=$PATH" cargo xtask deploy packages
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.runner }}
           path: target/dist
 
   publish:
-    needs: dist
+    needs: [test, dist]
     runs-on: ubuntu-24.04
     environment: release
     permissions:
       contents: write
       packages: write
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
       - uses: ./.github/actions/setup
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@634f93cb2916e3fdff6788551b99b062d0335ce0 # v5.0.0
         with:
           path: target/built
       - run: docker login ghcr.io --username "$GITHUB_ACTOR" --password-stdin <<<"$GH_TOKEN"

@@ -3,7 +3,7 @@ description: Installs Rust and micromamba, and makes room. `cargo xtask` install
 runs:
   using: composite
   steps:
-    - uses: mamba-org/setup-micromamba@v2
+    - uses: mamba-org/setup-micromamba@f457c30a868e4760d3a6fcea5f25dc655b8edf39 # v3
       with:
         init-shell: none
     - shell: bash

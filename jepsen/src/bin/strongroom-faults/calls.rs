@@ -287,6 +287,7 @@ impl Scribe {
                 principal_name: name.to_owned(),
                 role: role.into(),
                 ttl_seconds: 0,
+                ..Default::default()
             };
             let request = request_with_id(id, request);
             let answer = caller.access().create_token(request).await?.into_inner();

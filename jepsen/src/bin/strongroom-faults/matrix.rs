@@ -66,6 +66,12 @@ enum Outcome {
     Broken(String),
 }
 
+impl Outcome {
+    fn has_passed(&self) -> bool {
+        matches!(self, Self::Ran(ran) if ran.ending == Ending::Passed)
+    }
+}
+
 struct Ran {
     ending: Ending,
     network: String,
@@ -74,7 +80,7 @@ struct Ran {
     laws_held: usize,
 }
 
-/// Runs the full matrix. True if every run passed or is not possible on this machine.
+/// Runs the full matrix. True if every run passed. One that is not possible on this machine did not.
 ///
 /// # Errors
 ///
@@ -110,11 +116,11 @@ pub(crate) async fn run(
         write(&origin::checkout().join(FILE), &head, &rows, orders.len())?;
     }
     println!("\nresults: {FILE}");
-    Ok(rows.iter().all(|row| match &row.outcome {
-        Outcome::Ran(ran) => ran.ending == Ending::Passed,
-        Outcome::Skipped(_) => true,
-        Outcome::Broken(_) => false,
-    }))
+    let skipped = rows.iter().filter(|row| matches!(row.outcome, Outcome::Skipped(_))).count();
+    if skipped > 0 {
+        println!("{skipped} of {} runs were skipped, so the matrix has not passed", rows.len());
+    }
+    Ok(rows.iter().all(|row| row.outcome.has_passed()))
 }
 
 /// The runs, in order.
@@ -312,6 +318,11 @@ mod tests {
                 assert!(schedule.faults.iter().any(|of| of.kind == *kind), "{}", order.name);
             }
         }
+    }
+
+    #[test]
+    fn a_skipped_run_has_not_passed() {
+        assert!(!Outcome::Skipped("no disk".to_owned()).has_passed());
     }
 
     #[test]
