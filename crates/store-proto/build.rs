@@ -32,6 +32,9 @@ const REDACTED: &[&str] = &[
     "strongroom.store.v1.Tag",
 ];
 
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");
+
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     let package = root.join("strongroom/store/v1");

@@ -29,3 +29,6 @@ pub mod schedule;
 pub mod value;
 pub mod verdict;
 pub mod wgl;
+
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");

@@ -25,3 +25,6 @@ pub use object::{AttributeQuery, Object, Rekey, State};
 pub use request::{Edit, Locate, New, Request, Step, code};
 pub use tag::Tag;
 pub use ttlv::{HEAD_BYTES, Item, MESSAGE_BYTES_MAX, Value};
+
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");

@@ -33,3 +33,6 @@ fn strings(parts: &[&[u8]]) -> Vec<u8> {
     let len = |part: &[u8]| u32::try_from(part.len()).expect("messages are limited").to_be_bytes();
     parts.iter().flat_map(|part| len(part).into_iter().chain(part.iter().copied())).collect()
 }
+
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");

@@ -11,18 +11,15 @@ use crate::{
 };
 
 /// Programs that the script needs, and their packages.
-const PROGRAMS: [(&str, &str); 4] = [
-    ("mmdebstrap", "mmdebstrap"),
-    ("qemu-system-x86_64", "qemu-system-x86"),
-    ("cryptsetup", "cryptsetup-bin"),
-    ("jq", "jq"),
-];
+const PROGRAMS: [(&str, &str); 3] =
+    [("qemu-system-x86_64", "qemu-system-x86"), ("cryptsetup", "cryptsetup-bin"), ("jq", "jq")];
 
 pub(crate) fn run() -> anyhow::Result<bool> {
     ensure!(prerequisites::is_root(), "this task installs a system into a folder: run it as root");
     prerequisites::ensure_programs(&PROGRAMS)?;
-    prerequisites::ensure()?;
-    if !dist::pack("build", build_tests)? {
+    prerequisites::ensure_mmdebstrap()?;
+    prerequisites::ensure_for_release()?;
+    if !dist::pack("build", || Ok(build_tests()?.programs))? {
         return Ok(false);
     }
     let mut steps = Steps::new();

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
-use crate::{rocksdb, root};
+use crate::{jobs, rocksdb, root};
 
 /// Builds with the features that tests need, without building the tests: `--examples` makes cargo
 /// include development dependencies when it unifies features, and there are no examples.
@@ -43,7 +43,11 @@ pub(crate) fn cargo<S: AsRef<OsStr>>(args: impl IntoIterator<Item = S>) -> Comma
 
 /// Prepares a command that is cargo, or starts it.
 pub(crate) fn in_checkout(command: &mut Command) -> &mut Command {
-    rocksdb::forget_inherited(command);
+    if env::var_os("CARGO_BUILD_JOBS").is_none()
+        && let Some(jobs) = jobs::limit()
+    {
+        command.env("CARGO_BUILD_JOBS", jobs.to_string());
+    }
     // Cargo set these for this program. Build scripts that read them would run again whenever a
     // plain cargo command follows a task.
     let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -63,13 +67,13 @@ pub(crate) fn build_directory() -> anyhow::Result<PathBuf> {
     Ok(folder.context("cargo names no build directory")?.into())
 }
 
-/// Builds all tests, and the programs that they start; returns the programs by name.
+/// Builds all tests, and the programs that they start.
 ///
 /// # Errors
 ///
 /// When the build fails; cargo has said why.
-pub(crate) fn build_tests() -> anyhow::Result<BTreeMap<String, PathBuf>> {
-    build(cargo(["test", "--workspace", "--no-run", MESSAGES]))
+pub(crate) fn build_tests() -> anyhow::Result<Built> {
+    run_build(cargo(["test", "--workspace", "--no-run", MESSAGES]))
 }
 
 /// Builds these programs and their dependencies in a profile; returns them by name.
@@ -101,19 +105,41 @@ pub(crate) fn build_planted() -> anyhow::Result<BTreeMap<String, PathBuf>> {
 }
 
 /// Runs a build that prints [`MESSAGES`]; returns its programs by name.
-pub(crate) fn build(mut command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
+pub(crate) fn build(command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
+    Ok(run_build(command)?.programs)
+}
+
+/// What a build has made.
+#[derive(Default)]
+pub(crate) struct Built {
+    /// By name.
+    pub(crate) programs: BTreeMap<String, PathBuf>,
+    /// The library that `storage` has supplied, if it did.
+    pub(crate) rocksdb: Option<PathBuf>,
+}
+
+fn run_build(mut command: Command) -> anyhow::Result<Built> {
     let mut child = command.stdout(Stdio::piped()).spawn().context("can't start cargo")?;
     let stdout = child.stdout.take().expect("standard output is piped");
-    let mut programs = BTreeMap::new();
+    let mut built = Built::default();
     for line in BufReader::new(stdout).lines() {
         let line = line.context("can't read cargo's messages")?;
-        programs.extend(program(&line));
+        built.programs.extend(program(&line));
+        built.rocksdb = built.rocksdb.or_else(|| rocksdb_library(&line));
     }
     let status = child.wait().context("cargo can't be waited for")?;
     if !status.success() {
         bail!("the build failed ({status})");
     }
-    Ok(programs)
+    Ok(built)
+}
+
+/// The RocksDB library, if the message is about the build script that has supplied it.
+fn rocksdb_library(line: &str) -> Option<PathBuf> {
+    let message: Value = serde_json::from_str(line).ok()?;
+    let library = PathBuf::from(message.get("out_dir")?.as_str()?).join(rocksdb::LIBRARY);
+    (message["package_id"].as_str()?.contains("strongroom-storage") && library.is_file())
+        .then_some(library)
 }
 
 /// The program that one of cargo's messages is about, if any. A test is none.

@@ -20,6 +20,8 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     let mut steps = Steps::new();
     steps.step("formatting", || run_cargo(&["fmt", "--all", "--check"]));
     steps.step("crate graph", graph::check);
+    steps.step("guards against other checkouts", crate::guards::check);
+    steps.step("shipped and tested features", crate::features::check);
     steps.step("lints", || steps::run(with_clippy(&["check", "--workspace", "--all-targets"])));
     match tools::RUFF.ensure() {
         Ok(()) => {

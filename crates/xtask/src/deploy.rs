@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use anyhow::{Context as _, ensure};
 
 use crate::{
-    cargo::{build_directory, build_tests, in_checkout},
+    cargo::{build_tests, in_checkout},
     dist, prerequisites, root,
     steps::{self, Steps},
     tools::{self, Tool},
@@ -16,7 +16,7 @@ type Programs = &'static [(&'static str, &'static str)];
 
 const ALWAYS: Programs = &[("python3", "python3"), ("nft", "nftables")];
 const DOCKER: Programs = &[("dockerd", "docker.io")];
-const SYSTEMD: Programs = &[("mmdebstrap", "mmdebstrap"), ("systemd-nspawn", "systemd-container")];
+const SYSTEMD: Programs = &[("systemd-nspawn", "systemd-container")];
 const PODS: Programs = &[
     ("containerd", "containerd"),
     ("iptables", "iptables"),
@@ -75,8 +75,8 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     } else if needs_release {
         dist::run(&[])?
     } else {
-        prerequisites::ensure()?;
-        dist::pack("build", build_tests)?
+        prerequisites::ensure_for_release()?;
+        dist::pack("build", || Ok(build_tests()?.programs))?
     };
     if needs_release {
         // The tests themselves have no network.
@@ -90,12 +90,15 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     for (name, programs, needed) in tests {
         steps.step(name, || {
             prerequisites::ensure_programs(&[ALWAYS, programs].concat())?;
+            if *programs == SYSTEMD {
+                prerequisites::ensure_mmdebstrap()?;
+            }
             needed.iter().try_for_each(Tool::ensure)?;
             let mut test = std::process::Command::new("python3");
             in_checkout(&mut test).arg("-B").arg(
                 root().join(format!("crates/testkit/tests/deploy/{}.py", name.replace('-', "_"))),
             );
-            test.env("STRONGROOM_TOOLS", build_directory()?.join("tools"));
+            test.env("STRONGROOM_TOOLS", tools::folder()?);
             test.env("STRONGROOM_XTASK", std::env::current_exe()?);
             steps::run(test)
         });

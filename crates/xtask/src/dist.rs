@@ -51,14 +51,14 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     let words: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).collect();
     let names = [program::SERVER, program::CLIENT];
     let native = |profile| {
-        prerequisites::ensure()?;
+        prerequisites::ensure_for_release()?;
         pack(&format!("build with the profile {profile}"), || build_in_profile(&names, profile))
     };
     match words[..] {
         [] | ["--profile", "release"] | ["--no-pgo"]
             if prerequisites::works("micromamba".as_ref()) =>
         {
-            prerequisites::ensure_packages()?;
+            prerequisites::ensure_for_release()?;
             let build = if words == ["--no-pgo"] { portable::build } else { pgo::build };
             pack("build portable programs", build)
         }

@@ -16,6 +16,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         "a release has one fixture, named after its version: run `cargo xtask fixture` for {VERSION}"
     );
     ensure!(git(&["status", "--porcelain"])?.is_empty(), "commit your changes first");
+    crate::prerequisites::ensure_for_release()?;
     let source = git(&["rev-parse", "HEAD"])?;
     let args = [VERSION.into(), "--source".into(), source.into()];
     become_one("strongroom-fixture", &[], &args)

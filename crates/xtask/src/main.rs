@@ -21,10 +21,13 @@ mod demo;
 mod deploy;
 mod dist;
 mod examples;
+mod features;
 mod fixture;
 mod fuzz;
 mod graph;
+mod guards;
 mod jepsen;
+mod jobs;
 mod macos;
 mod prerequisites;
 mod program;
@@ -53,8 +56,8 @@ Project tasks.
 Usage: cargo xtask <task>
 
 Tasks:
-  check          checks formatting, lints, documentation, crate graph, public items of the
-                 client, licences and advisories; changes no files
+  check          checks formatting, lints, documentation, crate graph, shipped features,
+                 public items of the client, licences and advisories; changes no files
   fix            formats the code, and applies the fixes that the linter suggests
   test           builds everything, then runs the quick tests and a short fault test
   test NAME      runs a long test (--list names them), or the tests with NAME in their names;

@@ -1,6 +1,6 @@
 //! System packages that a build needs: a C++ compiler and make for RocksDB, and libclang for its
 //! bindings. Missing ones are installed if possible. So are the programs that tests compare the
-//! project with. RocksDB itself is compiled here, too.
+//! project with.
 
 use std::{
     env,
@@ -44,11 +44,20 @@ const RSYSLOG_TLS: &str = "/usr/share/doc/rsyslog-gnutls";
 /// When something is missing and can't be installed from here.
 pub(crate) fn ensure() -> anyhow::Result<()> {
     ensure_packages()?;
-    rocksdb::ensure();
-    Ok(())
+    rocksdb::install_prebuilt()
 }
 
-pub(crate) fn ensure_packages() -> anyhow::Result<()> {
+/// The same for a build that is packed, or whose data is kept: it must have our own RocksDB.
+///
+/// # Errors
+///
+/// As for [`ensure`].
+pub(crate) fn ensure_for_release() -> anyhow::Result<()> {
+    ensure_packages()?;
+    rocksdb::require_own_build()
+}
+
+fn ensure_packages() -> anyhow::Result<()> {
     let missing = missing();
     if missing.is_empty() {
         return Ok(());
@@ -86,6 +95,7 @@ pub(crate) enum Program {
     Go,
     /// The SDK of AWS for Go.
     GoSdk,
+    Helm,
     Minio,
     NodeJs,
     OpenTofu,
@@ -152,6 +162,7 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
     }
     let tools = [
         (Program::NodeJs, tools::NODE_JS),
+        (Program::Helm, tools::HELM),
         (Program::Sops, tools::SOPS),
         (Program::Minio, tools::MINIO),
         (Program::Unsealers, tools::AGE),
@@ -175,6 +186,18 @@ pub(crate) fn ensure_programs(programs: &[(&str, &str)]) -> anyhow::Result<()> {
     if packages.is_empty() { Ok(()) } else { install(&packages) }
 }
 
+/// Installs `mmdebstrap`, and the keys with which it checks Debian's packages. Ubuntu lacks those.
+///
+/// # Errors
+///
+/// As for [`ensure`].
+pub(crate) fn ensure_mmdebstrap() -> anyhow::Result<()> {
+    if !Path::new("/usr/share/keyrings/debian-archive-keyring.gpg").exists() {
+        install(&["debian-archive-keyring"])?;
+    }
+    ensure_programs(&[("mmdebstrap", "mmdebstrap")])
+}
+
 /// What is missing, in words.
 fn missing() -> Vec<&'static str> {
     let mut missing = Vec::new();
@@ -191,7 +214,7 @@ fn missing() -> Vec<&'static str> {
 }
 
 /// The C++ compiler: the one that `CXX` names, or one under a usual name.
-pub(crate) fn cpp_compiler() -> Option<PathBuf> {
+fn cpp_compiler() -> Option<PathBuf> {
     let named = env::var_os("CXX").into_iter();
     let mut compilers = named.chain(["c++", "g++", "clang++"].map(Into::into));
     compilers.find(|compiler| works(compiler)).map(PathBuf::from)

@@ -60,6 +60,9 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     }
     fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
 
+    if !chosen.is_empty() {
+        crate::prerequisites::ensure_for_release()?;
+    }
     for step in chosen.iter().filter(|step| !step.has_passed()) {
         println!("==> cargo xtask {} (log: {})", step.task, step.log.display());
         let mut command = cargo(["xtask"]);

@@ -9,7 +9,6 @@ pub(crate) mod long;
 mod skips;
 
 use std::{
-    collections::BTreeMap,
     ffi::OsString,
     path::{Path, PathBuf},
     process::Command,
@@ -20,7 +19,7 @@ use anyhow::{Context as _, bail};
 
 use self::{long::LongTest, skips::Skips};
 use crate::{
-    cargo::{build_tests, cargo},
+    cargo::{Built, build_in_profile, build_tests, cargo},
     jepsen, prerequisites, program,
     steps::{self, Steps},
     tools, upgrade,
@@ -54,6 +53,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
             let seconds = seconds.parse().context("--spent takes a number of seconds")?;
             return budget::run(Duration::from_secs(seconds));
         }
+        ["--setup-script"] => return setup_script().map(|()| true),
         ["--affected"] => return affected::print().map(|()| true),
         ["--list"] => {
             long::ALL.iter().for_each(|it| println!("{:<18}{}", it.name, it.tests.join(" ")));
@@ -71,6 +71,18 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     selection.run()
 }
 
+/// Gives the scenarios of a plain `cargo nextest run` the present program. Cargo would not build it for
+/// a selection such as `--test scenarios`.
+fn setup_script() -> anyhow::Result<()> {
+    if std::env::var_os("STRONGROOM_BIN").is_some() {
+        return Ok(());
+    }
+    let variables = std::env::var_os("NEXTEST_ENV").context("only nextest runs this")?;
+    let programs = build_in_profile(&[program::SERVER], "dev")?;
+    let server = program::find(&programs, program::SERVER)?;
+    Ok(std::fs::write(variables, format!("STRONGROOM_BIN={}\n", server.display()))?)
+}
+
 /// Takes the pictures of the documentation anew, while the console is tested.
 pub(crate) fn pictures() -> anyhow::Result<bool> {
     let long = long::named("console").into_iter().collect();
@@ -82,16 +94,18 @@ impl Selection<'_> {
     pub(crate) fn run(&self) -> anyhow::Result<bool> {
         prerequisites::ensure_for_tests(self.long.iter().flat_map(|long| long.needs))?;
         tools::NEXTEST.ensure()?;
-        let (mut steps, mut programs) = (Steps::new(), BTreeMap::new());
-        if !steps.step("build", || build_tests().map(|built| programs = built)) {
+        let mut steps = Steps::new();
+        let mut built = Built::default();
+        if !steps.step("build", || build_tests().map(|result| built = result)) {
             return Ok(steps.finish());
         }
+        let Built { programs, rocksdb } = built;
         let server = program::find(&programs, program::SERVER)?;
         let mut runner = self.runner(&server)?;
         for earlier in self.long.iter().filter_map(|long| long.earlier_program()) {
             let commit = self.earlier.unwrap_or(earlier.commit);
             steps.step(&format!("build the program of {commit}"), || {
-                runner.env(earlier.variable, upgrade::build(commit)?);
+                runner.env(earlier.variable, upgrade::build(commit, rocksdb.as_deref())?);
                 Ok(())
             });
         }
@@ -115,7 +129,9 @@ impl Selection<'_> {
     fn runner(&self, server: &Path) -> anyhow::Result<Command> {
         let cores = std::thread::available_parallelism().context("the number of processors")?;
         let mut runner = tools::NEXTEST.command()?;
-        runner.args(["nextest", "run", "--workspace"]).env("STRONGROOM_BIN", server);
+        runner
+            .args(["nextest", "run", "--workspace", "--ignore-default-filter"])
+            .env("STRONGROOM_BIN", server);
         if std::env::var_os("NEXTEST_TEST_THREADS").is_none() {
             runner.env("NEXTEST_TEST_THREADS", (2 * cores.get()).min(PROCESSES_MAX).to_string());
         }

@@ -44,6 +44,8 @@ pub(crate) const OPENTOFU: Tool = Tool {
     version: "1.8.0",
     source: Source::CondaForge(&["opentofu", "terraform-provider-aws>=6.46"]),
 };
+pub(crate) const HELM: Tool =
+    Tool { program: "helm", version: "3.14.0", source: Source::CondaForge(&["kubernetes-helm"]) };
 pub(crate) const AGE: Tool =
     Tool { program: "age", version: "1.3.0", source: Source::CondaForge(&["age"]) };
 pub(crate) const COMPOSE: Tool = Tool {
@@ -142,19 +144,22 @@ impl Tool {
     }
 }
 
+/// The folder in which tools are installed. It is created if it is missing.
 pub(crate) fn folder() -> anyhow::Result<PathBuf> {
     // Tests of deployments call this program where cargo can't run.
-    match env::var_os("STRONGROOM_TOOLS") {
-        Some(folder) => Ok(folder.into()),
-        None => Ok(build_directory()?.join("tools")),
-    }
+    let folder = match env::var_os("STRONGROOM_TOOLS") {
+        Some(folder) => folder.into(),
+        None => build_directory()?.join("tools"),
+    };
+    std::fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
+    Ok(folder)
 }
 
 /// The `PATH` of a tool, with those that were installed here first. No other tool gets Ruff's folder: it has a
 /// Python of its own, which tests would take for the machine's.
 fn path(tool: &Tool) -> anyhow::Result<OsString> {
     let folder = folder()?;
-    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU, &AGE]
+    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU, &AGE, &HELM]
         .map(|tool| folder.join(tool.program).join("bin"));
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = own.into_iter().filter(|folder| folder.is_dir());

@@ -1,6 +1,11 @@
 //! `upgrade`: upgrades a cluster of an earlier release under load.
 
-use std::{ffi::OsString, fs, os::unix::fs::PermissionsExt as _, path::PathBuf};
+use std::{
+    ffi::OsString,
+    fs,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context as _, bail};
 
@@ -11,11 +16,20 @@ use crate::{
 };
 
 const USAGE: &str = "usage: cargo xtask upgrade [COMMIT] (default: the first release)";
+/// Calls the compiler for the crates of an earlier release, and has them link our RocksDB. If they got it
+/// by `ROCKSDB_LIB_DIR`, cargo would afterwards compile our own crates again.
+const WRAPPER: &str = r#"#!/bin/sh
+[ -z "$LENT_ROCKSDB" ] || exec "$@" -L "native=$LENT_ROCKSDB" -l static:-bundle=rocksdb
+exec "$@"
+"#;
 /// The first commit that counts as released.
 const FIRST: &str = "7223759";
 /// The latest one.
 pub(crate) const LATEST: EarlierProgram =
-    EarlierProgram { commit: "507bec91", variable: "STRONGROOM_EARLIER_PROGRAM" };
+    EarlierProgram { commit: "83f3dfea", variable: "STRONGROOM_EARLIER_PROGRAM" };
+/// The last release without IAM permissions.
+pub(crate) const RELEASE_0_9: EarlierProgram =
+    EarlierProgram { commit: "507bec91", variable: "STRONGROOM_PROGRAM_0_9" };
 /// The last release without strict permissions.
 pub(crate) const RELEASE_0_8: EarlierProgram =
     EarlierProgram { commit: "259c8e8", variable: "STRONGROOM_PROGRAM_0_8" };
@@ -35,14 +49,12 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         _ => bail!(USAGE),
     };
     let long = long::named(long::UPGRADE).into_iter().collect();
-    // Its other scenario needs users and policies, which the first releases don't have.
-    let other = &["upgrades::a_cluster_of_an_earlier".into()];
-    Selection { long, other, earlier: Some(commit), ..Selection::default() }.run()
+    Selection { long, earlier: Some(commit), ..Selection::default() }.run()
 }
 
 /// Builds the program of `commit` in a clone. It gets today's profiles, and so shares the compiled
-/// dependencies.
-pub(crate) fn build(commit: &str) -> anyhow::Result<PathBuf> {
+/// dependencies. `library` is the RocksDB of this checkout, unless the user has supplied one.
+pub(crate) fn build(commit: &str, library: Option<&Path>) -> anyhow::Result<PathBuf> {
     let commit = git(&["rev-parse", "--verify", "--short=12", &format!("{commit}^{{commit}}")])?;
     // Outside of this checkout: below it, cargo would merge the flags of both.
     let build_directory = build_directory()?;
@@ -63,13 +75,19 @@ pub(crate) fn build(commit: &str) -> anyhow::Result<PathBuf> {
 
     // Both checkouts have crates of the same names. Cargo keeps them apart by the path of a wrapper.
     let wrapper = place.join("rustc-wrapper");
-    fs::write(&wrapper, "#!/bin/sh\nexec \"$@\"\n")?;
+    fs::write(&wrapper, WRAPPER)?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
     let mut build = cargo(["build", "--workspace", "--examples", "--bin", "strongroom"]);
     build.arg("--target-dir").arg(place.join("target")).current_dir(&place);
     build.env("RUSTC_WORKSPACE_WRAPPER", wrapper).env("CARGO_INCREMENTAL", "0");
     build.env("CARGO_BUILD_BUILD_DIR", &build_directory);
-    rocksdb::lend(&mut build, &place);
+    if let Some(folder) = library.and_then(Path::parent) {
+        if rocksdb::locked_version(&place) == rocksdb::locked_version(&root()) {
+            build.env("LENT_ROCKSDB", folder);
+        } else {
+            build.env_remove("ROCKSDB_LIB_DIR");
+        }
+    }
     steps::run(build)?;
     Ok(program)
 }

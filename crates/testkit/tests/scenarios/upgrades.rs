@@ -9,13 +9,17 @@ use crate::no_failed_calls::Callers;
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The program of an earlier release. `cargo xtask test upgrade` builds it and sets this.
 pub(crate) const EARLIER: &str = "STRONGROOM_EARLIER_PROGRAM";
+/// The same for the release 0.9.0, and `cargo xtask test upgrade-0.9`.
+pub(crate) const RELEASE_0_9: &str = "STRONGROOM_PROGRAM_0_9";
 /// The same for the release 0.8.0, and `cargo xtask test upgrade-0.8`.
 pub(crate) const RELEASE_0_8: &str = "STRONGROOM_PROGRAM_0_8";
 
 pub(crate) fn earlier(variable: &str) -> Option<OsString> {
     let program = std::env::var_os(variable);
     if program.is_none() {
-        skip("`cargo xtask test upgrade upgrade-0.8` builds the programs of earlier releases");
+        skip(
+            "`cargo xtask test upgrade upgrade-0.9 upgrade-0.8` builds the programs of earlier releases",
+        );
     }
     program
 }
@@ -23,6 +27,11 @@ pub(crate) fn earlier(variable: &str) -> Option<OsString> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_of_an_earlier_release_is_upgraded_node_by_node_without_a_failed_call() {
     upgrade_under_load(EARLIER).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_of_0_9_is_upgraded_node_by_node_without_a_failed_call() {
+    upgrade_under_load(RELEASE_0_9).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -13,7 +13,6 @@ use serde_json::json;
 use super::Programs;
 use crate::{
     cargo::{self, MESSAGES},
-    rocksdb,
     steps::printed,
     tools,
 };
@@ -64,7 +63,6 @@ pub(super) fn cargo_build(more_flags: &[&str]) -> anyhow::Result<Command> {
     build.args(["--package=strongroom-cli", "--package=strongroom-ctl"]);
     build.arg(format!("--config=target.{target}.rustflags={flags}")).env_remove("RUSTFLAGS");
     build.env("CC", tool("gcc")).env("CXX", tool("g++")).env("AR", tool("ar"));
-    build.env("ROCKSDB_LIB_DIR", rocksdb::library_of(tool("g++"))?).env("ROCKSDB_STATIC", "1");
     Ok(build)
 }
 

@@ -18,6 +18,7 @@ impl LongTest {
     pub(crate) fn earlier_program(&self) -> Option<EarlierProgram> {
         match self.name {
             UPGRADE => Some(upgrade::LATEST),
+            UPGRADE_0_9 => Some(upgrade::RELEASE_0_9),
             UPGRADE_0_8 => Some(upgrade::RELEASE_0_8),
             _ => None,
         }
@@ -26,11 +27,16 @@ impl LongTest {
 
 /// The long tests that need the program of an earlier release.
 pub(crate) const UPGRADE: &str = "upgrade";
+const UPGRADE_0_9: &str = "upgrade-0.9";
 const UPGRADE_0_8: &str = "upgrade-0.8";
 
 /// `CONTRIBUTING.md` says when to run each. None should take much more than five minutes.
 pub(crate) const ALL: &[LongTest] = &[
-    LongTest { name: "alerts", tests: &["alerts::alerts_fire"], needs: &[] },
+    LongTest {
+        name: "alerts",
+        tests: &["alerts::alerts_fire", "alerts::chart::"],
+        needs: &[Program::Helm],
+    },
     LongTest {
         name: "audit",
         tests: &[
@@ -163,9 +169,10 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[Program::Unsealers],
     },
+    LongTest { name: UPGRADE, tests: &["upgrades::a_cluster_of_an_earlier"], needs: &[] },
     LongTest {
-        name: UPGRADE,
-        tests: &["upgrades::a_cluster_of_an_earlier", "rights::iam_upgrade::"],
+        name: UPGRADE_0_9,
+        tests: &["upgrades::a_cluster_of_0_9", "rights::iam_upgrade::"],
         needs: &[],
     },
     LongTest {
@@ -187,4 +194,21 @@ pub(crate) fn named(name: &str) -> Option<&'static LongTest> {
 pub(crate) fn filter<'a>(groups: impl IntoIterator<Item = &'a LongTest>) -> String {
     let tests: Vec<_> = groups.into_iter().flat_map(|long| long.tests).copied().collect();
     if tests.is_empty() { "none()".to_owned() } else { format!("test(/^({})/)", tests.join("|")) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_nextest_leaves_out_exactly_the_long_tests() {
+        let lines: Vec<_> = ALL
+            .iter()
+            .flat_map(|long| long.tests)
+            .map(|test| format!("  test(/^{test}/)"))
+            .collect();
+        let wanted = format!("default-filter = \"\"\"not (\n{}\n)\"\"\"\n", lines.join(" |\n"));
+        let settings = std::fs::read_to_string(crate::root().join(".config/nextest.toml")).unwrap();
+        assert!(settings.contains(&wanted), ".config/nextest.toml needs:\n{wanted}");
+    }
 }

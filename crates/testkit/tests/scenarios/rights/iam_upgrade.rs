@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use strongroom_policy::Action;
 
 use super::*;
-use crate::upgrades::{EARLIER, earlier};
+use crate::upgrades::{RELEASE_0_9, earlier};
 
 fn policies() -> Vec<Value> {
     let users = arn("user/*");
@@ -70,7 +70,7 @@ fn simulation(user: &str, actions: &[&str], key: &str) -> Value {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_decision_stays_the_same_until_iam_permissions_are_turned_on() {
-    let Some(program) = earlier(EARLIER) else { return };
+    let Some(program) = earlier(RELEASE_0_9) else { return };
     let builder = Cluster::builder("iam-upgrade").nodes(1).fixed_ports().program(program.into());
     let site = Site::on(builder.serving().await.unwrap());
     let key = site.key(json!({})).await;

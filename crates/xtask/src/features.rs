@@ -1,0 +1,110 @@
+//! Compares the features of the crates that we ship with those that the tests run on.
+//!
+//! Cargo unifies features over all that it builds. So a dependency of tests can turn on a feature of a
+//! shipped crate, and then the tests pass on other code than users get.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::ensure;
+
+use crate::{cargo::cargo, steps::printed};
+
+/// A crate, the features that only tests have, and why that changes nothing that we use.
+const ONLY_IN_TESTS: &[(&str, &str, &str)] = &[
+    ("hyper-rustls", "native-tokio rustls-native-certs", "a further way to build a connector"),
+    (
+        "nix",
+        "default feature fs ioctl memoffset mount poll process socket uio user",
+        "wrappers of further system calls",
+    ),
+    (
+        "regex-syntax",
+        "default unicode unicode-age unicode-bool unicode-case unicode-gencat unicode-script unicode-segment",
+        "further classes of characters; only the log filter takes patterns from users",
+    ),
+    ("serde_json", "unbounded_depth", "a method that we don't call; the limit stays"),
+    ("serde_spanned", "default", "only names features that are on"),
+    ("similar", "inline", "a further kind of diff"),
+    ("tokio", "test-util", "a clock that a test can pause"),
+    ("toml_datetime", "default", "only names features that are on"),
+    ("toml_parser", "default", "only names features that are on"),
+    ("toml_writer", "default", "only names features that are on"),
+    ("uuid", "default", "only names features that are on"),
+    ("zerocopy", "derive zerocopy-derive", "macros"),
+];
+
+/// Pairs of a crate with its version, such as `rustls v0.23.46`, and its features.
+type Features = BTreeMap<String, BTreeSet<String>>;
+
+/// # Errors
+///
+/// Names each difference that [`ONLY_IN_TESTS`] lacks, and each entry that is no difference.
+pub(crate) fn check() -> anyhow::Result<()> {
+    let shipped =
+        read(&["--edges=normal", "--package=strongroom-cli", "--package=strongroom-ctl"])?;
+    let tested = read(&["--edges=normal,dev", "--workspace"])?;
+    let faults = faults(&shipped, &tested, ONLY_IN_TESTS);
+    ensure!(
+        faults.is_empty(),
+        "shipped and tested features differ:\n      {}",
+        faults.join("\n      ")
+    );
+    Ok(())
+}
+
+fn read(selection: &[&str]) -> anyhow::Result<Features> {
+    let mut tree = cargo(["tree", "--edges=no-proc-macro", "--prefix=none", "--format={p}|{f}"]);
+    Ok(parse(&printed(tree.args(selection))?))
+}
+
+fn parse(tree: &str) -> Features {
+    let mut all = Features::new();
+    for (package, features) in tree.lines().filter_map(|line| line.split_once('|')) {
+        let features = features.trim_end_matches(" (*)").split(',').filter(|it| !it.is_empty());
+        all.entry(package.to_owned()).or_default().extend(features.map(str::to_owned));
+    }
+    all
+}
+
+fn faults(shipped: &Features, tested: &Features, excused: &[(&str, &str, &str)]) -> Vec<String> {
+    let mut differences = BTreeSet::new();
+    for (package, features) in shipped {
+        let name = package.split(' ').next().unwrap_or(package);
+        let only_tested = tested.get(package).into_iter().flat_map(|it| it.difference(features));
+        differences.extend(only_tested.map(|feature| (name, feature.as_str())));
+    }
+    let excused: BTreeSet<_> = excused
+        .iter()
+        .flat_map(|(name, features, _)| features.split(' ').map(|feature| (*name, feature)))
+        .collect();
+    let new = differences.difference(&excused).map(|(name, feature)| {
+        format!(
+            "only tests have `{feature}` of {name}: turn it on, or give a reason in {}",
+            file!()
+        )
+    });
+    let gone = excused.difference(&differences).map(|(name, feature)| {
+        format!("`{feature}` of {name} no longer differs: remove it from {}", file!())
+    });
+    new.chain(gone).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_feature_that_only_tests_have_needs_a_reason() {
+        let shipped = parse("tls v1|std\nlog v2|\n");
+        let tested = parse("tls v1|fast,std\ntls v1|fast,std (*)\nlog v2|\nsdk v3|all\n");
+        let found = faults(&shipped, &tested, &[]);
+        assert!(
+            found.len() == 1 && found[0].starts_with("only tests have `fast` of tls"),
+            "{found:?}"
+        );
+        assert_eq!(faults(&shipped, &tested, &[("tls", "fast", "why")]), [""; 0]);
+        assert!(
+            faults(&tested, &tested, &[("tls", "fast", "why")])[0].contains("no longer differs")
+        );
+    }
+}
