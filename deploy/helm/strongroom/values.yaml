@@ -182,6 +182,8 @@ monitoring:
   rules: false
   labels: {}
   interval: 15s
+  # The job of the nodes in Prometheus. Empty: NAMESPACE/NAME; without serviceMonitor, rules also see "strongroom".
+  job: ""
   # Label matchers for the series of gateways and `audit watch`. Empty: this namespace, or none.
   externalMatchers: ""
   # Where your copy of docs/runbook.md is.

@@ -16,7 +16,7 @@ def check(chart, promtool):
     """Writes its files into the current directory."""
     rule_files = {}
     for release in RELEASES:
-        rules = render(chart, release, "rules").split("\nspec:\n")[1].split("\n---")[0]
+        rules = render(chart, release, "rules").split("kind: PrometheusRule")[1].split("\nspec:\n")[1].split("\n---")[0]
         check_scopes(release, rules)
         rule_files[release] = f"rules-{release.replace('/', '-')}.yml"
         Path(rule_files[release]).write_text(rules)
@@ -26,7 +26,7 @@ def check(chart, promtool):
 
 def render(chart, release, feature):
     namespace, name = release.split("/")
-    values = f"monitoring.{feature}=true,monitoring.runbookUrl=https://example.com/runbook"
+    values = f"monitoring.serviceMonitor={str(feature == 'rules').lower()},monitoring.{feature}=true,monitoring.runbookUrl=https://example.com/runbook"
     return sh(f"helm template {name} {chart} --namespace {namespace} --set {values} --show-only templates/monitoring.yaml")
 
 

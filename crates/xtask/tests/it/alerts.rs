@@ -4,6 +4,9 @@
 //! build directory, because installing the package would start a server. If that fails, the
 //! test fails too, unless `STRONGROOM_ALONE=1` is set.
 
+mod chart;
+mod selectors;
+
 use std::{
     collections::BTreeSet,
     fs,
@@ -37,11 +40,14 @@ fn promtool() -> Result<PathBuf, String> {
     }
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("promtool");
     let own = folder.join("usr/bin/promtool");
+    // Another test may be extracting it.
+    let lock = fs::File::create(folder.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
     if works(&own) {
         return Ok(own);
     }
-    // Two test runs at the same time use separate folders.
-    let fetched = folder.join(format!("package-{}", std::process::id()));
+    let fetched = folder.join("package");
+    let _ = fs::remove_dir_all(&fetched);
     fs::create_dir_all(&fetched).unwrap();
     run(Command::new("apt-get").args(["download", "prometheus"]).current_dir(&fetched))?;
     let mut packages = fs::read_dir(&fetched).unwrap().map(|entry| entry.unwrap().path());

@@ -7,12 +7,31 @@
 {{- end -}}
 {{- range $group := $groups -}}
   {{- range $rule := $group.rules -}}
-    {{- $_ := set $rule "expr" (include "strongroom.scopedQuery" (list $ $rule.expr)) -}}
+    {{- $query := include "strongroom.scopedQuery" (list $ $rule.expr) -}}
+    {{- /* absent() takes no label from a pattern, and routes may go by the job. */ -}}
+    {{- $withJob := printf `label_replace(${0}, "job", "%s", "", "")` (include "strongroom.scrapeJob" $) -}}
+    {{- $_ := set $rule "expr" (regexReplaceAll `absent\(up\{job=~[^}]*\}\)` $query $withJob) -}}
     {{- /* A fixed label, because absent() has no series to take the namespace from. */ -}}
     {{- $_ := set $rule "labels" (merge (dict "namespace" $.Release.Namespace) ($rule.labels | default dict)) -}}
   {{- end -}}
 {{- end -}}
 {{- toYaml $groups -}}
+{{- end }}
+
+{{/* Takes the root. The job of the nodes in Prometheus; that of the fronts has "-front" after it. */}}
+{{- define "strongroom.scrapeJob" -}}
+{{- .Values.monitoring.job | default (printf "%s/%s" .Release.Namespace (include "strongroom.name" .)) -}}
+{{- end }}
+
+{{/* Takes the root and "" or "-front". Without ServiceMonitors, people also use the job of the plain rule files. */}}
+{{- define "strongroom.jobMatcher" -}}
+{{- $root := first . -}}
+{{- $job := print (include "strongroom.scrapeJob" $root) (last .) -}}
+{{- if or $root.Values.monitoring.serviceMonitor $root.Values.monitoring.job -}}
+  {{- printf `job="%s"` $job -}}
+{{- else -}}
+  {{- printf `job=~"%s|strongroom%s"` $job (last .) -}}
+{{- end -}}
 {{- end }}
 
 {{/* Takes the root and a query in PromQL. Limits each selector of the query to this release. */}}
@@ -29,16 +48,15 @@
 {{- last $textBetween -}}
 {{- end }}
 
-{{/* Takes the root and one selector. The jobs are those that the ServiceMonitors set. */}}
+{{/* Takes the root and one selector. */}}
 {{- define "strongroom.scopedSelector" -}}
 {{- $root := first . -}}
 {{- $selector := last . -}}
 {{- $metric := regexFind `^[\w:]+` $selector -}}
 {{- $matchers := regexFindAll `\w+\s*[=!~]+\s*"[^"]*"` $selector -1 -}}
-{{- $job := printf "%s/%s" $root.Release.Namespace (include "strongroom.name" $root) -}}
-{{- $scope := printf `job="%s"` $job -}}
+{{- $scope := include "strongroom.jobMatcher" (list $root "") -}}
 {{- if or (hasPrefix "strongroom_front_" $metric) (has `job="strongroom-front"` $matchers) -}}
-  {{- $scope = printf `job="%s-front"` $job -}}
+  {{- $scope = include "strongroom.jobMatcher" (list $root "-front") -}}
 {{- else if regexMatch `^strongroom_(s3|watch)_` $metric -}}
   {{- /* The chart deploys neither gateways nor `audit watch`, so it does not know their jobs. */ -}}
   {{- $scope = $root.Values.monitoring.externalMatchers | default (printf `namespace=~"%s|"` $root.Release.Namespace) -}}

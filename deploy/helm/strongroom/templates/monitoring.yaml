@@ -1,5 +1,5 @@
 {{- if include "strongroom.isOn" .Values.enabled }}
-{{- $job := printf "%s/%s" .Release.Namespace (include "strongroom.name" .) }}
+{{- $job := include "strongroom.scrapeJob" . }}
 {{- if .Values.monitoring.serviceMonitor }}
 {{- range $component, $suffix := dict "node" "" "front" "-front" }}
 ---
@@ -15,7 +15,7 @@ spec:
     - port: monitor
       interval: {{ $.Values.monitoring.interval | default "15s" }}
       relabelings:
-        - { targetLabel: job, replacement: {{ $job }}{{ $suffix }} }
+        - { targetLabel: job, replacement: {{ print $job $suffix | quote }} }
         - { targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name] }
 {{- end }}
 {{- end }}
