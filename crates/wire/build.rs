@@ -71,6 +71,9 @@ const REDACTED: &[&str] = &[
     "strongroom.v1.VerifyShareRequest",
 ];
 
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");
+
 fn main() -> Result<(), Box<dyn Error>> {
     let root = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../proto");
     println!("cargo::rerun-if-changed={}", root.display());
@@ -108,10 +111,12 @@ fn protos(directory: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-/// Source code for the unary calls: `impl Rpc` for each request, and the macro `with_rpcs`.
+/// Source code for the unary calls: `impl Rpc` for each request, `impl AnyMessage` for each request
+/// and response, and the macro `with_rpcs`.
 fn list_rpcs(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
     let mut impls = String::new();
     let mut rules = String::new();
+    let mut messages = BTreeSet::new();
     for service in compiler.descriptor_pool().services() {
         let name = service.name();
         writeln!(rules, "({name}, $apply:ident $(, $more:tt)?) => {{ $apply! {{ {name} {{")?;
@@ -126,8 +131,12 @@ fn list_rpcs(compiler: &protox::Compiler) -> Result<String, fmt::Error> {
             writeln!(impls, "impl Rpc for v1::{request} {{")?;
             writeln!(impls, "type Response = v1::{response};")?;
             writeln!(impls, "const PATH: &'static str = {path:?}; }}")?;
+            messages.extend([request, response]);
         }
         writeln!(rules, "}} $($more)? }} }};")?;
+    }
+    for message in messages {
+        writeln!(impls, "any_message!(v1::{message});")?;
     }
     Ok(format!(
         "{impls}

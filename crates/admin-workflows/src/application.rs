@@ -2,31 +2,55 @@
 //!
 //! The right is a grant: it holds whatever policy the key has, shows on the key, and ends with one revocation.
 
-use crate::{Calls, names::find_principal, v1::*};
+use strongroom_operations::Operation;
+
+use crate::{
+    Calls,
+    names::{find_or_free, find_principal},
+    v1::*,
+};
+
+/// The name of an operation in a grant.
+macro_rules! name {
+    ($operation:ident) => {
+        const { Operation::$operation.name() }
+    };
+}
 
 /// What can be done with a key, by the names in grants. No grant can have one with a colon.
 #[must_use]
 pub fn operations(key: &KeyMetadata) -> &'static [&'static str] {
     match key.key_usage() {
-        KeyUsage::SignVerify => &["Sign", "Verify", "GetPublicKey", "DescribeKey"],
+        KeyUsage::SignVerify => {
+            &[name!(Sign), name!(Verify), name!(GetPublicKey), name!(DescribeKey)]
+        }
         KeyUsage::SignSshCertificates => &["ssh:SignCertificate"],
-        KeyUsage::GenerateVerifyMac => &["GenerateMac", "VerifyMac", "DescribeKey"],
-        KeyUsage::KeyAgreement => &["DeriveSharedSecret", "GetPublicKey", "DescribeKey"],
+        KeyUsage::GenerateVerifyMac => &[name!(GenerateMac), name!(VerifyMac), name!(DescribeKey)],
+        KeyUsage::KeyAgreement => {
+            &[name!(DeriveSharedSecret), name!(GetPublicKey), name!(DescribeKey)]
+        }
         KeyUsage::EncapsulateDecapsulate => {
-            &["Encapsulate", "Decapsulate", "GetPublicKey", "DescribeKey"]
+            &[name!(Encapsulate), name!(Decapsulate), name!(GetPublicKey), name!(DescribeKey)]
         }
         _ if key.key_spec() == KeySpec::SymmetricDefault => &[
-            "Encrypt",
-            "Decrypt",
-            "GenerateDataKey",
-            "GenerateDataKeyWithoutPlaintext",
-            "GenerateDataKeyPair",
-            "GenerateDataKeyPairWithoutPlaintext",
+            name!(Encrypt),
+            name!(Decrypt),
+            name!(GenerateDataKey),
+            name!(GenerateDataKeyWithoutPlaintext),
+            name!(GenerateDataKeyPair),
+            name!(GenerateDataKeyPairWithoutPlaintext),
             "ReEncryptFrom",
             "ReEncryptTo",
-            "DescribeKey",
+            name!(DescribeKey),
         ],
-        _ => &["Encrypt", "Decrypt", "ReEncryptFrom", "ReEncryptTo", "GetPublicKey", "DescribeKey"],
+        _ => &[
+            name!(Encrypt),
+            name!(Decrypt),
+            "ReEncryptFrom",
+            "ReEncryptTo",
+            name!(GetPublicKey),
+            name!(DescribeKey),
+        ],
     }
 }
 
@@ -51,7 +75,7 @@ pub struct Allowed {
 }
 
 /// Lets a user or role do these operations with the key. A new name becomes a user with an access key. An existing user
-/// gets no credentials: they would carry all its other rights.
+/// gets no credentials: they would carry all its other rights. The name of a deleted user needs `reuses_name`.
 ///
 /// # Errors
 ///
@@ -62,6 +86,7 @@ pub async fn allow<C: Calls>(
     name: &str,
     operations: &[String],
     constraints: Option<GrantConstraints>,
+    reuses_name: bool,
 ) -> Result<Allowed, C::Error> {
     if key.key_usage() == KeyUsage::SignSshCertificates {
         return Err(C::refusal("only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md".to_owned()));
@@ -85,7 +110,7 @@ pub async fn allow<C: Calls>(
             "this key is managed by a service, and can't be given to others".to_owned(),
         ));
     }
-    let mut user = find_principal(calls, name).await?;
+    let mut user = find_or_free(calls, name, reuses_name).await?;
     let is_new = user.is_none() && !name.starts_with("role/");
     if is_new {
         calls.call(CreateUserRequest { principal_name: name.to_owned(), ..<_>::default() }).await?;

@@ -4,54 +4,55 @@ mod complete;
 
 use serde_json::Value;
 use similar::TextDiff;
+use strongroom_operations::Operation as Op;
 
 pub use self::complete::{Completed, can_be_completed, complete};
 use crate::{Calls, found, names, v1::*};
 
-/// What each operation does. A name in braces is a part of the change.
-const TITLES: &[(&str, &str)] = &[
-    ("AddMember", "Add the node {node}"),
-    ("AddUserToGroup", "Add {principal} to the group {group}"),
-    ("AttachPolicy", "Give the policy {policy} to {principal}{group}"),
-    ("AttachRole", "Let {user} have tokens with the role {role}"),
-    ("CreateAccessKey", "Create an access key for {user}"),
-    ("CreateAlias", "Give the alias {alias} to the key {key}"),
-    ("CreateGrant", "Let {grantee} use the key {key}"),
-    ("CreateIdentityProvider", "Trust the identity provider {url}"),
-    ("CreatePolicy", "Create the policy {policy}"),
-    ("CreatePolicyVersion", "Add a version to the policy {policy}"),
-    ("CreateRole", "Create the role {role}"),
-    ("CreateToken", "Create a token with the role {role} for {user}"),
-    ("CreateUser", "Create the user {user} with these tags"),
-    ("DeleteAlias", "Delete the alias {alias}"),
-    ("DeleteImportedKeyMaterial", "Delete the imported material of the key {key}"),
-    ("DeleteInlinePolicy", "Delete the inline policy {policy} of {holder}"),
-    ("DeletePolicy", "Delete the policy {policy}"),
-    ("DeletePolicyVersion", "Delete version {version} of the policy {policy}"),
-    ("DeleteRole", "Delete {principal}"),
-    ("DeleteUser", "Delete the user {principal}"),
-    ("DetachPolicy", "Take the policy {policy} from {principal}{group}"),
-    ("DisableKeyRotation", "Stop rotating the key {key}"),
-    ("EnableKey", "Enable the key {key}"),
-    ("EnableKeyRotation", "Rotate the key {key} later"),
-    ("KmipDestroy", "Delete the KMIP object {object} of {user} after 30 days"),
-    ("PutInlinePolicy", "Set the inline policy {policy} of {holder}"),
-    ("PutKeyPolicy", "Change the policy of the key {key}"),
-    ("PutPolicy", "Set the policy {policy}"),
-    ("RemoveMember", "Remove the node {node}"),
-    ("RemoveUserFromGroup", "Remove {principal} from the group {group}"),
-    ("ScheduleKeyDeletion", "Delete the key {key} after {waiting_period_in_days} days"),
-    ("SetCertificateLogin", "Let {user} sign in with a certificate"),
-    ("SetDefaultPolicyVersion", "Put version {version} of the policy {policy} in force"),
-    ("SetIamPermissions", "Set IAM permissions to {enabled}"),
-    ("TagPolicy", "Change the tags of the policy {policy}"),
-    ("TagResource", "Change the tags of the key {key} to these"),
-    ("UntagResource", "Leave the key {key} only these tags"),
-    ("UpdateAccessKey", "Activate the access key {access_key_id}"),
-    ("UpdateAlias", "Move the alias {alias} to the key {key}"),
-    ("UpdateIdentityProvider", "Change the identity provider {url}"),
-    ("UpdateKmipObject", "{change}: the KMIP object {object} of {user}"),
-    ("UpdateRole", "Change the role {role}"),
+/// What an operation does. A name in braces is a part of the change. Others show their name in words.
+const TITLES: &[(Op, &str)] = &[
+    (Op::AddMember, "Add the node {node}"),
+    (Op::AddUserToGroup, "Add {principal} to the group {group}"),
+    (Op::AttachPolicy, "Give the policy {policy} to {principal}{group}"),
+    (Op::AttachRole, "Let {user} have tokens with the role {role}"),
+    (Op::CreateAccessKey, "Create an access key for {user}"),
+    (Op::CreateAlias, "Give the alias {alias} to the key {key}"),
+    (Op::CreateGrant, "Let {grantee} use the key {key}"),
+    (Op::CreateIdentityProvider, "Trust the identity provider {url}"),
+    (Op::CreatePolicy, "Create the policy {policy}"),
+    (Op::CreatePolicyVersion, "Add a version to the policy {policy}"),
+    (Op::CreateRole, "Create the role {role}"),
+    (Op::CreateToken, "Create a token with the role {role} for {user}"),
+    (Op::CreateUser, "Create the user {user} with these tags"),
+    (Op::DeleteAlias, "Delete the alias {alias}"),
+    (Op::DeleteImportedKeyMaterial, "Delete the imported material of the key {key}"),
+    (Op::DeleteInlinePolicy, "Delete the inline policy {policy} of {holder}"),
+    (Op::DeletePolicy, "Delete the policy {policy}"),
+    (Op::DeletePolicyVersion, "Delete version {version} of the policy {policy}"),
+    (Op::DeleteRole, "Delete {principal}"),
+    (Op::DeleteUser, "Delete the user {principal}"),
+    (Op::DetachPolicy, "Take the policy {policy} from {principal}{group}"),
+    (Op::DisableKeyRotation, "Stop rotating the key {key}"),
+    (Op::EnableKey, "Enable the key {key}"),
+    (Op::EnableKeyRotation, "Rotate the key {key} later"),
+    (Op::KmipDestroy, "Delete the KMIP object {object} of {user} after 30 days"),
+    (Op::PutInlinePolicy, "Set the inline policy {policy} of {holder}"),
+    (Op::PutKeyPolicy, "Change the policy of the key {key}"),
+    (Op::PutPolicy, "Set the policy {policy}"),
+    (Op::RemoveMember, "Remove the node {node}"),
+    (Op::RemoveUserFromGroup, "Remove {principal} from the group {group}"),
+    (Op::ScheduleKeyDeletion, "Delete the key {key} after {waiting_period_in_days} days"),
+    (Op::SetCertificateLogin, "Let {user} sign in with a certificate"),
+    (Op::SetDefaultPolicyVersion, "Put version {version} of the policy {policy} in force"),
+    (Op::SetIamPermissions, "Set IAM permissions to {enabled}"),
+    (Op::TagPolicy, "Change the tags of the policy {policy}"),
+    (Op::TagResource, "Change the tags of the key {key} to these"),
+    (Op::UntagResource, "Leave the key {key} only these tags"),
+    (Op::UpdateAccessKey, "Activate the access key {access_key_id}"),
+    (Op::UpdateAlias, "Move the alias {alias} to the key {key}"),
+    (Op::UpdateIdentityProvider, "Change the identity provider {url}"),
+    (Op::UpdateKmipObject, "{change}: the KMIP object {object} of {user}"),
+    (Op::UpdateRole, "Change the role {role}"),
 ];
 
 /// A change, as the second person reads it.
@@ -70,14 +71,13 @@ fn part<'a>(change: &'a PendingChange, name: &str) -> &'a str {
 
 /// Has aliases and the present document only as far as the person may read them.
 pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described {
-    let operation = change.operation.as_str();
+    let operation = Op::from_name(&change.operation);
     let document = match operation {
-        "PutPolicy"
-        | "CreatePolicy"
-        | "CreatePolicyVersion"
-        | "SetDefaultPolicyVersion"
-        | "PutInlinePolicy" => "document",
-        "PutKeyPolicy" => "policy",
+        Some(Op::PutPolicy | Op::CreatePolicy)
+        | Some(Op::CreatePolicyVersion | Op::SetDefaultPolicyVersion | Op::PutInlinePolicy) => {
+            "document"
+        }
+        Some(Op::PutKeyPolicy) => "policy",
         _ => "trust_policy",
     };
     let id = |arn: &str| arn.rsplit_once(":key/").map(|(_, id)| id.to_owned());
@@ -94,18 +94,19 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described 
         parts.push((name.clone(), value));
     }
     let title = match (operation, part(change, "required")) {
-        ("SetApprovalRule", "true") => "Require a second person for changes".to_owned(),
-        ("SetApprovalRule", _) => "Stop requiring a second person for changes".to_owned(),
-        _ => title(operation, &parts),
+        (Some(Op::SetApprovalRule), "true") => "Require a second person for changes".to_owned(),
+        (Some(Op::SetApprovalRule), _) => "Stop requiring a second person for changes".to_owned(),
+        _ => title(&change.operation, &parts),
     };
     for (name, _) in parts.iter_mut().filter(|(name, _)| !name.starts_with("tag ")) {
         *name = name.replace("ttl", "lifetime in").replace('_', " ");
     }
     let (present, wanted) = (present(calls, change).await, part(change, document));
     let diff = match (present, operation) {
-        (Ok(Some(given)), "AttachPolicy" | "DetachPolicy" | "SetPermissionsBoundary") => {
-            diff(&given, &given)
-        }
+        (
+            Ok(Some(given)),
+            Some(Op::AttachPolicy | Op::DetachPolicy | Op::SetPermissionsBoundary),
+        ) => diff(&given, &given),
         (Ok(present), _) => diff(&present.unwrap_or_default(), wanted),
         (Err(_), _) => {
             parts.push((
@@ -119,7 +120,7 @@ pub async fn describe<C: Calls>(calls: &C, change: &PendingChange) -> Described 
 }
 
 fn title(operation: &str, parts: &[(String, String)]) -> String {
-    let Some((_, form)) = TITLES.iter().find(|(name, _)| *name == operation) else {
+    let Some((_, form)) = TITLES.iter().find(|(known, _)| known.name() == operation) else {
         let word = |(at, c): (usize, char)| match at > 0 && c.is_uppercase() {
             true => format!(" {}", c.to_ascii_lowercase()),
             false => c.to_string(),
@@ -135,26 +136,22 @@ fn title(operation: &str, parts: &[(String, String)]) -> String {
 /// The document that the change replaces, gives or takes away.
 async fn present<C: Calls>(calls: &C, change: &PendingChange) -> Result<Option<String>, C::Error> {
     let text = |name| part(change, name).to_owned();
-    Ok(match change.operation.as_str() {
-        "PutInlinePolicy" | "DeleteInlinePolicy" => {
+    Ok(match Op::from_name(&change.operation) {
+        Some(Op::PutInlinePolicy | Op::DeleteInlinePolicy) => {
             let request =
                 GetInlinePolicyRequest { holder: text("holder"), policy_name: text("policy") };
             found::<C, _>(calls.call(request).await)?.map(|inline| inline.document)
         }
-        "PutPolicy"
-        | "CreatePolicyVersion"
-        | "SetDefaultPolicyVersion"
-        | "DeletePolicy"
-        | "AttachPolicy"
-        | "DetachPolicy"
-        | "SetPermissionsBoundary" => {
+        Some(Op::PutPolicy | Op::CreatePolicyVersion)
+        | Some(Op::SetDefaultPolicyVersion | Op::DeletePolicy)
+        | Some(Op::AttachPolicy | Op::DetachPolicy | Op::SetPermissionsBoundary) => {
             let policy = calls.call(GetPolicyRequest { policy_name: text("policy") }).await;
             found::<C, _>(policy)?.and_then(|it| Some(it.policy?.document))
         }
-        "PutKeyPolicy" => {
+        Some(Op::PutKeyPolicy) => {
             Some(calls.call(GetKeyPolicyRequest { key_id: text("key") }).await?.policy)
         }
-        "UpdateRole" if !text("trust_policy").is_empty() => {
+        Some(Op::UpdateRole) if !text("trust_policy").is_empty() => {
             calls.call(GetRoleRequest { role: text("role") }).await?.role.map(|it| it.trust_policy)
         }
         _ => None,

@@ -1,5 +1,7 @@
 //! Everything with which one user or role can call, and revoking it.
 
+use strongroom_operations::Operation;
+
 use crate::{Calls, v1::*};
 
 /// The longest session of a role.
@@ -92,7 +94,10 @@ pub async fn sessions<C: Calls>(
     let is_role = of.arn.contains(":role/");
     let filter = EventFilter {
         principal: if is_role { String::new() } else { of.principal_id.clone() },
-        operations: vec!["AssumeRole".to_owned(), "AssumeRoleWithWebIdentity".to_owned()],
+        operations: vec![
+            Operation::AssumeRole.to_string(),
+            Operation::AssumeRoleWithWebIdentity.to_string(),
+        ],
         outcome: "success".to_owned(),
         from_ms: now_ms.saturating_sub(SESSION_MS),
         without_archive: true,

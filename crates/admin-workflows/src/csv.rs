@@ -1,6 +1,7 @@
 //! Audit events for spreadsheets.
 
 use jiff::Timestamp;
+use strongroom_operations::Operation;
 
 use crate::{
     events::{self, SingleOperation},
@@ -16,7 +17,7 @@ certificate_id,token_id,request,item,operations\r\n";
 #[must_use]
 pub fn line(event: &Event) -> String {
     // Its line is about the new ciphertext, unless only the old one matched.
-    if event.operation == "ReEncrypt" {
+    if events::is(event, Operation::ReEncrypt) {
         return events::operations(event)
             .last()
             .map(|single| row(event, single))
@@ -28,7 +29,7 @@ pub fn line(event: &Event) -> String {
 fn row(event: &Event, single: SingleOperation<'_>) -> String {
     let json = |map| serde_json::json!(map).to_string();
     let time = Timestamp::from_millisecond(event.committed_ms.cast_signed()).unwrap_or_default();
-    let is_item = event.operation.ends_with("Batch");
+    let is_item = events::is_batch(event);
     let fields: [&str; _] = [
         &event.sequence.to_string(),
         &time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),

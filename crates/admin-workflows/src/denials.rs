@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Calls, names, shell::quoted, v1::*};
+use strongroom_operations::Operation as Op;
+
+use crate::{Calls, events, names, shell::quoted, v1::*};
 
 /// What the constraint of a grant can hold.
 const PAIRS_MAX: usize = 8;
@@ -66,7 +68,7 @@ impl NarrowGrant {
 pub fn refused_part(mut event: Event) -> Event {
     let refused = event.items.iter().filter(|item| !item.reason.is_empty());
     let first = refused.min_by_key(|item| item.reason != "ACCESS_DENIED").cloned();
-    if let Some(item) = first.filter(|_| event.operation.ends_with("Batch")) {
+    if let Some(item) = first.filter(|_| events::is_batch(&event)) {
         event.key_id = item.key_id;
         event.reason = item.reason;
         event.encryption_context = item.encryption_context;
@@ -121,7 +123,9 @@ fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
         "Send the encryption context that the grant is for. `strongroom grant list KEY` shows it."
     } else if first.contains("trust policy") {
         "Name the caller in the trust policy of the role."
-    } else if event.operation.starts_with("Kmip") || event.operation == "SignSshCertificate" {
+    } else if events::operation(event)
+        .is_some_and(|it| it.is_of_kmip() || it == Op::SignSshCertificate)
+    {
         "Attach a policy that names the action or its service, such as kmip:* or ssh:*. The action * does not allow it."
     } else {
         return None;
@@ -130,14 +134,28 @@ fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
 
 async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant> {
     // Not `ReEncrypt`: it has two keys and two contexts.
-    let operation = match event.operation.trim_end_matches("Batch") {
-        "GenerateDataKeys" => "GenerateDataKey",
-        name @ ("Decapsulate" | "Decrypt" | "DeriveSharedSecret" | "DescribeKey"
-        | "Encapsulate" | "Encrypt" | "GenerateMac" | "GetPublicKey" | "Sign"
-        | "Verify" | "VerifyMac") => name,
-        name if name.starts_with("GenerateDataKey") => name,
-        _ => return None,
-    };
+    let operation = events::operation(event)?.single();
+    let can_be_granted = matches!(
+        operation,
+        Op::Decapsulate
+            | Op::Decrypt
+            | Op::DeriveSharedSecret
+            | Op::DescribeKey
+            | Op::Encapsulate
+            | Op::Encrypt
+            | Op::GenerateDataKey
+            | Op::GenerateDataKeyPair
+            | Op::GenerateDataKeyPairWithoutPlaintext
+            | Op::GenerateDataKeyWithoutPlaintext
+            | Op::GenerateMac
+            | Op::GetPublicKey
+            | Op::Sign
+            | Op::Verify
+            | Op::VerifyMac
+    );
+    if !can_be_granted {
+        return None;
+    }
     let context = &event.encryption_context;
     let can_be_written = |(name, value): (&String, &String)| {
         let has_controls = name.contains(char::is_control) || value.contains(char::is_control);
@@ -150,7 +168,7 @@ async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant>
     Some(NarrowGrant {
         key_id: event.key_id.clone(),
         grantee: names::principal(&principal.arn),
-        operation: operation.to_owned(),
+        operation: operation.to_string(),
         context: context.clone(),
     })
 }

@@ -10,6 +10,8 @@ mod trails;
 use std::collections::BTreeSet;
 
 pub use self::report::{Change, KeyUse, Report};
+use strongroom_operations::Trace;
+
 use self::trails::Trails;
 use crate::{
     Calls,
@@ -159,6 +161,25 @@ impl<'a, C: Calls> Search<'a, C> {
             self.gaps.insert(format!("a restore left out later events: see `strongroom audit list --lost-history {history}`"));
         }
     }
+}
+
+/// Whether the event belongs among the changes, if it succeeded: all but a key operation that leaves nothing
+/// but its result.
+fn is_change(event: &Event) -> bool {
+    let is_lasting = |trace: &Trace| match trace {
+        Trace::BucketChange => changes_bucket(event),
+        // The key operations show what was fetched.
+        Trace::KnownMaterial => false,
+        Trace::Change | Trace::NewMaterial | Trace::Upkeep | Trace::Credential => true,
+    };
+    event.kind != "use" || Trace::of(events::operation(event)).iter().any(is_lasting)
+}
+
+/// Whether a request to a gateway is about a bucket itself, and does more than read.
+fn changes_bucket(event: &Event) -> bool {
+    let action = value(event, "action");
+    let reads = action.starts_with("s3:Get") || action.starts_with("s3:List");
+    !reads && !value(event, "resource").contains('/')
 }
 
 /// A parameter or public fact of an event; empty if it has none.

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_operations::{Kind, Operation};
 
 use crate::{Calls, application, found, names, v1::*};
 
@@ -125,7 +126,7 @@ async fn simulated<C: Calls>(
 
 /// Reading the description or the public key is no use of a key.
 fn is_use(operation: &str) -> bool {
-    !["DescribeKey", "GetPublicKey", "RetireGrant"].contains(&operation)
+    Operation::from_name(operation).is_none_or(|known| known.kind() == Kind::Use)
 }
 
 async fn simulate<C: Calls>(

@@ -76,6 +76,36 @@ pub async fn find_principal<C: Calls>(calls: &C, name: &str) -> Result<Option<Us
     Ok(role.and_then(|it| it.role?.principal))
 }
 
+/// The user or role with this name, for a task that creates a user if there is none.
+///
+/// # Errors
+///
+/// Those of the calls. A refusal if a user with the name was deleted, unless `reuses_name`.
+pub async fn find_or_free<C: Calls>(
+    calls: &C,
+    name: &str,
+    reuses_name: bool,
+) -> Result<Option<User>, C::Error> {
+    if name.starts_with("role/") || name.parse::<KeyId>().is_ok() {
+        return find_principal(calls, name).await;
+    }
+    match calls.call(GetUserRequest { principal: name.to_owned() }).await {
+        Err(error) if !reuses_name && C::metadata(&error, "deleted").is_some() => {
+            Err(C::refusal(deleted_name("user", name)))
+        }
+        response => Ok(found::<C, _>(response)?.and_then(|it| it.user)),
+    }
+}
+
+/// Why a task does not create a `user` or `role` with the name of a deleted one.
+#[must_use]
+pub fn deleted_name(kind: &str, name: &str) -> String {
+    format!(
+        "the {kind} {name} was deleted. If you want a new {kind} with this name, create it first, \
+         or give the command --reuse-name"
+    )
+}
+
 /// For a search that has found no event: a warning if its key or user does not exist now.
 pub async fn misspelt<C: Calls>(calls: &C, filter: &EventFilter) -> Option<String> {
     let (key_id, user) = (filter.key_id.clone(), &filter.principal);

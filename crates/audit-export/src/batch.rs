@@ -80,7 +80,7 @@ impl Batch {
     pub fn add(&mut self, event: &Event) {
         let asked = crate::request(event);
         self.add_record(event, SingleOperation::whole(event), &asked);
-        if self.form != Form::Json && event.operation.ends_with("Batch") {
+        if self.form != Form::Json && events::is_batch(event) {
             for (single, item) in events::operations(event).zip(0..event.items.len()) {
                 self.add_record(event, single, &asked["items"][item]);
             }
@@ -207,7 +207,17 @@ mod tests {
 
     fn packed(form: Form, framing: Framing) -> String {
         let [cluster, partition, region, account] = ["c", "aws", "local", "1"].map(str::to_owned);
-        let mut batch = Batch::new(form, framing, Source { cluster, partition, region, account });
+        let mut batch = Batch::new(
+            form,
+            framing,
+            Source {
+                cluster,
+                partition,
+                region,
+                account,
+                event_names: strongroom_operations::EventNames::Aws,
+            },
+        );
         let encryption_context = [("for".to_owned(), TEXT.to_owned())].into();
         let event = Event {
             committed_ms: 1_050,

@@ -6,13 +6,15 @@ mod batch;
 mod cloudtrail;
 mod destination;
 mod http;
+#[cfg(test)]
+mod interface;
 mod json;
 mod ocsf;
 
 use std::str::FromStr;
 
 use jiff::Timestamp;
-use strongroom_operations::{Effect, Kind, Operation};
+use strongroom_operations::{Effect, EventNames, Kind, Operation};
 use strongroom_wire::{
     events::{SingleOperation, single_name},
     v1::Event,
@@ -47,7 +49,7 @@ impl FromStr for Form {
     }
 }
 
-/// The cluster whose events these are.
+/// The cluster whose events these are, and how they are named.
 #[derive(Clone, Debug)]
 pub struct Source {
     /// Its UUID.
@@ -58,6 +60,8 @@ pub struct Source {
     pub region: String,
     /// As in its ARNs.
     pub account: String,
+    /// How records in the forms of others name and classify operations.
+    pub event_names: EventNames,
 }
 
 impl Source {
@@ -82,7 +86,10 @@ fn time(event: &Event) -> Timestamp {
 }
 
 /// Whether the operation changes nothing, whatever its outcome was.
-fn is_read_only(event: &Event) -> bool {
+fn is_read_only(source: &Source, event: &Event) -> bool {
+    if source.event_names == EventNames::Strongroom {
+        return event.kind == Kind::Use.name();
+    }
     Operation::from_name(&event.operation).is_some_and(|operation| {
         operation.kind() == Kind::Use
             || operation

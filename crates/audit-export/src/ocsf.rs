@@ -10,9 +10,9 @@ use crate::{Source, given, is_read_only, name_of, record_id};
 const CLASS: u32 = 6003;
 
 /// Its number and its name.
-fn activity(event: &Event) -> (u32, &'static str) {
+fn activity(source: &Source, event: &Event) -> (u32, &'static str) {
     let begins = |words: &[&str]| words.iter().any(|word| event.operation.starts_with(word));
-    if (is_read_only(event) && event.kind != "administration")
+    if (is_read_only(source, event) && event.kind != "administration")
         || begins(&["Get", "List", "Describe"])
     {
         (2, "Read")
@@ -33,7 +33,8 @@ pub(crate) fn record(
     single: SingleOperation<'_>,
     asked: &Value,
 ) -> Value {
-    let ((activity, activity_name), is_refused) = (activity(event), !single.reason.is_empty());
+    let ((activity, activity_name), is_refused) =
+        (activity(source, event), !single.reason.is_empty());
     let actor = match given(&event.principal_id) {
         Some(id) => json!({ "user": { "uid": id, "name": event.principal_name } }),
         None => json!({ "app_name": "Strongroom" }),

@@ -5,10 +5,12 @@
 //! fits.
 
 mod certificate;
+pub mod fields;
 mod ids;
 pub mod limits;
 mod planted;
 mod raft;
+mod region;
 mod time;
 
 pub use certificate::CertificateId;
@@ -18,6 +20,7 @@ pub use ids::{
 };
 pub use planted::{PLANT_VARIABLE, Plant, is_planted, planted, planted_warning};
 pub use raft::{BarrierEpoch, BootId, LogIndex, Revision, SealEpoch, Term};
+pub use region::{Region, RegionError};
 pub use time::UnixMillis;
 
 /// Compiled again when another checkout is built in the same build directory

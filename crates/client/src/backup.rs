@@ -13,7 +13,7 @@ use crate::{
     proto::{
         ConfirmBackupRequest, CreateAuditFeedRequest, CreateAuditFeedResponse, CreateBackupRequest,
         CreateBackupResponse, RestoreBackupRequest, RestoreBackupResponse, SetAuditArchiveRequest,
-        SetAuditArchiveResponse, audit_client::AuditClient, backup_client::BackupClient,
+        SetAuditArchiveResponse, backup_client::BackupClient,
     },
 };
 
@@ -89,11 +89,7 @@ impl Node {
     ///
     /// [`Error`].
     pub async fn confirm_stored_backup(&self, request: ConfirmBackupRequest) -> Result<(), Error> {
-        self.send(request, |connection, request| async move {
-            stub!(BackupClient, connection).confirm_backup(request).await
-        })
-        .await
-        .map(drop)
+        self.rpc(request).await.map(drop)
     }
 
     /// Sets or removes the archive of the audit log.
@@ -105,10 +101,7 @@ impl Node {
         &self,
         request: SetAuditArchiveRequest,
     ) -> Result<SetAuditArchiveResponse, Error> {
-        self.send(request, |connection, request| async move {
-            stub!(AuditClient, connection).set_audit_archive(request).await
-        })
-        .await
+        self.rpc(request).await
     }
 
     /// Creates or replaces a feed of audit events.
@@ -120,10 +113,7 @@ impl Node {
         &self,
         request: CreateAuditFeedRequest,
     ) -> Result<CreateAuditFeedResponse, Error> {
-        self.send(request, |connection, request| async move {
-            stub!(AuditClient, connection).create_audit_feed(request).await
-        })
-        .await
+        self.rpc(request).await
     }
 
     async fn stream_backup(&self, request: CreateBackupRequest) -> Result<BackupStream, Error> {
@@ -157,9 +147,6 @@ impl Node {
         &self,
         request: RestoreBackupRequest,
     ) -> Result<RestoreBackupResponse, Error> {
-        self.send(request, |connection, request| async move {
-            stub!(BackupClient, connection).restore_backup(request).await
-        })
-        .await
+        self.rpc(request).await
     }
 }

@@ -7,13 +7,14 @@ use std::{
     time::Duration,
 };
 
+use strongroom_wire::{AnyCall, downcast};
 use tonic::{Code, Request, Response, Status};
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
 use crate::{
     address::Address,
-    attempt::{Credentials, stub},
-    balance::{Attempt, Connection, Plan, Pool, Repeat},
+    attempt::Credentials,
+    balance::{Attempt, Connection, Plan, Pool},
     config::{Config, ConfigError},
     error::{Error, Origin},
     node::Node,
@@ -58,9 +59,7 @@ use crate::{
         TagResourceResponse, UntagResourceRequest, UntagResourceResponse, UpdateAliasRequest,
         UpdateAliasResponse, UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse,
         VerifyBatchRequest, VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse,
-        VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse, access_client::AccessClient,
-        audit_client::AuditClient, certificates_client::CertificatesClient,
-        cluster_client::ClusterClient, crypto_client::CryptoClient, keys_client::KeysClient,
+        VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse,
     },
     repeats::Call,
     tail::{EventTail, From},
@@ -117,9 +116,11 @@ impl Client {
         // Nodes and fronts both serve the health service; any status that they report counts as an
         // answer.
         let request = HealthCheckRequest { service: String::new() };
-        let check = client.call(Call::CHANGES_NOTHING, request, |connection, request| async move {
-            HealthClient::new(connection).check(request).await
-        });
+        let check = client.drive(
+            client.plan(Call::CHANGES_NOTHING),
+            request,
+            |connection, request| async move { HealthClient::new(connection).check(request).await },
+        );
         match check.await {
             Err(error)
                 if error.origin() != Origin::Service && error.code() != Code::Unimplemented =>
@@ -181,22 +182,9 @@ impl Client {
     }
 
     /// Makes the call on any node that answers.
-    pub(crate) async fn call<M, A, F>(
+    pub(crate) async fn drive<M, A, F>(
         &self,
-        call: Call,
-        message: M,
-        rpc: impl Fn(Connection, Request<M>) -> F,
-    ) -> Result<A, Error>
-    where
-        M: Clone,
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        self.drive(&self.plan(call), message, rpc).await
-    }
-
-    async fn drive<M, A, F>(
-        &self,
-        plan: &Plan,
+        plan: Plan,
         message: M,
         rpc: impl Fn(Connection, Request<M>) -> F,
     ) -> Result<A, Error>
@@ -210,7 +198,7 @@ impl Client {
             let answer = rpc(attempt.connection, request);
             async { answer.await.map(Response::into_inner) }
         };
-        self.pool.call(plan, send).await
+        self.pool.call(&plan, send).await
     }
 }
 
@@ -221,7 +209,7 @@ impl fmt::Debug for Client {
 }
 
 macro_rules! calls {
-    ($($(#[$doc:meta])* $stub:ident.$name:ident($request:ident) -> $answer:ident;)+) => {
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident;)+) => {
         impl Client {
             $(
                 $(#[$doc])*
@@ -230,12 +218,10 @@ macro_rules! calls {
                 ///
                 /// [`Error`]: refused, unreachable, or outcome unknown.
                 pub async fn $name(&self, request: $request) -> Result<$answer, Error> {
-                    static CALL: LazyLock<Call> =
-                        LazyLock::new(|| Call::of(stringify!($stub), stringify!($request)));
-                    self.call(*CALL, request, |connection, request| async move {
-                        stub!($stub, connection).$name(request).await
-                    })
-                    .await
+                    static CALL: LazyLock<Call> = LazyLock::new(Call::of::<$request>);
+                    self.send(self.plan(*CALL), strongroom_wire::AnyCall::new(request))
+                        .await
+                        .map(strongroom_wire::downcast)
                 }
             )+
         }
@@ -246,161 +232,161 @@ pub(crate) use calls;
 
 calls! {
     /// Describes a key.
-    KeysClient.describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
+    describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
     /// The public half of a key pair.
-    KeysClient.get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
+    get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
     /// Lists keys, a page at a time.
-    KeysClient.list_keys(ListKeysRequest) -> ListKeysResponse;
+    list_keys(ListKeysRequest) -> ListKeysResponse;
     /// Enables a key. Not repeated: another caller may have disabled it in between.
-    KeysClient.enable_key(EnableKeyRequest) -> EnableKeyResponse;
+    enable_key(EnableKeyRequest) -> EnableKeyResponse;
     /// Disables a key: once this returns, no use invoked later succeeds. Not repeated: another
     /// caller may have enabled it in between.
-    KeysClient.disable_key(DisableKeyRequest) -> DisableKeyResponse;
+    disable_key(DisableKeyRequest) -> DisableKeyResponse;
     /// Changes the description of a key. Not repeated, like all the following calls: another caller
     /// may have changed the same thing in between.
-    KeysClient.update_key_description(
+    update_key_description(
         UpdateKeyDescriptionRequest) -> UpdateKeyDescriptionResponse;
     /// Returns the key of a service; creates it on the first request.
-    KeysClient.get_service_key(GetServiceKeyRequest) -> GetServiceKeyResponse;
+    get_service_key(GetServiceKeyRequest) -> GetServiceKeyResponse;
     /// Makes an alias of a key. Not repeated, as all that follows.
-    KeysClient.create_alias(CreateAliasRequest) -> CreateAliasResponse;
+    create_alias(CreateAliasRequest) -> CreateAliasResponse;
     /// Makes an alias name another key: once this returns, no use by the alias that is invoked
     /// later goes to the old one.
-    KeysClient.update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
+    update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
     /// Deletes an alias.
-    KeysClient.delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
+    delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
     /// Adds tags to a key.
-    KeysClient.tag_resource(TagResourceRequest) -> TagResourceResponse;
+    tag_resource(TagResourceRequest) -> TagResourceResponse;
     /// Takes tags from a key.
-    KeysClient.untag_resource(UntagResourceRequest) -> UntagResourceResponse;
+    untag_resource(UntagResourceRequest) -> UntagResourceResponse;
     /// Lists aliases, a page at a time.
-    KeysClient.list_aliases(ListAliasesRequest) -> ListAliasesResponse;
+    list_aliases(ListAliasesRequest) -> ListAliasesResponse;
     /// Lists the tags of a key, a page at a time.
-    KeysClient.list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
+    list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
     /// Schedules the deletion of a key after a waiting period. Not repeated: another caller may
     /// have cancelled it in between.
-    KeysClient.schedule_key_deletion(
+    schedule_key_deletion(
         ScheduleKeyDeletionRequest) -> ScheduleKeyDeletionResponse;
     /// Cancels a deletion. Not repeated: another caller may have scheduled it again.
-    KeysClient.cancel_key_deletion(CancelKeyDeletionRequest) -> CancelKeyDeletionResponse;
+    cancel_key_deletion(CancelKeyDeletionRequest) -> CancelKeyDeletionResponse;
     /// Returns when a key was last used.
-    KeysClient.get_key_last_usage(GetKeyLastUsageRequest) -> GetKeyLastUsageResponse;
+    get_key_last_usage(GetKeyLastUsageRequest) -> GetKeyLastUsageResponse;
     /// Turns on automatic rotation of a key. Not repeated: another caller may have turned it off in
     /// between.
-    KeysClient.enable_key_rotation(EnableKeyRotationRequest) -> EnableKeyRotationResponse;
+    enable_key_rotation(EnableKeyRotationRequest) -> EnableKeyRotationResponse;
     /// Ends automatic rotation of a key. Not repeated, either.
-    KeysClient.disable_key_rotation(
+    disable_key_rotation(
         DisableKeyRotationRequest) -> DisableKeyRotationResponse;
     /// Returns how a key is rotated.
-    KeysClient.get_key_rotation_status(
+    get_key_rotation_status(
         GetKeyRotationStatusRequest) -> GetKeyRotationStatusResponse;
     /// Rotates a key immediately. Not repeated: each call creates a version.
-    KeysClient.rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
+    rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
     /// Lists the versions of a key, a page at a time.
-    KeysClient.list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
+    list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
     /// Creates a wrapping key for an import. Not repeated: each one may end an older one.
-    KeysClient.get_parameters_for_import(
+    get_parameters_for_import(
         GetParametersForImportRequest) -> GetParametersForImportResponse;
     /// Imports key material. Not repeated: the token is valid for one import.
-    KeysClient.import_key_material(ImportKeyMaterialRequest) -> ImportKeyMaterialResponse;
+    import_key_material(ImportKeyMaterialRequest) -> ImportKeyMaterialResponse;
     /// Deletes imported material. Not repeated: another caller may have imported it again in
     /// between.
-    KeysClient.delete_imported_key_material(
+    delete_imported_key_material(
         DeleteImportedKeyMaterialRequest) -> DeleteImportedKeyMaterialResponse;
 
     /// Generates a data key, in plaintext and wrapped.
-    CryptoClient.generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
+    generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
     /// Generates a data key, wrapped only.
-    CryptoClient.generate_data_key_without_plaintext(
+    generate_data_key_without_plaintext(
         GenerateDataKeyWithoutPlaintextRequest) -> GenerateDataKeyWithoutPlaintextResponse;
     /// Makes several data keys with one audit record.
-    CryptoClient.generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
+    generate_data_keys(GenerateDataKeysRequest) -> GenerateDataKeysResponse;
     /// Encrypts up to 4,096 bytes.
-    CryptoClient.encrypt(EncryptRequest) -> EncryptResponse;
+    encrypt(EncryptRequest) -> EncryptResponse;
     /// Decrypts several blobs with one audit record.
-    CryptoClient.decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
+    decrypt_batch(DecryptBatchRequest) -> DecryptBatchResponse;
     /// Decrypts and encrypts again inside the cluster.
-    CryptoClient.re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
+    re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
     /// Generates a data key pair, with the private key in plaintext and wrapped.
-    CryptoClient.generate_data_key_pair(
+    generate_data_key_pair(
         GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
     /// Generates a data key pair, with the private key wrapped only.
-    CryptoClient.generate_data_key_pair_without_plaintext(
+    generate_data_key_pair_without_plaintext(
         GenerateDataKeyPairWithoutPlaintextRequest) -> GenerateDataKeyPairWithoutPlaintextResponse;
     /// Encrypts several plaintexts with one audit record.
-    CryptoClient.encrypt_batch(EncryptBatchRequest) -> EncryptBatchResponse;
+    encrypt_batch(EncryptBatchRequest) -> EncryptBatchResponse;
     /// Signs a message or its digest.
-    CryptoClient.sign(SignRequest) -> SignResponse;
+    sign(SignRequest) -> SignResponse;
     /// Signs several messages with one audit record.
-    CryptoClient.sign_batch(SignBatchRequest) -> SignBatchResponse;
+    sign_batch(SignBatchRequest) -> SignBatchResponse;
     /// Verifies a signature; one that is not valid is an error (`INVALID_SIGNATURE`).
-    CryptoClient.verify(VerifyRequest) -> VerifyResponse;
+    verify(VerifyRequest) -> VerifyResponse;
     /// Verifies several signatures with one audit record.
-    CryptoClient.verify_batch(VerifyBatchRequest) -> VerifyBatchResponse;
+    verify_batch(VerifyBatchRequest) -> VerifyBatchResponse;
     /// Generates the MAC of a message.
-    CryptoClient.generate_mac(GenerateMacRequest) -> GenerateMacResponse;
+    generate_mac(GenerateMacRequest) -> GenerateMacResponse;
     /// Makes several MACs with one audit record.
-    CryptoClient.generate_mac_batch(GenerateMacBatchRequest) -> GenerateMacBatchResponse;
+    generate_mac_batch(GenerateMacBatchRequest) -> GenerateMacBatchResponse;
     /// Verifies a MAC; one that is not valid is an error (`INVALID_MAC`).
-    CryptoClient.verify_mac(VerifyMacRequest) -> VerifyMacResponse;
+    verify_mac(VerifyMacRequest) -> VerifyMacResponse;
     /// Derives the secret that the key and the owner of a public key share.
-    CryptoClient.derive_shared_secret(
+    derive_shared_secret(
         DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
     /// Generates a secret and encapsulates it for the key.
-    CryptoClient.encapsulate(EncapsulateRequest) -> EncapsulateResponse;
+    encapsulate(EncapsulateRequest) -> EncapsulateResponse;
     /// Finds an encapsulated secret.
-    CryptoClient.decapsulate(DecapsulateRequest) -> DecapsulateResponse;
+    decapsulate(DecapsulateRequest) -> DecapsulateResponse;
     /// Random bytes.
-    CryptoClient.generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
+    generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
 
     /// Lists audit events, a page at a time.
-    AuditClient.list_events(ListEventsRequest) -> ListEventsResponse;
+    list_events(ListEventsRequest) -> ListEventsResponse;
     /// Proves that an event is in the audit log.
-    AuditClient.get_event_proof(GetEventProofRequest) -> GetEventProofResponse;
+    get_event_proof(GetEventProofRequest) -> GetEventProofResponse;
     /// Signs the size and the root of the audit log, and proves that it continues an earlier one.
-    AuditClient.get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse;
+    get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse;
     /// Returns what becomes of old audit events.
-    AuditClient.get_audit_settings(GetAuditSettingsRequest) -> GetAuditSettingsResponse;
+    get_audit_settings(GetAuditSettingsRequest) -> GetAuditSettingsResponse;
     /// Sets how much of the audit log the nodes keep.
-    AuditClient.set_audit_retention(SetAuditRetentionRequest) -> SetAuditRetentionResponse;
+    set_audit_retention(SetAuditRetentionRequest) -> SetAuditRetentionResponse;
     /// Lists the feeds of audit events.
-    AuditClient.list_audit_feeds(ListAuditFeedsRequest) -> ListAuditFeedsResponse;
+    list_audit_feeds(ListAuditFeedsRequest) -> ListAuditFeedsResponse;
     /// Deletes a feed of audit events.
-    AuditClient.delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
+    delete_audit_feed(DeleteAuditFeedRequest) -> DeleteAuditFeedResponse;
     /// Lists the certificates of callers that were used or revoked.
-    CertificatesClient.list_certificates(ListCertificatesRequest) -> ListCertificatesResponse;
+    list_certificates(ListCertificatesRequest) -> ListCertificatesResponse;
     /// Revokes all certificates with one public key.
-    CertificatesClient.revoke_certificate(RevokeCertificateRequest) -> RevokeCertificateResponse;
+    revoke_certificate(RevokeCertificateRequest) -> RevokeCertificateResponse;
     /// Undoes that.
-    CertificatesClient.reinstate_certificate(ReinstateCertificateRequest)
+    reinstate_certificate(ReinstateCertificateRequest)
         -> ReinstateCertificateResponse;
 
     /// Creates a token. Not repeated: a token whose answer was lost stays valid until it is
     /// revoked.
-    AccessClient.create_token(CreateTokenRequest) -> CreateTokenResponse;
+    create_token(CreateTokenRequest) -> CreateTokenResponse;
     /// Lists tokens, a page at a time.
-    AccessClient.list_tokens(ListTokensRequest) -> ListTokensResponse;
+    list_tokens(ListTokensRequest) -> ListTokensResponse;
     /// Gives a principal a role. Not repeated: another caller may have removed it in between.
-    AccessClient.attach_role(AttachRoleRequest) -> AttachRoleResponse;
+    attach_role(AttachRoleRequest) -> AttachRoleResponse;
     /// Removes a role from a principal. Not repeated: another caller may have given it again.
-    AccessClient.detach_role(DetachRoleRequest) -> DetachRoleResponse;
+    detach_role(DetachRoleRequest) -> DetachRoleResponse;
     /// Says who the caller is.
-    AccessClient.who_am_i(WhoAmIRequest) -> WhoAmIResponse;
+    who_am_i(WhoAmIRequest) -> WhoAmIResponse;
 
     /// Lists the members of the cluster.
-    ClusterClient.list_members(ListMembersRequest) -> ListMembersResponse;
+    list_members(ListMembersRequest) -> ListMembersResponse;
     /// Lets a node join the cluster, or take another member's place.
-    ClusterClient.add_member(AddMemberRequest) -> AddMemberResponse;
+    add_member(AddMemberRequest) -> AddMemberResponse;
     /// Removes a member.
-    ClusterClient.remove_member(RemoveMemberRequest) -> RemoveMemberResponse;
+    remove_member(RemoveMemberRequest) -> RemoveMemberResponse;
     /// Creates a new barrier and audit epoch. Not repeated: each call creates one.
-    ClusterClient.rotate_barrier(RotateBarrierRequest) -> RotateBarrierResponse;
+    rotate_barrier(RotateBarrierRequest) -> RotateBarrierResponse;
     /// Drops an epoch under which nothing is left.
-    ClusterClient.drop_epoch(DropEpochRequest) -> DropEpochResponse;
+    drop_epoch(DropEpochRequest) -> DropEpochResponse;
     /// Lists epochs and the number of rows or bodies under each.
-    ClusterClient.list_epochs(ListEpochsRequest) -> ListEpochsResponse;
+    list_epochs(ListEpochsRequest) -> ListEpochsResponse;
     /// Returns what the cluster has and did lately.
-    ClusterClient.get_overview(GetOverviewRequest) -> GetOverviewResponse;
+    get_overview(GetOverviewRequest) -> GetOverviewResponse;
 }
 
 impl Client {
@@ -411,10 +397,7 @@ impl Client {
     ///
     /// [`Error`]: refused, unreachable, or outcome unknown.
     pub async fn create_key(&self, request: CreateKeyRequest) -> Result<CreateKeyResponse, Error> {
-        self.call(Call::change(Repeat::of_creation(&request)), request, |connection, request| async move {
-            stub!(KeysClient, connection).create_key(request).await
-        })
-        .await
+        self.rpc(request).await
     }
 
     /// Revokes a token, or those of a role. Repeated after an unknown outcome only if one token is
@@ -427,14 +410,7 @@ impl Client {
         &self,
         request: RevokeTokenRequest,
     ) -> Result<RevokeTokenResponse, Error> {
-        self.call(
-            Call::change(Repeat::of_revocation(&request)),
-            request,
-            |connection, request| async move {
-                stub!(AccessClient, connection).revoke_token(request).await
-            },
-        )
-        .await
+        self.rpc(request).await
     }
 
     /// Decrypts a ciphertext blob; hedged if the configuration says so.
@@ -444,9 +420,6 @@ impl Client {
     /// [`Error`]: refused, unreachable, or outcome unknown.
     pub async fn decrypt(&self, request: DecryptRequest) -> Result<DecryptResponse, Error> {
         let plan = self.plan(Call::CHANGES_NOTHING).with_hedge(self.hedge_decrypt_after);
-        self.drive(&plan, request, |connection, request| async move {
-            stub!(CryptoClient, connection).decrypt(request).await
-        })
-        .await
+        self.send(plan, AnyCall::new(request)).await.map(downcast)
     }
 }

@@ -1,13 +1,13 @@
 //! One node, addressed by itself: seal, shares, status.
 
-use std::{fmt, future::Future, time::Duration};
+use std::{fmt, time::Duration};
 
 use strongroom_base::RequestId;
-use tonic::{Request, Response, Status};
+use tonic::Status;
 
 use crate::{
     address::Address,
-    attempt::{Credentials, send_once, stub},
+    attempt::Credentials,
     balance::Connection,
     error::Error,
     proto::{
@@ -33,9 +33,6 @@ use crate::{
         TakeSnapshotRequest, TakeSnapshotResponse, TestUnsealersRequest, TestUnsealersResponse,
         TransferLeaderRequest, TransferLeaderResponse, UpdateAuditFeedRequest,
         UpdateAuditFeedResponse, VerifyShareRequest, VerifyShareResponse,
-        audit_client::AuditClient, backup_client::BackupClient,
-        certificates_client::CertificatesClient, cluster_client::ClusterClient,
-        keys_client::KeysClient, seal_client::SealClient,
     },
     token::Token,
 };
@@ -49,7 +46,7 @@ pub struct Node {
 }
 
 macro_rules! node_calls {
-    ($($(#[$doc:meta])* $stub:ident.$name:ident($request:ident) -> $answer:ident;)+) => {
+    ($($(#[$doc:meta])* $name:ident($request:ident) -> $answer:ident;)+) => {
         impl Node {
             $(
                 $(#[$doc])*
@@ -58,10 +55,7 @@ macro_rules! node_calls {
                 ///
                 /// [`Error`]: refused, unreachable, or outcome unknown.
                 pub async fn $name(&self, request: $request) -> Result<$answer, Error> {
-                    self.send(request, |connection, request| async move {
-                        stub!($stub, connection).$name(request).await
-                    })
-                    .await
+                    self.rpc(request).await
                 }
             )+
         }
@@ -70,66 +64,66 @@ macro_rules! node_calls {
 
 node_calls! {
     /// Forms the cluster and creates its root key; needs an operator certificate.
-    SealClient.init(InitRequest) -> InitResponse;
+    init(InitRequest) -> InitResponse;
     /// Says that the shares of `init` are stored, so that unsealers may act.
-    SealClient.confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
+    confirm_init(ConfirmInitRequest) -> ConfirmInitResponse;
     /// Checks a share, and records that its holder has it. Any unsealed node will do.
-    SealClient.verify_share(VerifyShareRequest) -> VerifyShareResponse;
+    verify_share(VerifyShareRequest) -> VerifyShareResponse;
     /// Begins to add an unsealer, or to open a maintenance window.
-    SealClient.begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
+    begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
     /// Returns what a share for a handover or a rekey on this node agrees to.
-    SealClient.get_terms(GetTermsRequest) -> GetTermsResponse;
+    get_terms(GetTermsRequest) -> GetTermsResponse;
     /// Gives one share for a handover that was begun on this node.
-    SealClient.submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
+    submit_handover_share(SubmitHandoverShareRequest) -> SubmitHandoverShareResponse;
     /// Has this node try its unsealers.
-    SealClient.test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
+    test_unsealers(TestUnsealersRequest) -> TestUnsealersResponse;
     /// Removes an unsealer. Any unsealed node will do.
-    SealClient.remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
+    remove_unsealer(RemoveUnsealerRequest) -> RemoveUnsealerResponse;
     /// Closes the maintenance window. Any unsealed node will do.
-    SealClient.close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
+    close_maintenance_window(CloseMaintenanceWindowRequest) -> CloseMaintenanceWindowResponse;
     /// Lets no node unseal itself until shares have unsealed one. Any unsealed node will do.
-    SealClient.mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
+    mark_cluster_sealed(MarkClusterSealedRequest) -> MarkClusterSealedResponse;
     /// Makes this node forget a ceremony that waits for shares.
-    SealClient.cancel_ceremony(CancelCeremonyRequest) -> CancelCeremonyResponse;
+    cancel_ceremony(CancelCeremonyRequest) -> CancelCeremonyResponse;
     /// Returns what this node finds about its machine and its cluster.
-    ClusterClient.diagnose(DiagnoseRequest) -> DiagnoseResponse;
+    diagnose(DiagnoseRequest) -> DiagnoseResponse;
     /// Returns what a bug report needs of this node.
-    ClusterClient.get_debug_files(GetDebugFilesRequest) -> GetDebugFilesResponse;
+    get_debug_files(GetDebugFilesRequest) -> GetDebugFilesResponse;
     /// Changes for a while how much this node logs.
-    ClusterClient.set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
+    set_log_level(SetLogLevelRequest) -> SetLogLevelResponse;
     /// Hands Raft leadership to another voter.
-    ClusterClient.transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
+    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
     /// Takes a snapshot on this node.
-    ClusterClient.take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse;
+    take_snapshot(TakeSnapshotRequest) -> TakeSnapshotResponse;
     /// Has deleted key material leave this node's files.
-    ClusterClient.erase_deleted(EraseDeletedRequest) -> EraseDeletedResponse;
+    erase_deleted(EraseDeletedRequest) -> EraseDeletedResponse;
     /// Sets the schedule of the cluster's own backups. Any unsealed node will do.
-    BackupClient.set_backup_schedule(SetBackupScheduleRequest) -> SetBackupScheduleResponse;
+    set_backup_schedule(SetBackupScheduleRequest) -> SetBackupScheduleResponse;
     /// Returns that schedule, and how its backups went. Any unsealed node will do.
-    BackupClient.get_backup_schedule(GetBackupScheduleRequest) -> GetBackupScheduleResponse;
+    get_backup_schedule(GetBackupScheduleRequest) -> GetBackupScheduleResponse;
     /// Removes that schedule. Any unsealed node will do.
-    BackupClient.remove_backup_schedule(RemoveBackupScheduleRequest)
+    remove_backup_schedule(RemoveBackupScheduleRequest)
         -> RemoveBackupScheduleResponse;
     /// Gives the cluster a CA of its own. Any unsealed node will do.
-    CertificatesClient.set_certificate_authority(SetCertificateAuthorityRequest)
+    set_certificate_authority(SetCertificateAuthorityRequest)
         -> SetCertificateAuthorityResponse;
     /// Returns the certificate of that CA. Any unsealed node will do.
-    CertificatesClient.get_certificate_authority(GetCertificateAuthorityRequest)
+    get_certificate_authority(GetCertificateAuthorityRequest)
         -> GetCertificateAuthorityResponse;
     /// Takes that CA from the cluster. Any unsealed node will do.
-    CertificatesClient.remove_certificate_authority(RemoveCertificateAuthorityRequest)
+    remove_certificate_authority(RemoveCertificateAuthorityRequest)
         -> RemoveCertificateAuthorityResponse;
     /// Changes, resumes or rewinds a feed. Any unsealed node will do.
-    AuditClient.update_audit_feed(UpdateAuditFeedRequest) -> UpdateAuditFeedResponse;
+    update_audit_feed(UpdateAuditFeedRequest) -> UpdateAuditFeedResponse;
     /// Creates an invitation for a new node. Any unsealed node will do.
-    CertificatesClient.invite_node(InviteNodeRequest) -> InviteNodeResponse;
+    invite_node(InviteNodeRequest) -> InviteNodeResponse;
     /// Only between clusters: creates a key pair for a multi-Region key from another region.
-    KeysClient.prepare_key_transfer(PrepareKeyTransferRequest) -> PrepareKeyTransferResponse;
+    prepare_key_transfer(PrepareKeyTransferRequest) -> PrepareKeyTransferResponse;
     /// Only between clusters: tells this region about a multi-Region key.
-    KeysClient.synchronize_multi_region_key(SynchronizeMultiRegionKeyRequest)
+    synchronize_multi_region_key(SynchronizeMultiRegionKeyRequest)
         -> SynchronizeMultiRegionKeyResponse;
     /// Issues the first certificate of an invited node. Any unsealed node will do.
-    CertificatesClient.issue_node_certificate(IssueNodeCertificateRequest)
+    issue_node_certificate(IssueNodeCertificateRequest)
         -> IssueNodeCertificateResponse;
 }
 
@@ -155,17 +149,6 @@ impl Node {
         Error::from_status(status, self.timeout).at(self.connection.address(), request_id)
     }
 
-    pub(crate) async fn send<M, A, F>(
-        &self,
-        message: M,
-        rpc: impl FnOnce(Connection, Request<M>) -> F,
-    ) -> Result<A, Error>
-    where
-        F: Future<Output = Result<Response<A>, Status>>,
-    {
-        send_once(&self.connection, &self.credentials, self.timeout, message, rpc).await
-    }
-
     /// Its address.
     #[must_use]
     pub fn address(&self) -> &Address {
@@ -187,10 +170,7 @@ impl Node {
     /// [`Error`]: a share refused by name, with progress kept.
     pub async fn submit_share(&self, share: &str) -> Result<SealStatusResponse, Error> {
         let message = SubmitShareRequest { share: share.to_owned() };
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).submit_share(request).await
-        });
-        Ok(answer.await?.status.unwrap_or_default())
+        Ok(self.rpc(message).await?.status.unwrap_or_default())
     }
 
     /// Begins emergency access on this node: with enough shares, `token` becomes that of a new administrator.
@@ -206,10 +186,7 @@ impl Node {
         let (administrator_name, new_token) =
             (administrator_name.to_owned(), token.expose().to_owned());
         let message = BeginEmergencyAccessRequest { administrator_name, new_token };
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).begin_emergency_access(request).await
-        });
-        answer.await
+        self.rpc(message).await
     }
 
     /// Gives one share for emergency access that was begun on this node.
@@ -228,10 +205,7 @@ impl Node {
             administrator_name: administrator_name.to_owned(),
             share: share.to_owned(),
         };
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).submit_emergency_share(request).await
-        });
-        answer.await
+        self.rpc(message).await
     }
 
     /// Begins a rekey on this node, or tells how far the one with the same token is. Once enough holders of shares have
@@ -244,10 +218,7 @@ impl Node {
         &self,
         request: BeginRekeyRequest,
     ) -> Result<BeginRekeyResponse, Error> {
-        let answer = self.send(request, |connection, request| async {
-            stub!(SealClient, connection).begin_rekey(request).await
-        });
-        answer.await
+        self.rpc(request).await
     }
 
     /// Gives one share, present or new, for a rekey that was begun on this node, and agrees to this number of new
@@ -265,10 +236,7 @@ impl Node {
     ) -> Result<SubmitRekeyShareResponse, Error> {
         let (rekey_id, share) = (rekey_id.to_owned(), share.to_owned());
         let message = SubmitRekeyShareRequest { rekey_id, shares, threshold, share };
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).submit_rekey_share(request).await
-        });
-        answer.await
+        self.rpc(message).await
     }
 
     /// Forgets the shares that this node holds; returns its state.
@@ -278,10 +246,7 @@ impl Node {
     /// [`Error`].
     pub async fn reset_unseal(&self) -> Result<SealStatusResponse, Error> {
         let message = ResetUnsealRequest {};
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).reset_unseal(request).await
-        });
-        Ok(answer.await?.status.unwrap_or_default())
+        Ok(self.rpc(message).await?.status.unwrap_or_default())
     }
 
     /// Seals this node: on return it holds no secret any more.
@@ -291,10 +256,7 @@ impl Node {
     /// [`Error`].
     pub async fn seal(&self) -> Result<(), Error> {
         let message = SealNodeRequest {};
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).seal_node(request).await
-        });
-        answer.await.map(|_| ())
+        self.rpc(message).await.map(|_| ())
     }
 
     /// State of this node's seal; needs no login.
@@ -304,10 +266,7 @@ impl Node {
     /// [`Error`].
     pub async fn seal_status(&self) -> Result<SealStatusResponse, Error> {
         let message = SealStatusRequest {};
-        let answer = self.send(message, |connection, request| async {
-            stub!(SealClient, connection).seal_status(request).await
-        });
-        answer.await
+        self.rpc(message).await
     }
 
     /// State of this node; needs no login.
@@ -317,10 +276,7 @@ impl Node {
     /// [`Error`].
     pub async fn status(&self) -> Result<NodeStatusResponse, Error> {
         let message = NodeStatusRequest {};
-        let answer = self.send(message, |connection, request| async {
-            stub!(ClusterClient, connection).node_status(request).await
-        });
-        answer.await
+        self.rpc(message).await
     }
 }
 

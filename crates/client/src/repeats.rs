@@ -6,6 +6,7 @@
 
 use strongroom_base::{Plant, planted};
 use strongroom_operations::{Effect, Place, find_call};
+use strongroom_wire::Rpc;
 
 use crate::proto::{CreateKeyRequest, RevokeTokenRequest, revoke_token_request::Target};
 
@@ -46,23 +47,14 @@ impl Call {
     /// A read, or a use of a key.
     pub(crate) const CHANGES_NOTHING: Self = Self { repeat: Repeat::Harmless, changes: false };
 
-    /// A change that is repeated if `repeat` says so.
-    pub(crate) fn change(repeat: Repeat) -> Self {
-        Self { repeat, changes: true }
-    }
-
-    /// By the names of the generated client and of the request: `KeysClient` and
-    /// `DisableKeyRequest` mean `Keys/DisableKey`.
+    /// The call that takes this request.
     ///
     /// # Panics
     ///
     /// When the table has no such call.
-    pub(crate) fn of(client: &str, request: &str) -> Self {
-        let service = client.strip_suffix("Client").unwrap_or(client);
-        let operation = request.strip_suffix("Request").unwrap_or(request);
-        let path = format!("/strongroom.v1.{service}/{operation}");
-        assert!(effect(&path).is_some(), "the table has no {path}");
-        Self { repeat: Repeat::of_path(&path), changes: changes(&path) }
+    pub(crate) fn of<R: Rpc>() -> Self {
+        assert!(effect(R::PATH).is_some(), "the table has no {}", R::PATH);
+        Self { repeat: Repeat::of_path(R::PATH), changes: changes(R::PATH) }
     }
 }
 

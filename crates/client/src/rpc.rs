@@ -1,17 +1,23 @@
-//! Calls by the type of their request, for the command line's workflows.
+//! Calls by the type of their request. All named methods go through these, so that the loops of
+//! retries are compiled once.
 //!
-//! They are hidden from the documentation, and so are not among the promised items: unlike the named
-//! methods, they don't keep a caller from sending a share to a front.
+//! The public ones are for the command line's workflows. They are hidden from the documentation, and
+//! so are not among the promised items: unlike the named methods, they don't keep a caller from
+//! sending a share to a front.
 
 use std::any::Any;
 
-use strongroom_wire::{Rpc, unary};
+use futures::future::BoxFuture;
+use strongroom_wire::{AnyCall, AnyMessage, Rpc, downcast, unary};
 
 use crate::{
     Client, Error, Node,
-    attempt::ANSWER_BYTES_MAX,
+    attempt::{ANSWER_BYTES_MAX, send_once},
+    balance::Plan,
     repeats::{Call, Repeat, changes},
 };
+
+type AnyResponse<'a> = BoxFuture<'a, Result<Box<dyn AnyMessage>, Error>>;
 
 impl Client {
     /// Makes the call that takes this request, on any node that responds. It is retried like the
@@ -23,8 +29,12 @@ impl Client {
     #[doc(hidden)]
     pub async fn rpc<R: Rpc>(&self, request: R) -> Result<R::Response, Error> {
         let call = Call { repeat: repeat_of(&request), changes: changes(R::PATH) };
-        self.call(call, request, |connection, request| unary(connection, request, ANSWER_BYTES_MAX))
-            .await
+        self.send(self.plan(call), AnyCall::new(request)).await.map(downcast)
+    }
+
+    pub(crate) fn send(&self, plan: Plan, call: AnyCall) -> AnyResponse<'_> {
+        let rpc = |connection, request| unary(connection, request, ANSWER_BYTES_MAX);
+        Box::pin(self.drive(plan, call, rpc))
     }
 }
 
@@ -36,7 +46,12 @@ impl Node {
     /// [`Error`]: refused, unreachable, or outcome unknown.
     #[doc(hidden)]
     pub async fn rpc<R: Rpc>(&self, request: R) -> Result<R::Response, Error> {
-        self.send(request, |connection, request| unary(connection, request, ANSWER_BYTES_MAX)).await
+        self.send(AnyCall::new(request)).await.map(downcast)
+    }
+
+    fn send(&self, call: AnyCall) -> AnyResponse<'_> {
+        let rpc = |connection, request| unary(connection, request, ANSWER_BYTES_MAX);
+        Box::pin(send_once(self.connection(), self.credentials(), self.timeout(), call, rpc))
     }
 }
 

@@ -10,6 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     args::GlobalArgs,
+    commands::dev::EXPORTED_PROFILE,
     files,
     output::Format,
     profile::{self, Profile},
@@ -141,7 +142,12 @@ pub(crate) fn given_addresses(global: &GlobalArgs, environment: &Environment) ->
 impl Settings {
     /// Combines the sources; reads the profile file.
     pub(crate) fn load(global: &GlobalArgs, environment: &Environment) -> anyhow::Result<Self> {
-        let asked_for = global.profile.as_deref().or(environment.var("STRONGROOM_PROFILE"));
+        let is_left_over = |name: &&str| {
+            *name == EXPORTED_PROFILE
+                && !profile::all(environment).iter().any(|(own, _)| own == name)
+        };
+        let exported = environment.var("STRONGROOM_PROFILE").filter(|name| !is_left_over(name));
+        let asked_for = global.profile.as_deref().or(exported);
         let profile = profile::load(asked_for, environment)?;
         Self::resolve(global, environment, profile)
     }

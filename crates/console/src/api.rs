@@ -2,10 +2,11 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use http::Extensions;
 use strongroom_secmem::SecretText;
 use strongroom_wire::{
-    Rpc, unary,
+    AnyCall, AnyMessage, Rpc, downcast, unary,
     v1::{self, *},
 };
 use tonic::{Request, Status, body::Body, metadata::MetadataValue};
@@ -52,9 +53,9 @@ impl Api {
     /// so in time.
     pub(crate) async fn denied(
         &self,
-        operations: &'static [&'static str],
+        operations: &'static [crate::Operation],
         key_id: &str,
-    ) -> Vec<&'static str> {
+    ) -> Vec<crate::Operation> {
         let rights = strongroom_server_common::OwnRights {
             operations,
             key_id: key_id.to_owned(),
@@ -68,9 +69,15 @@ impl Api {
 
     /// Makes a call.
     pub(crate) async fn ask<M: Rpc>(&self, message: M) -> Result<M::Response, Status> {
-        let response =
-            unary(self.services.clone(), self.request(message)?, RESPONSE_BYTES_MAX).await?;
-        Ok(response.into_inner())
+        self.ask_any(AnyCall::new(message)).await.map(downcast)
+    }
+
+    /// Compiled once for all calls.
+    fn ask_any(&self, call: AnyCall) -> BoxFuture<'_, Result<Box<dyn AnyMessage>, Status>> {
+        Box::pin(async {
+            let response = unary(self.services.clone(), self.request(call)?, RESPONSE_BYTES_MAX);
+            Ok(response.await?.into_inner())
+        })
     }
 
     /// The events from a sequence number on, as far as they fit into one part of the stream.

@@ -35,4 +35,7 @@ mod shelf;
 mod text;
 mod visitor;
 
+// For the templates.
+use strongroom_operations::Operation;
+
 pub use app::{Console, SignInProvider, Site, SiteNode};

@@ -30,6 +30,7 @@ pub(crate) mod user;
 
 use askama::Template;
 use axum::response::{Html, IntoResponse as _, Response};
+use strongroom_operations::Operation;
 
 use crate::{
     form::Form,
@@ -40,77 +41,77 @@ use crate::{
 };
 
 /// The operations whose buttons and links are hidden from those who may not do them.
-pub(crate) const OFFERED: &[&str] = &[
-    "AddUserToGroup",
-    "ApproveChange",
-    "AttachPolicy",
-    "CreateAccessKey",
-    "CreateGroup",
-    "CreateKey",
-    "CreateRole",
-    "CreateToken",
-    "CreateUser",
-    "DeleteAccessKey",
-    "DeleteGroup",
-    "DeletePolicy",
-    "DeleteRole",
-    "DeleteUser",
-    "DetachPolicy",
-    "GetAuditSettings",
-    "GetBackupSchedule",
-    "GetCertificateAuthority",
-    "GetServiceKey",
-    "ListAccessKeys",
-    "ListAuditFeeds",
-    "ListEpochs",
-    "ListEvents",
-    "ListKeyUsers",
-    "ListKmipObjects",
-    "ListMembers",
-    "ListPendingChanges",
-    "ListTokens",
-    "ListUsers",
-    "PutPolicy",
-    "RejectChange",
-    "RemoveMember",
-    "RemoveUserFromGroup",
-    "RevokeSessions",
-    "RevokeToken",
-    "RotateBarrier",
-    "Seal",
-    "SetApprovalRule",
-    "SetBackupSchedule",
-    "SimulatePrincipalPolicy",
-    "TransferLeader",
-    "UpdateAccessKey",
-    "UpdateKmipObject",
-    "UpdateRole",
+pub(crate) const OFFERED: &[Operation] = &[
+    Operation::AddUserToGroup,
+    Operation::ApproveChange,
+    Operation::AttachPolicy,
+    Operation::CreateAccessKey,
+    Operation::CreateGroup,
+    Operation::CreateKey,
+    Operation::CreateRole,
+    Operation::CreateToken,
+    Operation::CreateUser,
+    Operation::DeleteAccessKey,
+    Operation::DeleteGroup,
+    Operation::DeletePolicy,
+    Operation::DeleteRole,
+    Operation::DeleteUser,
+    Operation::DetachPolicy,
+    Operation::GetAuditSettings,
+    Operation::GetBackupSchedule,
+    Operation::GetCertificateAuthority,
+    Operation::GetServiceKey,
+    Operation::ListAccessKeys,
+    Operation::ListAuditFeeds,
+    Operation::ListEpochs,
+    Operation::ListEvents,
+    Operation::ListKeyUsers,
+    Operation::ListKmipObjects,
+    Operation::ListMembers,
+    Operation::ListPendingChanges,
+    Operation::ListTokens,
+    Operation::ListUsers,
+    Operation::PutPolicy,
+    Operation::RejectChange,
+    Operation::RemoveMember,
+    Operation::RemoveUserFromGroup,
+    Operation::RevokeSessions,
+    Operation::RevokeToken,
+    Operation::RotateBarrier,
+    Operation::Seal,
+    Operation::SetApprovalRule,
+    Operation::SetBackupSchedule,
+    Operation::SimulatePrincipalPolicy,
+    Operation::TransferLeader,
+    Operation::UpdateAccessKey,
+    Operation::UpdateKmipObject,
+    Operation::UpdateRole,
 ];
 
 /// The same for one key.
-const OFFERED_FOR_KEY: &[&str] = &[
-    "CancelKeyDeletion",
-    "CreateAlias",
-    "CreateGrant",
-    "DeleteAlias",
-    "DisableKey",
-    "DisableKeyRotation",
-    "EnableKey",
-    "EnableKeyRotation",
-    "GenerateDataKeyWithoutPlaintext",
-    "GetKeyPolicy",
-    "GetParametersForImport",
-    "GetPublicKey",
-    "ListGrants",
-    "ListKeyRotations",
-    "ListResourceTags",
-    "PutKeyPolicy",
-    "RevokeGrant",
-    "RotateKeyOnDemand",
-    "ScheduleKeyDeletion",
-    "TagResource",
-    "UntagResource",
-    "UpdateKeyDescription",
+const OFFERED_FOR_KEY: &[Operation] = &[
+    Operation::CancelKeyDeletion,
+    Operation::CreateAlias,
+    Operation::CreateGrant,
+    Operation::DeleteAlias,
+    Operation::DisableKey,
+    Operation::DisableKeyRotation,
+    Operation::EnableKey,
+    Operation::EnableKeyRotation,
+    Operation::GenerateDataKeyWithoutPlaintext,
+    Operation::GetKeyPolicy,
+    Operation::GetParametersForImport,
+    Operation::GetPublicKey,
+    Operation::ListGrants,
+    Operation::ListKeyRotations,
+    Operation::ListResourceTags,
+    Operation::PutKeyPolicy,
+    Operation::RevokeGrant,
+    Operation::RotateKeyOnDemand,
+    Operation::ScheduleKeyDeletion,
+    Operation::TagResource,
+    Operation::UntagResource,
+    Operation::UpdateKeyDescription,
 ];
 
 /// Renders a page.
@@ -142,7 +143,7 @@ pub(crate) struct Frame {
     /// The form that was refused, or that led to this page.
     sent: Form,
     /// What they may never do.
-    denied: Vec<&'static str>,
+    denied: Vec<Operation>,
 }
 
 impl Frame {
@@ -171,7 +172,7 @@ impl Frame {
     }
 
     /// Whether the visitor may do this, at least with some input.
-    fn may(&self, operation: &str) -> bool {
+    fn may(&self, operation: Operation) -> bool {
         debug_assert!(
             OFFERED.contains(&operation) || OFFERED_FOR_KEY.contains(&operation),
             "{operation}"
@@ -222,17 +223,5 @@ impl Choice {
             label: label.into(),
         };
         values.into_iter().map(choice).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_operations_are_offered() {
-        for name in OFFERED.iter().chain(OFFERED_FOR_KEY) {
-            assert!(strongroom_operations::Operation::from_name(name).is_some(), "{name}");
-        }
     }
 }

@@ -77,7 +77,7 @@ pub(crate) struct Visitor {
     /// The form that they sent, without its secrets.
     pub(crate) sent: Form,
     /// Those of [`OFFERED`] that they may never do.
-    pub(crate) denied: Vec<&'static str>,
+    pub(crate) denied: Vec<crate::Operation>,
     pub(crate) query: Form,
 }
 

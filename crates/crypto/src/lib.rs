@@ -47,6 +47,7 @@ mod algorithms;
 mod audit_body;
 mod batch;
 mod blob;
+mod capabilities;
 mod commitment;
 mod context;
 mod digest;
@@ -96,6 +97,7 @@ pub use blob::{
     BLOB_OVERHEAD_BYTES, BlobHeader, BlobKey, BlobParts, DERIVATION_BYTES, InvalidCiphertext,
     PlaintextTooLong, Suite, decrypt_blob, encrypt_blob,
 };
+pub use capabilities::{Algorithm, algorithms};
 pub use commitment::{SALT_BYTES, commit};
 pub use context::{Context, ContextError};
 pub use entropy::Entropy;

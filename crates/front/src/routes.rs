@@ -22,8 +22,8 @@ use crate::message;
 
 /// Package of the services that are routed.
 const PACKAGE: &str = "strongroom.v1";
-const CREATE_KEY: &str = "CreateKey";
-const REVOKE_TOKEN: &str = "RevokeToken";
+const CREATE_KEY: &str = strongroom_operations::Operation::CreateKey.name();
+const REVOKE_TOKEN: &str = strongroom_operations::Operation::RevokeToken.name();
 
 /// How a method answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -18,7 +18,8 @@ pub(crate) mod rekey;
 
 use std::fmt::Write as _;
 
-use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Revision};
+use strongroom_base::{AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Region, Revision};
+use strongroom_operations::EventNames;
 use strongroom_store_proto::{self as format, FormatError, store};
 
 use crate::{
@@ -47,6 +48,8 @@ pub struct Cluster {
     pub batch_public_key: [u8; 32],
     /// When all nodes were last sealed, Unix milliseconds; 0: never.
     pub sealed_ms: u64,
+    /// Whether it came here from version 0.9.0 or an earlier one, without running 0.10.0.
+    pub skipped_aws_event_names: bool,
 }
 
 /// A history that ended when the cluster was restored from a backup. Two clusters that are restored
@@ -63,15 +66,6 @@ pub struct EarlierHistory {
     /// Highest node id of its last members; 0 if it is not known.
     pub highest_node: u64,
 }
-
-/// Region of the cluster: 1 to 64 of `a-z`, `0-9` and `-`, as in ARNs.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Region(String);
-
-/// Not a region.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a region must have 1 to 64 characters: a-z, 0-9 and -")]
-pub struct RegionError;
 
 /// Why a plain record or a row can't be interpreted: this happens only if another version wrote it,
 /// or if it is invalid.
@@ -103,32 +97,9 @@ pub struct Disagreement {
     pub fixed: String,
 }
 
-impl Region {
-    /// Checks the characters.
-    ///
-    /// # Errors
-    ///
-    /// [`RegionError`].
-    pub fn new(region: impl Into<String>) -> Result<Self, RegionError> {
-        let region = region.into();
-        let fits = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
-        if (1..=64).contains(&region.len()) && region.bytes().all(fits) {
-            Ok(Self(region))
-        } else {
-            Err(RegionError)
-        }
-    }
-
-    /// The text.
-    #[must_use]
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 18;
+    pub const VERSION_KNOWN: u32 = 19;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -176,6 +147,29 @@ impl Cluster {
     pub const VERSION_WITH_KMIP_WITHDRAWAL: u32 = 18;
     /// From this version on, every node reports the generation of a key's name.
     pub const VERSION_WITH_NAME_GENERATIONS: u32 = 18;
+    /// From this version on, a feed can choose its event names (ADR 0085).
+    pub const VERSION_WITH_EVENT_NAMES: u32 = 19;
+
+    /// The names in the records of a feed that has chosen none: those that its receiver has seen so far.
+    #[must_use]
+    pub fn usual_event_names(&self) -> EventNames {
+        // Version 1 had no feeds, and is also that of a new cluster while a member is absent.
+        let is_before_aws_names = (2..=Self::VERSION_WITH_KMIP_AND_SSH).contains(&self.version);
+        if is_before_aws_names || self.skipped_aws_event_names {
+            EventNames::Strongroom
+        } else {
+            EventNames::Aws
+        }
+    }
+
+    /// The same cluster at a higher version.
+    #[must_use]
+    pub fn raised_to(&self, version: u32) -> Self {
+        // Older members could not read the field.
+        let skipped_aws_event_names = version >= Self::VERSION_WITH_EVENT_NAMES
+            && self.usual_event_names() == EventNames::Strongroom;
+        Self { version, skipped_aws_event_names, ..self.clone() }
+    }
 
     /// The history to which the row with this revision is bound.
     #[must_use]
@@ -203,7 +197,7 @@ impl Cluster {
             audit_size,
             highest_node,
         });
-        Self { history, earlier, version: Self::VERSION_KNOWN, ..self.clone() }
+        Self { history, earlier, ..self.raised_to(Self::VERSION_KNOWN) }
     }
 
     /// The same; the last earlier history had members up to this node id.
@@ -294,6 +288,7 @@ impl Cluster {
             partition: self.partition.stored(),
             earlier: self.earlier.iter().map(EarlierHistory::stored).collect(),
             sealed_ms: self.sealed_ms,
+            skipped_aws_event_names: self.skipped_aws_event_names,
         })
     }
 
@@ -310,6 +305,7 @@ impl Cluster {
         let earlier = record.earlier.iter().map(EarlierHistory::from_stored);
         Ok(Self {
             sealed_ms: record.sealed_ms,
+            skipped_aws_event_names: record.skipped_aws_event_names,
             earlier: earlier.collect::<Result<_, _>>()?,
             id: format::cluster_id("cluster_id", &record.cluster_id)?,
             history: format::history_id("history_id", &record.history_id)?,
@@ -343,7 +339,7 @@ impl Cluster {
         let pairs = [
             ("cluster id", id.to_string(), self.id.to_string()),
             ("account", account.to_string(), self.account.to_string()),
-            ("region", region.0.clone(), self.region.0.clone()),
+            ("region", region.as_str().to_owned(), self.region.as_str().to_owned()),
             ("partition", partition.as_str().to_owned(), self.partition.as_str().to_owned()),
         ];
         match pairs.into_iter().find(|(_, configured, fixed)| configured != fixed) {
@@ -385,6 +381,7 @@ mod tests {
             history: HistoryId::from_bytes([2; 16]),
             earlier: Vec::new(),
             sealed_ms: 0,
+            skipped_aws_event_names: false,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),
@@ -402,6 +399,23 @@ mod tests {
         let mut longer = cluster().encode();
         longer.extend_from_slice(&[0x78, 1]);
         assert!(Cluster::decode(&longer).is_err());
+    }
+
+    #[test]
+    fn feeds_keep_the_event_names_of_the_release_that_a_cluster_comes_from() {
+        use EventNames::{Aws, Strongroom};
+        for (version, names) in [(1, Aws), (9, Strongroom), (13, Strongroom), (14, Aws), (18, Aws)]
+        {
+            let before = Cluster { version, ..cluster() };
+            let restored = before.restored(HistoryId::from_bytes([9; 16]), Revision(1), 1);
+            for cluster in
+                [before.raised_to(19), before.raised_to(19).raised_to(20), restored, before]
+            {
+                let stored = Cluster::decode(&cluster.encode()).unwrap();
+                assert_eq!(stored.usual_event_names(), names, "from {version}");
+            }
+        }
+        assert!(!Cluster { version: 13, ..cluster() }.raised_to(18).skipped_aws_event_names);
     }
 
     #[test]
@@ -436,14 +450,6 @@ mod tests {
         let told = cluster().agrees_with(id, &account, &region, &other).unwrap_err();
         assert_eq!((told.field, told.fixed.as_str()), ("partition", "aws"));
         assert!(cluster().agrees_with(id, &account, &region, &partition).is_ok());
-    }
-
-    #[test]
-    fn regions_have_their_characters_only() {
-        assert_eq!(Region::new(""), Err(RegionError));
-        assert_eq!(Region::new("EU"), Err(RegionError));
-        assert_eq!(Region::new("a:b"), Err(RegionError));
-        assert_eq!(Region::new("x".repeat(65)), Err(RegionError));
     }
 
     #[test]

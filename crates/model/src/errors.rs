@@ -10,6 +10,8 @@ use strongroom_audit::Operation;
 use strongroom_base::{ChangeId, KeyId, NodeId};
 use strongroom_crypto::{KeySpec, KeyUsage};
 
+pub use strongroom_base::fields::Problem;
+
 pub use self::limit::Limit;
 use crate::{Role, rows::KeyState};
 
@@ -28,42 +30,6 @@ pub enum Class {
     AlreadyExists,
     /// The state forbids it until something else changes.
     FailedPrecondition,
-}
-
-/// The error in a field of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Problem {
-    /// Required and not given.
-    #[error("is required")]
-    Missing,
-    /// Not of the one length that is right.
-    #[error("must be exactly {0} bytes long")]
-    WrongLength(usize),
-    /// Longer than allowed.
-    #[error("must be at most {max} {unit} long")]
-    TooLong {
-        /// The bound.
-        max: usize,
-        /// What is counted.
-        unit: &'static str,
-    },
-    /// Outside its range.
-    #[error("must be from {min} to {max}")]
-    OutOfRange {
-        /// Least value.
-        min: u64,
-        /// Largest value.
-        max: u64,
-    },
-    /// Not of the wanted form.
-    #[error("must be {0}")]
-    Malformed(&'static str),
-    /// A value of an enumeration that means nothing.
-    #[error("has an unknown value")]
-    UnknownValue,
-    /// Given together with a field that excludes it.
-    #[error("can't be combined with {0}: set exactly one of them")]
-    Conflict(&'static str),
 }
 
 /// Why an operation was refused.
@@ -197,6 +163,17 @@ pub enum Refusal {
     /// A principal had the name.
     #[error("a deleted principal had this name: choose another one, or finish the upgrade first")]
     PrincipalDeleted,
+    /// A request would give a new user the name of a deleted one, and does not ask for that.
+    #[error(
+        "a user with this name was deleted: to create a new one, give --reuse-name, or run `strongroom user create` first"
+    )]
+    NameNotReused,
+    /// The principal that had this name was deleted.
+    #[error("the principal does not exist: it was deleted")]
+    PrincipalGone {
+        /// The owner of the file that pruned it, if one did.
+        pruned_by: Option<Box<str>>,
+    },
     /// The principal has something that must be taken away first.
     #[error("the principal has policies, groups or access keys: remove them first")]
     PrincipalInUse,
@@ -477,6 +454,11 @@ impl Refusal {
     /// A wrong field.
     pub(crate) const fn invalid(field: &'static str, problem: Problem) -> Self {
         Self::InvalidArgument { field, problem }
+    }
+
+    /// Names the field in the result of its check.
+    pub(crate) fn check<T>(field: &'static str, checked: Result<T, Problem>) -> Result<T, Self> {
+        checked.map_err(|problem| Self::invalid(field, problem))
     }
 
     /// Whether the caller lacks a right. Such refusals are recorded as denials.

@@ -123,7 +123,7 @@ pub use cluster::members::{
 };
 pub use cluster::partition::{Partition, PartitionError};
 pub use cluster::rekey::{rekey_token_digest, replace_root_key};
-pub use cluster::{Cluster, Disagreement, EarlierHistory, RecordError, Region, RegionError};
+pub use cluster::{Cluster, Disagreement, EarlierHistory, RecordError};
 pub use decision::{Basis, Decided, Decision, NameIndex, PlainChange, RowChange, Viewed};
 pub use errors::{Class, Limit, LockOut, Problem, Refusal};
 pub use events::view::{EventView, ItemView, PrivateView};
@@ -188,6 +188,7 @@ pub use rows::{
     RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
     StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
 };
+pub use strongroom_base::{Region, RegionError};
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};
 pub use strongroom_operations::Role;
 pub use transaction::{Encoded, Sealer, TooLarge, encode_leaf_only, encode_transaction};

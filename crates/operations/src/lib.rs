@@ -1,9 +1,11 @@
 //! What the cluster does: one table of all operations and calls.
 //!
-//! A new operation is a new line there: its number in the audit log, its kind, who may ask for it, the call of
-//! `strongroom.v1`, and what a repetition of that call does. Services, fronts and clients read the table.
+//! A new operation is a new line there: its number in the audit log, its kind, what it can leave behind, who
+//! may ask for it, the call of `strongroom.v1`, and what a repetition of that call does. No column has a default.
+//! Services, fronts, clients, feeds and reports read the table, and keep no lists of their own.
 
 mod call;
+mod operation;
 mod role;
 mod table;
 
@@ -56,6 +58,83 @@ impl Kind {
     }
 }
 
+/// Something that an operation can leave behind. Reports after a break-in and before a restore go by this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trace {
+    /// A change of access, of a setting, or of the state of a key.
+    Change,
+    /// A new key, key version or KMIP object.
+    NewMaterial,
+    /// Only the cluster's own housekeeping, or a step of a ceremony that changes nothing by itself.
+    Upkeep,
+    /// A change of a bucket, if the request is not about objects. The cluster does not store buckets.
+    BucketChange,
+    /// A credential that no row has, such as a session or a certificate.
+    Credential,
+    /// Key material that somebody outside the cluster now has, in the clear or encrypted.
+    KnownMaterial,
+}
+
+impl Trace {
+    /// Those of an operation. One that this program does not know counts as a change.
+    #[must_use]
+    pub fn of(operation: Option<Operation>) -> &'static [Self] {
+        operation.map_or(&[Self::Change], Operation::traces)
+    }
+}
+
+/// How a feed names and classifies operations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum EventNames {
+    /// As AWS would: `AttachUserPolicy` of `iam.amazonaws.com`.
+    Aws,
+    /// As the table does, all of `kms.amazonaws.com`, and only key operations are read-only.
+    Strongroom,
+}
+
+impl EventNames {
+    /// Its name in requests and rows.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Aws => "aws",
+            Self::Strongroom => "strongroom",
+        }
+    }
+
+    /// The one with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Aws, Self::Strongroom].into_iter().find(|names| names.name() == name)
+    }
+}
+
+/// A service of AWS, as CloudTrail names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AwsService {
+    /// Keys, and all that has no counterpart in another service.
+    Kms,
+    /// Users, roles, groups, policies and credentials.
+    Iam,
+    /// New sessions.
+    Sts,
+    /// Sign-ins to the console.
+    SignIn,
+}
+
+impl AwsService {
+    /// The `eventSource` of its records.
+    #[must_use]
+    pub const fn event_source(self) -> &'static str {
+        match self {
+            Self::Kms => "kms.amazonaws.com",
+            Self::Iam => "iam.amazonaws.com",
+            Self::Sts => "sts.amazonaws.com",
+            Self::SignIn => "signin.amazonaws.com",
+        }
+    }
+}
+
 /// Who may ask for an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Who {
@@ -72,3 +151,6 @@ pub enum Who {
     /// Nobody: only the cluster itself does it.
     Cluster,
 }
+
+/// Compiled again when another checkout is built in the same build directory (`.cargo/config.toml`).
+const _: Option<&str> = option_env!("STRONGROOM_CHECKOUT");

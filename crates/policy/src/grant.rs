@@ -13,27 +13,27 @@ use crate::{
     values::Values,
 };
 
-/// The operations that a grant can allow, by their names in `CreateGrant`.
-const OPERATIONS: [(&str, Action); 19] = [
-    ("CreateGrant", Action::CreateGrant),
-    ("Decapsulate", Action::Decapsulate),
-    ("Decrypt", Action::Decrypt),
-    ("DeriveSharedSecret", Action::DeriveSharedSecret),
-    ("DescribeKey", Action::DescribeKey),
-    ("Encapsulate", Action::Encapsulate),
-    ("Encrypt", Action::Encrypt),
-    ("GenerateDataKey", Action::GenerateDataKey),
-    ("GenerateDataKeyPair", Action::GenerateDataKeyPair),
-    ("GenerateDataKeyPairWithoutPlaintext", Action::GenerateDataKeyPairWithoutPlaintext),
-    ("GenerateDataKeyWithoutPlaintext", Action::GenerateDataKeyWithoutPlaintext),
-    ("GenerateMac", Action::GenerateMac),
-    ("GetPublicKey", Action::GetPublicKey),
-    ("ReEncryptFrom", Action::ReEncryptFrom),
-    ("ReEncryptTo", Action::ReEncryptTo),
-    ("RetireGrant", Action::RetireGrant),
-    ("Sign", Action::Sign),
-    ("Verify", Action::Verify),
-    ("VerifyMac", Action::VerifyMac),
+/// The operations that a grant can allow. `CreateGrant` names them without `kms:`.
+const OPERATIONS: [Action; 19] = [
+    Action::CreateGrant,
+    Action::Decapsulate,
+    Action::Decrypt,
+    Action::DeriveSharedSecret,
+    Action::DescribeKey,
+    Action::Encapsulate,
+    Action::Encrypt,
+    Action::GenerateDataKey,
+    Action::GenerateDataKeyPair,
+    Action::GenerateDataKeyPairWithoutPlaintext,
+    Action::GenerateDataKeyWithoutPlaintext,
+    Action::GenerateMac,
+    Action::GetPublicKey,
+    Action::ReEncryptFrom,
+    Action::ReEncryptTo,
+    Action::RetireGrant,
+    Action::Sign,
+    Action::Verify,
+    Action::VerifyMac,
 ];
 
 /// Pairs of an encryption context.
@@ -122,9 +122,12 @@ impl Grant {
         }
         let mut actions = ActionSet::default();
         for name in operations {
-            let found = OPERATIONS.iter().find(|(known, _)| *known == name);
+            let found = OPERATIONS.iter().find_map(|action| {
+                let known = action.name().strip_prefix("kms:").filter(|known| *known == name)?;
+                Some((known, *action))
+            });
             let unknown = || GrantError::Operation { operation: name.to_owned() };
-            let (operation, action) = *found.ok_or_else(unknown)?;
+            let (operation, action) = found.ok_or_else(unknown)?;
             if constraint.is_some() && !ignores_context(action) && !action.has_encryption_context()
             {
                 return Err(GrantError::Constraint { operation });

@@ -32,10 +32,10 @@ pub struct ConsoleLogin;
 /// An extension of a call of `WhoAmI` within a node: the console asks what it should not offer to the caller.
 #[derive(Clone, Debug, Default)]
 pub struct OwnRights {
-    /// Names of the operations.
-    pub operations: &'static [&'static str],
+    /// What it asks about.
+    pub operations: &'static [strongroom_operations::Operation],
     /// The key that they are about; empty: none.
     pub key_id: String,
     /// The node puts here those for which every request would be denied.
-    pub denied: std::sync::Arc<std::sync::OnceLock<Vec<&'static str>>>,
+    pub denied: std::sync::Arc<std::sync::OnceLock<Vec<strongroom_operations::Operation>>>,
 }

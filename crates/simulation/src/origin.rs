@@ -87,6 +87,7 @@ impl Origin {
         let record = ClusterRecord {
             earlier: Vec::new(),
             sealed_ms: 0,
+            skipped_aws_event_names: false,
             cluster_id: CLUSTER.as_bytes().to_vec(),
             history_id: self.history().as_bytes().to_vec(),
             account: "000000000000".to_owned(),

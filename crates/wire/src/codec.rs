@@ -11,6 +11,10 @@ const BUFFER_BYTES: usize = 512;
 /// Messages of a stream are sent once they have this many bytes together: the library's default.
 const SEND_BYTES: usize = 32 * 1024;
 
+pub(crate) fn buffer_settings() -> BufferSettings {
+    BufferSettings::new(BUFFER_BYTES, SEND_BYTES)
+}
+
 /// The library's codec with smaller buffers. Its own take 16 KiB for each call, so a few hundred calls
 /// in flight would displace everything else from the processor's cache.
 pub(crate) struct SmallBuffers<T, U>(PhantomData<(T, U)>);
@@ -30,10 +34,10 @@ impl<T: Message + Send + 'static, U: Message + Default + Send + 'static> Codec
     type Decoder = ProstDecoder<U>;
 
     fn encoder(&mut self) -> Self::Encoder {
-        ProstCodec::<T, U>::raw_encoder(BufferSettings::new(BUFFER_BYTES, SEND_BYTES))
+        ProstCodec::<T, U>::raw_encoder(buffer_settings())
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        ProstCodec::<T, U>::raw_decoder(BufferSettings::new(BUFFER_BYTES, SEND_BYTES))
+        ProstCodec::<T, U>::raw_decoder(buffer_settings())
     }
 }

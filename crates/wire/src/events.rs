@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use strongroom_operations::Operation;
+
 use crate::v1::Event;
 
 /// An event without items, or one item.
@@ -69,14 +71,28 @@ pub fn operations(event: &Event) -> impl Iterator<Item = SingleOperation<'_>> {
     items.chain(event.items.is_empty().then(|| SingleOperation::whole(event)))
 }
 
+/// The operation of an event; `None` if it is one of a later release.
+#[must_use]
+pub fn operation(event: &Event) -> Option<Operation> {
+    Operation::from_name(&event.operation)
+}
+
+/// Whether the event is of this operation.
+#[must_use]
+pub fn is(event: &Event, operation: Operation) -> bool {
+    event.operation == operation.name()
+}
+
+/// Whether the event has items, each with its own key, context and outcome.
+#[must_use]
+pub fn is_batch(event: &Event) -> bool {
+    operation(event).is_some_and(Operation::is_batch)
+}
+
 /// `Decrypt` for `DecryptBatch`, and so on.
 #[must_use]
 pub fn single_name(operation: &str) -> &str {
-    if operation == "GenerateDataKeys" {
-        "GenerateDataKey"
-    } else {
-        operation.trim_end_matches("Batch")
-    }
+    Operation::from_name(operation).map_or(operation, |operation| operation.single().name())
 }
 
 /// The ids of the caller's access key, token and certificate, as far as it had them.

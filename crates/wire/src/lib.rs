@@ -4,14 +4,16 @@
 //! nothing is decided here. What carries plaintext, shares, tokens or an
 //! encryption context prints as its name alone (`Debug`).
 
+mod any_message;
 mod audited;
 mod codec;
 pub mod events;
 mod redacted;
 mod rpc;
 
+pub use any_message::{AnyMessage, Decode, downcast};
 pub use audited::{Audited, AuditedRequest, TextRule};
-pub use rpc::{Rpc, unary};
+pub use rpc::{AnyCall, Rpc, unary};
 
 /// The public interface, `strongroom.v1`.
 #[allow(

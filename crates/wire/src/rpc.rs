@@ -1,5 +1,7 @@
 //! Calls of `strongroom.v1` by the type of their request, for code that treats all calls alike.
 
+use std::sync::Arc;
+
 use prost::Message;
 use tonic::{
     Request, Response, Status,
@@ -7,12 +9,15 @@ use tonic::{
     codegen::{Body, StdError, http::uri::PathAndQuery},
 };
 
-use crate::{codec::SmallBuffers, v1};
+use crate::{
+    any_message::{AnyCodec, AnyMessage, Decode, any_message},
+    v1,
+};
 
 /// The request of a unary call. `build.rs` implements it for each one in the `.proto` files.
-pub trait Rpc: Message + Clone + 'static {
+pub trait Rpc: Message + AnyMessage + Clone {
     /// The response of the call.
-    type Response: Message + Default + 'static;
+    type Response: Message + AnyMessage + Default;
 
     /// `/strongroom.v1.Service/Method`.
     const PATH: &'static str;
@@ -20,22 +25,41 @@ pub trait Rpc: Message + Clone + 'static {
 
 include!(concat!(env!("OUT_DIR"), "/rpcs.rs"));
 
-/// Makes a call as the generated client of its service would.
+/// A unary call with its request, without their types. Clones share the request.
+#[derive(Clone)]
+pub struct AnyCall {
+    path: &'static str,
+    request: Arc<dyn AnyMessage>,
+    decode_response: Decode,
+}
+
+impl AnyCall {
+    /// The call that takes this request.
+    pub fn new<R: Rpc>(request: R) -> Self {
+        let decode_response = <R::Response as AnyMessage>::decode_from;
+        Self { path: R::PATH, request: Arc::new(request), decode_response }
+    }
+}
+
+/// Makes a call as the generated client of its service would. [`downcast`](crate::downcast) gives
+/// the response its type.
 ///
 /// # Errors
 ///
 /// The status of the call.
-pub async fn unary<R: Rpc, T>(
+pub async fn unary<T>(
     transport: T,
-    request: Request<R>,
+    request: Request<AnyCall>,
     response_bytes_max: usize,
-) -> Result<Response<R::Response>, Status>
+) -> Result<Response<Box<dyn AnyMessage>>, Status>
 where
     T: GrpcService<tonic::body::Body>,
     T::ResponseBody: Send + 'static,
     <T::ResponseBody as Body>::Error: Into<StdError>,
 {
+    let path = PathAndQuery::from_static(request.get_ref().path);
+    let codec = AnyCodec::new(request.get_ref().decode_response);
     let mut grpc = Grpc::new(transport).max_decoding_message_size(response_bytes_max);
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
-    grpc.unary(request, PathAndQuery::from_static(R::PATH), SmallBuffers::default()).await
+    grpc.unary(request.map(|call| call.request), path, codec).await
 }

@@ -112,10 +112,10 @@ const TABLE: &[Row] = &[
     row("oidc", &["base", "outbound-tls"], Never(&["tonic"])),
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("state", &["base", "store-proto", "audit"], Never(STATE_NEVER)),
-    row("wire", &["base", "store-proto"], Never(&[])),
+    row("wire", &["base", "operations", "store-proto"], Never(&[])),
     row("cert-identity", &["base"], Never(PURE_NEVER)),
     row("net", &["base", "files", "cert-identity"], Never(&[])),
-    row("server-common", &["aws", "base", "files", "net"], Never(&[])),
+    row("server-common", &["aws", "base", "files", "net", "operations"], Never(&[])),
     row("storage", &["base", "store-proto", "state"], Never(&["tonic"])),
     row("raft", &["base", "store-proto", "state", "wire", "net", "storage"], Never(&[])),
     row(
@@ -257,7 +257,6 @@ const TABLE: &[Row] = &[
         "commands",
         &[
             "archive",
-            "model",
             "oidc",
             "audit",
             "aws",

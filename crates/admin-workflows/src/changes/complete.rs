@@ -83,8 +83,12 @@ pub async fn complete<C: Calls>(
     match operation {
         Operation::CreateToken => {
             let (role, ttl_seconds) = (parts.role(), parts.number("ttl_seconds"));
-            let request =
-                CreateTokenRequest { principal_name: parts.text("user"), role, ttl_seconds };
+            let request = CreateTokenRequest {
+                principal_name: parts.text("user"),
+                role,
+                ttl_seconds,
+                reuse_name: parts.is("reuse_name"),
+            };
             return calls.call(request).await.map(Completed::Token);
         }
         Operation::CreateAccessKey => {
@@ -264,8 +268,14 @@ async fn of_access<C: Calls>(
             calls.call(AttachRoleRequest { principal: text("user"), role: parts.role() }).await?;
         }
         Operation::DeletePolicy => _ = calls.call(DeletePolicyRequest { policy_name }).await?,
-        Operation::DeleteRole => _ = calls.call(DeleteRoleRequest { role: principal }).await?,
-        Operation::DeleteUser => _ = calls.call(DeleteUserRequest { principal }).await?,
+        Operation::DeleteRole => {
+            _ = calls
+                .call(DeleteRoleRequest { role: principal, pruned_by: text("pruned_by") })
+                .await?
+        }
+        Operation::DeleteUser => {
+            _ = calls.call(DeleteUserRequest { principal, pruned_by: text("pruned_by") }).await?
+        }
         Operation::PutPolicy => {
             calls.call(PutPolicyRequest { policy_name, document: text("document") }).await?;
         }

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use strongroom_operations::Operation as Op;
+
 use super::{Search, Suspicion, request, trails::Trails, value};
-use crate::{Calls, Rpc, credentials, found, shell::quoted, v1::*};
+use crate::{Calls, Rpc, credentials, events, found, shell::quoted, v1::*};
 
 /// Credentials first, then rights, and last sessions: until then, the credentials could begin new ones.
 pub(super) async fn commands<C: Calls>(
@@ -34,13 +36,43 @@ pub(super) async fn commands<C: Calls>(
     for event in trails
         .footholds
         .values()
-        .filter(|event| event.operation == "CreateRole" && event.reason.is_empty())
+        .filter(|event| events::is(event, Op::CreateRole) && event.reason.is_empty())
     {
         if remedies.user_has(value(event, "principal"), |_| true).await? {
             remedies.add("role delete", &[target(event)]);
         }
     }
     Ok(remedies.commands)
+}
+
+/// Whether [`commands`] undoes what this event has left, as far as that is still in force. The report warns
+/// of every other change.
+pub(super) fn undoes(event: &Event) -> bool {
+    match events::operation(event) {
+        Some(Op::UpdateAccessKey) => request(event)["active"] == true,
+        Some(Op::SetCertificateLogin) => request(event)["allowed"] == true,
+        // It has no rights or credentials but those that later events give it.
+        Some(Op::CreateUser) => true,
+        Some(
+            Op::AddUserToGroup
+            | Op::AssumeRole
+            | Op::AssumeRoleWithWebIdentity
+            | Op::AttachPolicy
+            | Op::CreateAccessKey
+            | Op::CreateGrant
+            | Op::CreateRole
+            | Op::CreateToken
+            | Op::PutInlinePolicy
+            | Op::ReinstateCertificate
+            | Op::RenewToken
+            | Op::ScheduleKeyDeletion,
+        ) => true,
+        _ => false,
+    }
+}
+
+fn assumes_role(event: &Event) -> bool {
+    matches!(events::operation(event), Some(Op::AssumeRole | Op::AssumeRoleWithWebIdentity))
 }
 
 struct Remedies<'a, C> {
@@ -153,15 +185,17 @@ impl<'a, C: Calls> Remedies<'a, C> {
     async fn credential_of(&mut self, event: &Event) -> Result<(), C::Error> {
         let principal = value(event, "principal");
         let access_key = value(event, "access_key_id");
-        match &*event.operation {
+        match events::operation(event) {
             _ if !event.reason.is_empty() => {}
-            "CreateToken" | "RenewToken" => self.token(value(event, "token")),
-            "CreateAccessKey" => self.access_key(access_key, principal).await?,
-            "UpdateAccessKey" if request(event)["active"] == true => {
+            Some(Op::CreateToken | Op::RenewToken) => self.token(value(event, "token")),
+            Some(Op::CreateAccessKey) => self.access_key(access_key, principal).await?,
+            Some(Op::UpdateAccessKey) if request(event)["active"] == true => {
                 self.access_key(access_key, principal).await?
             }
-            "ReinstateCertificate" => self.certificate(value(event, "certificate_id")).await?,
-            "SetCertificateLogin"
+            Some(Op::ReinstateCertificate) => {
+                self.certificate(value(event, "certificate_id")).await?
+            }
+            Some(Op::SetCertificateLogin)
                 if request(event)["allowed"] == true
                     && self.user_has(principal, |user| user.certificate_login).await? =>
             {
@@ -193,8 +227,8 @@ impl<'a, C: Calls> Remedies<'a, C> {
         let [principal, policy, group, name] =
             ["principal", "policy", "group", "name"].map(|name| value(event, name));
         let has = |names: &[String], name: &str| names.iter().any(|known| known == name);
-        match &*event.operation {
-            _ if !event.reason.is_empty() || event.operation == "ApproveChange" => {
+        match events::operation(event) {
+            _ if !event.reason.is_empty() || events::is(event, Op::ApproveChange) => {
                 let id = event.detail.get("change").map_or("", String::as_str);
                 if self
                     .holds(ListPendingChangesRequest::default(), |all| {
@@ -205,7 +239,7 @@ impl<'a, C: Calls> Remedies<'a, C> {
                     self.add("approval reject", &[id]);
                 }
             }
-            "CreateGrant" => {
+            Some(Op::CreateGrant) => {
                 let grant = value(event, "grant");
                 let request = ListGrantsRequest {
                     key_id: event.key_id.clone(),
@@ -216,8 +250,8 @@ impl<'a, C: Calls> Remedies<'a, C> {
                     self.add("grant revoke", &[&event.key_id, grant]);
                 }
             }
-            "PutInlinePolicy" => self.inline_policy(event).await?,
-            "AttachPolicy" if principal.is_empty() => {
+            Some(Op::PutInlinePolicy) => self.inline_policy(event).await?,
+            Some(Op::AttachPolicy) if principal.is_empty() => {
                 let request = GetGroupRequest { group_name: group.to_owned() };
                 if self
                     .holds(request, |found| {
@@ -228,17 +262,17 @@ impl<'a, C: Calls> Remedies<'a, C> {
                     self.add(&format!("policy detach --group={}", quoted(group)), &[policy]);
                 }
             }
-            "AttachPolicy"
+            Some(Op::AttachPolicy)
                 if self.user_has(principal, |user| has(&user.policy_names, policy)).await? =>
             {
                 self.add(&format!("policy detach --user={}", quoted(target(event))), &[policy]);
             }
-            "AddUserToGroup"
+            Some(Op::AddUserToGroup)
                 if self.user_has(principal, |user| has(&user.group_names, group)).await? =>
             {
                 self.add("group remove", &[group, target(event)]);
             }
-            "CreateAuditFeed"
+            Some(Op::CreateAuditFeed)
                 if value(event, "begins") != "where it is"
                     && self
                         .holds(ListAuditFeedsRequest {}, |all| {
@@ -248,7 +282,7 @@ impl<'a, C: Calls> Remedies<'a, C> {
             {
                 self.add("audit feed delete", &[name]);
             }
-            "ScheduleKeyDeletion" => {
+            Some(Op::ScheduleKeyDeletion) => {
                 let request = DescribeKeyRequest { key_id: event.key_id.clone() };
                 if self
                     .holds(request, |found| {
@@ -276,12 +310,13 @@ impl<'a, C: Calls> Remedies<'a, C> {
             .values()
             .filter(|event| event.reason.is_empty())
             .filter(|event| {
-                event.operation.starts_with("AssumeRole")
-                    || matches!(&*event.operation, "CreateRole" | "UpdateRole")
+                assumes_role(event)
+                    || matches!(events::operation(event), Some(Op::CreateRole | Op::UpdateRole))
             })
             .collect();
         let Some(first) = began.first() else { return Ok(()) };
-        let operations = ["RevokeSessions", "DeleteRole", "DeleteUser"].map(str::to_owned).into();
+        let operations =
+            [Op::RevokeSessions, Op::DeleteRole, Op::DeleteUser].map(|it| it.to_string()).into();
         let filter = EventFilter {
             operations,
             outcome: "success".to_owned(),
@@ -299,7 +334,7 @@ impl<'a, C: Calls> Remedies<'a, C> {
         let mut origins = BTreeMap::<&str, Option<&Event>>::new();
         for event in began {
             let is_by_user =
-                event.operation == "AssumeRole" && value(event, "caller_session_name").is_empty();
+                events::is(event, Op::AssumeRole) && value(event, "caller_session_name").is_empty();
             let origin = if is_by_user {
                 Some(event)
             } else {
@@ -315,7 +350,7 @@ impl<'a, C: Calls> Remedies<'a, C> {
             let is_revoked =
                 ends_with.into_iter().any(|id| last_revocations.get(id) > Some(&event.sequence));
             // A new trust policy can have let anybody in since.
-            let usual_ms = if event.operation.starts_with("Assume") {
+            let usual_ms = if assumes_role(event) {
                 event.committed_ms + credentials::SESSION_MS
             } else {
                 u64::MAX

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
+use strongroom_operations::Operation as Op;
 
-use super::{request, value};
+use super::{is_change, request, value};
 use crate::{
     events::{self, SingleOperation},
     names::Aliases,
@@ -103,7 +104,7 @@ impl Report {
         self.certificates.extend(given(&event.certificate_id));
         // Both sides of `ReEncrypt` are one refusal.
         let singles = events::operations(event)
-            .skip((event.operation == "ReEncrypt" && !event.items.is_empty()).into());
+            .skip((events::is(event, Op::ReEncrypt) && !event.items.is_empty()).into());
         for refused in singles.filter(|single| !single.reason.is_empty()) {
             *self.refused.entry(events::single_name(&event.operation).to_owned()).or_default() +=
                 refused.count;
@@ -111,15 +112,18 @@ impl Report {
         if event.kind == "use" {
             self.add_uses(event, events::operations(event), false);
         }
-        // A certificate of SSH is a credential, too.
-        if event.reason.is_empty()
-            && (event.kind != "use" || event.operation == "SignSshCertificate")
-        {
+        if event.reason.is_empty() && is_change(event) {
             let named =
                 ["target", "access_key_id", "token", "grant", "ssh_serial", "change", "name"]
                     .map(|name| value(event, name));
-            let parts: Vec<_> =
-                [&*event.key_id].into_iter().chain(named).filter(|part| !part.is_empty()).collect();
+            let bucket = ["action", "resource"].map(|name| value(event, name));
+            let bucket = bucket.into_iter().filter(|_| events::is(event, Op::AccessObject));
+            let parts: Vec<_> = [&*event.key_id]
+                .into_iter()
+                .chain(named)
+                .chain(bucket)
+                .filter(|part| !part.is_empty())
+                .collect();
             self.changes.push(Change {
                 sequence: event.sequence,
                 committed_ms: event.committed_ms,
@@ -139,16 +143,16 @@ impl Report {
     ) {
         let rows = if is_of_other { &mut self.uses_by_others } else { &mut self.key_uses };
         for single in singles.filter(|single| single.reason.is_empty()) {
-            let operation = match (&*event.operation, single.item) {
-                ("ReEncrypt", Some(0)) => "ReEncryptFrom",
-                ("ReEncrypt", Some(_)) => "ReEncryptTo",
-                ("AccessObject", _) => value(event, "action"),
-                (name, _) => events::single_name(name),
+            let operation = match (events::operation(event), single.item) {
+                (Some(Op::ReEncrypt), Some(0)) => "ReEncryptFrom",
+                (Some(Op::ReEncrypt), Some(_)) => "ReEncryptTo",
+                (Some(Op::AccessObject), _) => value(event, "action"),
+                _ => events::single_name(&event.operation),
             };
             let has_context = single.is_context_known && !is_of_other && rows.len() < CONTEXTS_MAX;
             let mut context = single.context.clone();
             // The gateway may have decrypted the object in its own name.
-            if event.operation == "AccessObject" {
+            if events::is(event, Op::AccessObject) {
                 context.insert("aws:s3:arn".to_owned(), value(event, "resource").to_owned());
             }
             let row = KeyUse {

@@ -170,7 +170,8 @@ impl Access for AccessService {
         let request = request.into_inner();
         let asked =
             CreateToken::new(&request.principal_name, number(request.role), request.ttl_seconds)
-                .map_err(refused)?;
+                .map_err(refused)?
+                .reusing_name(request.reuse_name);
         require_known(&self.core, number(request.role))?;
         let created = commit(&self.core, &caller, Effect::Create, |basis, by, entropy| {
             model::create_token(basis, by, &asked, entropy)
@@ -298,10 +299,8 @@ impl Access for AccessService {
         let key = super::convert::optional_key("key_id", rights.map_or("", |it| &it.key_id))?;
         let response = read(&self.core, &caller, Operation::WhoAmI, None, |basis, by| {
             if let Some(rights) = rights {
-                let asked: Vec<_> =
-                    rights.operations.iter().filter_map(|it| Operation::from_name(it)).collect();
-                let never = model::never_allowed(basis, by, &asked, key.as_ref())?;
-                rights.denied.get_or_init(|| never.into_iter().map(Operation::name).collect());
+                let never = model::never_allowed(basis, by, rights.operations, key.as_ref())?;
+                rights.denied.get_or_init(|| never);
             }
             Ok(Ok(v1::WhoAmIResponse {
                 region: self.core.config.cluster.region.clone(),

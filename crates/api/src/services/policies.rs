@@ -106,6 +106,16 @@ fn holder(principal_name: Option<String>, group: Option<String>) -> Result<Polic
     }
 }
 
+/// The `pruned_by` of a deletion.
+fn file_owner(text: &str) -> Result<Option<&str>, Status> {
+    if text.is_empty() {
+        return Ok(None);
+    }
+    strongroom_base::fields::policy_or_group_name(text)
+        .map(|()| Some(text))
+        .map_err(|problem| errors::invalid_argument("pruned_by", &problem.to_string()))
+}
+
 #[tonic::async_trait]
 impl Policies for PoliciesService {
     async fn put_policy(
@@ -376,9 +386,11 @@ impl Policies for PoliciesService {
         request: Request<v1::DeleteUserRequest>,
     ) -> Result<Response<v1::DeleteUserResponse>, Status> {
         let caller = self.changes_roles(&request)?;
-        let user = principal(&request.into_inner().principal)?;
+        let request = request.into_inner();
+        let user = principal(&request.principal)?;
+        let pruned_by = file_owner(&request.pruned_by)?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
-            model::delete_user(basis, by, &user)
+            model::delete_user(basis, by, &user, pruned_by)
         })
         .await?;
         Ok(Response::new(v1::DeleteUserResponse {}))
@@ -485,9 +497,11 @@ impl Policies for PoliciesService {
         request: Request<v1::DeleteRoleRequest>,
     ) -> Result<Response<v1::DeleteRoleResponse>, Status> {
         let caller = self.changes_roles(&request)?;
-        let of = role_named(&request.into_inner().role)?;
+        let request = request.into_inner();
+        let of = role_named(&request.role)?;
+        let pruned_by = file_owner(&request.pruned_by)?;
         commit(&self.core, &caller, Effect::Change, |basis, by, _| {
-            model::delete_role(basis, by, &of)
+            model::delete_role(basis, by, &of, pruned_by)
         })
         .await?;
         Ok(Response::new(v1::DeleteRoleResponse {}))

@@ -82,7 +82,7 @@ pub(super) struct ListRequest<'a, F> {
 
 impl<F: Message> ListRequest<'_, F> {
     /// Returns the entries that `fill` finds after a position, and the marker of the next page.
-    pub(super) async fn read<T: Send>(
+    pub(super) async fn read<T: Send + 'static>(
         &self,
         core: &Core,
         caller: &Caller,

@@ -1,6 +1,7 @@
 //! The call of AWS that an event stands for: service, name, parameters and results.
 
 use serde_json::{Value, json};
+use strongroom_operations::{AwsService, EventNames, Operation as Op};
 use strongroom_wire::{events::SingleOperation, v1::Event};
 
 use super::identities;
@@ -8,7 +9,7 @@ use crate::{Source, given};
 
 /// What detection rules look at.
 pub(super) struct AwsCall {
-    pub(super) service: &'static str,
+    pub(super) service: AwsService,
     pub(super) name: String,
     pub(super) request: Value,
     pub(super) response: Value,
@@ -43,6 +44,10 @@ impl AwsCall {
     ) -> Self {
         let mut call = identities::call(source, event, asked)
             .unwrap_or_else(|| of_kms(source, event, single, asked));
+        if source.event_names == EventNames::Strongroom {
+            call.service = AwsService::Kms;
+            crate::name_of(event, single).clone_into(&mut call.name);
+        }
         if !single.reason.is_empty() {
             call.response = Value::Null;
         }
@@ -53,6 +58,7 @@ impl AwsCall {
 }
 
 fn of_kms(source: &Source, event: &Event, single: SingleOperation<'_>, asked: &Value) -> AwsCall {
+    let operation = Op::from_name(&event.operation);
     let arn = given(single.key_id).map(|id| source.key(id));
     let mut request = in_aws_style(asked);
     request["items"] = Value::Null;
@@ -62,23 +68,25 @@ fn of_kms(source: &Source, event: &Event, single: SingleOperation<'_>, asked: &V
     if !single.context.is_empty() {
         request["encryptionContext"] = json!(single.context);
     }
-    if let ("ReEncrypt", [from, to]) = (&*event.operation, &event.items[..]) {
+    if let (Some(Op::ReEncrypt), [from, to]) = (operation, &event.items[..]) {
         request["sourceKeyId"] = json!(given(&from.key_id).map(|id| source.key(id)));
         request["sourceEncryptionContext"] = json!(from.encryption_context);
         request["destinationKeyId"] = json!(arn);
         request["destinationEncryptionContext"] = json!(to.encryption_context);
     }
-    let response = match &*event.operation {
-        "CreateKey" => {
+    let response = match operation {
+        Some(Op::CreateKey) => {
             json!({ "keyMetadata": { "aWSAccountId": source.account, "keyId": event.key_id, "arn": arn } })
         }
-        "CreateGrant" => json!({ "keyId": arn, "grantId": event.parameters.get("grant") }),
-        "ScheduleKeyDeletion" => json!({ "keyId": arn, "deletionDate": date(event, "due_ms") }),
+        Some(Op::CreateGrant) => json!({ "keyId": arn, "grantId": event.parameters.get("grant") }),
+        Some(Op::ScheduleKeyDeletion) => {
+            json!({ "keyId": arn, "deletionDate": date(event, "due_ms") })
+        }
         _ if event.kind == "administration" && arn.is_some() => json!({ "keyId": arn }),
         _ => Value::Null,
     };
     AwsCall {
-        service: "kms.amazonaws.com",
+        service: AwsService::Kms,
         name: crate::name_of(event, single).to_owned(),
         request,
         response,

@@ -1,6 +1,7 @@
 //! Changes of users, roles, groups and policies as calls of IAM, and new sessions as calls of STS.
 
 use serde_json::{Value, json};
+use strongroom_operations::{AwsService, Operation as Op};
 use strongroom_wire::v1::Event;
 
 use super::call::{AwsCall, date, in_aws_style};
@@ -8,27 +9,22 @@ use crate::Source;
 
 /// `None` if the event is about something else.
 pub(super) fn call(source: &Source, event: &Event, asked: &Value) -> Option<AwsCall> {
-    if event.kind == "use" {
-        return None;
-    }
-    let change = Change::new(source, event, asked);
+    let operation = Op::from_name(&event.operation)?;
+    let change = Change::new(source, event, operation, asked);
     let mut call = AwsCall {
-        service: "iam.amazonaws.com",
+        service: operation.aws_service(),
         name: event.operation.clone(),
         request: json!({}),
         response: Value::Null,
     };
-    match &*event.operation {
-        "AssumeRole" | "AssumeRoleWithWebIdentity" | "GetSessionToken" => change.session(&mut call),
-        "ConsoleLogin" => {
-            call.service = "signin.amazonaws.com";
-            call.response = json!({ "ConsoleLogin": "Success" });
-        }
-        _ => {
-            change
-                .rights(&mut call)
-                .or_else(|| change.document(&mut call))
-                .or_else(|| change.identity(&mut call))?;
+    match call.service {
+        AwsService::Kms => return None,
+        AwsService::Sts => change.session(&mut call),
+        AwsService::SignIn => call.response = json!({ operation.name(): "Success" }),
+        AwsService::Iam => {
+            if change.rights(&mut call).or_else(|| change.document(&mut call)).is_none() {
+                change.identity(&mut call);
+            }
             call.request[format!("{}Name", change.kind.to_lowercase())] = json!(change.name);
         }
     }
@@ -38,6 +34,7 @@ pub(super) fn call(source: &Source, event: &Event, asked: &Value) -> Option<AwsC
 struct Change<'a> {
     source: &'a Source,
     event: &'a Event,
+    operation: Op,
     asked: &'a Value,
     /// `User`, `Role` or `Group`: what is changed.
     kind: &'static str,
@@ -45,7 +42,7 @@ struct Change<'a> {
 }
 
 impl<'a> Change<'a> {
-    fn new(source: &'a Source, event: &'a Event, asked: &'a Value) -> Self {
+    fn new(source: &'a Source, event: &'a Event, operation: Op, asked: &'a Value) -> Self {
         let text = |field| asked.get(field).and_then(Value::as_str);
         // A denied call has only its request, where a principal can be an id or an ARN.
         let principal = event
@@ -56,7 +53,7 @@ impl<'a> Change<'a> {
             .or(text("principal_name"))
             .or(text("user"))
             .or(text("holder"));
-        let role = text("role_name").or(text("role")).filter(|_| event.operation != "RevokeToken");
+        let role = text("role_name").or(text("role")).filter(|_| operation != Op::RevokeToken);
         let (kind, name) = match (principal, role) {
             (Some(name), _) if name.starts_with("role/") || name.contains(":role/") => {
                 ("Role", principal)
@@ -66,7 +63,14 @@ impl<'a> Change<'a> {
             (None, Some(_)) => ("Role", role),
             (None, None) => ("Group", text("group_name")),
         };
-        Self { source, event, asked, kind, name: name.and_then(|name| name.rsplit('/').next()) }
+        Self {
+            source,
+            event,
+            operation,
+            asked,
+            kind,
+            name: name.and_then(|name| name.rsplit('/').next()),
+        }
     }
 
     fn arn(&self, resource: &str, name: Option<&str>) -> Option<String> {
@@ -87,7 +91,6 @@ impl<'a> Change<'a> {
     }
 
     fn session(&self, call: &mut AwsCall) {
-        call.service = "sts.amazonaws.com";
         call.request = in_aws_style(self.asked);
         call.request["role"] = Value::Null;
         call.request["roleArn"] = json!(self.arn("role", self.name));
@@ -108,46 +111,48 @@ impl<'a> Change<'a> {
     fn rights(&self, call: &mut AwsCall) -> Option<()> {
         let Self { asked, kind, .. } = self;
         let policy = self.arn("policy", asked["policy_name"].as_str());
-        call.request = match &*self.event.operation {
+        call.request = match self.operation {
             // Events before cluster version 16 don't say enough to choose AWS's name.
-            "AttachPolicy"
-            | "DetachPolicy"
-            | "SetPermissionsBoundary"
-            | "TagUser"
-            | "UntagUser"
-            | "PutPolicy"
-            | "UpdateAccessKey"
+            Op::AttachPolicy
+            | Op::DetachPolicy
+            | Op::SetPermissionsBoundary
+            | Op::TagUser
+            | Op::UntagUser
+            | Op::PutPolicy
+            | Op::UpdateAccessKey
                 if self.event.request.is_empty() =>
             {
                 json!({})
             }
-            operation @ ("AttachPolicy" | "DetachPolicy") => {
-                call.name = operation.replace("Policy", &format!("{kind}Policy"));
+            Op::AttachPolicy | Op::DetachPolicy => {
+                call.name = self.operation.name().replace("Policy", &format!("{kind}Policy"));
                 json!({ "policyArn": policy })
             }
-            "SetPermissionsBoundary" => {
+            Op::SetPermissionsBoundary => {
                 let verb = if policy.is_some() { "Put" } else { "Delete" };
                 call.name = format!("{verb}{kind}PermissionsBoundary");
                 json!({ "permissionsBoundary": policy })
             }
-            "PutPolicy" if self.parameter("is_new") == Some("false") => {
-                "CreatePolicyVersion".clone_into(&mut call.name);
+            Op::PutPolicy if self.parameter("is_new") == Some("false") => {
+                Op::CreatePolicyVersion.name().clone_into(&mut call.name);
                 call.response = json!({ "policyVersion": { "isDefaultVersion": true } });
                 json!({ "policyArn": policy, "policyDocument": asked["document"], "setAsDefault": true })
             }
-            "PutPolicy" => {
-                "CreatePolicy".clone_into(&mut call.name);
+            Op::PutPolicy => {
+                Op::CreatePolicy.name().clone_into(&mut call.name);
                 call.response =
                     json!({ "policy": { "policyName": asked["policy_name"], "arn": policy } });
                 json!({ "policyName": asked["policy_name"], "policyDocument": asked["document"] })
             }
-            "DeletePolicy" | "GetPolicy" => json!({ "policyArn": policy }),
-            "AddUserToGroup" | "RemoveUserFromGroup" => json!({ "groupName": asked["group_name"] }),
-            operation @ ("TagUser" | "UntagUser") => {
-                call.name = operation.replace("User", kind);
+            Op::DeletePolicy | Op::GetPolicy => json!({ "policyArn": policy }),
+            Op::AddUserToGroup | Op::RemoveUserFromGroup => {
+                json!({ "groupName": asked["group_name"] })
+            }
+            Op::TagUser | Op::UntagUser => {
+                call.name = self.operation.name().replace("User", kind);
                 json!({ "tags": self.tags(), "tagKeys": asked["tag_keys"] })
             }
-            "UpdateRole" => {
+            Op::UpdateRole => {
                 if asked["trust_policy"].is_string() {
                     "UpdateAssumeRolePolicy".clone_into(&mut call.name);
                 }
@@ -166,41 +171,41 @@ impl<'a> Change<'a> {
     fn document(&self, call: &mut AwsCall) -> Option<()> {
         let Self { asked, kind, .. } = self;
         let policy = self.arn("policy", asked["policy_name"].as_str());
-        call.request = match &*self.event.operation {
-            "CreatePolicy" => json!({
+        call.request = match self.operation {
+            Op::CreatePolicy => json!({
                 "policyName": asked["policy_name"],
                 "path": asked["path"],
                 "policyDocument": asked["document"],
                 "tags": self.tags(),
             }),
-            "CreatePolicyVersion" => json!({
+            Op::CreatePolicyVersion => json!({
                 "policyArn": policy,
                 "policyDocument": asked["document"],
                 "setAsDefault": asked["set_as_default"] == true,
             }),
-            "GetPolicyVersion" | "SetDefaultPolicyVersion" | "DeletePolicyVersion" => {
+            Op::GetPolicyVersion | Op::SetDefaultPolicyVersion | Op::DeletePolicyVersion => {
                 let version = format!("v{}", asked["version"].to_string().trim_matches('"'));
                 json!({ "policyArn": policy, "versionId": version })
             }
-            "TagPolicy" => {
+            Op::TagPolicy => {
                 if self.tags().is_none() {
                     "UntagPolicy".clone_into(&mut call.name);
                 }
                 json!({ "policyArn": policy, "tags": self.tags(), "tagKeys": asked["removed_tag_keys"] })
             }
-            operation @ ("PutInlinePolicy" | "GetInlinePolicy" | "DeleteInlinePolicy") => {
-                call.name = operation.replace("Inline", kind);
+            Op::PutInlinePolicy | Op::GetInlinePolicy | Op::DeleteInlinePolicy => {
+                call.name = self.operation.name().replace("Inline", kind);
                 json!({ "policyName": asked["policy_name"], "policyDocument": asked["document"] })
             }
-            "CreateIdentityProvider" => {
+            Op::CreateIdentityProvider => {
                 "CreateOpenIDConnectProvider".clone_into(&mut call.name);
                 json!({ "url": asked["url"], "clientIDList": asked["audiences"] })
             }
-            "UpdateIdentityProvider"
-            | "GetIdentityProvider"
-            | "GetAccessKey"
-            | "ListPolicyHolders"
-            | "ListGroupMembers" => {
+            Op::UpdateIdentityProvider
+            | Op::GetIdentityProvider
+            | Op::GetAccessKey
+            | Op::ListPolicyHolders
+            | Op::ListGroupMembers => {
                 call.name =
                     self.parameter("iam_action").unwrap_or(&self.event.operation).to_owned();
                 in_aws_style(asked)
@@ -211,11 +216,11 @@ impl<'a> Change<'a> {
     }
 
     /// Fills in a change of who exists, or of their credentials.
-    fn identity(&self, call: &mut AwsCall) -> Option<()> {
+    fn identity(&self, call: &mut AwsCall) {
         let asked = self.asked;
         let access_key = self.parameter("access_key_id");
-        call.request = match &*self.event.operation {
-            "CreateUser" | "CreateRole" | "CreateGroup" => {
+        call.request = match self.operation {
+            Op::CreateUser | Op::CreateRole | Op::CreateGroup => {
                 let kind = self.kind.to_lowercase();
                 let path = asked["path"].as_str().unwrap_or("/");
                 call.response[&kind] = json!({
@@ -233,47 +238,37 @@ impl<'a> Change<'a> {
                     "maxSessionDuration": asked["max_session_seconds"],
                 })
             }
-            "CreateAccessKey" => {
+            Op::CreateAccessKey => {
                 call.response["accessKey"] =
                     json!({ "userName": self.name, "accessKeyId": access_key, "status": "Active" });
                 json!({})
             }
-            "UpdateAccessKey" => {
+            Op::UpdateAccessKey => {
                 let status = if asked["active"] == true { "Active" } else { "Inactive" };
                 json!({ "accessKeyId": access_key, "status": status })
             }
-            "PutIdentityProvider" => {
+            Op::PutIdentityProvider => {
                 "CreateOpenIDConnectProvider".clone_into(&mut call.name);
                 call.response["openIDConnectProviderArn"] =
                     json!(self.arn("oidc-provider", self.parameter("provider")));
                 json!({ "url": asked["provider"]["url"], "clientIDList": asked["provider"]["audiences"] })
             }
-            "DeleteIdentityProvider" => {
+            Op::DeleteIdentityProvider => {
                 "DeleteOpenIDConnectProvider".clone_into(&mut call.name);
                 json!({ "openIDConnectProviderArn": self.arn("oidc-provider", self.parameter("provider")) })
             }
-            "CreateToken" | "RenewToken" => {
+            Op::CreateToken | Op::RenewToken => {
                 call.response["tokenId"] = json!(self.event.detail.get("token"));
                 in_aws_style(asked)
             }
-            "DeleteUser" | "DeleteRole" | "DeleteGroup" | "GetUser" | "GetRole" | "GetGroup"
-            | "ListAccessKeys" => json!({}),
-            "DeleteAccessKey"
-            | "RevokeToken"
-            | "AttachRole"
-            | "DetachRole"
-            | "RevokeSessions"
-            | "SetCertificateLogin"
-            | "RevokeCertificate"
-            | "ReinstateCertificate"
-            | "ListUsers"
-            | "ListRoles"
-            | "ListGroups"
-            | "ListPolicies"
-            | "ListTokens"
-            | "SimulatePrincipalPolicy" => in_aws_style(asked),
-            _ => return None,
+            Op::DeleteUser
+            | Op::DeleteRole
+            | Op::DeleteGroup
+            | Op::GetUser
+            | Op::GetRole
+            | Op::GetGroup
+            | Op::ListAccessKeys => json!({}),
+            _ => in_aws_style(asked),
         };
-        Some(())
     }
 }

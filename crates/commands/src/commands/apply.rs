@@ -68,6 +68,9 @@ pub(crate) struct ApplyArgs {
     /// Delete what was created for the file's `owner` and is no longer in it; never keys or aliases
     #[arg(long)]
     prune: bool,
+    /// Create users and roles of the file again that were deleted, and not by this owner's --prune
+    #[arg(long)]
+    reuse_name: bool,
 }
 
 pub(crate) async fn run(
@@ -81,8 +84,12 @@ pub(crate) async fn run(
         !args.prune || file.owner.is_some(),
         "--prune needs a line such as `owner = \"platform\"` at the top of the file"
     );
-    let mut plan =
-        waiting(session.output, "comparing", Plan::of(&file, &session.client, environment)).await?;
+    let mut plan = waiting(
+        session.output,
+        "comparing",
+        Plan::of(&file, &session.client, environment, args.reuse_name),
+    )
+    .await?;
     if args.prune {
         plan.prune(&session).await.context("nothing was changed")?;
     }
@@ -114,6 +121,8 @@ pub struct Plan<'a> {
     switches: proto::GetStrictPermissionsResponse,
     /// The users and roles that earlier changes create, as `NAME` or `role/NAME`.
     new_principals: BTreeSet<String>,
+    /// Whether any deleted name may be created again.
+    reuses_names: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -126,6 +135,7 @@ impl<'a> Plan<'a> {
         file: &'a File,
         client: &'a Client,
         environment: &Environment,
+        reuses_names: bool,
     ) -> anyhow::Result<Self> {
         checks::check_file(file).context("nothing was changed")?;
         let mut plan = Self {
@@ -142,6 +152,7 @@ impl<'a> Plan<'a> {
                     iam_permissions: true,
                 }),
             new_principals: BTreeSet::new(),
+            reuses_names,
         };
         let compared = async {
             plan.access(file).await?;

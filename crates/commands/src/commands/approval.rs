@@ -10,6 +10,7 @@ use strongroom_client::proto::{
     self, ApproveChangeRequest, ListPendingChangesRequest, ListPendingChangesResponse,
     RejectChangeRequest, SetApprovalRuleRequest,
 };
+use strongroom_operations::Operation;
 
 use super::access_key::KeyFiles;
 use crate::{
@@ -167,11 +168,12 @@ async fn complete(session: &Session, id: &str, files: KeyFiles) -> anyhow::Resul
     let change = change.context("no such change waits: see `strongroom approval list`")?;
     anyhow::ensure!(
         token_out.is_none()
-            || ["CreateToken", "CreateAccessKey"].contains(&change.operation.as_str()),
+            || [Operation::CreateToken.name(), Operation::CreateAccessKey.name()]
+                .contains(&change.operation.as_str()),
         "this change creates no credentials: leave out --token-out"
     );
     anyhow::ensure!(
-        files.env_file.is_none() || change.operation == "CreateAccessKey",
+        files.env_file.is_none() || change.operation == Operation::CreateAccessKey.name(),
         "this change creates no access key: leave out --env-out"
     );
     let delivery = files.prepare(Existing::Refuse, session).await?;

@@ -5,8 +5,11 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
-use strongroom_base::AccountId;
-use strongroom_model::Region;
+use strongroom_base::{AccountId, Region};
+
+/// The profile that the exports of a development server select. The variable outlives a change to another
+/// profile file, so it selects nothing in a file that lacks this profile.
+pub const EXPORTED_PROFILE: &str = "strongroom-dev";
 
 #[derive(Args)]
 #[command(after_help = "\
@@ -39,6 +42,9 @@ pub struct DevArgs {
     /// Apply this file, as `strongroom apply` does. Here its keys may have a fixed `id` and `material`
     #[arg(long, value_name = "FILE")]
     pub apply: Option<PathBuf>,
+    /// Create users and roles of that file again that were deleted
+    #[arg(long, requires = "apply")]
+    pub reuse_name: bool,
     /// Region in ARNs and signatures [default: that of --dir, or local]
     #[arg(long, value_name = "NAME", value_parser = |text: &str| Region::new(text))]
     pub region: Option<Region>,

@@ -201,7 +201,7 @@ pub(crate) async fn run(command: RoleCommand, session: Session) -> anyhow::Resul
             format!("{name} is changed")
         }
         RoleCommand::Delete { name } => {
-            let request = DeleteRoleRequest { role: name.clone() };
+            let request = DeleteRoleRequest { role: name.clone(), ..Default::default() };
             waiting(output, "deleting the role", client.delete_role(request)).await?;
             format!("{name} is deleted")
         }

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
-use strongroom_admin_workflows::{credentials, names::find_principal};
+use strongroom_admin_workflows::{credentials, names::find_or_free};
 use strongroom_client::proto::{attach_policy_request::Holder, *};
 use strongroom_policy::Team;
 
@@ -51,6 +51,9 @@ pub(crate) struct CreateArgs {
     /// Replace that file if it exists
     #[arg(long, requires = "token_out")]
     force: bool,
+    /// If a user with the lead's name was deleted, create a new one
+    #[arg(long)]
+    reuse_name: bool,
 }
 
 fn team(name: &str) -> Result<Team, String> {
@@ -75,7 +78,8 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         lead.starts_with(&prefix),
         "names in the team begin with {prefix}: give --lead {prefix}{lead}"
     );
-    strongroom_model::PrincipalName::new("--lead", &lead)?;
+    strongroom_base::fields::principal_name(&lead)
+        .map_err(|problem| anyhow!("--lead {problem}"))?;
     let parts = Parts::prove([(&args.token_out, Privacy::Owner)], args.force.into())?;
 
     let switches =
@@ -87,7 +91,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
             "teams need `strongroom policy {name} on`. `strongroom policy lint` shows first what that changes"
         );
     }
-    let present = find_principal(session, &lead).await?;
+    let present = find_or_free(session, &lead, args.reuse_name).await?;
     let policy_name = team.policy_name();
     ensure!(
         present.as_ref().is_none_or(
@@ -118,6 +122,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         principal_name: lead,
         role: Role::Policy.into(),
         ttl_seconds: args.ttl,
+        ..Default::default()
     };
     let made = credentials::create_token(session, request)
         .await

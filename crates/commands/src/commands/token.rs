@@ -72,6 +72,9 @@ pub(crate) struct CreateArgs {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
+    /// If a user with this name was deleted, create a new one
+    #[arg(long)]
+    reuse_name: bool,
 }
 
 #[derive(Args)]
@@ -118,6 +121,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         principal_name: args.principal,
         role: Role::from(args.role).into(),
         ttl_seconds: args.ttl.unwrap_or(0),
+        reuse_name: args.reuse_name,
     };
     let call = strongroom_admin_workflows::credentials::create_token(session, request);
     let answer = waiting(output, "creating a token", call).await?;

@@ -1,5 +1,7 @@
 //! `strongroom user`.
 
+mod certificate_login;
+
 use std::collections::BTreeMap;
 
 use anyhow::Context as _;
@@ -9,7 +11,7 @@ use serde_json::json;
 use strongroom_admin_workflows::{credentials, review};
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
-    RevokeSessionsRequest, SetCertificateLoginRequest, Tag, TagUserRequest, UntagUserRequest,
+    RevokeSessionsRequest, Tag, TagUserRequest, UntagUserRequest,
 };
 
 use crate::{
@@ -181,33 +183,12 @@ pub(crate) async fn run(command: UserCommand, session: Session) -> anyhow::Resul
             finished(output, format!("the sessions that {user} began have ended"))?;
         }
         UserCommand::Delete { user } => {
-            let request = DeleteUserRequest { principal: user.clone() };
+            let request = DeleteUserRequest { principal: user.clone(), ..Default::default() };
             waiting(output, "deleting the user", client.delete_user(request)).await?;
             finished(output, format!("{user} is deleted"))?;
         }
         UserCommand::CertificateLogin { user, state, certificate_id } => {
-            let allowed = state == Switch::On;
-            if certificate_id.is_some() {
-                anyhow::ensure!(
-                    allowed,
-                    "`off` is for all certificates: `strongroom certificate revoke` is for one"
-                );
-                let present = tasks::principal(&session, &user).await?;
-                anyhow::ensure!(
-                    !present.certificate_login || present.limits_certificates,
-                    "{user} accepts every certificate with its name: turn that off first"
-                );
-                // An older node would ignore the id, and it can't answer this call.
-                client.list_certificates(proto::ListCertificatesRequest {}).await?;
-            }
-            let request = SetCertificateLoginRequest {
-                principal: user.clone(),
-                allowed,
-                certificate_id: certificate_id.unwrap_or_default(),
-            };
-            waiting(output, "changing the user", client.set_certificate_login(request)).await?;
-            let text = if allowed { "can call" } else { "can't call" };
-            finished(output, format!("{user} {text} with a client certificate alone"))?;
+            certificate_login::set(&session, &user, state == Switch::On, certificate_id).await?;
         }
         UserCommand::Show { user } => {
             let request = GetUserRequest { principal: user };

@@ -2,6 +2,7 @@
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
+use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
 use crate::{
@@ -68,21 +69,27 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
         status: api.ask(NodeStatusRequest {}).await?,
         backups: if_allowed(
             api,
-            frame.may("GetBackupSchedule"),
+            frame.may(Operation::GetBackupSchedule),
             GetBackupScheduleRequest { list_backups: true },
         )
         .await,
         authority: if_allowed(
             api,
-            frame.may("GetCertificateAuthority"),
+            frame.may(Operation::GetCertificateAuthority),
             GetCertificateAuthorityRequest {},
         )
         .await,
-        epochs: if_allowed(api, frame.may("ListEpochs"), ListEpochsRequest {}).await,
-        approvals: if_allowed(api, frame.may("ListPendingChanges"), ListPendingChangesRequest {})
+        epochs: if_allowed(api, frame.may(Operation::ListEpochs), ListEpochsRequest {}).await,
+        approvals: if_allowed(
+            api,
+            frame.may(Operation::ListPendingChanges),
+            ListPendingChangesRequest {},
+        )
+        .await,
+        audit: if_allowed(api, frame.may(Operation::GetAuditSettings), GetAuditSettingsRequest {})
             .await,
-        audit: if_allowed(api, frame.may("GetAuditSettings"), GetAuditSettingsRequest {}).await,
-        feeds: if_allowed(api, frame.may("ListAuditFeeds"), ListAuditFeedsRequest {}).await,
+        feeds: if_allowed(api, frame.may(Operation::ListAuditFeeds), ListAuditFeedsRequest {})
+            .await,
         frame,
     };
     Ok(html(&page)?)

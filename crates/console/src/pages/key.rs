@@ -13,6 +13,7 @@ use strongroom_admin_workflows::{
     names,
 };
 use strongroom_files::public_key::{PublicKey, to_pem};
+use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
 use crate::{
@@ -32,14 +33,14 @@ const TAGS: u32 = 50;
 const EVENTS: u32 = 25;
 
 /// What a visitor must be allowed to see a tab.
-const NEEDED: [(&str, &str); 7] = [
-    ("versions", "ListKeyRotations"),
-    ("public-key", "GetPublicKey"),
-    ("users", "SimulatePrincipalPolicy"),
-    ("tags", "ListResourceTags"),
-    ("policy", "GetKeyPolicy"),
-    ("grants", "ListGrants"),
-    ("events", "ListEvents"),
+const NEEDED: [(&str, Operation); 7] = [
+    ("versions", Operation::ListKeyRotations),
+    ("public-key", Operation::GetPublicKey),
+    ("users", Operation::SimulatePrincipalPolicy),
+    ("tags", Operation::ListResourceTags),
+    ("policy", Operation::GetKeyPolicy),
+    ("grants", Operation::ListGrants),
+    ("events", Operation::ListEvents),
 ];
 
 #[derive(Template)]
@@ -155,8 +156,8 @@ async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
     let frame = Frame::of_key(visitor, &key.key_id).await;
     let mut tabs = tabs(&key);
     tabs.retain(|(name, _)| {
-        (*name == "users" && frame.may("ListKeyUsers"))
-            || NEEDED.iter().all(|(own, operation)| own != name || frame.may(operation))
+        (*name == "users" && frame.may(Operation::ListKeyUsers))
+            || NEEDED.iter().all(|(own, operation)| own != name || frame.may(*operation))
     });
     let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
     let tab = content(visitor, &key, name, told).await?;

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use strongroom_admin_workflows::names::Aliases;
+use strongroom_operations::Operation;
 use strongroom_wire::v1::{
     GetBackupScheduleRequest, GetBackupScheduleResponse, GetOverviewRequest, GetOverviewResponse,
     ListMembersRequest, ListPendingChangesRequest, Member, Minute, NodeState, NodeStatusRequest,
@@ -118,7 +119,7 @@ pub(crate) async fn to_console() -> Response {
 /// The page reloads itself, and each denial would be an audit event.
 async fn if_allowed<T, E>(
     visitor: &Visitor,
-    operation: &'static str,
+    operation: Operation,
     call: impl Future<Output = Result<T, E>>,
 ) -> Option<T> {
     if visitor.denied.contains(&operation) { None } else { call.await.ok() }
@@ -138,9 +139,13 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
         overview => overview?,
     };
     let (members, backups, pending, unentered) = tokio::join!(
-        if_allowed(&visitor, "ListMembers", api.ask(ListMembersRequest {})),
-        if_allowed(&visitor, "GetBackupSchedule", api.ask(GetBackupScheduleRequest::default())),
-        if_allowed(&visitor, "ListPendingChanges", api.ask(ListPendingChangesRequest {})),
+        if_allowed(&visitor, Operation::ListMembers, api.ask(ListMembersRequest {})),
+        if_allowed(
+            &visitor,
+            Operation::GetBackupSchedule,
+            api.ask(GetBackupScheduleRequest::default())
+        ),
+        if_allowed(&visitor, Operation::ListPendingChanges, api.ask(ListPendingChangesRequest {})),
         unentered_shares(&visitor, overview.cluster_time_ms),
     );
     let parts = [
@@ -171,7 +176,10 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
             ("Your change is approved: complete it.".to_owned(), "/console/approvals".to_owned());
         needs.push(Need { text, link, is_urgent: false });
     }
-    if changes.iter().any(|it| !it.approved_by.is_empty() && it.operation == "KmipDestroy") {
+    if changes
+        .iter()
+        .any(|it| !it.approved_by.is_empty() && it.operation == Operation::KmipDestroy.name())
+    {
         needs.push(Need {
             text: "The deletion of a KMIP object is approved: an administrator must complete it."
                 .to_owned(),

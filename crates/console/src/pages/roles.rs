@@ -6,6 +6,7 @@ use axum::{
     response::{IntoResponse as _, Redirect},
 };
 use strongroom_admin_workflows::credentials::{self, Session};
+use strongroom_operations::Operation;
 use strongroom_policy::Kind;
 use strongroom_wire::v1::*;
 
@@ -129,7 +130,7 @@ async fn show(visitor: &Visitor, id: String, trial: Trial) -> Answer {
     let (frame, trust_policy, mut sessions) =
         (Frame::of(visitor), pretty(&role.trust_policy), None);
     let review = Some(Review::of(visitor, &role.principal.clone().unwrap_or_default()).await?);
-    if let Some(principal) = role.principal.as_ref().filter(|_| frame.may("ListEvents")) {
+    if let Some(principal) = role.principal.as_ref().filter(|_| frame.may(Operation::ListEvents)) {
         sessions = credentials::sessions(&visitor.api, principal, crate::text::now_ms()).await.ok();
     }
     Ok(html(&Page { frame, is_new: false, review, role, trust_policy, policies, sessions, trial })?)
@@ -180,7 +181,7 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
             visitor.report(done, "All sessions of the role have ended.");
         }
         "delete" => {
-            let done = api.ask(DeleteRoleRequest { role }).await;
+            let done = api.ask(DeleteRoleRequest { role, ..Default::default() }).await;
             if visitor.report(done, "The role is deleted.").is_some() {
                 return Ok(Redirect::to("/console/access").into_response());
             }

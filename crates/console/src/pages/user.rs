@@ -7,6 +7,7 @@ use axum::{
 };
 use http::Uri;
 use strongroom_admin_workflows::credentials::{self, Session};
+use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
 use crate::{
@@ -61,20 +62,20 @@ pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> 
         groups,
         trial,
     };
-    if page.frame.may("ListAccessKeys") {
+    if page.frame.may(Operation::ListAccessKeys) {
         page.access_keys = match api.ask(ListAccessKeysRequest { principal: id }).await {
             Err(status) if status.code() == tonic::Code::PermissionDenied => None,
             answer => Some(answer?.access_keys),
         };
     }
-    if page.frame.may("ListTokens") {
+    if page.frame.may(Operation::ListTokens) {
         match credentials::tokens(api, &page.user).await {
             Ok(tokens) => page.tokens = Listing::of("tokens", &visitor.query, tokens),
             Err(problem) if problem.is_denied() => page.tokens.gap = Some("You may not list them."),
             Err(problem) => return Err(problem),
         }
     }
-    if page.frame.may("ListEvents") {
+    if page.frame.may(Operation::ListEvents) {
         page.sessions = credentials::sessions(api, &page.user, text::now_ms()).await.ok();
     }
     Ok(html(&page)?)
@@ -134,7 +135,7 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
             visitor.report(api.ask(request).await, "The access key is deleted.");
         }
         "delete" => {
-            let done = api.ask(DeleteUserRequest { principal }).await;
+            let done = api.ask(DeleteUserRequest { principal, ..Default::default() }).await;
             if visitor.report(done, "The user is deleted.").is_some() {
                 return Ok(Redirect::to("/console/access").into_response());
             }
@@ -169,7 +170,7 @@ async fn tokens(visitor: &Visitor, id: &str, form: &Form, back: &str) -> Answer 
             let (principal_name, ttl_seconds) = (user.principal_name, u64::from(days) * 86_400);
             let made = credentials::create_token(
                 api,
-                CreateTokenRequest { principal_name, role, ttl_seconds },
+                CreateTokenRequest { principal_name, role, ttl_seconds, ..Default::default() },
             )
             .await;
             if let Some(made) = visitor.report(made, "The token is created.") {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, limits};
+use strongroom_base::{PrincipalId, fields, limits};
 use strongroom_crypto::Entropy;
 use strongroom_policy::Action;
 
@@ -15,7 +15,7 @@ use crate::{
         entities::{Entity, EntityView, IamResource},
         iam::permit_iam,
         policies::{PolicyName, Uses},
-        principals::{PrincipalName, is_of_name, name_row},
+        principals::{PrincipalName, name_row},
         reused_names::next_name_generation,
         rights::Ask,
         teams::{require_team_boundary, stored_path, team_of_path},
@@ -56,7 +56,7 @@ impl EntityOptions {
         let is_path = path.starts_with('/')
             && path.ends_with('/')
             && !path.contains("//")
-            && path.bytes().all(|byte| byte == b'/' || is_of_name(byte));
+            && path.bytes().all(|byte| byte == b'/' || fields::is_name_byte(byte));
         if !is_path && !path.is_empty() {
             return Err(Refusal::invalid("path", Problem::Malformed(FORM)));
         }

@@ -9,7 +9,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, limits};
+use strongroom_base::PrincipalId;
 use strongroom_policy::Action;
 
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
         rights::Ask,
     },
     decision::{Basis, Reading, Viewed, or_return},
-    errors::{Problem, Refusal},
+    errors::Refusal,
     rows::{
         IdentityProvider, PrincipalKind,
         read::{ReadError, ReadSet},
@@ -32,26 +32,13 @@ use crate::{
 
 /// Name of the parameter that is a provider's name.
 const PROVIDER: &str = "provider";
-/// What the URL of a provider begins with.
-const SCHEME: &str = "https://";
-
 /// The name by which policies know a provider: its URL without `https://` and without a slash at the end.
 ///
 /// # Errors
 ///
 /// [`Refusal::InvalidArgument`] if the text is no such URL.
 pub fn provider_name(field: &'static str, issuer: &str) -> Result<String, Refusal> {
-    const FORM: &str = "the URL of a provider, such as https://id.example.com";
-    let max = limits::PROVIDER_URL_BYTES_MAX;
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b".-_~:/%[]".contains(&byte);
-    let name = issuer.strip_prefix(SCHEME).map(|name| name.trim_end_matches('/'));
-    let problem = match name {
-        _ if issuer.is_empty() => Problem::Missing,
-        _ if issuer.len() > max => Problem::TooLong { max, unit: "bytes" },
-        Some(name) if !name.is_empty() && name.bytes().all(fits) => return Ok(name.to_owned()),
-        _ => Problem::Malformed(FORM),
-    };
-    Err(Refusal::invalid(field, problem))
+    Refusal::check(field, strongroom_base::fields::provider_name(issuer)).map(str::to_owned)
 }
 
 pub(super) fn row(basis: &Basis<'_>, name: &str) -> RowId {

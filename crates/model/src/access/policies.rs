@@ -190,19 +190,7 @@ impl FoundPolicy {
 
 /// Checks the name of a policy or group.
 pub(crate) fn check_name(field: &'static str, name: &str) -> Result<(), Refusal> {
-    const FORM: &str = "of A-Z a-z 0-9 + = , . @ _ - only";
-    let max = limits::POLICY_NAME_BYTES_MAX;
-    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte);
-    let problem = if name.is_empty() {
-        Problem::Missing
-    } else if name.len() > max {
-        Problem::TooLong { max, unit: "bytes" }
-    } else if !name.bytes().all(fits) {
-        Problem::Malformed(FORM)
-    } else {
-        return Ok(());
-    };
-    Err(Refusal::invalid(field, problem))
+    Refusal::check(field, strongroom_base::fields::policy_or_group_name(name))
 }
 
 /// Row of a group.

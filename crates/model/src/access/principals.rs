@@ -7,7 +7,7 @@ use std::{
 };
 
 use strongroom_audit::Operation;
-use strongroom_base::{PrincipalId, limits};
+use strongroom_base::{PrincipalId, fields, limits};
 use strongroom_policy::Action;
 
 use crate::{
@@ -19,7 +19,7 @@ use crate::{
         iam::permit_undelegated,
         must_find,
         policies::Uses,
-        reused_names::{latest_holder, predecessor},
+        reused_names::{PRUNED_BY, latest_holder, predecessor},
         rights::Ask,
     },
     decision::{Basis, Decided, Reading, or_refuse},
@@ -39,10 +39,6 @@ pub struct PrincipalName {
     name: String,
 }
 
-pub(crate) fn is_of_name(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte)
-}
-
 impl PrincipalName {
     /// Checks length and characters of the request's `field`.
     ///
@@ -50,20 +46,8 @@ impl PrincipalName {
     ///
     /// [`Refusal::InvalidArgument`].
     pub fn new(field: &'static str, name: &str) -> Result<Self, Refusal> {
-        const FORM: &str = "of A-Z a-z 0-9 + = , . @ _ - only";
-        let max = limits::PRINCIPAL_NAME_BYTES_MAX;
-        let problem = if name.is_empty() {
-            Problem::Missing
-        } else if name.len() > max {
-            Problem::TooLong { max, unit: "bytes" }
-        } else if !name.bytes().all(is_of_name) {
-            Problem::Malformed(FORM)
-        } else if name.parse::<PrincipalId>().is_ok() {
-            Problem::Malformed("a name, not a UUID")
-        } else {
-            return Ok(Self { name: name.to_owned() });
-        };
-        Err(Refusal::invalid(field, problem))
+        Refusal::check(field, fields::principal_name(name))?;
+        Ok(Self { name: name.to_owned() })
     }
 
     /// The name.
@@ -207,11 +191,13 @@ pub fn resolve_principals(
 }
 
 /// Deletes a user or role that has no policies, groups and access keys. Its tokens and sessions end.
+/// `pruned_by` is the owner of the file that prunes it.
 pub(crate) fn delete_principal(
     mut reading: Reading<'_>,
     caller: &Authenticated,
     event: EventDraft,
     principal: &Principal,
+    pruned_by: Option<&str>,
 ) -> Result<Decided<()>, ReadError> {
     let event = event.fact(facts::principal(principal.id));
     let row = RowId::principal(principal.id);
@@ -239,7 +225,9 @@ pub(crate) fn delete_principal(
         reading.must_find::<RoleTrust>(row)?;
     }
     let arn = reading.basis.cluster.principal_arn(principal);
-    let request = ChangeRequest::new(event.operation()).with("principal", arn);
+    let request = ChangeRequest::new(event.operation())
+        .with("principal", arn)
+        .with_each(PRUNED_BY, pruned_by);
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -255,7 +243,9 @@ pub(crate) fn delete_principal(
         Principal {
             deleted: true,
             certificate_login: false,
-            tags: BTreeMap::new(),
+            tags: BTreeMap::from_iter(
+                pruned_by.map(|owner| (PRUNED_BY.to_owned(), owner.to_owned())),
+            ),
             ..principal.clone()
         },
     );

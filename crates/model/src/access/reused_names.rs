@@ -8,15 +8,45 @@ use std::collections::BTreeMap;
 use strongroom_policy::{Document, with_principal_ids};
 
 use crate::{
-    access::{iam::has_iam_permissions, principals::PrincipalName},
+    access::{
+        iam::has_iam_permissions,
+        principals::{PrincipalName, PrincipalReference},
+    },
     cluster::Cluster,
-    decision::{Basis, Reading},
+    decision::{Basis, Reading, Viewed},
+    errors::Refusal,
     rows::{
         NameGeneration, Principal, PrincipalKind,
         read::{Found, ReadError},
         tables::RowId,
     },
 };
+
+/// The only tag that the row of a deleted principal can have: the owner of the file that pruned it.
+pub(crate) const PRUNED_BY: &str = "pruned_by";
+
+/// Adds to a refusal for a missing principal that its name was deleted, if that is so. Commands that
+/// create what they don't find go by this.
+pub(crate) fn explain_missing<T>(
+    reading: &mut Reading<'_>,
+    reference: &PrincipalReference,
+    found: Result<T, Refusal>,
+) -> Viewed<T> {
+    if !matches!(found, Err(Refusal::PrincipalNotFound)) {
+        return Ok(found);
+    }
+    let holder = match reference {
+        PrincipalReference::Name(name) => reading.named(PrincipalKind::User, name)?,
+        PrincipalReference::Role(name) => reading.named(PrincipalKind::Role, name)?,
+        PrincipalReference::Id(_) | PrincipalReference::Arn(_) => None,
+    };
+    Ok(match holder.filter(|holder| holder.deleted) {
+        Some(holder) => Err(Refusal::PrincipalGone {
+            pruned_by: holder.tags.get(PRUNED_BY).map(|owner| owner.as_str().into()),
+        }),
+        None => found,
+    })
+}
 
 /// The generation of what is written now; 0 until a name is reused.
 pub(crate) fn name_generation(reading: &mut Reading<'_>) -> Result<u64, ReadError> {

@@ -45,6 +45,7 @@ pub struct CreateToken {
     pub(super) name: PrincipalName,
     pub(super) role: Role,
     ttl_seconds: u64,
+    reuses_name: bool,
 }
 
 impl CreateToken {
@@ -60,7 +61,13 @@ impl CreateToken {
             return Err(Refusal::invalid("ttl_seconds", problem));
         }
         let name = PrincipalName::new("principal_name", name)?;
-        Ok(Self { name, role: role_field(role)?, ttl_seconds })
+        Ok(Self { name, role: role_field(role)?, ttl_seconds, reuses_name: false })
+    }
+
+    /// Says whether a new user may get the name of a deleted one.
+    #[must_use]
+    pub fn reusing_name(self, reuses_name: bool) -> Self {
+        Self { reuses_name, ..self }
     }
 }
 
@@ -170,8 +177,12 @@ impl Holder {
             &[Action::IamCreateUser],
             Entity::New(&new)
         )?);
-        Ok(NewPrincipal::claim(reading, PrincipalKind::User, name, entropy)?
-            .map(|new| Self::New(Box::new(new))))
+        let new = or_return!(NewPrincipal::claim(reading, PrincipalKind::User, name, entropy)?);
+        // Otherwise a job that renews tokens would bring a deleted user back.
+        if new.principal.predecessor.is_some() && !request.reuses_name {
+            return Ok(Err(Refusal::NameNotReused));
+        }
+        Ok(Ok(Self::New(Box::new(new))))
     }
 }
 
@@ -205,10 +216,13 @@ pub fn create_token(
     if own && !caller.outlived_by(expires) {
         reading.approval(Approval::Unneeded);
     } else {
+        let reuses_name =
+            matches!(&holder, Holder::New(new) if new.principal.predecessor.is_some());
         let request = ChangeRequest::new(Operation::CreateToken)
             .with("user", request.name.as_str())
             .with("role", request.role.name())
-            .with("ttl_seconds", request.ttl_seconds);
+            .with("ttl_seconds", request.ttl_seconds)
+            .with_each("reuse_name", reuses_name.then_some(true));
         if let Err(refusal) = second_person(&mut reading, caller, request)? {
             return Ok(reading.refuse(event, refusal));
         }

@@ -238,13 +238,14 @@ pub fn delete_role(
     basis: &Basis<'_>,
     caller: &Authenticated,
     role: &PrincipalReference,
+    pruned_by: Option<&str>,
 ) -> Result<Decided<()>, ReadError> {
     const OPERATION: Operation = Operation::DeleteRole;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
     let ask = Ask::new(OPERATION, Action::IamDeleteRole);
     let found = or_refuse!(reading, event, permitted_role(&mut reading, caller, ask, role)?);
-    delete_principal(reading, caller, event, &found.role)
+    delete_principal(reading, caller, event, &found.role, pruned_by)
 }
 
 /// A role, as those who manage access see it. No `Debug`.
@@ -288,7 +289,9 @@ pub fn get_role(
 ) -> Viewed<RoleView> {
     let mut reading = Reading::by(basis, caller);
     let ask = Ask::new(Operation::GetRole, caller.iam_action_or(Action::IamGetRole));
-    let Trusted { role, trust } = or_return!(permitted_role(&mut reading, caller, ask, role)?);
+    let found = permitted_role(&mut reading, caller, ask, role)?;
+    let Trusted { role, trust } =
+        or_return!(super::reused_names::explain_missing(&mut reading, role, found)?);
     let principal = or_return!(UserView::whole(&mut reading, caller, ask.operation, &role)?);
     RoleView::new(basis, principal, &trust).map(Ok)
 }

@@ -137,7 +137,8 @@ pub fn get_user(
 ) -> Viewed<UserView> {
     let mut reading = Reading::by(basis, caller);
     let ask = Ask::new(Operation::GetUser, caller.iam_action_or(Action::IamGetUser));
-    let found = or_return!(permitted_principal(&mut reading, caller, ask, None, principal)?);
+    let found = permitted_principal(&mut reading, caller, ask, None, principal)?;
+    let found = or_return!(super::reused_names::explain_missing(&mut reading, principal, found)?);
     UserView::whole(&mut reading, caller, ask.operation, &found)
 }
 
@@ -201,12 +202,13 @@ pub fn delete_user(
     basis: &Basis<'_>,
     caller: &Authenticated,
     user: &PrincipalReference,
+    pruned_by: Option<&str>,
 ) -> Result<Decided<()>, ReadError> {
     const OPERATION: Operation = Operation::DeleteUser;
     let event = EventDraft::by(caller, OPERATION);
     let mut reading = Reading::by(basis, caller);
     match permitted_user(&mut reading, caller, Ask::new(OPERATION, Action::IamDeleteUser), user)? {
-        Ok(user) => delete_principal(reading, caller, event, &user),
+        Ok(user) => delete_principal(reading, caller, event, &user, pruned_by),
         Err(refusal) => Ok(reading.refuse(event, refusal)),
     }
 }

@@ -10,7 +10,7 @@ use crate::{
         approvals::{ChangeRequest, second_person},
         rights::permit_call,
     },
-    cluster::{Cluster, backup_progress::BackupProgress},
+    cluster::backup_progress::BackupProgress,
     decision::{Basis, Decided, Decision, Reading},
     errors::Refusal,
     events::{EventDraft, facts},
@@ -97,7 +97,7 @@ pub fn upgrade_cluster(basis: &Basis<'_>, version: u32) -> Decision {
     let mut reading = Reading::by_itself(basis);
     reading.expect_plain(PlainName::Cluster, basis.cluster_revision);
     let mut writing = reading.settle();
-    writing.put_plain(PlainName::Cluster, Cluster { version, ..basis.cluster.clone() }.encode());
+    writing.put_plain(PlainName::Cluster, basis.cluster.raised_to(version).encode());
     let event = EventDraft::by_itself(Operation::UpgradeCluster);
     writing.finish(event.fact(facts::cluster_version(version)))
 }

@@ -112,6 +112,8 @@ pub fn set_audit_feed(
         ("every_seconds", &every),
         ("begins", begins),
     ];
+    let event_names = target.event_names.map(|names| ("event_names", names.name()));
+    let values: Vec<_> = values.into_iter().chain(event_names).collect();
     let event = values
         .iter()
         .fold(EventDraft::by(caller, operation), |it, (name, value)| it.parameter(*name, value));
@@ -146,8 +148,11 @@ pub fn set_audit_feed(
     }
     let mut writing = reading.settle();
     let (history, set_at) = (basis.cluster.history, writing.revision());
-    writing
-        .put(id(place), AuditFeed { target: target.duplicate(), key, history, set_at, progress });
+    // A script that replaces the feed must not change the names that rules look for.
+    let present = feeds.iter().find(|feed| feed.place == place);
+    let event_names = target.event_names.or(present.and_then(|feed| feed.row.target.event_names));
+    let target = FeedTarget { event_names, ..target.duplicate() };
+    writing.put(id(place), AuditFeed { target, key, history, set_at, progress });
     Ok(writing.allow(event, ()))
 }
 

@@ -374,6 +374,7 @@ mod tests {
             history: HistoryId::from_bytes([2; 16]),
             earlier: Vec::new(),
             sealed_ms: 0,
+            skipped_aws_event_names: false,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -47,8 +47,10 @@ impl Refusal {
             Self::InvalidCiphertext => Reason::InvalidCiphertext,
             Self::IncorrectKey => Reason::IncorrectKey,
             Self::IdempotencyMismatch => Reason::IdempotencyMismatch,
-            Self::PrincipalNotFound => Reason::PrincipalNotFound,
-            Self::PrincipalExists | Self::PrincipalDeleted => Reason::PrincipalExists,
+            Self::PrincipalNotFound | Self::PrincipalGone { .. } => Reason::PrincipalNotFound,
+            Self::PrincipalExists | Self::PrincipalDeleted | Self::NameNotReused => {
+                Reason::PrincipalExists
+            }
             Self::PrincipalInUse | Self::PrincipalHasObjects => Reason::PrincipalInUse,
             Self::Kmip(failure) => of_kmip(failure.cause).0,
             Self::AccessKeyNotFound => Reason::AccessKeyNotFound,
@@ -107,6 +109,7 @@ impl Refusal {
             Self::KeyNotFound
             | Self::ForeignArn { .. }
             | Self::PrincipalNotFound
+            | Self::PrincipalGone { .. }
             | Self::TokenNotFound
             | Self::AccessKeyNotFound
             | Self::IdentityProviderNotFound
@@ -130,6 +133,7 @@ impl Refusal {
             | Self::IdentityProviderExists
             | Self::PrincipalExists
             | Self::PrincipalDeleted
+            | Self::NameNotReused
             | Self::BoundaryExists
             | Self::ReplicaExists
             | Self::FeedExists
@@ -204,6 +208,11 @@ impl Refusal {
             }
             Self::RoleNotAttached { role, detached } => {
                 vec![("role", role.name().to_owned()), ("detached", detached.to_string())]
+            }
+            Self::NameNotReused => vec![("deleted", true.to_string())],
+            Self::PrincipalGone { pruned_by } => {
+                let owner = pruned_by.iter().map(|owner| ("pruned_by", owner.to_string()));
+                owner.chain([("deleted", true.to_string())]).collect()
             }
             Self::Kmip(failure) => vec![("kmip_reason", failure.cause.reason().to_string())],
             Self::ApprovalRequired { change } => vec![("change_id", change.to_string())],

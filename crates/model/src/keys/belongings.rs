@@ -68,7 +68,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        cluster::{Cluster, Region, partition::Partition},
+        Region,
+        cluster::{Cluster, partition::Partition},
         decision::Basis,
         events::EventDraft,
         rows::{
@@ -99,6 +100,7 @@ mod tests {
             history: HistoryId::from_bytes([2; 16]),
             earlier: Vec::new(),
             sealed_ms: 0,
+            skipped_aws_event_names: false,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use strongroom_audit::Operation;
-use strongroom_base::limits;
+use strongroom_base::fields;
 use strongroom_policy::{self as policy, Action};
 
 use crate::{
@@ -18,9 +18,6 @@ use crate::{
     keys::{KeyReference, administered},
     rows::{KeyTags, read::ReadError, tables::RowId},
 };
-
-/// Prefix of tag keys that is reserved for AWS, in upper or lower case.
-const RESERVED: &str = "aws:";
 
 /// Tags in a request, each key once: at most 50 (AWS KMS API, `TagResource`). No
 /// `Debug`.
@@ -39,21 +36,7 @@ impl Tags {
         field: &'static str,
         tags: impl IntoIterator<Item = (String, String)>,
     ) -> Result<Self, Refusal> {
-        let mut map = BTreeMap::new();
-        for (key, value) in tags {
-            check_key(field, &key)?;
-            check(field, &value, limits::TAG_VALUE_CHARS_MAX)?;
-            if map.insert(key, value).is_some() {
-                let problem = Problem::Malformed("tags with distinct keys");
-                return Err(Refusal::invalid(field, problem));
-            }
-        }
-        check_count(field, map.len())?;
-        let (tags, max) = (KeyTags(map), limits::TAGS_OF_KEY_BYTES_MAX);
-        if !tags.fits() {
-            return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "bytes" }));
-        }
-        Ok(Self(tags.0))
+        Refusal::check(field, fields::tags(tags)).map(Self)
     }
 
     /// Whether it is empty.
@@ -116,8 +99,8 @@ impl TagKeys {
         if keys.is_empty() {
             return Err(Refusal::invalid(field, Problem::Missing));
         }
-        check_count(field, keys.len())?;
-        keys.iter().try_for_each(|key| check_key(field, key))?;
+        Refusal::check(field, fields::tag_count(keys.len()))?;
+        Refusal::check(field, keys.iter().try_for_each(|key| fields::tag_key(key)))?;
         Ok(Self(keys))
     }
 
@@ -182,43 +165,6 @@ impl TagChange {
     }
 }
 
-fn check_count(field: &'static str, count: usize) -> Result<(), Refusal> {
-    let max = limits::TAGS_OF_KEY_MAX;
-    if count > max {
-        return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "tags" }));
-    }
-    Ok(())
-}
-
-fn check_key(field: &'static str, key: &str) -> Result<(), Refusal> {
-    let reserved =
-        key.get(..RESERVED.len()).is_some_and(|head| head.eq_ignore_ascii_case(RESERVED));
-    if key.is_empty() {
-        return Err(Refusal::invalid(field, Problem::Malformed("tags whose keys are not empty")));
-    }
-    if reserved {
-        let problem = Problem::Malformed("tags whose keys don't begin with aws:");
-        return Err(Refusal::invalid(field, problem));
-    }
-    check(field, key, limits::TAG_KEY_CHARS_MAX)
-}
-
-fn check(field: &'static str, text: &str, max: usize) -> Result<(), Refusal> {
-    const FORM: &str = "tags of letters, digits, spaces and _ . : / = + - @ only";
-    let fits = |char: char| {
-        char.is_alphanumeric()
-            || (char.is_whitespace() && !char.is_control())
-            || "_.:/=+-@".contains(char)
-    };
-    if text.chars().count() > max {
-        return Err(Refusal::invalid(field, Problem::TooLong { max, unit: "characters" }));
-    }
-    if !text.chars().all(fits) {
-        return Err(Refusal::invalid(field, Problem::Malformed(FORM)));
-    }
-    Ok(())
-}
-
 impl KeyTags {
     /// These and others; an existing tag key gets the new value.
     #[must_use]
@@ -234,8 +180,7 @@ impl KeyTags {
 
 /// Whether one key or principal may have these tags.
 pub(crate) fn fit(tags: &BTreeMap<String, String>) -> bool {
-    let bytes: usize = tags.iter().map(|(key, value)| key.len() + value.len()).sum();
-    tags.len() <= limits::TAGS_OF_KEY_MAX && bytes <= limits::TAGS_OF_KEY_BYTES_MAX
+    fields::tags_size(tags).is_ok()
 }
 
 /// Adds tags to a key; tags that it already has with the same values change nothing.
@@ -361,7 +306,7 @@ mod tests {
         let tag = |number| (text(number, 128), text(number, 256));
         let all = KeyTags::default().with(&Tags::new("tags", (0..50).map(tag)).unwrap());
         assert!(all.fits());
-        assert!(all.encode().len() + 64 < limits::ROW_BYTES_MAX);
+        assert!(all.encode().len() + 64 < strongroom_base::limits::ROW_BYTES_MAX);
         let more = all.with(&tags(&[("another", "")]).unwrap());
         assert!(!more.fits());
         assert!(Tags::new("tags", (0..51).map(tag)).is_err());

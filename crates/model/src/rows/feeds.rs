@@ -2,6 +2,7 @@
 
 use strongroom_base::{HistoryId, KeyId, Revision};
 use strongroom_crypto::SecretBytes;
+use strongroom_operations::EventNames;
 use strongroom_store_proto::{self as format, store};
 
 use super::StoreAccess;
@@ -21,6 +22,8 @@ pub struct FeedTarget {
     pub client_identity: SecretBytes,
     /// Time between two deliveries that are not full.
     pub every_ms: u64,
+    /// `None`: as usual in this cluster.
+    pub event_names: Option<EventNames>,
 }
 
 /// How far a feed has come.
@@ -59,14 +62,22 @@ impl FeedTarget {
             access: self.access.duplicate(),
             client_identity: self.client_identity.duplicate(),
             every_ms: self.every_ms,
+            event_names: self.event_names,
         }
     }
 }
 
 impl AuditFeed {
     pub(super) fn encode(&self) -> SecretBytes {
-        let FeedTarget { name, format, destination, access, client_identity, every_ms } =
-            self.target.duplicate();
+        let FeedTarget {
+            name,
+            format,
+            destination,
+            access,
+            client_identity,
+            every_ms,
+            event_names,
+        } = self.target.duplicate();
         let row = store::AuditFeedRow {
             name,
             format,
@@ -78,6 +89,7 @@ impl AuditFeed {
             ca: access.ca,
             access_key_id: access.access_key_id,
             every_ms,
+            event_names: event_names.map_or("", EventNames::name).to_owned(),
             history_id: self.history.as_bytes().to_vec(),
             set_at: self.set_at.0,
             next_sequence: self.progress.next,
@@ -106,9 +118,22 @@ impl AuditFeed {
         } = row;
         let secret_access_key = SecretBytes::take_from(row.secret);
         let client_identity = SecretBytes::take_from(row.client_identity);
+        let unknown = RecordError::Field { record: "AuditFeedRow", field: "event_names" };
+        let event_names = match row.event_names.as_str() {
+            "" => None,
+            name => Some(EventNames::from_name(name).ok_or(unknown)?),
+        };
         let access = StoreAccess { endpoint, region, ca, access_key_id, secret_access_key };
         Ok(Self {
-            target: FeedTarget { name, format, destination, access, client_identity, every_ms },
+            target: FeedTarget {
+                name,
+                format,
+                destination,
+                access,
+                client_identity,
+                every_ms,
+                event_names,
+            },
             key: (!row.key_id.is_empty())
                 .then(|| format::key_id("key_id", &row.key_id))
                 .transpose()?,

@@ -136,13 +136,13 @@ fn revoked_sessions_and_those_of_a_deleted_role_end_and_supersede_what_they_bega
 
     let session = world.assume(&app, &asked("worker", 0, "", "")).ok().unwrap();
     assert!(world.enter(Presented::AccessKey(&session.key)).is_ok());
-    let refused = world.administer(&root, |basis, by, _| delete_role(basis, by, &role));
+    let refused = world.administer(&root, |basis, by, _| delete_role(basis, by, &role, None));
     assert_eq!(refused.unwrap_err().reason(), Reason::PrincipalInUse);
     let holder = PolicyHolder::User(user("role/worker"));
     let detached = world
         .administer(&root, |basis, by, _| attach_policy(basis, by, &policy("use"), &holder, false));
     detached.unwrap();
-    world.administer(&root, |basis, by, _| delete_role(basis, by, &role)).ok().unwrap();
+    world.administer(&root, |basis, by, _| delete_role(basis, by, &role, None)).ok().unwrap();
     let gone = world.enter(Presented::AccessKey(&session.key));
     assert_eq!(gone.err(), Some(Rejection::Unknown));
     world.now.cluster.version = strongroom_model::Cluster::VERSION_WITH_IAM;
@@ -292,7 +292,7 @@ fn a_deleted_user_is_gone_and_its_name_is_free_after_the_upgrade() {
         .ok()
         .unwrap();
     let delete = |world: &mut World| {
-        world.administer(&root, |basis, by, _| delete_user(basis, by, &user("app")))
+        world.administer(&root, |basis, by, _| delete_user(basis, by, &user("app"), None))
     };
     assert_eq!(delete(&mut world).unwrap_err(), Refusal::PrincipalInUse);
     world.administer(&root, |basis, by, _| delete_access_key(basis, by, key.id)).unwrap();
@@ -314,7 +314,10 @@ fn a_deleted_user_is_gone_and_its_name_is_free_after_the_upgrade() {
     let attached =
         world.administer(&root, |basis, by, _| attach_role(basis, by, &user("app"), Role::User));
     assert_eq!(attached.unwrap_err(), Refusal::PrincipalNotFound);
-    let again = strongroom_model::CreateToken::new("app", Role::User.number(), 0).ok().unwrap();
+    let again = strongroom_model::CreateToken::new("app", Role::User.number(), 0)
+        .ok()
+        .unwrap()
+        .reusing_name(true);
     let early =
         world.administer(&root, |basis, by, entropy| create_token(basis, by, &again, entropy));
     assert_eq!(early.err(), Some(Refusal::PrincipalDeleted));
@@ -325,7 +328,7 @@ fn a_deleted_user_is_gone_and_its_name_is_free_after_the_upgrade() {
             .is_ok()
     );
     assert_eq!(world.now.try_login(&app).err(), Some(Rejection::Detached));
-    let own = world.administer(&root, |basis, by, _| delete_user(basis, by, &user("root")));
+    let own = world.administer(&root, |basis, by, _| delete_user(basis, by, &user("root"), None));
     assert_eq!(own.unwrap_err().reason(), Reason::LastAdministrator);
 }
 
@@ -350,7 +353,7 @@ fn roles_are_no_users() {
     let refused = [
         attach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),
         detach_role(&basis, &by, &id, Role::Administrator).unwrap().result.unwrap_err(),
-        delete_user(&basis, &by, &id).unwrap().result.unwrap_err(),
+        delete_user(&basis, &by, &id, None).unwrap().result.unwrap_err(),
         set_certificate_login(&basis, &by, &id, true, None).unwrap().result.unwrap_err(),
     ];
     for refusal in refused {

@@ -241,6 +241,7 @@ impl World {
                 region: Region::new("local").unwrap(),
                 earlier: Vec::new(),
                 sealed_ms: 0,
+                skipped_aws_event_names: false,
                 partition: Partition::default(),
                 version: 1,
                 batch_public_key: [0xb1; 32],

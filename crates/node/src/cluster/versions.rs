@@ -162,6 +162,15 @@ pub fn require_feed_updates(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_REQUESTS, "updates and client certificates of feeds")
 }
 
+/// Whether every member obeys the event names of a feed.
+///
+/// # Errors
+///
+/// `FAILED_PRECONDITION`.
+pub fn require_event_names(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_EVENT_NAMES, "a choice of event names in feeds")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

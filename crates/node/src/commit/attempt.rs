@@ -10,6 +10,10 @@
 //!
 //! Decisions are made on the runtime's own threads, which Raft needs, too. Decisions that compute
 //! for long (most of those with key pairs) run on separate threads, a few at a time.
+//!
+//! The public functions are generic, and have hundreds of callers. They only hide the type of the
+//! result, and leave the work to functions that are compiled once. Those return boxed futures, so
+//! that the compiler need not look into them for each caller.
 
 mod blocking;
 mod credentials;
@@ -17,11 +21,13 @@ mod gathering;
 mod unreadable_row;
 
 use std::{
+    any::Any,
     future::{self, Future},
     sync::Arc,
     time::Instant,
 };
 
+use futures::future::BoxFuture;
 use strongroom_audit::Operation;
 use strongroom_base::{LogIndex, UnixMillis};
 use strongroom_model::{
@@ -66,6 +72,30 @@ pub enum Effect {
     Schedule,
     /// Creates rows.
     Create,
+}
+
+/// The result of a decision or read, without its type.
+type AnyResult = Box<dyn Any + Send>;
+
+/// Decides a call.
+type Decide<'a> = dyn Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<AnyResult>, ReadError>
+    + Send
+    + Sync
+    + 'a;
+
+/// Answers a read.
+type View<'a> = dyn Fn(&Basis<'_>, &Authenticated) -> Viewed<AnyResult> + Send + Sync + 'a;
+
+fn erase<R: Send + 'static>(result: R) -> AnyResult {
+    Box::new(result)
+}
+
+fn erase_viewed<R: Send + 'static>(viewed: Viewed<R>) -> Viewed<AnyResult> {
+    Ok(viewed?.map(erase))
+}
+
+fn downcast<R: 'static>(result: AnyResult) -> R {
+    *result.downcast().expect("the result comes from the caller's own function")
 }
 
 /// What one round of deciding is based on.
@@ -123,10 +153,10 @@ impl<'a> DecisionContext<'a> {
 
 /// The result of one round of deciding.
 #[expect(clippy::large_enum_variant, reason = "nearly always the large one, never stored")]
-enum DecisionOutcome<R> {
+enum DecisionOutcome {
     Decided {
         authenticated: Authenticated,
-        decided: Decided<R>,
+        decided: Decided<AnyResult>,
     },
     /// The token is unknown in this node's state.
     Unknown,
@@ -135,8 +165,8 @@ enum DecisionOutcome<R> {
 }
 
 /// The result of one read.
-enum ReadOutcome<R> {
-    Allowed(R),
+enum ReadOutcome {
+    Allowed(AnyResult),
     /// The caller has no right to it. The denial must be recorded.
     Denied(model::Refusal),
     /// A row could not be read.
@@ -148,7 +178,7 @@ enum ReadOutcome<R> {
 /// # Errors
 ///
 /// The refusal that was decided and recorded, or why no decision was possible.
-pub async fn commit<R: Send>(
+pub async fn commit<R: Send + 'static>(
     core: &Core,
     caller: &Caller,
     effect: Effect,
@@ -156,27 +186,36 @@ pub async fn commit<R: Send>(
     + Send
     + Sync,
 ) -> Result<R, Status> {
+    let decide: &Decide<'_> = &|basis, by, entropy| Ok(decide(basis, by, entropy)?.map(erase));
+    commit_any(core, caller, effect, decide).await.map(downcast)
+}
+
+fn commit_any<'a>(
+    core: &'a Core,
+    caller: &'a Caller,
+    effect: Effect,
+    decide: &'a Decide<'_>,
+) -> BoxFuture<'a, Result<AnyResult, Status>> {
     let entropy = if effect == Effect::Use { CallEntropy::Pooled } else { CallEntropy::Direct };
-    let decide_next = |confirmed| {
+    let decide_next = move |confirmed| {
         let decided = DecisionContext::new(core, caller, confirmed).and_then(|context| {
-            let outcome = decide_once(&context, caller, &decide, entropy)?;
+            let outcome = decide_once(&context, caller, decide, entropy)?;
             Ok((context, outcome))
         });
         future::ready(decided)
     };
-    commit_with_retry(core, caller, effect, decide_next).await
+    Box::pin(commit_with_retry(core, caller, effect, decide_next))
 }
 
 /// Has a call decided by `decide_next`, which gets a known cluster time, and committed.
-async fn commit_with_retry<'a, R, T>(
+async fn commit_with_retry<'a, T>(
     core: &'a Core,
     caller: &Caller,
     effect: Effect,
     decide_next: impl Fn(UnixMillis) -> T + Send + Sync,
-) -> Result<R, Status>
+) -> Result<AnyResult, Status>
 where
-    R: Send,
-    T: Future<Output = Result<(DecisionContext<'a>, DecisionOutcome<R>), Status>> + Send,
+    T: Future<Output = Result<(DecisionContext<'a>, DecisionOutcome), Status>> + Send,
 {
     require_member(core)?;
     if matches!(effect, Effect::Use | Effect::Create) {
@@ -313,7 +352,7 @@ fn require_disk_space(core: &Core) -> Result<(), Status> {
 ///
 /// The refusal that was decided (a denial is committed before it is returned), or why no decision
 /// was possible.
-pub async fn read<R: Send>(
+pub async fn read<R: Send + 'static>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
@@ -321,28 +360,30 @@ pub async fn read<R: Send>(
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
 ) -> Result<R, Status> {
     core.monitoring.metrics.metadata_read(operation);
-    read_uncounted(core, caller, operation, key, view).await
+    let view: &View<'_> = &|basis, by| erase_viewed(view(basis, by));
+    read_any(core, caller, operation, key, view).await.map(downcast)
 }
 
-async fn read_uncounted<R: Send>(
-    core: &Core,
-    caller: &Caller,
+/// Does not count as a read of metadata.
+fn read_any<'a>(
+    core: &'a Core,
+    caller: &'a Caller,
     operation: Operation,
-    key: Option<&KeyReference>,
-    view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync,
-) -> Result<R, Status> {
-    let once = |stamp| future::ready(read_once(core, caller, stamp, &view));
-    read_with_retry(core, caller, operation, key, once).await
+    key: Option<&'a KeyReference>,
+    view: &'a View<'_>,
+) -> BoxFuture<'a, Result<AnyResult, Status>> {
+    let once = move |stamp| future::ready(read_once(core, caller, stamp, view));
+    Box::pin(read_with_retry(core, caller, operation, key, once))
 }
 
 /// Reads until every row that is needed can be read.
-async fn read_with_retry<R: Send, G: Future<Output = Result<ReadOutcome<R>, Status>> + Send>(
+async fn read_with_retry<G: Future<Output = Result<ReadOutcome, Status>> + Send>(
     core: &Core,
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
     read_once: impl Fn(UnixMillis) -> G + Send + Sync,
-) -> Result<R, Status> {
+) -> Result<AnyResult, Status> {
     // A read has no guards, even if it is part of a use.
     core.seal.lifecycle.wait_for_scrub(caller.deadline().0).await;
     // A node without a cluster would wait in vain.
@@ -365,12 +406,12 @@ async fn read_with_retry<R: Send, G: Future<Output = Result<ReadOutcome<R>, Stat
     Err(retries_exhausted(&core.monitoring, unreadable.as_ref()))
 }
 
-fn read_once<R>(
+fn read_once(
     core: &Core,
     caller: &Caller,
     stamp: UnixMillis,
-    view: &impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R>,
-) -> Result<ReadOutcome<R>, Status> {
+    view: &View<'_>,
+) -> Result<ReadOutcome, Status> {
     let context = DecisionContext::new(core, caller, stamp)?;
     let rows = context.rows();
     let basis = context.basis(&rows);
@@ -405,20 +446,18 @@ pub async fn require_right(
     caller: &Caller,
     operation: Operation,
 ) -> Result<(), Status> {
-    read_uncounted(core, caller, operation, None, |basis, by| {
-        model::allows(basis, by, operation, None)
-    })
-    .await
+    let view: &View<'_> = &|basis, by| erase_viewed(model::allows(basis, by, operation, None));
+    read_any(core, caller, operation, None, view).await.map(downcast)
 }
 
 /// Has the denial of a read committed, then returns it.
-async fn deny<R>(
+async fn deny(
     core: &Core,
     caller: &Caller,
     operation: Operation,
     key: Option<&KeyReference>,
     refusal: &model::Refusal,
-) -> Result<R, Status> {
+) -> Result<AnyResult, Status> {
     commit(core, caller, Effect::Use, |basis, by, _| {
         if let Some(denial) = model::record_denial(basis, by, operation, key, refusal) {
             return Ok(denial);
@@ -433,12 +472,12 @@ async fn deny<R>(
     Err(errors::contention())
 }
 
-fn decide_once<R>(
+fn decide_once(
     context: &DecisionContext<'_>,
     caller: &Caller,
-    decide: &impl Fn(&Basis<'_>, &Authenticated, &mut CallEntropy) -> Result<Decided<R>, ReadError>,
+    decide: &Decide<'_>,
     mut entropy: CallEntropy,
-) -> Result<DecisionOutcome<R>, Status> {
+) -> Result<DecisionOutcome, Status> {
     let rows = context.rows();
     let basis = context.basis(&rows);
     let unreadable =
@@ -515,14 +554,14 @@ async fn propose(context: &DecisionContext<'_>, caller: &Caller, decision: &Deci
     core.commit.ledger.commit(Attempt { transaction, guards, deadline: caller.deadline().0 }).await
 }
 
-async fn release<R>(
+async fn release(
     core: &Core,
     generation: u64,
     caller: &Caller,
     effect: Effect,
     index: LogIndex,
-    result: Result<R, Refusal>,
-) -> Result<R, Status> {
+    result: Result<AnyResult, Refusal>,
+) -> Result<AnyResult, Status> {
     if effect != Effect::Use {
         // The next read on this node must see what was acknowledged here.
         let waited = tokio::time::timeout_at(

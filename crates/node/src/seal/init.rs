@@ -172,6 +172,7 @@ fn make(
         history: HistoryId::from_random(random_id()),
         earlier: Vec::new(),
         sealed_ms: 0,
+        skipped_aws_event_names: false,
         account: core.config.cluster.account.clone(),
         region: Region::new(core.config.cluster.region.clone())
             .map_err(|error| errors::internal(&error))?,

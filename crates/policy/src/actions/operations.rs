@@ -23,46 +23,46 @@ pub enum Needs {
 /// denies `kms:Decrypt` would leave `DecryptBatch` open.
 #[must_use]
 pub fn needs(operation: &str) -> Option<Needs> {
-    match Operation::from_name(operation).map(Operation::who) {
+    let known = Operation::from_name(operation);
+    match known.map(Operation::who) {
         Some(Who::Shares) => return Some(Needs::Shares),
         Some(Who::Cluster) => return Some(Needs::OnlyCluster),
         Some(Who::Roles { .. }) | None => {}
     }
-    let actions: &'static [Action] = match operation {
-        "GenerateDataKeys" => &[Action::GenerateDataKey],
-        "EncryptBatch" => &[Action::Encrypt],
-        "DecryptBatch" => &[Action::Decrypt],
-        "SignBatch" => &[Action::Sign],
-        "VerifyBatch" => &[Action::Verify],
-        "GenerateMacBatch" => &[Action::GenerateMac],
-        "SignSshMessage" => &[Action::Sign],
-        "SignSshCertificate" => &[Action::SignSshCertificate],
+    let actions: &'static [Action] = match known {
+        Some(known) if known.single() != known => return needs(known.single().name()),
+        Some(Operation::SignSshMessage) => &[Action::Sign],
+        Some(Operation::SignSshCertificate) => &[Action::SignSshCertificate],
         // Both decide which region has the primary key.
-        "ForgetRegion" => &[Action::UpdatePrimaryRegion],
+        Some(Operation::ForgetRegion) => &[Action::UpdatePrimaryRegion],
         // What the gateway needs. The signer needs an action of S3.
-        "AccessObject" => &[Action::ServeObjects],
-        "GetEventProof" | "GetCheckpoint" | "GetAuditSettings" | "ListAuditFeeds" => {
-            &[Action::ListEvents]
+        Some(Operation::AccessObject) => &[Action::ServeObjects],
+        Some(Operation::GetEventProof | Operation::GetCheckpoint)
+        | Some(Operation::GetAuditSettings | Operation::ListAuditFeeds) => &[Action::ListEvents],
+        Some(Operation::UpdateAuditFeed) => &[Action::CreateAuditFeed],
+        Some(Operation::CreatePolicy | Operation::CreatePolicyVersion)
+        | Some(
+            Operation::DeletePolicyVersion
+            | Operation::SetDefaultPolicyVersion
+            | Operation::TagPolicy,
+        ) => &[Action::PutPolicy],
+        Some(Operation::GetInlinePolicy | Operation::GetPolicyVersion) => &[Action::GetPolicy],
+        Some(Operation::PutInlinePolicy) => &[Action::PutPolicy, Action::AttachPolicy],
+        Some(Operation::DeleteInlinePolicy) => &[Action::DetachPolicy],
+        Some(Operation::ListPolicyHolders) => {
+            &[Action::ListUsers, Action::ListRoles, Action::ListGroups]
         }
-        "UpdateAuditFeed" => &[Action::CreateAuditFeed],
-        "CreatePolicy"
-        | "CreatePolicyVersion"
-        | "DeletePolicyVersion"
-        | "SetDefaultPolicyVersion"
-        | "TagPolicy" => &[Action::PutPolicy],
-        "GetInlinePolicy" | "GetPolicyVersion" => &[Action::GetPolicy],
-        "PutInlinePolicy" => &[Action::PutPolicy, Action::AttachPolicy],
-        "DeleteInlinePolicy" => &[Action::DetachPolicy],
-        "ListPolicyHolders" => &[Action::ListUsers, Action::ListRoles, Action::ListGroups],
-        "ListGroupMembers" => &[Action::GetGroup],
-        "ListPrincipalGrants" => &[Action::GetUser],
-        "GetAccessKey" => &[Action::ListAccessKeys],
-        "CreateIdentityProvider" | "UpdateIdentityProvider" => &[Action::PutIdentityProvider],
-        "GetIdentityProvider" => &[Action::ListIdentityProviders],
-        "GetOverview" => &[Action::ListKeys],
-        "ReEncrypt" => &[Action::ReEncryptFrom, Action::ReEncryptTo],
+        Some(Operation::ListGroupMembers) => &[Action::GetGroup],
+        Some(Operation::ListPrincipalGrants) => &[Action::GetUser],
+        Some(Operation::GetAccessKey) => &[Action::ListAccessKeys],
+        Some(Operation::CreateIdentityProvider | Operation::UpdateIdentityProvider) => {
+            &[Action::PutIdentityProvider]
+        }
+        Some(Operation::GetIdentityProvider) => &[Action::ListIdentityProviders],
+        Some(Operation::GetOverview) => &[Action::ListKeys],
+        Some(Operation::ReEncrypt) => &[Action::ReEncryptFrom, Action::ReEncryptTo],
         // These are permissions without an operation of their own.
-        "ReEncryptFrom" | "ReEncryptTo" => return None,
+        None if matches!(operation, "ReEncryptFrom" | "ReEncryptTo") => return None,
         _ => {
             let is_own = |action: &Action| match action.name().split_once(':') {
                 Some(("kmip", name)) => operation.strip_prefix("Kmip") == Some(name),

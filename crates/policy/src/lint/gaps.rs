@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use strongroom_operations::Operation;
+
 use super::{Advice, Concern, Gap, Never, looks_like_variable, reach, web_identity};
 use crate::{
     actions::{AccessLevel, Action, ActionSet, Resource},
@@ -130,20 +132,20 @@ fn mistyped(pattern: &str) -> Option<&'static str> {
 }
 
 /// Actions of IAM, and ours with another name for the same purpose.
-const RENAMED: [(&str, &str); 13] = [
-    ("AttachGroupPolicy", "AttachPolicy"),
-    ("AttachRolePolicy", "AttachPolicy"),
-    ("AttachUserPolicy", "AttachPolicy"),
-    ("CreateOpenIDConnectProvider", "PutIdentityProvider"),
-    ("CreatePolicy", "PutPolicy"),
-    ("CreatePolicyVersion", "PutPolicy"),
-    ("DeleteUserPermissionsBoundary", "SetPermissionsBoundary"),
-    ("DetachRolePolicy", "DetachPolicy"),
-    ("DetachUserPolicy", "DetachPolicy"),
-    ("PutRolePolicy", "PutPolicy"),
-    ("PutUserPermissionsBoundary", "SetPermissionsBoundary"),
-    ("PutUserPolicy", "PutPolicy"),
-    ("UpdateAssumeRolePolicy", "UpdateRole"),
+const RENAMED: [(&str, Operation); 13] = [
+    ("AttachGroupPolicy", Operation::AttachPolicy),
+    ("AttachRolePolicy", Operation::AttachPolicy),
+    ("AttachUserPolicy", Operation::AttachPolicy),
+    ("CreateOpenIDConnectProvider", Operation::PutIdentityProvider),
+    ("CreatePolicy", Operation::PutPolicy),
+    ("CreatePolicyVersion", Operation::PutPolicy),
+    ("DeleteUserPermissionsBoundary", Operation::SetPermissionsBoundary),
+    ("DetachRolePolicy", Operation::DetachPolicy),
+    ("DetachUserPolicy", Operation::DetachPolicy),
+    ("PutRolePolicy", Operation::PutPolicy),
+    ("PutUserPermissionsBoundary", Operation::SetPermissionsBoundary),
+    ("PutUserPolicy", Operation::PutPolicy),
+    ("UpdateAssumeRolePolicy", Operation::UpdateRole),
 ];
 
 /// Our action that changes access as an action of IAM with this name does, if the document leaves it open. Beside a
@@ -152,7 +154,7 @@ fn counterpart(document: &Document, effect: Effect, name: &str) -> Option<Action
     let name = RENAMED
         .iter()
         .find(|(of_iam, _)| of_iam.eq_ignore_ascii_case(name))
-        .map_or(name, |it| it.1);
+        .map_or(name, |it| it.1.name());
     let covers = |effect, action| {
         let mut statements = document.statements.iter();
         statements.any(|statement| statement.effect == effect && statement.actions.contains(action))

@@ -79,7 +79,7 @@ pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> 
     let prepared = runtime.block_on(waiting(
         output,
         "starting the development server",
-        prepare(&home, &server, args.s3.then_some(args.s3_listen), (&file, environment)),
+        prepare(&home, &server, args, (&file, environment)),
     ));
     match prepared {
         Ok(prepared) => show(output, &home, &prepared, temporary.is_some())?,
@@ -143,7 +143,7 @@ impl Server {
 async fn prepare(
     home: &Home,
     server: &Server,
-    s3: Option<SocketAddr>,
+    args: &DevArgs,
     (file, environment): (&apply::File, &Environment),
 ) -> anyhow::Result<Prepared> {
     let until = Instant::now() + START_MAX;
@@ -162,7 +162,6 @@ async fn prepare(
     }
     unseal(home, &client, node, until).await?;
     let key_id = provision(home, &endpoints.client).await?;
-    home.write_profiles(&endpoints.client)?;
     let aws = AwsKey::provision(home, &endpoints.client, &server.fixed_keys).await?;
     // An older directory with the second-person rule must still start.
     let console_token =
@@ -173,12 +172,18 @@ async fn prepare(
             "warning: the profile `dev` has no token, so `user` is selected: {error:#}"
         );
     }
+    home.write_profiles(&endpoints.client, dev_token.is_ok())?;
     let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
-    apply::Plan::of(file, &home.client(&endpoints.client, Some(token))?, environment)
-        .await?
-        .carry_out()
-        .await?;
-    let s3 = match s3 {
+    apply::Plan::of(
+        file,
+        &home.client(&endpoints.client, Some(token))?,
+        environment,
+        args.reuse_name,
+    )
+    .await?
+    .carry_out()
+    .await?;
+    let s3 = match args.s3.then_some(args.s3_listen) {
         Some(listen) => Some(gateway::start(home, &endpoints.client, listen).await?),
         None => None,
     };
@@ -220,6 +225,7 @@ async fn token_with_every_right(
             principal_name: name(),
             role: Role::Policy.into(),
             ttl_seconds: 0,
+            reuse_name: true,
         };
         let given = Token::new(&Zeroizing::new(client.create_token(request).await?.token))?;
         let holder = Some(Holder::Principal(name()));
@@ -313,6 +319,7 @@ async fn provision(home: &Home, address: &str) -> anyhow::Result<String> {
             principal_name: "developer".to_owned(),
             role: Role::User.into(),
             ttl_seconds: 0,
+            reuse_name: true,
         };
         let answer = client.create_token(request).await?;
         keep(&home.user_token(), &Zeroizing::new(answer.token))?;

@@ -63,6 +63,7 @@ impl Caller {
             principal_name: name.to_owned(),
             role: role.into(),
             ttl_seconds: 0,
+            ..Default::default()
         };
         Ok(self.access().create_token(request).await?.into_inner())
     }

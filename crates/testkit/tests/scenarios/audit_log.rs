@@ -4,6 +4,7 @@ mod accidents;
 mod archive;
 mod callers;
 mod counterparts;
+mod event_names;
 mod feeds;
 mod outages;
 mod proofs;

@@ -48,6 +48,7 @@ async fn token(cluster: &Cluster, ttl_seconds: u64) -> (String, u64) {
         principal_name: "guest".to_owned(),
         role: Role::Auditor.into(),
         ttl_seconds,
+        ..Default::default()
     };
     let administrator = cluster.administrator(cluster.node(1));
     let made = administrator.access().create_token(request).await.unwrap().into_inner();

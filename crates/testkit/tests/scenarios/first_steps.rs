@@ -83,6 +83,29 @@ fn matches(line: &str, pattern: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_exports_leave_the_profiles_of_a_script_alone() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut terminal = Terminal::open(folder.path(), "").await.unwrap();
+    terminal.run(
+        r#"$ strongroom whoami
+        user/strongroom-dev
+        $ unset STRONGROOM_PROFILE; strongroom whoami
+        user/developer
+        $ cd 'my server'; sed -n '/profiles.administrator/,+3p' client.toml | sed s/administrator]/default]/ > own.toml
+        $ export STRONGROOM_CLIENT_CONFIG='my server/own.toml'
+        $ strongroom whoami
+        user/root
+        $ printf '[profiles.dev]\naddress = ["127.0.0.1:1"]\n' >> "$STRONGROOM_CLIENT_CONFIG"
+        $ strongroom whoami
+        user/root
+        $ STRONGROOM_PROFILE=mistyped strongroom whoami # fails
+        there is no profile
+        $ unset STRONGROOM_CLIENT_CONFIG; STRONGROOM_ADDRESS=127.0.0.1:1 strongroom whoami # fails
+        --ca"#,
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_development_server_keeps_its_fixed_identity_and_refuses_another() {
     let folder = tempfile::tempdir().unwrap();
     let open = async |flags: &str| Terminal::open(folder.path(), flags).await;

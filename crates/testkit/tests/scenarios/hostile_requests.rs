@@ -182,7 +182,13 @@ fn out_of_bounds_of_administration() -> Vec<(&'static str, &'static str, Vec<u8>
         request.encode_to_vec()
     };
     let token = |name: &str, role, ttl_seconds| {
-        CreateTokenRequest { principal_name: name.to_owned(), role, ttl_seconds }.encode_to_vec()
+        CreateTokenRequest {
+            principal_name: name.to_owned(),
+            role,
+            ttl_seconds,
+            ..Default::default()
+        }
+        .encode_to_vec()
     };
     let (keys, tokens) = ("Keys/CreateKey", "Access/CreateToken");
     vec![

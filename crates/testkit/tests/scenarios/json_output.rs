@@ -1,6 +1,9 @@
-//! Scripts find every field of JSON output that `interface/json.txt` promises.
+//! Scripts find every field of JSON output that `interface/json.txt` promises, and every column in
+//! `interface/columns.txt`. Commands need no more rights than `interface/rights.txt` has.
 //! `testdata/json-commands.txt` has the commands that are run.
 
+mod columns;
+mod rights;
 mod script;
 
 use std::{fs, process::Command, time::Duration};
@@ -66,6 +69,8 @@ async fn json_output_is_as_recorded() {
     east.finish().await.unwrap();
     west.finish().await.unwrap();
     strongroom_compat_check::hold("json", "", script.fields.into_items());
+    strongroom_compat_check::hold("columns", "", script.columns.into_items());
+    script.rights.hold();
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Whatever can narrow a right is obeyed, or refused by name.
 
 mod advice;
+mod certificate_login;
 mod completion;
 mod conditions;
+mod deleted_names;
 mod explanations;
 mod iam_upgrade;
 mod keys;

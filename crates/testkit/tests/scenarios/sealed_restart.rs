@@ -50,7 +50,12 @@ async fn refusals(caller: &Caller, key_id: &str, blob: &[u8]) -> Vec<(&'static s
     note("ReEncrypt", caller.crypto().re_encrypt(re_encrypt).await.map(drop));
     let random = GenerateRandomRequest { number_of_bytes: 8 };
     note("GenerateRandom", caller.crypto().generate_random(random).await.map(drop));
-    let token = CreateTokenRequest { principal_name: "x".into(), role: 2, ttl_seconds: 1 };
+    let token = CreateTokenRequest {
+        principal_name: "x".into(),
+        role: 2,
+        ttl_seconds: 1,
+        ..Default::default()
+    };
     note("CreateToken", caller.access().create_token(token).await.map(drop));
     let tokens = ListTokensRequest::default();
     note("ListTokens", caller.access().list_tokens(tokens).await.map(drop));

@@ -26,6 +26,7 @@ async fn a_token_ends_on_every_node_of_an_idle_cluster() {
         principal_name: "guest".to_owned(),
         role: Role::Auditor.into(),
         ttl_seconds: 4,
+        ..Default::default()
     };
     let administrator = cluster.administrator(cluster.node(1));
     let made = administrator.access().create_token(request).await.unwrap().into_inner();

@@ -7,7 +7,7 @@ use strongroom_model::{self as model, AuditPlan, Feed, FeedStart, FeedTarget, St
 use strongroom_node::{
     cluster::{
         clock,
-        versions::{require_feed_updates, require_retention},
+        versions::{require_event_names, require_feed_updates, require_retention},
     },
     commit::{
         attempt::{Effect, commit, read},
@@ -17,6 +17,7 @@ use strongroom_node::{
     core::Core,
     jobs::audit::feeds::{FeedError, Form, Server, certificate_expiry, open},
 };
+use strongroom_operations::EventNames;
 use strongroom_state::{Order, TablesError, window};
 use strongroom_wire::v1;
 use tonic::Status;
@@ -56,8 +57,20 @@ fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
     require_name(&name)?;
     let (usual_format, usual_seconds) = if is_server { ("json", 1) } else { ("cloudtrail", 60) };
     let format = if format.is_empty() { usual_format.to_owned() } else { format };
-    format.parse::<Form>().map_err(|problem| errors::invalid_argument("format", problem))?;
+    let form: Form =
+        format.parse().map_err(|problem| errors::invalid_argument("format", problem))?;
+    let event_names = EventNames::from_name(&request.event_names);
     let problems = [
+        (
+            event_names.is_none() && !request.event_names.is_empty(),
+            "event_names",
+            "must be aws or strongroom",
+        ),
+        (
+            event_names.is_some() && form == Form::Json,
+            "event_names",
+            "is only for the formats cloudtrail and ocsf",
+        ),
         (every_seconds > 3600, "every_seconds", "must be at most 3600"),
         (ca.len() > 32 << 10, "ca", "must be at most 32 KiB long"),
         (header.expose().len() > 8 << 10, "header", "must be at most 8 KiB long"),
@@ -89,7 +102,7 @@ fn target(request: v1::CreateAuditFeedRequest) -> Result<FeedTarget, Status> {
         secret_access_key: header,
     });
     let every_ms = 1000 * if every_seconds == 0 { usual_seconds } else { every_seconds };
-    Ok(FeedTarget { name, format, destination, access, client_identity, every_ms })
+    Ok(FeedTarget { name, format, destination, access, client_identity, every_ms, event_names })
 }
 
 pub(super) async fn create(
@@ -232,6 +245,9 @@ async fn set(
     key: Option<&model::KeyReference>,
     start: FeedStart,
 ) -> Result<(), Status> {
+    if target.event_names.is_some() {
+        require_event_names(&core.replica)?;
+    }
     open(&core.config.feeds, target).map_err(|error| match error {
         FeedError::Invalid(problem) => errors::invalid_argument("destination", &problem),
         FeedError::Refused(..) => {
@@ -271,11 +287,17 @@ pub(super) async fn list(
     caller: &Caller,
 ) -> Result<v1::ListAuditFeedsResponse, Status> {
     let feeds = all(core, caller, Operation::ListAuditFeeds).await?;
+    let secrets = core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+    let event_names = |target: &FeedTarget| match target.format.parse() {
+        Ok(Form::Json) => "",
+        _ => target.event_names.unwrap_or(secrets.cluster.usual_event_names()).name(),
+    };
     let size = *core.replica.audit_size.borrow();
     let shown = feeds.iter().map(|Feed { row, rests, .. }| v1::AuditFeed {
         name: row.target.name.clone(),
         destination: row.target.destination.clone(),
         format: row.target.format.clone(),
+        event_names: event_names(&row.target).to_owned(),
         endpoint: row.target.access.endpoint.clone(),
         every_seconds: row.target.every_ms / 1000,
         next_sequence: row.progress.next,

@@ -7,7 +7,7 @@ use strongroom_base::{CertificateId, HistoryId, RequestId, TokenId, UnixMillis};
 use strongroom_model::{KeyReference, PrincipalReference};
 use strongroom_node::commit::errors;
 use strongroom_wire::{
-    events::{self, SingleOperation, single_name},
+    events::{self, SingleOperation},
     v1,
 };
 use tonic::Status;
@@ -183,7 +183,7 @@ impl Filter {
             item.unmatched = *fit != Fit::Yes;
         }
         // Clients of version 0.9.0 check by this field that the node has obeyed the filter.
-        if event.operation.ends_with("Batch") {
+        if events::is_batch(event) {
             event.encryption_context.extend(self.context.iter().cloned());
         }
         fits
@@ -207,13 +207,13 @@ impl Filter {
 
     /// Whether the event, or one of its items, can fit.
     pub(super) fn fits(&self, leaf: &Leaf) -> bool {
-        let name = leaf.operation.name();
-        let is_named = [name, single_name(name)].iter().any(|name| self.operations.contains(name));
+        let names = [leaf.operation.name(), leaf.operation.single().name()];
+        let is_named = names.iter().any(|name| self.operations.contains(name));
         let refused = matches!(leaf.outcome, LeafOutcome::Refused(_));
         let fits_whole = self.refused.is_none_or(|wanted| wanted == refused)
             && self.kind.is_none_or(|kind| kind == leaf.kind);
         let items_can_differ =
-            name.ends_with("Batch") && matches!(self.kind, None | Some(Kind::Use | Kind::Denial));
+            leaf.operation.is_batch() && matches!(self.kind, None | Some(Kind::Use | Kind::Denial));
         (self.operations.is_empty() || is_named) && (fits_whole || items_can_differ)
     }
 }

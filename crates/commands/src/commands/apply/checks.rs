@@ -2,14 +2,17 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_admin_workflows::names;
-use strongroom_base::limits;
+use strongroom_base::{
+    fields::{self, Problem},
+    limits,
+};
 use strongroom_client::{
     ErrorKind,
-    proto::{GetUserRequest, Role},
+    proto::{self, GetUserRequest, Role},
 };
-use strongroom_model as model;
+use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_policy::{Action, Caller, Document, Kind};
 
 use super::{
@@ -30,22 +33,23 @@ pub(super) fn check_file(file: &File) -> anyhow::Result<()> {
             !name.contains('/'),
             "its name can't have a slash. The policies strongroom/... can't be changed"
         );
-        Ok(model::PolicyName::new("its name", name).map(drop)?)
+        field("its name", fields::policy_or_group_name(name))
     })?;
-    each("group", &file.groups, |name, _| Ok(model::GroupName::new("its name", name).map(drop)?))?;
+    each("group", &file.groups, |name, _| field("its name", fields::policy_or_group_name(name)))?;
     each("user", &file.users, |name, user| {
-        model::PrincipalName::new("its name", name)?;
+        field("its name", fields::principal_name(name))?;
         let max = limits::GROUPS_OF_PRINCIPAL_MAX;
         ensure!(user.groups.iter().flatten().count() <= max, "it can be in at most {max} groups");
         check_tags(user.tags.as_ref(), file.owner.as_ref())
     })?;
     each("role", &file.roles, |name, role| {
-        model::PrincipalName::new("its name", name)?;
-        model::RoleSettings::new(Some(role.trust.0.clone()), None, role.description.clone())?;
+        field("its name", fields::principal_name(name))?;
+        Document::parse(Kind::Trust, role.trust.0.as_bytes())?;
+        check_description(role.description.as_deref(), limits::ROLE_DESCRIPTION_CHARS_MAX)?;
         check_tags(role.tags.as_ref(), file.owner.as_ref())
     })?;
     each("key", &file.keys, |_, key| {
-        model::CreateKey::new(key.description.clone().unwrap_or_default(), 0, 0, String::new())?;
+        check_description(key.description.as_deref(), limits::DESCRIPTION_CHARS_MAX)?;
         each("grant", &key.grants, |name, _| {
             ensure!(is_word(name), "its name must be 1 to {OWNER_CHARS_MAX} of A-Z a-z 0-9 _ -");
             Ok(())
@@ -54,7 +58,8 @@ pub(super) fn check_file(file: &File) -> anyhow::Result<()> {
     })?;
     let mut providers = BTreeSet::new();
     each("provider", &file.providers, |url, provider| {
-        ensure!(providers.insert(model::provider_name("its URL", url)?), "it is there twice");
+        let name = field("its URL", fields::provider_name(url))?;
+        ensure!(providers.insert(name.to_owned()), "it is there twice");
         check_provider(provider)
     })
 }
@@ -69,6 +74,26 @@ fn each<'a, T: 'a>(
         .try_for_each(|(name, entry)| check(name, entry).with_context(|| format!("{kind} {name}")))
 }
 
+/// Names the field in the result of its check.
+fn field<T>(name: &str, checked: Result<T, Problem>) -> anyhow::Result<T> {
+    checked.map_err(|problem| anyhow!("{name} {problem}"))
+}
+
+fn check_description(description: Option<&str>, chars_max: usize) -> anyhow::Result<()> {
+    description.map_or(Ok(()), |text| field("description", fields::length(text, chars_max)))
+}
+
+/// Refuses a usage that the spec does not have. An unspecified one is that of a symmetric key.
+pub(super) fn check_key_kind(spec: proto::KeySpec, usage: proto::KeyUsage) -> anyhow::Result<()> {
+    let spec = KeySpec::from_number(spec as u32).unwrap_or(KeySpec::SymmetricDefault);
+    let usage = KeyUsage::from_number(usage as u32).unwrap_or(KeyUsage::EncryptDecrypt);
+    ensure!(
+        !strongroom_crypto::algorithms(spec, usage).is_empty(),
+        "key_usage must be a value that the key_spec supports"
+    );
+    Ok(())
+}
+
 fn is_word(text: &str) -> bool {
     (1..=OWNER_CHARS_MAX).contains(&text.len())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c))
@@ -81,7 +106,7 @@ fn check_tags(tags: Option<&file::Tags>, owner: Option<&String>) -> anyhow::Resu
         "the tag {OWNER_TAG} comes from `owner`"
     );
     tags.extend(owner.map(|owner| (OWNER_TAG.to_owned(), owner.clone())));
-    Ok(model::Tags::new("tags", tags).map(drop)?)
+    field("tags", fields::tags(tags)).map(drop)
 }
 
 fn check_provider(provider: &file::Provider) -> anyhow::Result<()> {

@@ -1,6 +1,7 @@
 //! Creates a key of the file once, even if the run stops before the key has its alias.
 
 use strongroom_client::{Client, Code, Error, proto::*};
+use strongroom_operations::Operation;
 
 use super::file::token_name;
 
@@ -44,7 +45,9 @@ async fn has_history(client: &Client, key: &KeyMetadata) -> Result<bool, Error> 
     }
     let filter = EventFilter {
         key_id: key_id(),
-        operations: ["CreateAlias", "UpdateAlias"].map(str::to_owned).into(),
+        operations: [Operation::CreateAlias, Operation::UpdateAlias]
+            .map(|it| it.to_string())
+            .into(),
         outcome: "success".to_owned(),
         from_ms: key.created_ms,
         ..<_>::default()

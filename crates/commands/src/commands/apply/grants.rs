@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use serde::Deserialize;
 use strongroom_admin_workflows::{application, names};
 use strongroom_client::{Client, Error, proto::*};
+use strongroom_operations::Operation;
 use strongroom_policy::Constraint;
 
 use super::{Plan, file::Key, keys::Id};
@@ -43,7 +44,11 @@ impl Grant {
             "this key has no encryption context"
         );
 
-        let known = [application::operations(key), &["CreateGrant", "RetireGrant"]].concat();
+        let known = [
+            application::operations(key),
+            &[Operation::CreateGrant.name(), Operation::RetireGrant.name()],
+        ]
+        .concat();
         for operation in &self.operations {
             ensure!(
                 known.contains(&operation.as_str()),

@@ -156,7 +156,7 @@ impl<'a> Plan<'a> {
             is_symmetric || key.rotation_days.unwrap_or(0) == 0,
             "keys of its spec can't be rotated"
         );
-        strongroom_model::CreateKey::new(String::new(), spec as u32, usage as u32, String::new())?;
+        super::checks::check_key_kind(spec, usage)?;
         if let Some(policy) = &key.policy {
             self.check_document(strongroom_policy::Kind::Key, "", &policy.0).await?;
         }

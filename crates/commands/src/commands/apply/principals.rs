@@ -38,6 +38,27 @@ impl Plan<'_> {
         }
     }
 
+    /// `None` if the user or role can be created. One that somebody has deleted stays deleted, unless
+    /// this file's owner has pruned it.
+    fn found_or_free<T>(
+        &self,
+        kind: &str,
+        name: &str,
+        answer: Result<T, strongroom_client::Error>,
+    ) -> anyhow::Result<Option<T>> {
+        if let Err(error) = &answer
+            && error.metadata().contains_key("deleted")
+        {
+            let pruned_by = error.metadata().get("pruned_by");
+            let is_own = pruned_by.is_some() && pruned_by == self.file.owner.as_ref();
+            ensure!(
+                is_own || self.reuses_names,
+                strongroom_admin_workflows::names::deleted_name(kind, name)
+            );
+        }
+        Ok(found(answer)?)
+    }
+
     /// What users and roles have alike.
     async fn principal(
         &mut self,
@@ -86,7 +107,12 @@ impl Plan<'_> {
         user: &file::User,
     ) -> anyhow::Result<()> {
         let (client, principal) = (self.client, || format!("user/{name}"));
-        let present = found(client.get_user(GetUserRequest { principal: principal() }).await)?
+        let present = self
+            .found_or_free(
+                "user",
+                name,
+                client.get_user(GetUserRequest { principal: principal() }).await,
+            )?
             .and_then(|it| it.user);
         let tags = self.mark(present.as_ref().map(|user| &user.tags))?;
         let present = present.unwrap_or_else(|| {
@@ -184,7 +210,12 @@ impl Plan<'_> {
             "max_session must be from 1h to 12h"
         );
         let seconds = seconds.map(|it| it as u32);
-        let present = found(client.get_role(GetRoleRequest { role: principal.clone() }).await)?
+        let present = self
+            .found_or_free(
+                "role",
+                name,
+                client.get_role(GetRoleRequest { role: principal.clone() }).await,
+            )?
             .and_then(|it| it.role);
         let tags =
             self.mark(present.as_ref().and_then(|role| Some(&role.principal.as_ref()?.tags)))?;

@@ -133,7 +133,11 @@ impl<'a> Plan<'a> {
                 let Some(reason) = self.reason_to_keep(&name, &principal).await? else {
                     self.add(
                         "delete, with its credentials",
-                        removal::principal(session, principal),
+                        removal::principal(
+                            session,
+                            principal,
+                            self.file.owner.clone().unwrap_or_default(),
+                        ),
                     );
                     continue;
                 };

@@ -16,7 +16,7 @@ use strongroom_files::read;
 use crate::{
     commands::backup::place::StoreArgs,
     connect::{Session, read_pem},
-    output::{Tone, right},
+    output::{Output, Tone, right},
     progress::waiting,
     settings::Environment,
     times::{PointInTime, point_in_time, span_seconds},
@@ -97,6 +97,10 @@ struct SettingsArgs {
     /// The form of its records [default: cloudtrail for a directory or a bucket, otherwise json]
     #[arg(long, value_parser = ["json", "cloudtrail", "ocsf"])]
     format: Option<String>,
+    /// For cloudtrail and ocsf: name events as AWS does (AttachUserPolicy), or as version 0.9.0 did (AttachPolicy)
+    /// [default: aws, unless the cluster was upgraded straight from 0.9.0 or earlier]
+    #[arg(long, value_name = "NAMES", value_parser = ["aws", "strongroom"])]
+    event_names: Option<String>,
     /// A file with one header for each request, like `Authorization: Splunk TOKEN`
     #[arg(long, value_name = "FILE")]
     header_file: Option<PathBuf>,
@@ -124,6 +128,11 @@ pub(super) async fn run(
     session: &Session,
     environment: &Environment,
 ) -> anyhow::Result<()> {
+    let asked_names = match &command {
+        FeedCommand::Create(args) => Some((args.name.clone(), args.settings.event_names.clone())),
+        FeedCommand::Update(args) => Some((args.name.clone(), args.settings.event_names.clone())),
+        _ => None,
+    };
     match command {
         FeedCommand::List => {}
         FeedCommand::Delete { name } => {
@@ -163,7 +172,30 @@ pub(super) async fn run(
         FeedCommand::Resume { name } => update(named(name), 0, session).await?,
         FeedCommand::Rewind { name, to } => update(named(name), to.0.max(1), session).await?,
     }
-    list(session).await
+    let asked = session.client.list_audit_feeds(ListAuditFeedsRequest {});
+    let feeds = waiting(session.output, "asking for the feeds", asked).await?.feeds;
+    if let Some((name, names)) = asked_names
+        && let Some(feed) = feeds.iter().find(|feed| feed.name == name)
+    {
+        check_event_names(feed, names.as_deref())?;
+    }
+    list(session.output, feeds)
+}
+
+fn check_event_names(feed: &AuditFeed, asked: Option<&str>) -> anyhow::Result<()> {
+    let name = &feed.name;
+    match asked {
+        Some(asked) => anyhow::ensure!(
+            feed.event_names == asked,
+            "the feed {name} is set, but without --event-names: a node is older than version 0.11.0"
+        ),
+        None if feed.event_names == "strongroom" => eprintln!(
+            "note: this feed has the event names of version 0.9.0. For rules that were written for AWS, run \
+             `strongroom audit feed update {name} --event-names aws`"
+        ),
+        None => {}
+    }
+    Ok(())
 }
 
 const TRIED: &str = "The leader tries it now. `strongroom audit feed list` tells how that went.";
@@ -249,6 +281,7 @@ fn request(
         name,
         destination,
         format: args.format.unwrap_or_default(),
+        event_names: args.event_names.unwrap_or_default(),
         every_seconds: args.every.unwrap_or(0),
         from_start: false,
         replace: false,
@@ -256,15 +289,13 @@ fn request(
     })
 }
 
-async fn list(session: &Session) -> anyhow::Result<()> {
-    let (output, asked) =
-        (session.output, session.client.list_audit_feeds(ListAuditFeedsRequest {}));
-    let feeds = waiting(output, "asking for the feeds", asked).await?.feeds;
+fn list(output: Output, feeds: Vec<AuditFeed>) -> anyhow::Result<()> {
     if output.is_json() {
         let shown = |it: &AuditFeed| {
             json!({ "name": it.name, "destination": it.destination, "format": it.format, "endpoint": it.endpoint,
                 "every_seconds": it.every_seconds, "next_sequence": it.next_sequence, "waiting": it.waiting,
                 "lost": it.lost, "problem": it.problem, "rests": it.rests, "key_id": it.key_id,
+                "event_names": it.event_names,
                 "client_certificate_expires_ms": it.client_certificate_expires_ms })
         };
         return output.json(&json!({ "feeds": feeds.iter().map(shown).collect::<Vec<_>>() }));

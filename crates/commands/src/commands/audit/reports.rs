@@ -60,7 +60,9 @@ fn add(counts: &mut BTreeMap<String, Count>, by: By, event: &Event) {
             By::Operation => &event.operation,
         };
         let is_first = counted.insert(name);
-        if name.is_empty() || (!is_first && event.operation == "ReEncrypt") {
+        if name.is_empty()
+            || (!is_first && event.operation == strongroom_operations::Operation::ReEncrypt.name())
+        {
             continue;
         }
         let count = counts.entry(name.to_owned()).or_default();

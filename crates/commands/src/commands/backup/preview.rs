@@ -42,7 +42,7 @@ impl Replayed {
             )
         });
         lines.extend(list(
-            "These revocations and changes of access would be undone:",
+            "These revocations and other changes would be undone:",
             revocations,
             point.lost_revocation_count,
         ));

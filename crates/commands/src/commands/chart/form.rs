@@ -167,6 +167,7 @@ impl Chart {
             principal_name: "helm".to_owned(),
             role: Role::Administrator.into(),
             ttl_seconds: 0,
+            ..Default::default()
         };
         let created = patiently("the cluster to serve", async || {
             Ok(Some(client.create_token(request.clone()).await?))

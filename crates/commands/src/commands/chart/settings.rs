@@ -105,7 +105,7 @@ impl Chart {
             let removals =
                 self.close_removed_roles(subjects.collect(), &mut settings, &client).await?;
             let file = checked(settings)?;
-            Plan::of(&file, &client, environment).await?.tell_and(output, true).await?;
+            Plan::of(&file, &client, environment, false).await?.tell_and(output, true).await?;
             self.finish_removals(removals, &client).await.map(Some)
         })
         .await
@@ -123,7 +123,7 @@ impl Chart {
         }
         let (file, client) =
             (checked(settings)?, self.administrator().await?.with_context(|| self.no_token())?);
-        Plan::of(&file, &client, environment).await?.tell_and(output, true).await
+        Plan::of(&file, &client, environment, false).await?.tell_and(output, true).await
     }
 }
 

@@ -42,6 +42,9 @@ pub(crate) struct AllowArgs {
     /// Replace that file if it exists
     #[arg(long, requires = "file")]
     force: bool,
+    /// If a user with this name was deleted, create a new one
+    #[arg(long)]
+    reuse_name: bool,
 }
 
 pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<()> {
@@ -79,7 +82,7 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
     let allowed = waiting(
         output,
         "giving access",
-        application::allow(session, &key, &args.user, &operations, constraints),
+        application::allow(session, &key, &args.user, &operations, constraints, args.reuse_name),
     )
     .await?;
     output.say(format!("{told}\ngrant id:       {}", allowed.grant_id))?;

@@ -7,7 +7,7 @@ use std::{fs, path::PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use strongroom_admin_workflows::names::find_principal;
+use strongroom_admin_workflows::names::find_or_free;
 use strongroom_base::CertificateId;
 use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListCertificatesRequest,
@@ -60,6 +60,9 @@ pub(crate) struct ClientArgs {
     /// Only give an existing client a new certificate, and replace the files
     #[arg(long)]
     renew: bool,
+    /// If a user with this name was deleted, create a new one
+    #[arg(long, conflicts_with = "renew")]
+    reuse_name: bool,
 }
 
 impl ClientArgs {
@@ -170,31 +173,43 @@ fn keep_copy(args: &ClientArgs, issued: &IssuedFiles) {
     }
 }
 
+/// The user of a client.
+struct ClientUser {
+    user: User,
+    /// This command has created it.
+    is_new: bool,
+}
+
 /// The client's user, which is created if there is none.
-async fn find_user(args: &ClientArgs, session: &Session) -> anyhow::Result<User> {
+async fn find_user(args: &ClientArgs, session: &Session) -> anyhow::Result<ClientUser> {
     let name = &args.name;
-    match find_principal(session, name).await? {
-        Some(user) if args.renew => Ok(user),
-        Some(user) => require_unused(&user, session).await.map(|()| user),
+    // A renewal creates no user.
+    let present = find_or_free(session, name, args.reuse_name || args.renew).await?;
+    let is_new = present.is_none();
+    let user = match present {
+        Some(user) if args.renew => user,
+        Some(user) => require_unused(&user, session).await.map(|()| user)?,
         None if args.renew => bail!("there is no user {name}: see `strongroom user list`"),
         None => {
             let request = CreateUserRequest { principal_name: name.clone(), ..<_>::default() };
             session.client.create_user(request).await?;
             // With a reused name, it accepts only the certificates that we name.
-            crate::tasks::principal(session, name).await
+            crate::tasks::principal(session, name).await?
         }
-    }
+    };
+    Ok(ClientUser { user, is_new })
 }
 
 /// Lets a new certificate in, but none from before a lockout. Can be repeated after a failure or an approval.
 async fn let_in(
     args: &ClientArgs,
-    user: &User,
+    found: &ClientUser,
     id: CertificateId,
     session: &Session,
 ) -> anyhow::Result<()> {
     let client = &session.client;
     let name = &args.name;
+    let user = &found.user;
     // Somebody may have taken its rights away on purpose.
     if args.renew && !user.certificate_login {
         eprintln!(
@@ -204,7 +219,7 @@ async fn let_in(
     }
     let mut login =
         SetCertificateLoginRequest { principal: name.clone(), allowed: true, ..<_>::default() };
-    let is_limited = was_locked_out(user, session).await?;
+    let is_limited = was_locked_out(found, session).await?;
     if is_limited {
         // An older node would ignore the id, and it can't answer this call.
         client.list_certificates(ListCertificatesRequest {}).await.with_context(|| {
@@ -227,8 +242,9 @@ async fn let_in(
     Ok(results.into_iter().collect::<Result<(), _>>()?)
 }
 
-async fn was_locked_out(user: &User, session: &Session) -> anyhow::Result<bool> {
-    if user.limits_certificates || user.certificate_login {
+async fn was_locked_out(found: &ClientUser, session: &Session) -> anyhow::Result<bool> {
+    let user = &found.user;
+    if found.is_new || user.limits_certificates || user.certificate_login {
         return Ok(user.limits_certificates);
     }
     // Before cluster version 16, a lockout left only these traces.

@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
+use strongroom_operations::Operation;
 use strongroom_wire::v1::{Event, EventFilter, ListEventsRequest, SealStatusResponse};
 use tonic::Status;
 
@@ -79,7 +80,10 @@ impl EnteredShares {
 
     async fn search(&self, api: &Api, epoch: u64, now_ms: u64) -> Result<(), Status> {
         let filter = EventFilter {
-            operations: vec!["SubmitShare".to_owned(), "SubmitRekeyShare".to_owned()],
+            operations: vec![
+                Operation::SubmitShare.to_string(),
+                Operation::SubmitRekeyShare.to_string(),
+            ],
             outcome: "success".to_owned(),
             from_ms: self.0.lock().until_ms,
             without_archive: true,

@@ -2,7 +2,10 @@
 
 use std::fmt::Write as _;
 
-use strongroom_crypto::{MessageLength, MessageType};
+use strongroom_crypto::{
+    EncapsulationAlgorithm, KeyAgreementAlgorithm, MacAlgorithm, MessageLength, MessageType,
+    SigningAlgorithm,
+};
 
 use super::*;
 

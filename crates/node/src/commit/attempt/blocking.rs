@@ -2,14 +2,16 @@
 
 use std::{sync::Arc, time::Instant};
 
+use futures::future::BoxFuture;
 use strongroom_audit::Operation;
 use strongroom_base::{PrincipalId, UnixMillis};
 use strongroom_model::{Authenticated, Basis, Decided, KeySpec, ReadError, Viewed};
 use tonic::Status;
 
 use super::{
-    DecisionContext, Effect, authenticate, commit_with_retry, decide_once, gathering, read_once,
-    read_uncounted, read_with_retry, require_within_denial_limit,
+    AnyResult, Decide, DecisionContext, Effect, View, authenticate, commit_with_retry, decide_once,
+    downcast, erase, erase_viewed, gathering, read_any, read_once, read_with_retry,
+    require_within_denial_limit,
 };
 use crate::{
     commit::{
@@ -36,22 +38,35 @@ pub async fn commit_blocking<R: Send + 'static>(
     + Sync
     + 'static,
 ) -> Result<R, Status> {
-    let (caller, decide) = (Arc::new(caller), Arc::new(decide));
-    let decide_next = |confirmed| {
-        let (shared_core, by, decide) =
-            (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
-        let decided = run_blocking(core, &caller, move || {
-            let context = DecisionContext::new(&shared_core, &by, confirmed)?;
-            let outcome = decide_once(&context, &by, &*decide, CallEntropy::Direct)?;
-            let DecisionContext { secrets, cluster_time, deadline, .. } = context;
-            Ok::<_, Status>((secrets, cluster_time, deadline, outcome))
-        });
-        async move {
-            let (secrets, cluster_time, deadline, outcome) = decided.await??;
-            Ok((DecisionContext { core, secrets, cluster_time, deadline }, outcome))
-        }
-    };
-    commit_with_retry(core, &caller, effect, decide_next).await
+    let decide: Arc<Decide<'static>> =
+        Arc::new(move |basis, by, entropy| Ok(decide(basis, by, entropy)?.map(erase)));
+    commit_blocking_any(core, caller, effect, decide).await.map(downcast)
+}
+
+fn commit_blocking_any<'a>(
+    core: &'a Arc<Core>,
+    caller: Caller,
+    effect: Effect,
+    decide: Arc<Decide<'static>>,
+) -> BoxFuture<'a, Result<AnyResult, Status>> {
+    Box::pin(async move {
+        let caller = Arc::new(caller);
+        let decide_next = |confirmed| {
+            let (shared_core, by, decide) =
+                (Arc::clone(core), Arc::clone(&caller), Arc::clone(&decide));
+            let decided = run_blocking(core, &caller, move || {
+                let context = DecisionContext::new(&shared_core, &by, confirmed)?;
+                let outcome = decide_once(&context, &by, &*decide, CallEntropy::Direct)?;
+                let DecisionContext { secrets, cluster_time, deadline, .. } = context;
+                Ok::<_, Status>((secrets, cluster_time, deadline, outcome))
+            });
+            async move {
+                let (secrets, cluster_time, deadline, outcome) = decided.await??;
+                Ok((DecisionContext { core, secrets, cluster_time, deadline }, outcome))
+            }
+        };
+        commit_with_retry(core, &caller, effect, decide_next).await
+    })
 }
 
 /// Runs a long computation on a separate thread, as soon as one is free. Until then, the call borrows
@@ -86,13 +101,16 @@ pub async fn pregenerate_key(
     wanted: impl Fn(&Basis<'_>, &Authenticated) -> Result<bool, ReadError> + Send + Sync,
     make: impl FnOnce() + Send + 'static,
 ) -> Result<(), Status> {
-    let is_wanted = read_uncounted(core, caller, operation, None, |basis, by| {
-        Ok(Ok(match require_within_denial_limit(core, by) {
+    let view: &View<'_> = &|basis, by| {
+        let is_wanted = match require_within_denial_limit(core, by) {
             Ok(()) => Ok(wanted(basis, by)?),
             Err(status) => Err(status),
-        }))
-    });
-    if !is_wanted.await?? {
+        };
+        Ok(Ok(erase(is_wanted)))
+    };
+    let is_wanted: Result<bool, Status> =
+        downcast(read_any(core, caller, operation, None, view).await?);
+    if !is_wanted? {
         return Ok(());
     }
     let is_rsa = spec.rsa_modulus_bytes().is_some();
@@ -170,15 +188,28 @@ pub async fn search<R: Send + 'static>(
     operation: Operation,
     view: impl Fn(&Basis<'_>, &Authenticated) -> Viewed<R> + Send + Sync + 'static,
 ) -> Result<R, Status> {
-    core.monitoring.metrics.metadata_read(operation);
-    let turn = search_turn(core, caller).await?;
-    let (view, deadline) = (Arc::new(view), caller.deadline().0);
-    read_with_retry(core, caller, operation, None, |stamp| {
-        let (core, caller, view) = (Arc::clone(core), caller.until(deadline), Arc::clone(&view));
-        let reading = turn.begin(move || read_once(&core, &caller, stamp, &*view));
-        async {
-            reading.await.unwrap_or_else(|_| Err(errors::fault("a search failed unexpectedly")))
-        }
+    let view: Arc<View<'static>> = Arc::new(move |basis, by| erase_viewed(view(basis, by)));
+    search_any(core, caller, operation, view).await.map(downcast)
+}
+
+fn search_any<'a>(
+    core: &'a Arc<Core>,
+    caller: &'a Caller,
+    operation: Operation,
+    view: Arc<View<'static>>,
+) -> BoxFuture<'a, Result<AnyResult, Status>> {
+    Box::pin(async move {
+        core.monitoring.metrics.metadata_read(operation);
+        let turn = search_turn(core, caller).await?;
+        let deadline = caller.deadline().0;
+        read_with_retry(core, caller, operation, None, |stamp| {
+            let (core, caller, view) =
+                (Arc::clone(core), caller.until(deadline), Arc::clone(&view));
+            let reading = turn.begin(move || read_once(&core, &caller, stamp, &*view));
+            async {
+                reading.await.unwrap_or_else(|_| Err(errors::fault("a search failed unexpectedly")))
+            }
+        })
+        .await
     })
-    .await
 }

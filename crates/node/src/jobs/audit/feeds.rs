@@ -145,7 +145,9 @@ async fn deliver(
         let model::Cluster { id, partition, region, account, .. } = &secrets.cluster;
         let [partition, region, account] =
             [partition.as_str(), region.as_str(), account.as_str()].map(str::to_owned);
-        let source = Source { cluster: id.to_string(), partition, region, account };
+        let event_names =
+            feed.row.target.event_names.unwrap_or(secrets.cluster.usual_event_names());
+        let source = Source { cluster: id.to_string(), partition, region, account, event_names };
         let form =
             feed.row.target.format.parse().map_err(|problem| anyhow!("its format {problem}"))?;
         (

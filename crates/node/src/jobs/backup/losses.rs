@@ -1,8 +1,9 @@
 //! What a restore to an earlier point gives up. Row ids and leaves tell that without any share.
 
-use strongroom_audit::{Leaf, LeafOutcome, Operation};
+use strongroom_audit::{Leaf, LeafOutcome};
 use strongroom_base::{AuditSequence, KeyId};
 use strongroom_model::{EventView, RowTable};
+use strongroom_operations::Trace;
 use strongroom_state::{Order, StoredRow, TablesReader, window};
 use strongroom_wire::v1::{LostRevocation, LostVersion, RestorePreview};
 
@@ -13,59 +14,6 @@ const VERSIONS_MAX: usize = 10_000;
 const REVOCATIONS_MAX: usize = 2_000;
 /// Rows or leaves that are read at a time.
 const PAGE: usize = 1_024;
-
-/// Operations that can take access away. A leaf does not say whether a new policy does.
-const REVOCATIONS: &[Operation] = &[
-    Operation::DisableKey,
-    Operation::ScheduleKeyDeletion,
-    Operation::DeleteKey,
-    Operation::DeleteImportedKeyMaterial,
-    Operation::UpdateAlias,
-    Operation::DeleteAlias,
-    Operation::UntagResource,
-    Operation::PutKeyPolicy,
-    Operation::RetireGrant,
-    Operation::RevokeGrant,
-    Operation::ForgetRegion,
-    Operation::KmipRevoke,
-    Operation::KmipDestroy,
-    Operation::UpdateKmipObject,
-    Operation::RevokeToken,
-    Operation::DetachRole,
-    Operation::PutPolicy,
-    Operation::DeletePolicy,
-    Operation::AttachPolicy,
-    Operation::DetachPolicy,
-    Operation::SetPermissionsBoundary,
-    Operation::DeleteGroup,
-    Operation::RemoveUserFromGroup,
-    Operation::UntagUser,
-    Operation::DeleteUser,
-    Operation::SetCertificateLogin,
-    Operation::UpdateAccessKey,
-    Operation::DeleteAccessKey,
-    Operation::UpdateRole,
-    Operation::DeleteRole,
-    Operation::RevokeSessions,
-    Operation::PutIdentityProvider,
-    Operation::DeleteIdentityProvider,
-    Operation::SetApprovalRule,
-    Operation::RejectChange,
-    Operation::SetStrictPermissions,
-    Operation::SetIamPermissions,
-    Operation::CreatePolicyVersion,
-    Operation::SetDefaultPolicyVersion,
-    Operation::TagPolicy,
-    Operation::PutInlinePolicy,
-    Operation::DeleteInlinePolicy,
-    Operation::UpdateIdentityProvider,
-    Operation::DeleteAuditFeed,
-    Operation::SetCertificateAuthority,
-    Operation::RemoveCertificateAuthority,
-    Operation::RevokeCertificate,
-    Operation::Rekey,
-    Operation::RemoveUnsealer,
-];
 
 /// Calls `visit` with the id and the content of each row of a table.
 pub(super) fn each_row(
@@ -110,7 +58,7 @@ fn version_of(id: &[u8]) -> anyhow::Result<LostVersion> {
     Ok(LostVersion { key_id: KeyId::from_slice(key)?.to_string(), version })
 }
 
-/// Adds the revocations that `later` has after the restored events.
+/// Adds the changes that `later` has after the restored events.
 pub(super) fn add_revocations(
     preview: &mut RestorePreview,
     later: &impl TablesReader,
@@ -123,7 +71,9 @@ pub(super) fn add_revocations(
         next = page.last().map_or(end, |(last, _)| AuditSequence(last.0 + 1));
         for (sequence, stored) in page {
             let leaf = Leaf::decode(&stored.leaf)?;
-            if leaf.outcome != LeafOutcome::Success || !REVOCATIONS.contains(&leaf.operation) {
+            // Any change can take access away: a tag can meet a condition, and a group can have a `Deny`.
+            let is_change = leaf.operation.traces().contains(&Trace::Change);
+            if leaf.outcome != LeafOutcome::Success || !is_change {
                 continue;
             }
             preview.lost_revocation_count += 1;

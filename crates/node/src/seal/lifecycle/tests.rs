@@ -39,6 +39,7 @@ fn opened(made: &Initialised, shares: &[Share], generation: u64) -> Secrets {
         history: HistoryId::from_bytes([2; 16]),
         earlier: Vec::new(),
         sealed_ms: 0,
+        skipped_aws_event_names: false,
         account: "000000000000".parse().unwrap(),
         region: Region::new("local").unwrap(),
         partition: Partition::default(),

@@ -118,8 +118,12 @@ pub(super) async fn delete(request: &mut IamRequest<'_>) -> Result<Members, Stat
         Some(("group", name)) => {
             request.perform(v1::DeleteGroupRequest { group_name: name.to_owned() }).await
         }
-        Some(("role", _)) => request.perform(v1::DeleteRoleRequest { role: holder }).await,
-        _ => request.perform(v1::DeleteUserRequest { principal: holder }).await,
+        Some(("role", _)) => {
+            request.perform(v1::DeleteRoleRequest { role: holder, ..Default::default() }).await
+        }
+        _ => {
+            request.perform(v1::DeleteUserRequest { principal: holder, ..Default::default() }).await
+        }
     }
 }
 

@@ -58,6 +58,7 @@ async fn give_access(client: &Client) -> anyhow::Result<Zeroizing<String>> {
         principal_name: USER.to_owned(),
         role: Role::Policy.into(),
         ttl_seconds: 0,
+        reuse_name: true,
     };
     let token = Zeroizing::new(client.create_token(request).await?.token);
     client

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use strongroom_admin_workflows::shell::quoted;
-use strongroom_commands::output::Output;
+use strongroom_commands::{commands::dev::EXPORTED_PROFILE, output::Output};
 use zeroize::Zeroizing;
 
 use super::{aws::AwsKey, home::Home};
@@ -79,7 +79,7 @@ pub(super) fn show(
         home.ca().display()
     )).as_str())?;
     output.say(format!("export STRONGROOM_CLIENT_CONFIG={}", word(&home.profiles())))?;
-    output.say(format!("export STRONGROOM_PROFILE={profile}"))?;
+    output.say(format!("export STRONGROOM_PROFILE={EXPORTED_PROFILE}"))?;
     output.say(format!("export KEY={key_id}"))?;
     output.say("# or, without a profile, only to use keys:")?;
     output.say(format!("#   export STRONGROOM_ADDRESS={address}"))?;

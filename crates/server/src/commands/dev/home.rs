@@ -10,6 +10,7 @@ use std::{
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
 use strongroom_client::{ClusterId, NodeId};
+use strongroom_commands::commands::dev::EXPORTED_PROFILE;
 use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
 
 use strongroom_commands::{
@@ -151,7 +152,7 @@ impl Home {
     }
 
     /// Writes profiles `user` (the default one), `administrator` and `dev`.
-    pub(crate) fn write_profiles(&self, address: &str) -> anyhow::Result<()> {
+    pub(crate) fn write_profiles(&self, address: &str, has_dev_token: bool) -> anyhow::Result<()> {
         let profile = |name: &str, token: &str| {
             format!(
                 "\n[profiles.{name}]\naddress = [\"{address}\"]\nca = \"tls/ca.pem\"\n\
@@ -159,10 +160,14 @@ impl Home {
             )
         };
         let text = format!(
-            "# Profiles of a development server.\ndefault_profile = \"user\"\n{}{}{}",
+            "# Profiles of a development server.\ndefault_profile = \"user\"\n{}{}{}{}",
             profile("user", "user-token.txt"),
             profile("administrator", "administrator-token.txt"),
             profile("dev", "strongroom-dev-token.txt"),
+            profile(
+                EXPORTED_PROFILE,
+                if has_dev_token { "strongroom-dev-token.txt" } else { "user-token.txt" }
+            ),
         );
         files::write(&self.profiles(), text.as_bytes(), Privacy::Usual, Existing::Replace)
     }

@@ -15,6 +15,11 @@ use serde_json::{Deserializer, Value};
 use strongroom_compat_check::json::JsonFields;
 use strongroom_testkit::{Cluster, fixture::Shell, wait};
 
+use super::{
+    columns::Columns,
+    rights::{self, Rights},
+};
+
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/json-commands.txt");
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -36,6 +41,8 @@ pub(super) struct Script {
     folder: PathBuf,
     variables: BTreeMap<String, String>,
     pub(super) fields: JsonFields,
+    pub(super) columns: Columns,
+    pub(super) rights: Rights,
 }
 
 impl Script {
@@ -44,6 +51,8 @@ impl Script {
             folder: folder.to_owned(),
             variables: BTreeMap::new(),
             fields: JsonFields::default(),
+            columns: Columns::default(),
+            rights: Rights::default(),
         }
     }
 
@@ -63,12 +72,17 @@ impl Script {
         let shell = Shell::new(cluster, token).as_operator().with(no_token);
         for line in rest.lines().take_while(|line| !line.starts_with('[')) {
             if !line.is_empty() && !line.starts_with('#') {
-                self.run_line(&shell, line).await.expect(line);
+                self.run_line(cluster, &shell, line).await.expect(line);
             }
         }
     }
 
-    async fn run_line(&mut self, shell: &Shell<'_>, line: &str) -> anyhow::Result<()> {
+    async fn run_line(
+        &mut self,
+        cluster: &Cluster,
+        shell: &Shell<'_>,
+        line: &str,
+    ) -> anyhow::Result<()> {
         let (mode, line) = split_mode(line);
         let words: Vec<_> = line.split(' ').map(|word| self.expand(word)).collect();
         if mode == "write" {
@@ -76,6 +90,7 @@ impl Script {
         }
         let mut command = shell.command(&["--output", "json"])?;
         command.args(&words).current_dir(&self.folder).stdin(Stdio::null());
+        let before = rights::call_counts(cluster).await?;
         let documents = match mode {
             "" => documents_of(&mut command)?,
             "any exit code" => parse(&command.output()?.stdout)?,
@@ -91,6 +106,23 @@ impl Script {
         } else {
             command_of(line).context("a new command: run `cargo xtask record`")?
         };
+        if let Some(name) = command_of(line) {
+            let called = rights::called(&before, &rights::call_counts(cluster).await?);
+            self.rights.add(name, &called);
+            let is_listing = ["list", "status", "members"].iter().any(|word| name.ends_with(word));
+            if is_listing
+                || (!called.is_empty() && rights::only_read(&called) && !line.contains("--out"))
+            {
+                let mut again = shell.command(&[])?;
+                again.args(&words).current_dir(&self.folder).stdin(Stdio::null());
+                let name = if line.contains("--long") {
+                    format!("{name} --long")
+                } else {
+                    name.to_owned()
+                };
+                self.columns.add(&name, &String::from_utf8_lossy(&again.output()?.stdout));
+            }
+        }
         for document in documents {
             self.fields.add(source, &document);
             self.learn("", &document);

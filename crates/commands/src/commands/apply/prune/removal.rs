@@ -11,8 +11,12 @@ use crate::connect::Session;
 
 const TRUSTS_NOBODY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:*"}}"#;
 
-/// It loses its credentials before any `Deny`.
-pub(super) async fn principal(session: &Session, principal: User) -> anyhow::Result<()> {
+/// It loses its credentials before any `Deny`. `pruned_by` is the owner of the file.
+pub(super) async fn principal(
+    session: &Session,
+    principal: User,
+    pruned_by: String,
+) -> anyhow::Result<()> {
     let client = &session.client;
     let id = || principal.principal_id.clone();
     let is_role = principal.arn.contains(":role/");
@@ -40,9 +44,9 @@ pub(super) async fn principal(session: &Session, principal: User) -> anyhow::Res
     }
     take_policies(client, &id(), &principal.policy_names, &principal.inline_policy_names).await?;
     if is_role {
-        client.delete_role(DeleteRoleRequest { role: id() }).await?;
+        client.delete_role(DeleteRoleRequest { role: id(), pruned_by }).await?;
     } else {
-        client.delete_user(DeleteUserRequest { principal: id() }).await?;
+        client.delete_user(DeleteUserRequest { principal: id(), pruned_by }).await?;
     }
     Ok(())
 }

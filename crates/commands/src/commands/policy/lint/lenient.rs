@@ -9,6 +9,7 @@ use strongroom_admin_workflows::names;
 use strongroom_client::proto::{
     Event, EventFilter, ListEventsRequest, ListGroupsRequest, Role, User,
 };
+use strongroom_operations::Operation;
 use strongroom_policy::{Action, Document, changed_by_strict_permissions};
 
 use crate::{
@@ -21,13 +22,13 @@ use crate::{
 /// The parameter of an audit event that says why strict permissions would have refused the call.
 const CAUSE: &str = "strict_would_refuse";
 /// The operations whose events can have it.
-const OPERATIONS: [&str; 6] = [
-    "AssumeRole",
-    "AssumeRoleWithWebIdentity",
-    "CreateKey",
-    "PutKeyPolicy",
-    "ReplicateKey",
-    "UpdatePrimaryRegion",
+const OPERATIONS: [Operation; 6] = [
+    Operation::AssumeRole,
+    Operation::AssumeRoleWithWebIdentity,
+    Operation::CreateKey,
+    Operation::PutKeyPolicy,
+    Operation::ReplicateKey,
+    Operation::UpdatePrimaryRegion,
 ];
 /// Long enough for a monthly job.
 const SEARCHED_DAYS: u64 = 35;
@@ -138,7 +139,7 @@ async fn search(
     latest: &mut BTreeMap<String, u64>,
 ) -> anyhow::Result<()> {
     let filter = EventFilter {
-        operations: OPERATIONS.map(str::to_owned).into(),
+        operations: OPERATIONS.map(|it| it.to_string()).into(),
         outcome: "success".to_owned(),
         from_ms: unix_ms().saturating_sub(SEARCHED_DAYS * 86_400_000),
         ..Default::default()

@@ -1,0 +1,161 @@
+//! The form of names, tags and descriptions in requests.
+//!
+//! Nodes refuse a request by these rules, and the command line checks a file by them before its
+//! first change.
+
+use std::collections::BTreeMap;
+
+use crate::{PrincipalId, limits};
+
+/// Prefix of tag keys that is reserved for AWS, in upper or lower case.
+const RESERVED_TAG_PREFIX: &str = "aws:";
+
+/// The error in a field of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Problem {
+    /// Required and not given.
+    #[error("is required")]
+    Missing,
+    /// Not of the one length that is right.
+    #[error("must be exactly {0} bytes long")]
+    WrongLength(usize),
+    /// Longer than allowed.
+    #[error("must be at most {max} {unit} long")]
+    TooLong {
+        /// The bound.
+        max: usize,
+        /// What is counted.
+        unit: &'static str,
+    },
+    /// Outside its range.
+    #[error("must be from {min} to {max}")]
+    OutOfRange {
+        /// Least value.
+        min: u64,
+        /// Largest value.
+        max: u64,
+    },
+    /// Not of the wanted form.
+    #[error("must be {0}")]
+    Malformed(&'static str),
+    /// A value of an enumeration that means nothing.
+    #[error("has an unknown value")]
+    UnknownValue,
+    /// Given together with a field that excludes it.
+    #[error("can't be combined with {0}: set exactly one of them")]
+    Conflict(&'static str),
+}
+
+/// Whether a name of a user, role, group or policy can have this character (AWS IAM).
+#[must_use]
+pub fn is_name_byte(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"+=,.@_-".contains(&byte)
+}
+
+/// Checks the name of a user or role. It must not be a UUID, because requests also name them by id.
+pub fn principal_name(text: &str) -> Result<(), Problem> {
+    name(text, limits::PRINCIPAL_NAME_BYTES_MAX)?;
+    if text.parse::<PrincipalId>().is_ok() {
+        return Err(Problem::Malformed("a name, not a UUID"));
+    }
+    Ok(())
+}
+
+/// Checks the name of a policy or group.
+pub fn policy_or_group_name(text: &str) -> Result<(), Problem> {
+    name(text, limits::POLICY_NAME_BYTES_MAX)
+}
+
+fn name(text: &str, max: usize) -> Result<(), Problem> {
+    if text.is_empty() {
+        Err(Problem::Missing)
+    } else if text.len() > max {
+        Err(Problem::TooLong { max, unit: "bytes" })
+    } else if !text.bytes().all(is_name_byte) {
+        Err(Problem::Malformed("of A-Z a-z 0-9 + = , . @ _ - only"))
+    } else {
+        Ok(())
+    }
+}
+
+/// The name by which policies know an identity provider: its URL without `https://` and without a
+/// slash at the end.
+pub fn provider_name(issuer: &str) -> Result<&str, Problem> {
+    let max = limits::PROVIDER_URL_BYTES_MAX;
+    let fits = |byte: u8| byte.is_ascii_alphanumeric() || b".-_~:/%[]".contains(&byte);
+    match issuer.strip_prefix("https://").map(|name| name.trim_end_matches('/')) {
+        _ if issuer.is_empty() => Err(Problem::Missing),
+        _ if issuer.len() > max => Err(Problem::TooLong { max, unit: "bytes" }),
+        Some(name) if !name.is_empty() && name.bytes().all(fits) => Ok(name),
+        _ => Err(Problem::Malformed("the URL of a provider, such as https://id.example.com")),
+    }
+}
+
+/// Checks that a text has at most `max` characters.
+pub fn length(text: &str, max: usize) -> Result<(), Problem> {
+    if text.chars().count() > max {
+        return Err(Problem::TooLong { max, unit: "characters" });
+    }
+    Ok(())
+}
+
+/// Checks number, lengths and characters of tags (AWS KMS API, `TagResource`).
+pub fn tags(
+    tags: impl IntoIterator<Item = (String, String)>,
+) -> Result<BTreeMap<String, String>, Problem> {
+    let mut map = BTreeMap::new();
+    for (key, value) in tags {
+        tag_key(&key)?;
+        tag_text(&value, limits::TAG_VALUE_CHARS_MAX)?;
+        if map.insert(key, value).is_some() {
+            return Err(Problem::Malformed("tags with distinct keys"));
+        }
+    }
+    tags_size(&map)?;
+    Ok(map)
+}
+
+/// Checks that one key or principal may have so many tags, and so long ones.
+pub fn tags_size(tags: &BTreeMap<String, String>) -> Result<(), Problem> {
+    tag_count(tags.len())?;
+    let bytes: usize = tags.iter().map(|(key, value)| key.len() + value.len()).sum();
+    let max = limits::TAGS_OF_KEY_BYTES_MAX;
+    if bytes > max {
+        return Err(Problem::TooLong { max, unit: "bytes" });
+    }
+    Ok(())
+}
+
+/// Checks the number of tags in a request.
+pub fn tag_count(count: usize) -> Result<(), Problem> {
+    let max = limits::TAGS_OF_KEY_MAX;
+    if count > max {
+        return Err(Problem::TooLong { max, unit: "tags" });
+    }
+    Ok(())
+}
+
+/// Checks the key of a tag.
+pub fn tag_key(key: &str) -> Result<(), Problem> {
+    if key.is_empty() {
+        return Err(Problem::Malformed("tags whose keys are not empty"));
+    }
+    let head = key.get(..RESERVED_TAG_PREFIX.len());
+    if head.is_some_and(|head| head.eq_ignore_ascii_case(RESERVED_TAG_PREFIX)) {
+        return Err(Problem::Malformed("tags whose keys don't begin with aws:"));
+    }
+    tag_text(key, limits::TAG_KEY_CHARS_MAX)
+}
+
+fn tag_text(text: &str, max: usize) -> Result<(), Problem> {
+    let fits = |char: char| {
+        char.is_alphanumeric()
+            || (char.is_whitespace() && !char.is_control())
+            || "_.:/=+-@".contains(char)
+    };
+    length(text, max)?;
+    if !text.chars().all(fits) {
+        return Err(Problem::Malformed("tags of letters, digits, spaces and _ . : / = + - @ only"));
+    }
+    Ok(())
+}

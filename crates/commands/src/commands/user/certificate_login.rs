@@ -1,0 +1,89 @@
+//! `strongroom user certificate-login`. It never lifts a revocation.
+
+use anyhow::ensure;
+use strongroom_client::proto::{
+    CallerCertificate, ListCertificatesRequest, SetCertificateLoginRequest,
+};
+
+use crate::{commands::policy::finished, connect::Session, progress::waiting, tasks};
+
+pub(super) async fn set(
+    session: &Session,
+    user: &str,
+    allowed: bool,
+    certificate_id: Option<String>,
+) -> anyhow::Result<()> {
+    let Session { client, output, .. } = session;
+    if certificate_id.is_some() {
+        ensure!(
+            allowed,
+            "`off` is for all certificates: `strongroom certificate revoke` is for one"
+        );
+        let present = tasks::principal(session, user).await?;
+        ensure!(
+            !present.certificate_login || present.limits_certificates,
+            "{user} accepts every certificate with its name: turn that off first"
+        );
+        // An older node would ignore the id, and it can't answer this call.
+        client.list_certificates(ListCertificatesRequest {}).await?;
+    }
+    let request = SetCertificateLoginRequest {
+        principal: user.to_owned(),
+        allowed,
+        certificate_id: certificate_id.clone().unwrap_or_default(),
+    };
+    waiting(*output, "changing the user", client.set_certificate_login(request)).await?;
+    if !allowed {
+        return finished(*output, format!("{user} can't call with a client certificate alone"));
+    }
+
+    let certificates = match certificates_let_in(session, user, certificate_id.as_deref()).await {
+        Ok(certificates) => certificates,
+        Err(error) => {
+            eprintln!(
+                "warning: a revoked certificate stays revoked, and {user} may have one: {error:#}"
+            );
+            Vec::new()
+        }
+    };
+    for CallerCertificate { certificate_id: id, .. } in certificates.iter().filter(|it| it.revoked)
+    {
+        eprintln!(
+            "warning: the certificate {id} is revoked, and can't call. If its key is safe, run \
+             `strongroom certificate reinstate {id}`"
+        );
+    }
+    let are_all_revoked = !certificates.is_empty() && certificates.iter().all(|it| it.revoked);
+    let line = if are_all_revoked {
+        format!(
+            "certificate login is on for {user}, but it needs a certificate that is not revoked"
+        )
+    } else {
+        format!("{user} can call with a client certificate alone")
+    };
+    finished(*output, line)
+}
+
+/// The certificate `id`, or else all of the user, as far as the cluster has seen them.
+async fn certificates_let_in(
+    session: &Session,
+    user: &str,
+    id: Option<&str>,
+) -> anyhow::Result<Vec<CallerCertificate>> {
+    let mut known = match session.client.list_certificates(ListCertificatesRequest {}).await {
+        // Such a cluster has no revocations.
+        Err(error) if matches!(error.reason(), "MEMBER_TOO_OLD" | "UNIMPLEMENTED") => Vec::new(),
+        response => response?.certificates,
+    };
+    if let Some(id) = id {
+        known.retain(|certificate| certificate.certificate_id.eq_ignore_ascii_case(id));
+    } else if !known.is_empty() {
+        // Certificates have the name, but `user` can also be an id or an ARN.
+        let name = match strongroom_base::fields::principal_name(user) {
+            Ok(()) => user.to_owned(),
+            Err(_) => tasks::principal(session, user).await?.principal_name,
+        };
+        known.retain(|certificate| certificate.holder == format!("client/{name}"));
+    }
+    Ok(known)
+}

@@ -1,0 +1,137 @@
+//! What the table says about an operation.
+
+use std::{collections::HashMap, fmt, sync::LazyLock};
+
+use crate::{AwsService, Call, Kind, Role, Trace, Who, table::Operation};
+
+impl Operation {
+    /// Its number, as leaves carry it.
+    #[must_use]
+    pub const fn number(self) -> u16 {
+        self as u16
+    }
+
+    /// Whether a KMIP client asks for it.
+    #[must_use]
+    pub const fn is_of_kmip(self) -> bool {
+        Self::KmipCreate.number() <= self.number() && self.number() <= Self::KmipDecrypt.number()
+    }
+
+    /// Its name, as events and filters show it.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        self.row().name
+    }
+
+    /// The operation with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        static BY_NAME: LazyLock<HashMap<&str, Operation>> =
+            LazyLock::new(|| Operation::ALL.iter().map(|it| (it.name(), *it)).collect());
+        BY_NAME.get(name).copied()
+    }
+
+    /// The kind of its events.
+    #[must_use]
+    pub const fn kind(self) -> Kind {
+        self.row().kind
+    }
+
+    /// Who may ask for it.
+    #[must_use]
+    pub const fn who(self) -> Who {
+        self.row().who
+    }
+
+    /// The fixed roles that allow it. An operation that none of them allows can't be called with a bearer token.
+    #[must_use]
+    pub const fn allowed_roles(self) -> &'static [Role] {
+        match self.row().who {
+            Who::Roles { roles, .. } => roles,
+            Who::Shares | Who::Cluster => &[],
+        }
+    }
+
+    /// Whether the cluster's rule can want a second person.
+    #[must_use]
+    pub const fn can_need_second_person(self) -> bool {
+        matches!(self.row().who, Who::Roles { second_person: true, .. })
+    }
+
+    /// The call that asks for it.
+    #[must_use]
+    pub const fn call(self) -> Option<&'static Call> {
+        self.row().call.as_ref()
+    }
+
+    /// The operation that this one does several times, such as `Decrypt` for `DecryptBatch`; otherwise itself.
+    #[must_use]
+    pub const fn single(self) -> Self {
+        match self.row().single {
+            Some(single) => single,
+            None => self,
+        }
+    }
+
+    /// Whether it has items, each with its own key, context and outcome.
+    #[must_use]
+    pub const fn is_batch(self) -> bool {
+        // Its data keys share all of these.
+        self.row().single.is_some() && !matches!(self, Self::GenerateDataKeys)
+    }
+
+    /// The service of AWS under which feeds report it.
+    #[must_use]
+    pub const fn aws_service(self) -> AwsService {
+        self.row().service
+    }
+
+    /// What it can leave behind if it succeeds, besides its audit event.
+    #[must_use]
+    pub const fn traces(self) -> &'static [Trace] {
+        self.row().traces
+    }
+}
+
+impl fmt::Display for Operation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Effect;
+
+    #[test]
+    fn a_call_that_changes_something_declares_it_and_no_other_does() {
+        for operation in Operation::ALL {
+            let Some(call) = operation.call() else { continue };
+            let is_stored = |trace: &Trace| matches!(trace, Trace::Change | Trace::NewMaterial);
+            match call.effect {
+                Effect::Reads => assert_eq!(operation.traces(), [], "{operation}"),
+                Effect::Uses => assert!(!operation.traces().iter().any(is_stored), "{operation}"),
+                // Calls to one node count as changes only so that clients never repeat them.
+                _ if *operation == Operation::GetBackupSchedule => {}
+                _ => assert_ne!(operation.traces(), [], "{operation}"),
+            }
+        }
+    }
+
+    #[test]
+    fn an_unknown_operation_counts_as_a_change() {
+        assert_eq!(Trace::of(Operation::from_name("OfALaterRelease")), [Trace::Change]);
+    }
+
+    #[test]
+    fn names_and_numbers_lead_back_to_their_operation() {
+        assert_eq!(Operation::from_number(0), None);
+        assert_eq!(Operation::from_name("encrypt"), None);
+        for operation in Operation::ALL {
+            assert_eq!(Operation::from_number(operation.number()), Some(*operation));
+            assert_eq!(Operation::from_name(operation.name()), Some(*operation));
+        }
+        assert!(Operation::ALL.is_sorted_by_key(|operation| operation.number()));
+    }
+}
