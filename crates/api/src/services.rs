@@ -1,6 +1,9 @@
 //! The public services. Each turns a message into a request of `strongroom-model`, has it decided
 //! and committed, and turns the result into a message.
 
+#[macro_use]
+mod serve;
+
 mod access;
 mod audit;
 mod backup;

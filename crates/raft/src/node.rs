@@ -11,6 +11,7 @@ pub use change::MembershipStep;
 use std::{
     collections::BTreeMap,
     io,
+    ops::Deref,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -60,8 +61,28 @@ use crate::{
     types::{PeerNode, TypeConfig},
 };
 
+type OpenRaft = openraft::Raft<TypeConfig, StateMachine>;
+
 /// The library, with this product's types.
-pub(crate) type Library = openraft::Raft<TypeConfig, StateMachine>;
+///
+/// The trait object hides the library's inner types from the compiler. Otherwise it proves again that
+/// they are `Send` for each future that holds a node, in each crate, which is slow.
+#[derive(Clone)]
+pub(crate) struct Library(Arc<dyn Deref<Target = OpenRaft> + Send + Sync>);
+
+impl From<OpenRaft> for Library {
+    fn from(raft: OpenRaft) -> Self {
+        Self(Arc::new(Box::new(raft)))
+    }
+}
+
+impl Deref for Library {
+    type Target = OpenRaft;
+
+    fn deref(&self) -> &OpenRaft {
+        &self.0
+    }
+}
 
 /// Raft's own service, checked before it is reached.
 pub type PeerService = InterceptedService<RaftServer<RaftService>, PeerGuard>;
@@ -168,7 +189,7 @@ impl RaftNode {
     /// openraft itself, for tests of what we assume of it.
     #[doc(hidden)]
     #[must_use]
-    pub fn library(&self) -> &Library {
+    pub fn library(&self) -> &OpenRaft {
         &self.0.raft
     }
 

@@ -22,10 +22,7 @@ use strongroom_node::{
 };
 use strongroom_oidc::KeyCache;
 use strongroom_server_common::statuses;
-use strongroom_wire::{
-    AuditedRequest,
-    v1::{self, access_server::Access},
-};
+use strongroom_wire::{AuditedRequest, v1};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -160,8 +157,9 @@ async fn find_unrecorded_detach(
     .await
 }
 
-#[tonic::async_trait]
-impl Access for AccessService {
+serve!(AccessService: access_server::Access);
+
+impl AccessService {
     async fn create_token(
         &self,
         request: Request<v1::CreateTokenRequest>,

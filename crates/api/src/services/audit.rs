@@ -28,7 +28,7 @@ use strongroom_node::{
     seal::lifecycle::Phase,
 };
 use strongroom_state::Order;
-use strongroom_wire::v1::{self, audit_server::Audit};
+use strongroom_wire::v1;
 use tokio::{
     runtime::Handle,
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -128,8 +128,40 @@ async fn find(
     Ok(page)
 }
 
-#[tonic::async_trait]
-impl Audit for AuditService {
+serve!(AuditService: audit_server::Audit {
+    type TailEventsStream = ReceiverStream<Result<v1::TailEventsResponse, Status>>;
+
+    async fn tail_events(
+        &self,
+        request: Request<v1::TailEventsRequest>,
+    ) -> Result<Response<Self::TailEventsStream>, Status> {
+        let caller = Caller::of(&request)?;
+        let request = request.into_inner();
+        let mut filter = Filter::new(request.filter.unwrap_or_default())?;
+        if filter.lost_history.is_some() {
+            return Err(errors::invalid_argument("filter.lost_history", "is only for ListEvents"));
+        }
+        filter.forget_times();
+        let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
+        // A caller without rights is refused at once, and takes no place.
+        let (from, scope) = begin(&self.core, &caller, &filter, from).await?;
+        // Teams must not take the places of those who watch the whole cluster.
+        if scope != KeyScope::All && self.tails.available_permits() <= limits::TAILS_MAX / 2 {
+            self.core.monitoring.metrics.hit(Bound::EventStreams);
+            return Err(errors::overloaded("streams of events"));
+        }
+        let permit = Arc::clone(&self.tails).try_acquire_owned().map_err(|_| {
+            self.core.monitoring.metrics.hit(Bound::EventStreams);
+            errors::overloaded("streams of events")
+        })?;
+        let (pages, stream) = mpsc::channel(TAIL_PAGES);
+        let (core, filter) = (Arc::clone(&self.core), Arc::new(filter));
+        tokio::spawn(Tail { core, caller, filter, pages, _permit: permit }.run(from));
+        Ok(Response::new(ReceiverStream::new(stream)))
+    }
+});
+
+impl AuditService {
     async fn list_events(
         &self,
         request: Request<v1::ListEventsRequest>,
@@ -228,37 +260,6 @@ impl Audit for AuditService {
         request: Request<v1::ListAuditFeedsRequest>,
     ) -> Result<Response<v1::ListAuditFeedsResponse>, Status> {
         feeds::list(&self.core, &Caller::of(&request)?).await.map(Response::new)
-    }
-
-    type TailEventsStream = ReceiverStream<Result<v1::TailEventsResponse, Status>>;
-
-    async fn tail_events(
-        &self,
-        request: Request<v1::TailEventsRequest>,
-    ) -> Result<Response<Self::TailEventsStream>, Status> {
-        let caller = Caller::of(&request)?;
-        let request = request.into_inner();
-        let mut filter = Filter::new(request.filter.unwrap_or_default())?;
-        if filter.lost_history.is_some() {
-            return Err(errors::invalid_argument("filter.lost_history", "is only for ListEvents"));
-        }
-        filter.forget_times();
-        let from = if request.from_end { None } else { Some(AuditSequence(request.from_sequence)) };
-        // A caller without rights is refused at once, and takes no place.
-        let (from, scope) = begin(&self.core, &caller, &filter, from).await?;
-        // Teams must not take the places of those who watch the whole cluster.
-        if scope != KeyScope::All && self.tails.available_permits() <= limits::TAILS_MAX / 2 {
-            self.core.monitoring.metrics.hit(Bound::EventStreams);
-            return Err(errors::overloaded("streams of events"));
-        }
-        let permit = Arc::clone(&self.tails).try_acquire_owned().map_err(|_| {
-            self.core.monitoring.metrics.hit(Bound::EventStreams);
-            errors::overloaded("streams of events")
-        })?;
-        let (pages, stream) = mpsc::channel(TAIL_PAGES);
-        let (core, filter) = (Arc::clone(&self.core), Arc::new(filter));
-        tokio::spawn(Tail { core, caller, filter, pages, _permit: permit }.run(from));
-        Ok(Response::new(ReceiverStream::new(stream)))
     }
 }
 

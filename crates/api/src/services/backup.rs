@@ -7,7 +7,7 @@ use std::sync::Arc;
 use strongroom_audit::Operation;
 use strongroom_base::limits;
 use strongroom_model::{self as model, Cluster, facts};
-use strongroom_wire::v1::{self, backup_server::Backup};
+use strongroom_wire::v1;
 use tokio::sync::Semaphore;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
@@ -78,8 +78,7 @@ impl BackupService {
     }
 }
 
-#[tonic::async_trait]
-impl Backup for BackupService {
+serve!(BackupService: backup_server::Backup {
     type CreateBackupStream = ReceiverStream<Result<v1::CreateBackupResponse, Status>>;
 
     async fn create_backup(
@@ -97,7 +96,9 @@ impl Backup for BackupService {
         let wanted = backup::Wanted { complete, signed: !by_operator };
         Ok(Response::new(backup::create(Arc::clone(&self.core), Some(place), wanted)))
     }
+});
 
+impl BackupService {
     async fn confirm_backup(
         &self,
         request: Request<v1::ConfirmBackupRequest>,

@@ -11,7 +11,7 @@ use strongroom_crypto::{Entropy as _, SecretBytes};
 use strongroom_files::{pem, read};
 use strongroom_model::{self as model, InviteNode};
 use strongroom_net::{Authority, SigningRequest};
-use strongroom_wire::v1::{self, certificates_server::Certificates};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
@@ -71,8 +71,9 @@ fn node_id(id: u64) -> Result<NodeId, Status> {
     NodeId::new(id).map_err(|error| errors::invalid_argument("node_id", &error.to_string()))
 }
 
-#[tonic::async_trait]
-impl Certificates for CertificatesService {
+serve!(CertificatesService: certificates_server::Certificates);
+
+impl CertificatesService {
     async fn list_certificates(
         &self,
         request: Request<v1::ListCertificatesRequest>,

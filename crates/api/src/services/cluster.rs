@@ -26,7 +26,7 @@ use strongroom_node::{
 use strongroom_raft::RaftError;
 use strongroom_server_common::logging;
 use strongroom_store_proto::store::EpochKind;
-use strongroom_wire::v1::{self, cluster_server::Cluster};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::{overview, seal_status};
@@ -66,7 +66,7 @@ impl ClusterService {
         })
     }
 
-    fn drop_epoch(
+    fn keyring_without_epoch(
         &self,
         basis: &Basis<'_>,
         kind: EpochKind,
@@ -131,8 +131,9 @@ fn node_state(phase: Phase) -> i32 {
     phase as i32
 }
 
-#[tonic::async_trait]
-impl Cluster for ClusterService {
+serve!(ClusterService: cluster_server::Cluster);
+
+impl ClusterService {
     async fn list_members(
         &self,
         request: Request<v1::ListMembersRequest>,
@@ -358,7 +359,7 @@ impl Cluster for ClusterService {
             let counts =
                 counts.map_err(|error| model::ReadError { table, source: Box::new(error) })?;
             model::drop_epoch(basis, by, kind, epoch, counts, |revision| {
-                self.drop_epoch(basis, kind, epoch, revision)
+                self.keyring_without_epoch(basis, kind, epoch, revision)
             })
         })
         .await?;

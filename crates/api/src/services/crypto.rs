@@ -18,7 +18,7 @@ use strongroom_node::{
     core::Core,
     entropy::CallEntropy,
 };
-use strongroom_wire::v1::{self, crypto_server::Crypto};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::convert::value;
@@ -40,8 +40,7 @@ impl CryptoService {
 /// Forwards each call to the function of the same name.
 macro_rules! calls {
     ($($module:ident::$name:ident($request:ident) -> $answer:ident;)+) => {
-        #[tonic::async_trait]
-        impl Crypto for CryptoService {
+        impl CryptoService {
             $(
                 async fn $name(
                     &self,
@@ -54,6 +53,8 @@ macro_rules! calls {
         }
     };
 }
+
+serve!(CryptoService: crypto_server::Crypto);
 
 calls! {
     data_keys::generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;

@@ -21,10 +21,7 @@ use strongroom_node::{
 };
 use strongroom_oidc::KeyCache;
 use strongroom_policy::Kind;
-use strongroom_wire::{
-    AuditedRequest,
-    v1::{self, iam_server::Iam},
-};
+use strongroom_wire::{AuditedRequest, v1};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -87,8 +84,9 @@ fn provider_change(request: v1::UpdateIdentityProviderRequest) -> Result<Provide
     })
 }
 
-#[tonic::async_trait]
-impl Iam for IamService {
+serve!(IamService: iam_server::Iam);
+
+impl IamService {
     async fn set_iam_permissions(
         &self,
         request: Request<v1::SetIamPermissionsRequest>,

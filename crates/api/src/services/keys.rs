@@ -21,7 +21,7 @@ use strongroom_node::{
     },
     core::Core,
 };
-use strongroom_wire::v1::{self, keys_server::Keys};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::convert::{Algorithms, key, key_metadata, managed_key, number, tags, value};
@@ -40,8 +40,9 @@ impl KeysService {
     }
 }
 
-#[tonic::async_trait]
-impl Keys for KeysService {
+serve!(KeysService: keys_server::Keys);
+
+impl KeysService {
     async fn create_key(
         &self,
         request: Request<v1::CreateKeyRequest>,

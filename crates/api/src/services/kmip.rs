@@ -20,7 +20,7 @@ use strongroom_node::{
     },
     core::Core,
 };
-use strongroom_wire::v1::{self, KmipChange, kmip_server::Kmip};
+use strongroom_wire::v1::{self, KmipChange};
 use tonic::{Request, Response, Status};
 
 use super::{
@@ -195,8 +195,9 @@ fn shown(ObjectView { object, user, state }: ObjectView) -> v1::KmipObject {
     }
 }
 
-#[tonic::async_trait]
-impl Kmip for KmipService {
+serve!(KmipService: kmip_server::Kmip);
+
+impl KmipService {
     async fn list_kmip_objects(
         &self,
         request: Request<v1::ListKmipObjectsRequest>,

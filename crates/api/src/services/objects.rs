@@ -25,7 +25,7 @@ use strongroom_node::{
     monitoring::metrics::Bound,
 };
 use strongroom_policy::{Action, Document, Key, Kind, Resource};
-use strongroom_wire::v1::{self, SignatureRejection, objects_server::Objects};
+use strongroom_wire::v1::{self, SignatureRejection};
 use tonic::{Request, Response, Status};
 
 use super::crypto::item_error;
@@ -33,8 +33,9 @@ use super::crypto::item_error;
 /// Service `strongroom.v1.Objects`.
 pub(crate) struct ObjectsService(pub(crate) Arc<Core>);
 
-#[tonic::async_trait]
-impl Objects for ObjectsService {
+serve!(ObjectsService: objects_server::Objects);
+
+impl ObjectsService {
     async fn access_object(
         &self,
         request: Request<v1::AccessObjectRequest>,

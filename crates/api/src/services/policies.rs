@@ -23,10 +23,7 @@ use strongroom_node::{
     core::Core,
 };
 use strongroom_policy::Kind;
-use strongroom_wire::{
-    AuditedRequest,
-    v1::{self, policies_server::Policies},
-};
+use strongroom_wire::{AuditedRequest, v1};
 use tonic::{Request, Response, Status};
 
 use self::messages::{entity, group, policy, role, user};
@@ -116,8 +113,9 @@ fn file_owner(text: &str) -> Result<Option<&str>, Status> {
         .map_err(|problem| errors::invalid_argument("pruned_by", &problem.to_string()))
 }
 
-#[tonic::async_trait]
-impl Policies for PoliciesService {
+serve!(PoliciesService: policies_server::Policies);
+
+impl PoliciesService {
     async fn put_policy(
         &self,
         request: Request<v1::PutPolicyRequest>,

@@ -10,7 +10,7 @@ use strongroom_barrier::{self as barrier, Share, ShareRefusal, Step};
 use strongroom_base::limits;
 use strongroom_model::{self as model, facts};
 use strongroom_wire::AuditedRequest;
-use strongroom_wire::v1::{self, seal_server::Seal};
+use strongroom_wire::v1;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::{Request, Response, Status};
 use zeroize::{Zeroize as _, Zeroizing};
@@ -359,8 +359,9 @@ pub(crate) fn seal_status(core: &Core) -> v1::SealStatusResponse {
     }
 }
 
-#[tonic::async_trait]
-impl Seal for SealService {
+serve!(SealService: seal_server::Seal);
+
+impl SealService {
     async fn init(
         &self,
         request: Request<v1::InitRequest>,

@@ -12,7 +12,7 @@ use strongroom_node::{
     },
     core::Core,
 };
-use strongroom_wire::v1::{self, ssh_server::Ssh};
+use strongroom_wire::v1;
 use tonic::{Request, Response, Status};
 
 use super::convert::{key, number};
@@ -20,8 +20,9 @@ use super::convert::{key, number};
 /// Service `strongroom.v1.Ssh`.
 pub(crate) struct SshService(pub(crate) Arc<Core>);
 
-#[tonic::async_trait]
-impl Ssh for SshService {
+serve!(SshService: ssh_server::Ssh);
+
+impl SshService {
     async fn sign_ssh_message(
         &self,
         request: Request<v1::SignSshMessageRequest>,

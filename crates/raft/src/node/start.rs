@@ -17,7 +17,7 @@ use strongroom_storage::{RaftLog, StateDb};
 use tokio::sync::{mpsc, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use super::{DiskThreads, Inner, Library, RaftNode};
+use super::{DiskThreads, Inner, Library, OpenRaft, RaftNode};
 use crate::{
     config::RaftConfig,
     errors::RaftError,
@@ -154,7 +154,9 @@ async fn open(
     let position_at_start = stored_position(&mut log_store, node).await.map_err(unusable)?;
 
     let settings = Arc::new(config.library().validate().expect("stricter checks have passed"));
-    let raft = Library::new(node, settings, network.clone(), log_store.clone(), machine).await;
+    let raft = OpenRaft::new(node, settings, network.clone(), log_store.clone(), machine)
+        .await
+        .map(Library::from);
     let raft =
         raft.map_err(|error| error.into_fatal().expect("the sizes of channels are constants"))?;
     let Network { pool, memory, transfers, stopping, .. } = network;
