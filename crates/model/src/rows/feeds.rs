@@ -22,7 +22,7 @@ pub struct FeedTarget {
     pub client_identity: SecretBytes,
     /// Time between two deliveries that are not full.
     pub every_ms: u64,
-    /// `None`: as usual in this cluster.
+    /// With `None`, the feed uses the default of the cluster.
     pub event_names: Option<EventNames>,
 }
 
