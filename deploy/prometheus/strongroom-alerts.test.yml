@@ -69,6 +69,7 @@ tests:
       - { eval_time: 90m, alertname: StrongroomBackupLate, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomFeedLags, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomAuditLogChanged, exp_alerts: [] }
+      - { eval_time: 90m, alertname: StrongroomBackupForked, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomUnsealerFails, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomWarning, exp_alerts: [] }
       - { eval_time: 90m, alertname: StrongroomStateUnverified, exp_alerts: [] }
@@ -517,6 +518,22 @@ tests:
               summary: "the audit log does not continue what w has seen"
               description: "The cluster was rolled back or restored, or it is another one. Disabled keys and revoked tokens may work again."
               runbook_url: "docs/runbook.md#strongroomauditlogchanged"
+
+  - name: StrongroomBackupForked
+    interval: 15s
+    input_series:
+      - { series: 'strongroom_warning{job="strongroom", instance="a", kind="backup_forked"}', values: '1x100' }
+      - { series: 'strongroom_warning{job="strongroom", instance="b", kind="backup_forked"}', values: '1x100' }
+      - { series: 'strongroom_warning{job="other", instance="c", kind="backup_log"}', values: '1x100' }
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: StrongroomBackupForked
+        exp_alerts:
+          - exp_labels: { job: "strongroom", severity: "critical" }
+            exp_annotations:
+              summary: "The backups of strongroom have forked"
+              description: "Its disks were rolled back, or a copy of them has run. The cluster may lack keys and revocations."
+              runbook_url: "docs/runbook.md#strongroombackupforked"
 
   - name: StrongroomUnsealerFails
     interval: 15s

@@ -239,6 +239,14 @@ groups:
           description: "`strongroom backup schedule show` has the reason. After a restore, the schedule rests until you set it again."
           runbook_url: "docs/runbook.md#strongroombackuplate"
 
+      - alert: StrongroomBackupForked
+        expr: max by (namespace, job) (strongroom_warning{kind="backup_forked"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "The backups of {{ $labels.job }} have forked"
+          description: "Its disks were rolled back, or a copy of them has run. The cluster may lack keys and revocations."
+          runbook_url: "docs/runbook.md#strongroombackupforked"
+
       - alert: StrongroomKeysInNoBackup
         # The node that is most up to date has the latest time. 0 means that there is no such key version.
         expr: >-

@@ -6,6 +6,7 @@
 
 mod audit;
 mod backup;
+mod branches;
 mod deletion;
 mod envelope;
 mod hashes;
@@ -26,6 +27,7 @@ mod versions;
 
 pub use audit::Audit;
 pub use backup::Backup;
+pub use branches::Branches;
 pub use deletion::Deletion;
 pub use envelope::Envelope;
 pub use hashes::Hashes;

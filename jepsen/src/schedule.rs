@@ -88,6 +88,12 @@ pub enum Fault {
     LostAnswers,
     /// All nodes vanish with their disks. It ends the run; healed by a restore into new nodes.
     SiteLost,
+    /// All nodes go on from older copies of their disks. Then the site is lost.
+    RollBackAll,
+    /// A copy of the cluster runs for a while, with the same place for backups. Then the site is lost.
+    CopyRuns,
+    /// Files of the backups can't be read, as in cold storage. Then the site is lost.
+    UnreadableFiles,
 }
 
 /// Whom a fault strikes. Roles are as of its installation.
@@ -127,8 +133,12 @@ pub struct Schedule {
 }
 
 impl Fault {
+    /// The faults of backups. They come after all others, in this order.
+    pub const OF_BACKUPS: [Self; 4] =
+        [Self::RollBackAll, Self::CopyRuns, Self::UnreadableFiles, Self::SiteLost];
+
     /// Every kind.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 34] = [
         Self::Kill,
         Self::Restart,
         Self::KillAll,
@@ -160,6 +170,9 @@ impl Fault {
         Self::RotateBarrier,
         Self::LostAnswers,
         Self::SiteLost,
+        Self::RollBackAll,
+        Self::CopyRuns,
+        Self::UnreadableFiles,
     ];
 
     /// Its name in histories, schedules and arguments.
@@ -197,6 +210,9 @@ impl Fault {
             Self::RotateBarrier => "rotate-barrier",
             Self::LostAnswers => "lost-answers",
             Self::SiteLost => "site-lost",
+            Self::RollBackAll => "roll-back-all",
+            Self::CopyRuns => "copy-runs",
+            Self::UnreadableFiles => "unreadable-files",
         }
     }
 

@@ -3,7 +3,7 @@
 use std::{path::PathBuf, pin::pin};
 
 use futures::{Stream, StreamExt as _, stream::BoxStream};
-use strongroom_backup::Damage;
+use strongroom_backup::{Damage, Opening};
 use strongroom_files::{Existing, Privacy};
 
 use crate::{
@@ -24,9 +24,9 @@ const HEAD_BYTES: u64 = 64 * 1024;
 pub type Bytes = BoxStream<'static, Result<bytes::Bytes, ArchiveError>>;
 
 /// A place with backups.
-pub struct Archive(Place);
+pub struct Archive(pub(crate) Place);
 
-enum Place {
+pub(crate) enum Place {
     Directory(Directory),
     Bucket(Box<Bucket>),
 }
@@ -170,6 +170,40 @@ impl Archive {
         }
     }
 
+    /// The files behind delete markers whose names sort after `after`. They can be read from now on.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`], also if the key may not list versions.
+    pub async fn deleted_entries(&self, after: &str) -> Result<Vec<Entry>, ArchiveError> {
+        match &self.0 {
+            Place::Directory(_) => Ok(Vec::new()),
+            Place::Bucket(bucket) => bucket.deleted(after).await,
+        }
+    }
+
+    /// Whether a bucket has this file. Some stores would replace it; a directory refuses by itself.
+    pub(crate) async fn could_replace(&self, name: &str) -> Result<bool, ArchiveError> {
+        match &self.0 {
+            Place::Directory(_) => Ok(false),
+            Place::Bucket(bucket) => bucket.exists(name).await,
+        }
+    }
+
+    /// The first `length` bytes of a file, or all of a shorter one.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn beginning(&self, name: &str, length: u64) -> Result<Vec<u8>, ArchiveError> {
+        let mut pieces = self.read(name, 0, Some(length)).await?;
+        let mut bytes = Vec::new();
+        while let Some(piece) = pieces.next().await.filter(|_| (bytes.len() as u64) < length) {
+            bytes.extend(piece?);
+        }
+        Ok(bytes)
+    }
+
     /// Bytes of a file, beginning at `from`; at most `length`, if it is given.
     ///
     /// # Errors
@@ -193,6 +227,21 @@ impl Archive {
     ///
     /// [`ArchiveError`] if it can't be read. A file that is no backup is no error.
     pub async fn head(&self, entry: &Entry) -> Result<Head, ArchiveError> {
+        match self.opening(entry).await {
+            Ok(Opening { header, signature, .. }) => {
+                Ok(Head::Backup { header: Box::new(header), signed: !signature.is_empty() })
+            }
+            Err(ArchiveError::Damaged(damage)) => Ok(Head::Unusable(damage)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Reads the beginning of a backup, with its signature.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError::Damaged`] if the file is no backup.
+    pub async fn opening(&self, entry: &Entry) -> Result<Opening, ArchiveError> {
         let (mut check, mut read, mut length) = (Check::default(), 0, HEAD_BYTES);
         while read < entry.bytes {
             let mut bytes = self.read(&entry.name, read, Some(length)).await?;
@@ -200,23 +249,20 @@ impl Archive {
             while let Some(piece) = bytes.next().await {
                 let piece = piece?;
                 read += piece.len() as u64;
-                if let Err(damage) = check.pass(&piece) {
-                    return Ok(Head::Unusable(damage));
-                }
+                check.pass(&piece)?;
             }
             if let Some(opening) = check.opening() {
-                let (header, signed) = (opening.header.clone(), !opening.signature.is_empty());
-                if header.bytes > entry.bytes {
-                    return Ok(Head::Unusable(Damage::Short { bytes: entry.bytes }));
+                if opening.header.bytes > entry.bytes {
+                    return Err(Damage::Short { bytes: entry.bytes }.into());
                 }
-                return Ok(Head::Backup { header: Box::new(header), signed });
+                return Ok(opening.clone());
             }
             if read == before {
                 break;
             }
             length *= 8;
         }
-        Ok(Head::Unusable(check.end().err().unwrap_or(Damage::Short { bytes: read })))
+        Err(check.end().err().unwrap_or(Damage::Short { bytes: read }).into())
     }
 
     /// Reads a whole backup, and checks every byte. `passed` gets the number of bytes of each

@@ -7,7 +7,7 @@
 //! Parts have a checksum, which buckets with Object Lock require. A store that refuses checksums gets
 //! the parts without.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
@@ -27,6 +27,8 @@ use crate::{
     error::{ArchiveError, chain},
     head::Entry,
     http::OneServer,
+    probe,
+    versions::Versions,
 };
 
 /// A request is repeated for this long.
@@ -39,7 +41,9 @@ const PART_BYTES: usize = 16 * 1024 * 1024;
 const PARTS_MAX: u64 = 10_000;
 
 /// A prefix in a bucket.
+#[derive(Clone)]
 pub(crate) struct Bucket {
+    versions: Arc<Versions>,
     store: AmazonS3,
     with_checksums: AmazonS3,
     prefix: Path,
@@ -54,6 +58,8 @@ impl Bucket {
             secret_key: keys.secret_access_key.to_string(),
             token: keys.session_token.as_ref().map(|token| token.to_string()),
         };
+        let credentials = Arc::new(StaticCredentialProvider::new(credential));
+        let server = OneServer::new(access)?;
         let endpoint = access.endpoint()?.to_string();
         let backoff = BackoffConfig { max_backoff: PAUSE_MAX, ..BackoffConfig::default() };
         let builder = AmazonS3Builder::new()
@@ -62,11 +68,16 @@ impl Bucket {
             .with_bucket_name(&url.bucket)
             .with_allow_http(access.allow_http)
             .with_disable_bulk_delete(true)
-            .with_credentials(std::sync::Arc::new(StaticCredentialProvider::new(credential)))
-            .with_http_connector(OneServer::new(access)?)
+            .with_credentials(credentials)
+            .with_http_connector(server.clone())
             .with_retry(RetryConfig { max_retries: usize::MAX, retry_timeout: RETRIES, backoff });
         let build = |builder: AmazonS3Builder| builder.build().map_err(|_| AccessError::Endpoint);
         Ok(Self {
+            versions: Arc::new(Versions::new(
+                server,
+                format!("{endpoint}{}", url.bucket),
+                access.region()?,
+            )),
             with_checksums: build(builder.clone().with_checksum_algorithm(Checksum::SHA256))?,
             store: build(builder)?,
             prefix: url.prefix.clone(),
@@ -75,7 +86,7 @@ impl Bucket {
 
     pub(crate) fn below(&self, folder: &str) -> Self {
         let prefix = self.prefix.parts().chain(Path::from(folder).parts()).collect();
-        Self { store: self.store.clone(), with_checksums: self.with_checksums.clone(), prefix }
+        Self { prefix, ..self.clone() }
     }
 
     pub(crate) async fn write(
@@ -90,7 +101,7 @@ impl Bucket {
         {
             // The store knows no checksums, or no conditions.
             Err(first) if chain(&first).contains("400 Bad Request") => {
-                if existing == Existing::Refuse && self.store.head(&path).await.is_ok() {
+                if existing == Existing::Refuse && self.exists(name).await.unwrap_or(false) {
                     return Err(ArchiveError::Exists { name: name.to_owned() });
                 }
                 self.store.put(&path, content).await.map_err(|_| first)
@@ -98,6 +109,27 @@ impl Bucket {
             written => written,
         };
         written.map(drop).map_err(|error| ArchiveError::store(name, &error))
+    }
+
+    /// Writes an object twice, and tells whether the store itself refused the second time.
+    pub(crate) async fn refuses_to_replace(
+        &self,
+        name: &str,
+        content: bytes::Bytes,
+    ) -> Result<bool, ArchiveError> {
+        match self.write(name, content.clone(), Existing::Refuse).await {
+            Ok(()) | Err(ArchiveError::Exists { .. }) => {}
+            Err(error) => return Err(error),
+        }
+        let path = self.path(name)?;
+        let again = self.with_checksums.put_opts(&path, content.into(), PutMode::Create.into());
+        match again.await {
+            Err(object_store::Error::AlreadyExists { .. }) => Ok(true),
+            Err(error) if !chain(&error).contains("400 Bad Request") => {
+                Err(ArchiveError::store(name, &error))
+            }
+            _ => Ok(false),
+        }
     }
 
     /// What the names of the objects in this place begin with.
@@ -111,12 +143,38 @@ impl Bucket {
         path.map_err(|_| ArchiveError::NotFound { name: name.to_owned() })
     }
 
+    /// Asks by a listing if the store refuses to say: Ceph and AWS respond with 403 for a missing
+    /// object unless the key may list the whole bucket. A revoked key fails the listing, too.
+    pub(crate) async fn exists(&self, name: &str) -> Result<bool, ArchiveError> {
+        match self.store.head(&self.path(name)?).await {
+            Ok(_) => Ok(true),
+            Err(object_store::Error::NotFound { .. }) => Ok(false),
+            // A response to HEAD has no content, so a listing also tells better what is wrong.
+            Err(error) if is_forbidden(&error) || chain(&error).contains("400 Bad Request") => {
+                self.is_listed(name).await
+            }
+            Err(error) => Err(ArchiveError::store(name, &error)),
+        }
+    }
+
+    pub(crate) async fn is_listed(&self, name: &str) -> Result<bool, ArchiveError> {
+        let path = self.path(name)?;
+        let options = PaginatedListOptions { max_keys: Some(1), ..<_>::default() };
+        let page = self.store.list_paginated(Some(path.as_ref()), options).await;
+        let page = page.map_err(|error| ArchiveError::store(name, &error))?;
+        Ok(page.result.objects.iter().any(|object| object.location == path))
+    }
+
+    pub(crate) async fn deleted(&self, after: &str) -> Result<Vec<Entry>, ArchiveError> {
+        let credential = self.store.credentials().get_credential().await;
+        let credential = credential.map_err(|error| ArchiveError::store("", &error))?;
+        self.versions.deleted(&credential, &self.folder(), after).await
+    }
+
     pub(crate) async fn begin(&self, name: &str) -> Result<Upload, ArchiveError> {
         let path = self.path(name)?;
-        match self.store.head(&path).await {
-            Ok(_) => return Err(ArchiveError::Exists { name: name.to_owned() }),
-            Err(object_store::Error::NotFound { .. }) => {}
-            Err(error) => return Err(ArchiveError::store(name, &error)),
+        if self.exists(name).await? {
+            return Err(ArchiveError::Exists { name: name.to_owned() });
         }
         let stores = [self.with_checksums.clone(), self.store.clone()];
         Ok(Upload { stores, path, begun: None, buffer: Vec::new(), name: name.to_owned() })
@@ -143,7 +201,8 @@ impl Bucket {
             listing.folders.extend(folders.map(str::to_owned));
             listing.files.extend(page.result.objects.into_iter().filter_map(|object| {
                 let name = object.location.as_ref().strip_prefix(&folder)?.to_owned();
-                (!name.contains('/')).then_some(Entry { name, bytes: object.size })
+                let is_shown = !name.contains('/') && !name.starts_with(probe::NAME);
+                is_shown.then(|| Entry::new(name, object.size, object.e_tag))
             }));
             if listing.files.len() + listing.folders.len() > FILES_MAX {
                 return Err(ArchiveError::TooMany { max: FILES_MAX });
@@ -166,9 +225,20 @@ impl Bucket {
             None => GetRange::Offset(from),
         };
         let range = Some(range).filter(|_| from > 0 || length.is_some());
-        let options = GetOptions { range, ..GetOptions::default() };
-        let object = self.store.get_opts(&self.path(name)?, options).await;
-        let object = object.map_err(|error| ArchiveError::store(name, &error))?;
+        let path = self.path(name)?;
+        let version = self.versions.behind_marker(path.as_ref());
+        let is_visible = version.is_none();
+        let options = GetOptions { range, version, ..GetOptions::default() };
+        let object = match self.store.get_opts(&path, options).await {
+            Ok(object) => object,
+            Err(error) => {
+                let may_be_missing = is_visible && is_forbidden(&error);
+                if may_be_missing && matches!(self.is_listed(name).await, Ok(false)) {
+                    return Err(ArchiveError::NotFound { name: name.to_owned() });
+                }
+                return Err(ArchiveError::store(name, &error));
+            }
+        };
         let name = name.to_owned();
         let failed = move |error| ArchiveError::store(&name, &error);
         Ok(object.into_stream().map_err(failed).boxed())
@@ -178,6 +248,10 @@ impl Bucket {
         let deleted = self.store.delete(&self.path(name)?).await;
         deleted.map_err(|error| ArchiveError::store(name, &error))
     }
+}
+
+fn is_forbidden(error: &object_store::Error) -> bool {
+    matches!(error, object_store::Error::PermissionDenied { .. })
 }
 
 /// An object that does not exist yet.

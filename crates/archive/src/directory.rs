@@ -133,7 +133,7 @@ fn list(path: &Path, after: &str) -> io::Result<Result<Listing, ArchiveError>> {
             return Ok(Err(ArchiveError::TooMany { max: FILES_MAX }));
         }
         if metadata.is_file() {
-            listing.files.push(Entry { name, bytes: metadata.len() });
+            listing.files.push(Entry::new(name, metadata.len(), metadata.modified().ok()));
         } else if metadata.is_dir() {
             listing.folders.push(name);
         }

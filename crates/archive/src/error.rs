@@ -107,13 +107,21 @@ fn code(text: &str) -> Option<&str> {
 }
 
 /// What to show of an error. An answer has what was signed and sent: only its code is shown.
-fn told(text: &str) -> String {
+pub(crate) fn told(text: &str) -> String {
     if let Some(code) = code(text) {
         let advice = match code {
             "NoSuchBucket" => ": the bucket does not exist",
             "InvalidAccessKeyId" => ": the store does not know the access key",
             "SignatureDoesNotMatch" => ": the secret key or the region is wrong",
-            "AccessDenied" => ": the access key has no right to do this",
+            "AuthorizationHeaderMalformed" | "InvalidRegion" | "PermanentRedirect" => {
+                ": it expects another region. Give that with --region; Garage's default is `garage`"
+            }
+            "InvalidObjectState" => {
+                ": the file is in cold storage, and must be restored there first"
+            }
+            "AccessDenied" => {
+                ": the access key has no right to do this, or its secret key is wrong"
+            }
             "RequestTimeTooSkewed" => ": the clocks differ by more than 15 minutes",
             _ => "",
         };

@@ -1,14 +1,25 @@
 //! What the beginning of a file tells about the backup in it.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
+
 use strongroom_backup::{Damage, Header};
 
 /// A file in an archive.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// Its name, without the place.
     pub name: String,
     /// Its length.
     pub bytes: u64,
+    /// Changes when the file is written again: a hash of its `ETag` or its modification time.
+    pub fingerprint: u64,
+}
+
+impl Entry {
+    pub(crate) fn new(name: String, bytes: u64, version: impl Hash) -> Self {
+        let fingerprint = BuildHasherDefault::<DefaultHasher>::default().hash_one((bytes, version));
+        Self { name, bytes, fingerprint }
+    }
 }
 
 /// The beginning of a file.

@@ -71,7 +71,7 @@ impl OneServer {
     /// The library repeats every request that ends with an error of the connection or of the server. This
     /// takes out those that would end in the same way again.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        match self.client.call(request).await {
+        match self.client.call(request).await.map(retry_conflict) {
             Ok(mut response) if response.status() == StatusCode::NOT_IMPLEMENTED => {
                 *response.status_mut() = StatusCode::BAD_REQUEST;
                 Ok(response)
@@ -120,8 +120,17 @@ impl HttpService for OneServer {
         if response.status() == StatusCode::NOT_IMPLEMENTED {
             return self.send(without).await;
         }
-        Ok(response)
+        Ok(retry_conflict(response))
     }
+}
+
+/// AWS responds with 409 if two requests for one name meet, and expects a retry. The library would
+/// report that the file exists, so it gets a status that it retries.
+fn retry_conflict(mut response: HttpResponse) -> HttpResponse {
+    if response.status() == StatusCode::CONFLICT {
+        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
+    }
+    response
 }
 
 /// A listing without the names that the library can't represent, such as `a//b`: it would refuse all of it.

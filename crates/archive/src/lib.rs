@@ -27,7 +27,9 @@ mod head;
 mod http;
 mod log;
 pub mod name;
+mod probe;
 mod segments;
+mod versions;
 
 pub use access::{Access, AccessError, BucketUrl, Keys, UrlError};
 pub use archive::{Archive, Bytes, PutError, Written};

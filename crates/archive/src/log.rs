@@ -125,9 +125,12 @@ impl<'a> Log<'a> {
 
     async fn write(&self, (path, content): File, existing: Existing) -> Result<(), LogError> {
         let content = Bytes::from(content);
-        match self.place.write(&format!("{}{path}", self.folder), content.clone(), existing).await {
-            Ok(()) | Err(ArchiveError::Exists { .. }) => {}
-            Err(error) => return Err(error.into()),
+        let whole = format!("{}{path}", self.folder);
+        if existing == Existing::Replace || !self.place.could_replace(&whole).await? {
+            match self.place.write(&whole, content.clone(), existing).await {
+                Ok(()) | Err(ArchiveError::Exists { .. }) => {}
+                Err(error) => return Err(error.into()),
+            }
         }
         let is_kept = self.read(&path, None).await? == content;
         is_kept

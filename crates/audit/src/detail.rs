@@ -100,6 +100,8 @@ facts! {
     Approver = 133, "approver";
     /// The history that ends, and with it the origin of its log.
     History = 134, "history";
+    /// The beginning of the state hash of the backup that a key came out of.
+    SourceState = 135, "source_state";
 }
 
 impl FactName {

@@ -352,6 +352,9 @@ mod tests {
 
     fn header() -> Header {
         Header {
+            forks: Vec::new(),
+            restored_from: None,
+            unerased: None,
             cluster: "c".to_owned(),
             history: "h".to_owned(),
             account: "000000000000".to_owned(),

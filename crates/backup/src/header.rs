@@ -1,5 +1,7 @@
 //! The header: what people and programs learn of a backup before they read the rest.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 /// First line of a backup.
@@ -10,7 +12,7 @@ pub(crate) const MAGIC: &[u8] = b"strongroom backup ";
 pub(crate) const HEADER_BYTES_MAX: usize = 4096;
 
 /// What a backup says of itself. None of it is secret.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Header {
     /// UUID of the cluster.
     pub cluster: String,
@@ -44,9 +46,70 @@ pub struct Header {
     pub audit_root: String,
     /// Bytes of all files in the backup.
     pub bytes: u64,
+    /// The forks that lead to its branch, the oldest first; none on the first branch of a history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forks: Vec<Fork>,
+    /// The restore with which its history began. Version 0.10.0 did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<RestoredFrom>,
+    /// Set if its node could not erase deleted key material in time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unerased: Option<Unerased>,
+}
+
+/// The beginning of a branch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    /// Id of the branch.
+    pub branch: String,
+    /// Id of the branch that it left.
+    pub parent: String,
+    /// The parent's files up to this log index are in the past of the branch.
+    pub shared_through: u64,
+}
+
+/// The point of an earlier history that was restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredFrom {
+    /// UUID of that history.
+    pub history: String,
+    /// Its last log index that was restored.
+    pub index: u64,
+}
+
+/// Deleted key material whose encrypted bytes may still be in a backup.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unerased {
+    /// Material that was deleted up to this log index is gone.
+    pub erased_through: u64,
+    /// Ids of the keys and KMIP objects with the latest deletions. There can be more.
+    pub keys: Vec<String>,
+}
+
+impl fmt::Display for Unerased {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let index = self.erased_through;
+        write!(f, "it may still have key material that was deleted after log index {index}")?;
+        if !self.keys.is_empty() {
+            write!(f, " (latest deletions: {})", self.keys.join(", "))?;
+        }
+        write!(f, ". To destroy that material, create another backup, and delete this one")
+    }
+}
+
+/// Id of the branch with which a history begins.
+#[must_use]
+pub fn first_branch(history: &str) -> &str {
+    history.get(..8).unwrap_or(history)
 }
 
 impl Header {
+    /// Id of the branch that its cluster was writing to.
+    #[must_use]
+    pub fn branch(&self) -> &str {
+        self.forks.last().map_or(first_branch(&self.history), |fork| &fork.branch)
+    }
+
     /// Both lines.
     pub(crate) fn lines(&self) -> Vec<u8> {
         let mut lines = FORMAT_LINE.to_vec();

@@ -38,7 +38,7 @@ pub mod segment;
 pub use block::{CONTENT_BYTES_MAX, DATA_BYTES_MAX};
 pub use decode::{Damage, Decoder, Opening, Part};
 pub use encode::Encoder;
-pub use header::Header;
+pub use header::{Fork, Header, RestoredFrom, Unerased, first_branch};
 
 /// Compiled anew when another checkout is built in the same build directory
 /// (`.cargo/config.toml`). None without that file: a vendored copy of the crate.

@@ -56,6 +56,26 @@ pub struct SegmentHeader {
     pub public_key: String,
     /// Bytes of all entries, without their lengths.
     pub entry_bytes: u64,
+    /// Size and root of the audit log after the last entry. `None` without a state hash, and in version 0.10.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<(u64, String)>,
+    /// The [`Segment::tag`] of the segment before it, if the same leader wrote that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub follows: Option<u64>,
+}
+
+impl SegmentHeader {
+    /// So many bytes at the beginning of a file contain its header.
+    pub const BYTES_MAX: u64 = 1024;
+
+    /// Reads the beginning of a file. Nothing proves that it is true.
+    ///
+    /// # Errors
+    ///
+    /// [`SegmentDamage`].
+    pub fn unverified(beginning: &[u8]) -> Result<Self, SegmentDamage> {
+        read_header(beginning).map(|(header, _)| header)
+    }
 }
 
 /// Why bytes are not a segment of a certain log.
@@ -164,6 +184,13 @@ impl Segment {
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
+    }
+
+    /// The beginning of its signature, which differs between any two segments.
+    #[must_use]
+    pub fn tag(&self) -> u64 {
+        let signature = &self.bytes[self.bytes.len() - SIGNATURE_BYTES..];
+        u64::from_be_bytes(*signature.first_chunk().expect("a signature has 64 bytes"))
     }
 
     /// Its entries, in order.

@@ -72,11 +72,17 @@ pub enum Plant {
     ClusterSealIgnored,
     /// Decisions do not depend on the list of revoked certificates.
     CertificatesNotCompared,
+    /// A cluster takes the backups and segments of another branch for its own.
+    ForkIgnored,
+    /// The command line takes the branch with the highest log index, and says nothing of the others.
+    HighestBranchTaken,
+    /// A restore ends before a segment that can't be read, and says nothing.
+    UnreadableSkipped,
 }
 
 impl Plant {
     /// Every bug.
-    pub const ALL: [Self; 29] = [
+    pub const ALL: [Self; 32] = [
         Self::AcknowledgedBeforeSync,
         Self::ReleasedOnLocalState,
         Self::ReleasedBeforeCommit,
@@ -106,6 +112,9 @@ impl Plant {
         Self::GapAtLeaderChange,
         Self::ClusterSealIgnored,
         Self::CertificatesNotCompared,
+        Self::ForkIgnored,
+        Self::HighestBranchTaken,
+        Self::UnreadableSkipped,
     ];
 
     /// Its name in [`PLANT_VARIABLE`].
@@ -141,6 +150,9 @@ impl Plant {
             Self::GapAtLeaderChange => "gap-at-leader-change",
             Self::ClusterSealIgnored => "cluster-seal-ignored",
             Self::CertificatesNotCompared => "certificates-not-compared",
+            Self::ForkIgnored => "fork-ignored",
+            Self::HighestBranchTaken => "highest-branch-taken",
+            Self::UnreadableSkipped => "unreadable-skipped",
         }
     }
 }

@@ -12,15 +12,16 @@ use crate::{
     error::Error,
     proto::{
         BeginEmergencyAccessRequest, BeginEmergencyAccessResponse, BeginHandoverRequest,
-        BeginHandoverResponse, BeginRekeyRequest, BeginRekeyResponse, CancelCeremonyRequest,
-        CancelCeremonyResponse, CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse,
-        ConfirmInitRequest, ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse,
-        EraseDeletedRequest, EraseDeletedResponse, GetBackupScheduleRequest,
-        GetBackupScheduleResponse, GetCertificateAuthorityRequest, GetCertificateAuthorityResponse,
-        GetDebugFilesRequest, GetDebugFilesResponse, GetTermsRequest, GetTermsResponse,
-        InitRequest, InitResponse, InviteNodeRequest, InviteNodeResponse,
-        IssueNodeCertificateRequest, IssueNodeCertificateResponse, MarkClusterSealedRequest,
-        MarkClusterSealedResponse, NodeStatusRequest, NodeStatusResponse,
+        BeginHandoverResponse, BeginKeyRestoreRequest, BeginKeyRestoreResponse, BeginRekeyRequest,
+        BeginRekeyResponse, CancelCeremonyRequest, CancelCeremonyResponse,
+        CloseMaintenanceWindowRequest, CloseMaintenanceWindowResponse, ConfirmInitRequest,
+        ConfirmInitResponse, DiagnoseRequest, DiagnoseResponse, EraseDeletedRequest,
+        EraseDeletedResponse, GetBackupScheduleRequest, GetBackupScheduleResponse,
+        GetCertificateAuthorityRequest, GetCertificateAuthorityResponse, GetDebugFilesRequest,
+        GetDebugFilesResponse, GetTermsRequest, GetTermsResponse, InitRequest, InitResponse,
+        InviteNodeRequest, InviteNodeResponse, IssueNodeCertificateRequest,
+        IssueNodeCertificateResponse, MarkClusterSealedRequest, MarkClusterSealedResponse,
+        NodeStatusRequest, NodeStatusResponse, PrepareKeyRestoreRequest, PrepareKeyRestoreResponse,
         PrepareKeyTransferRequest, PrepareKeyTransferResponse, RemoveBackupScheduleRequest,
         RemoveBackupScheduleResponse, RemoveCertificateAuthorityRequest,
         RemoveCertificateAuthorityResponse, RemoveUnsealerRequest, RemoveUnsealerResponse,
@@ -71,6 +72,10 @@ node_calls! {
     verify_share(VerifyShareRequest) -> VerifyShareResponse;
     /// Begins to add an unsealer, or to open a maintenance window.
     begin_handover(BeginHandoverRequest) -> BeginHandoverResponse;
+    /// Makes the key pair for which a key out of a backup is encrypted.
+    prepare_key_restore(PrepareKeyRestoreRequest) -> PrepareKeyRestoreResponse;
+    /// Offers a key out of a backup. Holders agree with [`Node::submit_handover_share`].
+    begin_key_restore(BeginKeyRestoreRequest) -> BeginKeyRestoreResponse;
     /// Returns what a share for a handover or a rekey on this node agrees to.
     get_terms(GetTermsRequest) -> GetTermsResponse;
     /// Gives one share for a handover that was begun on this node.

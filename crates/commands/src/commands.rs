@@ -89,8 +89,8 @@ pub enum ServerCommand {
         /// That of a front
         front: std::path::PathBuf,
     },
-    /// `strongroom backup drill`
-    Drill(backup::drill::DrillArgs),
+    /// For the commands that restore in their own process: sends them the database for that
+    LocalRestore(std::sync::mpsc::Sender<Box<dyn backup::local::LocalRestore>>),
     /// For `strongroom backup verify`: whether these shares open the backup in this file
     OpenBackup(fs::File, Vec<zeroize::Zeroizing<String>>),
 }
@@ -172,6 +172,11 @@ pub(crate) fn run(
             with_session(global, environment, |session| kmip::run(command, session))
         }
         Command::Chart(args) => without_session(chart::run(args, environment, local(), serve)),
+        Command::Key(key::KeyCommand::Restore(args)) => {
+            with_session(global, environment, |session| {
+                backup::key_restore::run(args, session, environment, serve)
+            })
+        }
         Command::Key(command) => {
             with_session(global, environment, |session| key::run(command, session))
         }
@@ -264,7 +269,17 @@ pub(crate) fn run(
             backup::BackupCommand::Verify(args) => {
                 without_session(backup::verify(&args, environment, local(), serve))
             }
-            backup::BackupCommand::Drill(args) => serve(ServerCommand::Drill(args)),
+            backup::BackupCommand::Drill(args) => {
+                backup::drill::run(&args, global, environment, local(), backup::local::open(serve)?)
+            }
+            backup::BackupCommand::RemoveBranch(args) => {
+                without_session(backup::remove_branch::run(
+                    &args,
+                    environment,
+                    local(),
+                    backup::local::open(serve)?,
+                ))
+            }
             backup::BackupCommand::List(args) => {
                 without_session(backup::list(&args, environment, local()))
             }

@@ -49,6 +49,24 @@ pub(crate) struct KeyMetadata<'a> {
     encapsulation_algorithms: Vec<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     multi_region_configuration: Option<MultiRegionConfiguration<'a>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restoration: Option<serde_json::Value>,
+}
+
+pub(crate) fn restoration(restoration: &proto::KeyRestoration) -> serde_json::Value {
+    let added = restoration.added_versions.iter().map(|added| {
+        serde_json::json!({
+            "version": added.version,
+            "key_material_id": added.key_material_id,
+            "valid_to_ms": added.valid_to_ms,
+        })
+    });
+    serde_json::json!({
+        "source": restoration.source,
+        "restored_ms": restoration.restored_ms,
+        "verified": restoration.verified,
+        "added_versions": added.collect::<serde_json::Value>(),
+    })
 }
 
 /// The regions of a multi-Region key.
@@ -134,6 +152,7 @@ impl<'a> From<&'a proto::KeyMetadata> for KeyMetadata<'a> {
                 names::encapsulation_algorithm,
             ),
             multi_region_configuration: MultiRegionConfiguration::of(key),
+            restoration: key.restoration.as_ref().map(restoration),
         }
     }
 }

@@ -237,6 +237,8 @@ mod tests {
             "/strongroom.v1.Cluster/EraseDeleted",
             "/strongroom.v1.Backup/CreateBackup",
             "/strongroom.v1.Backup/RestoreBackup",
+            "/strongroom.v1.Backup/PrepareKeyRestore",
+            "/strongroom.v1.Backup/BeginKeyRestore",
         ] {
             assert!(matches!(Route::of(path), Route::OneNodeOnly), "{path}");
         }

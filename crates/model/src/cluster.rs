@@ -3,7 +3,9 @@
 //! Fixed by `init` and replicated in plaintext. Only upgrades and restores change it.
 
 pub(crate) mod audit;
+pub(crate) mod backup_branches;
 pub(crate) mod backup_progress;
+pub(crate) mod backup_settings;
 pub(crate) mod backups;
 pub(crate) mod care;
 pub(crate) mod ceremony;
@@ -99,7 +101,7 @@ pub struct Disagreement {
 
 impl Cluster {
     /// Newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 19;
+    pub const VERSION_KNOWN: u32 = 20;
     /// Version from which on unsigned records of backups are understood, and restored clusters.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
     /// Version from which on members can join and leave.
@@ -149,6 +151,8 @@ impl Cluster {
     pub const VERSION_WITH_NAME_GENERATIONS: u32 = 18;
     /// From this version on, a feed can choose its event names (ADR 0085).
     pub const VERSION_WITH_EVENT_NAMES: u32 = 19;
+    /// From this version on, backups have branches, and a key can come out of one (ADRs 0086 and 0087).
+    pub const VERSION_WITH_BRANCHES: u32 = 20;
 
     /// The names in the records of a feed that has chosen none: those that its receiver has seen so far.
     #[must_use]

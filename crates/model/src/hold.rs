@@ -34,7 +34,8 @@ pub(crate) fn usable_version(
         return Ok(Some(key.current_version));
     }
     let held = held_rows(basis)?;
-    let mut versions = (1..=key.current_version.0).rev().map(KeyVersion);
+    let encrypts = |version: &KeyVersion| key.added_numbers().all(|added| added != *version);
+    let mut versions = (1..=key.current_version.0).rev().map(KeyVersion).filter(encrypts);
     let usable = versions.find(|version| !held.contains(&RowId::material(key.id, *version)));
     key.is_released().fetch_or(usable == Some(key.current_version), Relaxed);
     Ok(usable)

@@ -9,6 +9,7 @@ mod description;
 pub(crate) mod import;
 pub(crate) mod multi_region;
 mod reference;
+pub(crate) mod restore;
 pub(crate) mod rotation;
 pub(crate) mod schedule;
 pub(crate) mod search;
@@ -50,6 +51,7 @@ use crate::{
     },
     rows::{
         ClientToken, Key, KeyImports, KeyManager, KeyState, KeyTags, MultiRegion, Origin,
+        Restoration,
         read::{Found, ReadError, ReadSet},
         tables::{RowId, RowTable},
     },
@@ -93,6 +95,8 @@ pub struct KeyView {
     pub manager: KeyManager,
     /// Its regions, if it is a multi-Region key.
     pub multi_region: Option<MultiRegionView>,
+    /// Set if the key, or some of its versions, came out of a backup.
+    pub restoration: Option<Box<Restoration>>,
 }
 
 /// The regions of a multi-Region key (AWS KMS, `MultiRegionConfiguration`).
@@ -134,6 +138,7 @@ impl KeyView {
             valid_to: key.valid_to,
             deletion: key.deletion.map(|deletion| deletion.date),
             manager: key.manager,
+            restoration: key.restoration.clone(),
             multi_region: key
                 .multi_region
                 .as_ref()
@@ -407,6 +412,7 @@ pub fn create_key(
         next_end: None,
         has_policy: own_policy.is_some(),
         has_grants: false,
+        restoration: None,
         multi_region: request.multi_region.then(|| MultiRegion::new(basis.cluster.region.as_str())),
     };
     if let Some(policy) = &request.policy {

@@ -6,6 +6,7 @@
 mod administration;
 mod client;
 mod creation;
+mod restoration;
 mod views;
 
 use std::collections::BTreeSet;
@@ -14,6 +15,7 @@ use strongroom_audit::Operation;
 use strongroom_base::{KeyId, PrincipalId, limits};
 use strongroom_kmip::Cause;
 
+pub(crate) use self::restoration::restore;
 pub use self::{
     administration::{ObjectView, Update, list, update},
     client::{operation_of, step},

@@ -94,7 +94,9 @@ pub use cluster::audit::{
     AuditPlan, audit_plan, record_archive_problem, record_archived, record_pruned,
     record_unarchived, set_audit_archive, set_audit_retention,
 };
+pub use cluster::backup_branches::{Branches, FoundFork, acknowledge_fork};
 pub use cluster::backup_progress::{BackupProgress, BaseBackup, ExtraBackup, LogOptions};
+pub use cluster::backup_settings::{ScheduleChange, UpdateBackupSchedule, update_backup_schedule};
 pub use cluster::backups::{
     BackupRun, ScheduledBackups, SetBackupSchedule, back_up_now, record_backup_run,
     record_first_backup, remove_backup_schedule, saved_seal_epoch, scheduled_backups,
@@ -145,6 +147,7 @@ pub use keys::multi_region::{
     known_versions, region_answered, regions_behind, regions_with_replicas, replicate_key,
     synchronize_multi_region_key, tell_region, told_generation, update_primary_region,
 };
+pub use keys::restore::{KeyParcel, KeyRestore, ParcelSource, restore_key};
 pub use keys::rotation::{
     EnableKeyRotation, ImportView, ListKeyRotations, RotationStatus, VersionView, VersionsPage,
     disable_key_rotation, enable_key_rotation, key_rotation_status, list_key_rotations,
@@ -178,15 +181,16 @@ pub use keys::{
 pub use rows::read::{Contradiction, Found, Opened, ReadError, ReadSet, Rows, Version};
 pub use rows::tables::{RowId, RowIdError, RowTable};
 pub use rows::{
-    AccessKeyUse, Alias, ApprovalRule, Approver, Attachments, AuditArchive, AuditFeed,
-    AuditSettings, BackupRuns, BackupSchedule, CallerCertificate, CertificateAuthority,
+    AccessKeyUse, AddedVersion, Alias, ApprovalRule, Approver, Attachments, AuditArchive,
+    AuditFeed, AuditSettings, BackupRuns, BackupSchedule, CallerCertificate, CertificateAuthority,
     ClientToken, Deletion, FeedProgress, FeedTarget, Grant, Grantee, Group, IamPermissions,
     IdentityProvider, ImportParameters, ImportedMaterial, InlinePolicy, Invitation, Key,
     KeyAliases, KeyGrants, KeyImports, KeyManager, KeyPolicy, KeyState, KeyTags, KeyVersionOrigin,
     LastBackup, NameGeneration, OpenImport, Origin, PendingChange, PendingChanges, Policy,
-    PolicyDetails, PolicyVersion, Principal, PrincipalByName, PrincipalKind, Retention, RoleState,
-    RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled, ServiceKeys, StoreAccess,
-    StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey, Users,
+    PolicyDetails, PolicyVersion, Principal, PrincipalByName, PrincipalKind, Restoration,
+    Retention, RoleState, RoleTokens, RoleTrust, Rotation, RotationType, Row, Rules, Scheduled,
+    ServiceKeys, StoreAccess, StrictPermissions, Task, Token, TokenById, TypedRow, UserAccessKey,
+    Users,
 };
 pub use strongroom_base::{Region, RegionError};
 pub use strongroom_crypto::{KeySpec, KeyUsage, WrappingAlgorithm};

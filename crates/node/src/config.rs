@@ -62,7 +62,7 @@ pub struct Config {
     pub backup: BackupConfig,
     /// Where the archive of the audit log may be.
     #[serde(default)]
-    pub audit: BackupConfig,
+    pub audit: PlaceConfig,
     /// Where feeds of audit events may go.
     #[serde(default)]
     pub feeds: FeedsConfig,
@@ -234,11 +234,37 @@ impl Default for LimitsConfig {
 /// which administrators change without access to this machine.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct BackupConfig {
+pub struct PlaceConfig {
     /// They may go to this directory and those below it; without it, only to object stores.
     pub directory: Option<PathBuf>,
     /// Whether they may go to an object store without TLS.
     pub allow_http: bool,
+}
+
+/// Where scheduled backups may go, and how often they are read again.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct BackupConfig {
+    /// See [`PlaceConfig::directory`].
+    pub directory: Option<PathBuf>,
+    /// See [`PlaceConfig::allow_http`].
+    pub allow_http: bool,
+    /// Within this time, the leader reads the files that the next restore needs once more.
+    pub reread_interval_ms: u64,
+}
+
+impl Default for BackupConfig {
+    fn default() -> Self {
+        Self { directory: None, allow_http: false, reread_interval_ms: 6 * 3_600_000 }
+    }
+}
+
+impl BackupConfig {
+    /// The places that are allowed.
+    #[must_use]
+    pub fn places(&self) -> PlaceConfig {
+        PlaceConfig { directory: self.directory.clone(), allow_http: self.allow_http }
+    }
 }
 
 /// Where feeds may send audit events, which they have decrypted.
@@ -426,6 +452,9 @@ impl Config {
         require(self.node.name.len() <= 64, "node.name", || "at most 64 bytes".to_owned())?;
         require((1000..=300_000).contains(&self.limits.shutdown_ms), "limits.shutdown_ms", || {
             "must be from 1000 to 300000".to_owned()
+        })?;
+        require(self.backup.reread_interval_ms >= 1000, "backup.reread_interval_ms", || {
+            "must be at least 1000".to_owned()
         })?;
         require(self.limits.worker_threads <= 256, "limits.worker_threads", || {
             "must be from 0 (one for each core) to 256".to_owned()

@@ -6,6 +6,7 @@ pub mod custody;
 pub mod emergency;
 pub mod handover;
 pub mod init;
+pub mod key_restore;
 pub mod lifecycle;
 pub mod marks;
 pub mod presence;

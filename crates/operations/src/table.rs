@@ -761,12 +761,19 @@ operations! {
     /// Changes audiences, thumbprints or tags of an identity provider.
     UpdateIdentityProvider = 369: Administration, Iam, [Change],
         second_person(ADMINISTRATOR), any_node("Iam/UpdateIdentityProvider", Changes);
+    /// Offers one key or KMIP object out of a backup, for holders of shares to agree to.
+    BeginKeyRestore = 370: Ceremony, Kms, [Upkeep],
+        SHARES, one_node("Backup/BeginKeyRestore");
+    /// A key, further versions of one, or a KMIP object have come out of a backup.
+    RestoreKey = 371: Ceremony, Kms, [Change, NewMaterial, KnownMaterial],
+        SHARES, NO_CALL;
 }
 
 /// Calls that leave no event.
 pub(crate) const UNRECORDED: &[Call] = &[
     Call { name: "Keys/PrepareKeyTransfer", effect: Reads, place: Place::OneNode },
     Call { name: "Backup/ConfirmBackup", effect: Changes, place: Place::OneNode },
+    Call { name: "Backup/PrepareKeyRestore", effect: Reads, place: Place::OneNode },
     Call { name: "Cluster/NodeStatus", effect: Reads, place: Place::OneNode },
     Call { name: "Cluster/Diagnose", effect: Reads, place: Place::OneNode },
     Call { name: "Cluster/GetDebugFiles", effect: Reads, place: Place::OneNode },

@@ -45,6 +45,12 @@ pub fn last_applied(tables: &impl TablesReader) -> Result<EntryId, RaftError> {
     Ok(last.map(EntryId::of).unwrap_or_default())
 }
 
+/// The id of a copied entry; `None` if the bytes are no entry.
+#[must_use]
+pub fn id_of(entry: &[u8]) -> Option<EntryId> {
+    codec::decode::<Entry>(entry).ok().map(|entry| EntryId::of(entry.log_id))
+}
+
 /// Entries in a row.
 pub struct Excerpt {
     /// The entry before them.

@@ -5,8 +5,8 @@
 mod chart;
 mod descriptors;
 mod dev;
-mod drill;
 mod front;
+mod local_restore;
 mod recover;
 mod s3;
 mod server;
@@ -40,7 +40,7 @@ pub fn run(
         ServerCommand::Recover(args) => recover::run(&args, environment, output),
         ServerCommand::Doctor(path) => server::doctor(path, output),
         ServerCommand::CheckChart { node, front } => chart::check(node, front).map(|()| DONE),
-        ServerCommand::Drill(args) => drill::run(&args, environment, output),
+        ServerCommand::LocalRestore(command) => local_restore::send_to(&command).map(|()| DONE),
         ServerCommand::OpenBackup(mut file, shares) => {
             let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
             strongroom_node::jobs::backup::trial::open_with_shares(&mut file, &shares)

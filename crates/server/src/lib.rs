@@ -226,6 +226,7 @@ fn background(node: &Arc<Running>, certificates: Arc<strongroom_net::CertStore>)
     node.spawn(schedule::run(Arc::clone(core)));
     node.spawn(backup::run_schedule(Arc::clone(core)));
     node.spawn(backup::copy_log(Arc::clone(core)));
+    node.spawn(backup::inspect_place(Arc::clone(core)));
     node.spawn(backup::exposure::watch(Arc::clone(core)));
     node.spawn(erasure::run(Arc::clone(core)));
     node.spawn(expired_tokens::run(Arc::clone(core)));

@@ -15,6 +15,7 @@ use strongroom_node::{
     cluster::{certificates, clock, form, leadership, members},
     commit::admission::Admitted,
     core::Core,
+    jobs::backup::probe,
     monitoring::warnings,
     replica::read_index::ReadPoint,
     seal::{presence, rekey, window},
@@ -164,6 +165,13 @@ impl Node for PeerService {
         request: Request<peer::GetRootKeyRequest>,
     ) -> Result<Response<peer::GetRootKeyResponse>, Status> {
         window::give(&self.core, pinned(&request)?, request.get_ref()).await.map(Response::new)
+    }
+
+    async fn probe_place(
+        &self,
+        request: Request<peer::ProbePlaceRequest>,
+    ) -> Result<Response<peer::ProbePlaceResponse>, Status> {
+        probe::serve(&self.core, request.into_inner()).await.map(Response::new)
     }
 
     async fn report(

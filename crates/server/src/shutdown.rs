@@ -1,9 +1,9 @@
-//! The orderly shutdown: refuse new calls, answer those in progress, hand leadership over, close
-//! the databases. Each step has its share of a bounded time.
+//! The orderly shutdown: refuse new calls, answer those in progress, hand leadership over, copy the
+//! end of the log, close the databases. Each step has its share of a bounded time.
 
 use std::{sync::Arc, time::Duration};
 
-use strongroom_node::{cluster::leadership, fatal::EXIT_CLEAN, seal::unseal};
+use strongroom_node::{cluster::leadership, fatal::EXIT_CLEAN, jobs::backup, seal::unseal};
 use strongroom_raft::RaftRole;
 use tokio::time::Instant;
 
@@ -32,6 +32,7 @@ pub(super) async fn run(node: Arc<Running>) {
     while node.calls.held().calls > 0 && Instant::now() < drained {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+    backup::copy_before_exit(&core, end.saturating_duration_since(Instant::now()) / 2).await;
     unseal::seal(&core);
     unseal::wiped(&core).await;
     node.peers_serving.cancel();

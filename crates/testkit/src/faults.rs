@@ -88,6 +88,41 @@ pub fn copy_folder(from: &Path, to: &Path) -> anyhow::Result<()> {
     run(Command::new("cp").arg("-a").arg(from.join(".")).arg(to))
 }
 
+/// Copies of the data directories of all nodes, as a backup of their virtual machines has them.
+pub struct DiskImages(tempfile::TempDir);
+
+impl DiskImages {
+    /// The nodes must not be running.
+    ///
+    /// # Errors
+    ///
+    /// If a directory can't be copied.
+    pub fn take(cluster: &crate::Cluster) -> anyhow::Result<Self> {
+        let folder = tempfile::tempdir()?;
+        for node in cluster.nodes() {
+            copy_folder(node.data_dir(), &folder.path().join(node.id.to_string()))?;
+        }
+        Ok(Self(folder))
+    }
+
+    /// Replaces the data of nodes that are not running: those of the same cluster, or of a copy.
+    ///
+    /// # Errors
+    ///
+    /// If a directory can't be replaced.
+    pub fn put_into(&self, cluster: &crate::Cluster) -> anyhow::Result<()> {
+        for node in cluster.nodes() {
+            // The directory itself can be a mount point.
+            for entry in fs::read_dir(node.data_dir()).into_iter().flatten() {
+                let path = entry?.path();
+                if path.is_dir() { fs::remove_dir_all(path)? } else { fs::remove_file(path)? }
+            }
+            copy_folder(&self.0.path().join(node.id.to_string()), node.data_dir())?;
+        }
+        Ok(())
+    }
+}
+
 /// A separate file system, mounted while this value lives. Needs root.
 pub struct Mount {
     path: PathBuf,

@@ -16,6 +16,7 @@
 //! Its shares, tokens and keys are public: they are test vectors, and protect no data.
 
 mod archive;
+pub mod branches;
 mod call;
 pub mod copied_log;
 mod import;

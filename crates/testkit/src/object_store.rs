@@ -4,7 +4,7 @@
 //! begin with their bucket.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher},
     net::{Ipv4Addr, SocketAddr},
@@ -15,7 +15,7 @@ use std::{
 use http_body_util::{BodyExt as _, Full};
 use hyper::{
     Method, Request, Response, StatusCode,
-    body::{Bytes, Incoming},
+    body::{Body as _, Bytes, Incoming},
     header::{AUTHORIZATION, CONTENT_RANGE, ETAG, IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED, RANGE},
     server::conn::http1,
     service::service_fn,
@@ -35,6 +35,10 @@ pub enum Mishap {
     LosesAnswer,
     /// It knows no conditional requests.
     Unconditional,
+    /// It ignores conditions, and replaces objects.
+    IgnoresConditions,
+    /// It responds to the next write with 409, as AWS does when two requests meet.
+    Conflicts,
     /// Somebody else takes the name of an upload just before it is completed.
     TakesName,
     /// It answers every request with 503.
@@ -56,6 +60,9 @@ struct Content {
     uploads: BTreeMap<String, BTreeMap<u32, Bytes>>,
     uploads_begun: u64,
     requests: u64,
+    sent_bytes: u64,
+    /// Objects that are listed, but can't be read.
+    cold: BTreeSet<String>,
     mishap: Option<Mishap>,
 }
 
@@ -128,6 +135,17 @@ impl ObjectStore {
         self.content.lock().requests
     }
 
+    /// Bytes in the bodies of its responses.
+    #[must_use]
+    pub fn sent_bytes(&self) -> u64 {
+        self.content.lock().sent_bytes
+    }
+
+    /// From now on, exactly these objects are in cold storage.
+    pub fn freeze(&self, names: impl IntoIterator<Item = String>) {
+        self.content.lock().cold = names.into_iter().collect();
+    }
+
     /// From now on, it does this wrong; `None`: nothing.
     pub fn misbehave(&self, mishap: Option<Mishap>) {
         self.content.lock().mishap = mishap;
@@ -157,8 +175,9 @@ async fn serve(listener: TcpListener, content: Arc<Mutex<Content>>) {
                 {
                     tokio::time::sleep(Duration::from_millis(25)).await;
                 }
-                let answer = answer(&mut content.lock(), &asked);
-                Ok::<_, Infallible>(answer.unwrap_or_else(refused))
+                let answer = answer(&mut content.lock(), &asked).unwrap_or_else(refused);
+                content.lock().sent_bytes += answer.size_hint().lower();
+                Ok::<_, Infallible>(answer)
             }
         });
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service));
@@ -187,7 +206,9 @@ struct Asked {
 
 impl Asked {
     fn may_replace(&self, content: &Content) -> bool {
-        !self.conditional || content.objects.get(&self.name).map(|it| tag(it)) == self.if_match
+        !self.conditional
+            || content.mishap == Some(Mishap::IgnoresConditions)
+            || content.objects.get(&self.name).map(|it| tag(it)) == self.if_match
     }
 
     fn new(parts: &hyper::http::request::Parts, body: Bytes) -> Self {
@@ -224,6 +245,10 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
     match (content.mishap, &asked.method, upload) {
         (Some(Mishap::Busy), ..) => return Err((StatusCode::SERVICE_UNAVAILABLE, "SlowDown")),
         (Some(Mishap::Unconditional), ..) if asked.conditional => return Err(NOT_IMPLEMENTED),
+        (Some(Mishap::Conflicts), &Method::PUT, _) => {
+            content.mishap = None;
+            return Err((StatusCode::CONFLICT, "ConditionalRequestConflict"));
+        }
         (Some(Mishap::Refuses), ..)
         | (Some(Mishap::KeepsObjects), &Method::DELETE, None)
         | (Some(Mishap::RefusesParts), &Method::PUT, Some(_)) => {
@@ -236,6 +261,10 @@ fn answer(content: &mut Content, asked: &Asked) -> Result<Answer, Refusal> {
     }
     match (&asked.method, upload) {
         (&Method::GET, _) if asked.query.contains_key("list-type") => Ok(list(content, asked)),
+        (&Method::GET, _) if asked.query.contains_key("versions") => Err(NOT_IMPLEMENTED),
+        (&Method::GET, _) if content.cold.contains(&asked.name) => {
+            Err((StatusCode::FORBIDDEN, "InvalidObjectState"))
+        }
         (&Method::GET | &Method::HEAD, _) => read(content, asked),
         (&Method::POST, None) if asked.query.contains_key("uploads") => {
             content.uploads_begun += 1;
@@ -322,7 +351,19 @@ fn list(content: &Content, asked: &Asked) -> Answer {
     let prefix = asked.query.get("prefix").cloned().unwrap_or_default();
     let prefix = format!("{}/{prefix}", asked.name);
     let objects = content.objects.iter().filter(|(name, _)| name.starts_with(&prefix));
+    let folders: BTreeSet<_> = objects
+        .clone()
+        .filter_map(|(name, _)| {
+            let slash = name[prefix.len()..].find(asked.query.get("delimiter")?)?;
+            Some(&name[asked.name.len() + 1..=prefix.len() + slash])
+        })
+        .collect();
+    let folders: String = folders
+        .iter()
+        .flat_map(|it| ["<CommonPrefixes><Prefix>", it, "</Prefix></CommonPrefixes>"])
+        .collect();
     let objects: String = objects
+        .filter(|(name, _)| folders.is_empty() || !name[prefix.len()..].contains('/'))
         .map(|(name, object)| {
             let key = &name[asked.name.len() + 1..];
             format!(
@@ -333,8 +374,9 @@ fn list(content: &Content, asked: &Asked) -> Answer {
             )
         })
         .collect();
-    let xml =
-        format!("<ListBucketResult><IsTruncated>false</IsTruncated>{objects}</ListBucketResult>");
+    let xml = format!(
+        "<ListBucketResult><IsTruncated>false</IsTruncated>{objects}{folders}</ListBucketResult>"
+    );
     Response::new(Full::from(xml))
 }
 

@@ -134,7 +134,7 @@ mod tests {
         let store =
             v1::ObjectStore { secret_access_key: "canary".to_owned(), ..Default::default() };
         let schedule = v1::BackupSchedule { object_store: Some(store), ..Default::default() };
-        let request = v1::SetBackupScheduleRequest { schedule: Some(schedule), back_up_now: false };
+        let request = v1::SetBackupScheduleRequest { schedule: Some(schedule), ..<_>::default() };
         let text = format!("{request:?}");
         assert!(text.contains("ObjectStore {") && !text.contains("canary"), "{text}");
     }

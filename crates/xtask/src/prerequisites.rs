@@ -104,6 +104,8 @@ pub(crate) enum Program {
     Rclone,
     Rsyslog,
     Sops,
+    /// Ceph with its gateway, and Garage.
+    Stores,
     /// age, `SoftHSM`, and a TPM in software.
     Unsealers,
 }
@@ -154,7 +156,10 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         ("systemd", more.contains(&Program::Unsealers) && lacks(&["systemd-creds"], &version)),
         ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
     ];
-    let missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();
+    let mut missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();
+    let of_stores = ["ceph-mon", "ceph-osd", "radosgw", "curl"].into_iter();
+    missing
+        .extend(of_stores.filter(|it| more.contains(&Program::Stores) && lacks(&[it], &version)));
     let mut results = Vec::new();
     if !missing.is_empty() {
         println!("==> some tests need more programs: {}", missing.join(", "));
@@ -165,6 +170,7 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         (Program::Helm, tools::HELM),
         (Program::Sops, tools::SOPS),
         (Program::Minio, tools::MINIO),
+        (Program::Stores, tools::GARAGE),
         (Program::Unsealers, tools::AGE),
         (Program::OpenTofu, tools::OPENTOFU),
     ];

@@ -39,6 +39,8 @@ pub(crate) const NODE_JS: Tool =
     Tool { program: "node", version: "20.0.0", source: Source::CondaForge(&["nodejs"]) };
 pub(crate) const MINIO: Tool =
     Tool { program: "minio", version: "2024.1", source: Source::CondaForge(&["minio-server"]) };
+pub(crate) const GARAGE: Tool =
+    Tool { program: "garage", version: "2.2.0", source: Source::CondaForge(&["garage"]) };
 pub(crate) const OPENTOFU: Tool = Tool {
     program: "tofu",
     version: "1.8.0",
@@ -159,7 +161,7 @@ pub(crate) fn folder() -> anyhow::Result<PathBuf> {
 /// Python of its own, which tests would take for the machine's.
 fn path(tool: &Tool) -> anyhow::Result<OsString> {
     let folder = folder()?;
-    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &OPENTOFU, &AGE, &HELM]
+    let own = [tool, &NEXTEST, &DENY, &SOPS, &NODE_JS, &MINIO, &GARAGE, &OPENTOFU, &AGE, &HELM]
         .map(|tool| folder.join(tool.program).join("bin"));
     let inherited = env::var_os("PATH").unwrap_or_default();
     let own = own.into_iter().filter(|folder| folder.is_dir());

@@ -48,7 +48,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         [commit] => commit.to_str().filter(|it| !it.starts_with('-')).context(USAGE)?,
         _ => bail!(USAGE),
     };
-    let long = long::named(long::UPGRADE).into_iter().collect();
+    let long = vec![&long::ROLLING_UPGRADE];
     Selection { long, earlier: Some(commit), ..Selection::default() }.run()
 }
 

@@ -104,6 +104,9 @@ impl Plan {
             | Fault::LoseWrites
             | Fault::RotateBarrier
             | Fault::LostAnswers
+            | Fault::RollBackAll
+            | Fault::CopyRuns
+            | Fault::UnreadableFiles
             | Fault::SiteLost => Target::All,
             Fault::TransferLeader => Target::Leader,
             _ if random.random() => Target::Leader,

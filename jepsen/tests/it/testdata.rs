@@ -11,8 +11,9 @@ use std::{
 
 use strongroom_jepsen::{
     checkers::{
-        Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms, Versions,
+        Audit, Backup, Branches, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness,
+        Members, Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms,
+        Versions,
     },
     history::{read_edn, read_json_lines, write_edn, write_json_lines},
     verdict::Checker,
@@ -124,6 +125,14 @@ fn checkers() -> Vec<(&'static str, Box<dyn Checker>, Vec<&'static str>)> {
                 "a removed node never uses a key again",
                 "after healing, the members are those that were asked for",
                 "no node id is a member twice",
+            ],
+        ),
+        (
+            "branches",
+            Box::new(Branches),
+            vec![
+                "every ciphertext that a caller got decrypts after the restore of some listed branch",
+                "no restore gives up in silence a key version that the place has",
             ],
         ),
         (

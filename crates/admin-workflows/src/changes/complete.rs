@@ -413,7 +413,9 @@ async fn of_cluster<C: Calls>(
                 keep_log_hours: text("keep_log_hours").parse().ok(),
             };
             let schedule = (!back_up_now).then_some(schedule);
-            calls.call(SetBackupScheduleRequest { schedule, back_up_now }).await?;
+            calls
+                .call(SetBackupScheduleRequest { schedule, back_up_now, ..<_>::default() })
+                .await?;
         }
         other => return Err(C::refusal(format!("this program can't complete {other}"))),
     }

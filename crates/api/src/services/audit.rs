@@ -226,8 +226,9 @@ impl AuditService {
         request: Request<v1::SetAuditArchiveRequest>,
     ) -> Result<Response<v1::SetAuditArchiveResponse>, Status> {
         let caller = Caller::of(&request)?;
-        settings::set_archive(&self.core, &caller, request.into_inner().archive).await?;
-        Ok(Response::new(v1::SetAuditArchiveResponse {}))
+        let problem =
+            settings::set_archive(&self.core, &caller, request.into_inner().archive).await?;
+        Ok(Response::new(v1::SetAuditArchiveResponse { problem: problem.unwrap_or_default() }))
     }
 
     async fn create_audit_feed(

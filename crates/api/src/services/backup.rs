@@ -14,13 +14,13 @@ use tonic::{Request, Response, Status};
 
 use strongroom_node::{
     commit::{
-        attempt::{Effect, commit, read, require_right},
+        attempt::{Effect, commit, read},
         caller::Caller,
         errors,
     },
     core::Core,
     jobs::backup,
-    seal::unseal,
+    seal::{key_restore, unseal},
 };
 
 /// Service `strongroom.v1.Backup`.
@@ -78,6 +78,16 @@ impl BackupService {
     }
 }
 
+/// The caller of a restore.
+fn operator(caller: Caller) -> Result<Caller, Status> {
+    if caller.operator().is_none() {
+        return Err(errors::denied(
+            "a restore needs an operator's certificate of the cluster's CA",
+        ));
+    }
+    Ok(caller)
+}
+
 serve!(BackupService: backup_server::Backup {
     type CreateBackupStream = ReceiverStream<Result<v1::CreateBackupResponse, Status>>;
 
@@ -119,12 +129,25 @@ impl BackupService {
         &self,
         request: Request<v1::RestoreBackupRequest>,
     ) -> Result<Response<v1::RestoreBackupResponse>, Status> {
-        let caller = Caller::of(&request)?;
-        if caller.operator().is_none() {
-            let message = "a restore needs an operator's certificate of the cluster's CA";
-            return Err(errors::denied(message));
-        }
+        let caller = operator(Caller::of(&request)?)?;
         backup::restore(&self.core, &caller, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn prepare_key_restore(
+        &self,
+        request: Request<v1::PrepareKeyRestoreRequest>,
+    ) -> Result<Response<v1::PrepareKeyRestoreResponse>, Status> {
+        operator(Caller::of(&request)?)?;
+        key_restore::prepare(&self.core).map(Response::new)
+    }
+
+    async fn begin_key_restore(
+        &self,
+        request: Request<v1::BeginKeyRestoreRequest>,
+    ) -> Result<Response<v1::BeginKeyRestoreResponse>, Status> {
+        key_restore::begin(&self.core, &operator(Caller::of(&request)?)?, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn set_backup_schedule(
@@ -133,33 +156,35 @@ impl BackupService {
     ) -> Result<Response<v1::SetBackupScheduleResponse>, Status> {
         let caller = Caller::of(&request)?;
         let request = request.into_inner();
+        let core = &self.core;
+        let given = [
+            ("schedule", request.schedule.is_some()),
+            ("update", request.update.is_some()),
+            ("back_up_now", request.back_up_now),
+            ("acknowledge_fork", request.acknowledge_fork),
+        ];
+        if let Some((second, _)) = given.into_iter().filter(|(_, is_given)| *is_given).nth(1) {
+            return Err(errors::invalid_argument(
+                second,
+                "can't be given with a schedule, or with another field",
+            ));
+        }
         if request.back_up_now {
-            if request.schedule.is_some() {
-                return Err(errors::invalid_argument(
-                    "back_up_now",
-                    "can't be given with a schedule",
-                ));
-            }
-            strongroom_node::cluster::versions::require_retention(&self.core.replica)?;
-            commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {
-                model::back_up_now(basis, by)
+            strongroom_node::cluster::versions::require_retention(&core.replica)?;
+            commit(core, &caller, Effect::Schedule, |basis, by, _| model::back_up_now(basis, by))
+                .await?;
+        } else if request.acknowledge_fork {
+            commit(core, &caller, Effect::Change, |basis, by, _| {
+                model::acknowledge_fork(basis, by)
             })
             .await?;
-            return Ok(Response::new(v1::SetBackupScheduleResponse {}));
+        } else {
+            let wanted = schedule::Wanted::of(request)?;
+            wanted.require_place(core, &caller).await?;
+            self.require_version()?;
+            return wanted.set(core, &caller).await.map(Response::new);
         }
-        let wanted = schedule::wanted(request)?;
-        // Nobody learns by this what the configuration allows.
-        require_right(&self.core, &caller, Operation::SetBackupSchedule).await?;
-        schedule::require_place(&self.core, &wanted)?;
-        self.require_version()?;
-        if wanted.log.continuous == Some(true) {
-            strongroom_node::cluster::versions::require_continuous_backup(&self.core.replica)?;
-        }
-        commit(&self.core, &caller, Effect::Schedule, |basis, by, _| {
-            model::set_backup_schedule(basis, by, &wanted)
-        })
-        .await?;
-        Ok(Response::new(v1::SetBackupScheduleResponse {}))
+        Ok(Response::new(v1::SetBackupScheduleResponse::default()))
     }
 
     async fn get_backup_schedule(
@@ -170,6 +195,11 @@ impl BackupService {
         let view = read(&self.core, &caller, operation, None, model::view_backup_schedule);
         let scheduled = view.await?;
         let mut shown = schedule::shown(scheduled.as_ref(), backup::rekeyed(&self.core));
+        if let Some((scheduled, drill)) = scheduled.as_ref().zip(request.get_ref().drill.as_ref()) {
+            let problem = backup::drill_problem(&self.core, scheduled, drill);
+            shown.drill_problem =
+                Some(problem.map_err(|error| errors::internal(&*error))?.unwrap_or_default());
+        }
         if let Some(scheduled) = scheduled.filter(|_| request.get_ref().list_backups) {
             match backup::stored(&self.core, scheduled).await {
                 Ok(stored) => shown.stored = stored,

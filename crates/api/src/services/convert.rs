@@ -125,6 +125,7 @@ pub(super) fn key_metadata(view: &KeyView) -> v1::KeyMetadata {
     v1::KeyMetadata {
         multi_region: regions.is_some(),
         multi_region_configuration: regions,
+        restoration: view.restoration.as_deref().map(restoration),
         key_id: view.id.to_string(),
         arn: view.arn.clone(),
         account_id: view.account.to_string(),
@@ -149,6 +150,20 @@ pub(super) fn key_metadata(view: &KeyView) -> v1::KeyMetadata {
             _ => v1::ExpirationModel::Unspecified.into(),
         },
         valid_to_ms: view.valid_to.map_or(0, |end| end.0),
+    }
+}
+
+pub(super) fn restoration(restoration: &model::Restoration) -> v1::KeyRestoration {
+    let added = restoration.added.iter().map(|added| v1::AddedKeyVersion {
+        version: added.version.0,
+        key_material_id: added.material.to_string(),
+        valid_to_ms: added.valid_to.map_or(0, |end| end.0),
+    });
+    v1::KeyRestoration {
+        source: restoration.source.clone(),
+        restored_ms: restoration.restored.0,
+        verified: restoration.verified,
+        added_versions: added.collect(),
     }
 }
 

@@ -190,6 +190,7 @@ fn shown(ObjectView { object, user, state }: ObjectView) -> v1::KmipObject {
         state: state.name().to_owned(),
         disabled: object.disabled,
         withdrawn: object.withdrawal.is_some(),
+        restoration: object.restoration.as_deref().map(super::convert::restoration),
         created_ms: object.content.created().unsigned_abs() * 1000,
         deletion_ms: object.deletion.map_or(0, |deletion| deletion.date.0),
     }

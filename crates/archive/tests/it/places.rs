@@ -19,6 +19,9 @@ type Damaged<'a> = (&'a str, &'a [u8], fn(&Damage) -> bool);
 /// A backup with one file of this length.
 fn backup(length: usize) -> Vec<u8> {
     let header = Header {
+        forks: Vec::new(),
+        restored_from: None,
+        unerased: None,
         cluster: "c".to_owned(),
         history: "h".to_owned(),
         account: "000000000000".to_owned(),
@@ -119,8 +122,8 @@ async fn a_complete_backup_is_there_under_its_name_and_is_never_replaced() {
         assert_eq!(summary.bytes, first.len() as u64);
         let refused = put(&archive, &second).await;
         assert!(matches!(refused, Err(PutError::Archive(ArchiveError::Exists { .. }))));
-        let entry = Entry { name: NAME.to_owned(), bytes: first.len() as u64 };
-        assert_eq!(archive.entries().await.unwrap(), std::slice::from_ref(&entry));
+        let [entry] = archive.entries().await.unwrap().try_into().unwrap();
+        assert_eq!((&*entry.name, entry.bytes), (NAME, first.len() as u64));
         assert!(archive.verify(NAME, |_| ()).await.unwrap().is_same(&summary));
         let head = archive.head(&entry).await.unwrap();
         assert!(matches!(head, Head::Backup { signed: true, header } if header.index == 9));
@@ -188,7 +191,7 @@ async fn files_that_are_no_backups_are_told_from_damaged_ones() {
     ];
     for (name, bytes, expected) in files {
         std::fs::write(folder.path().join(name), bytes).unwrap();
-        let entry = Entry { name: name.to_owned(), bytes: bytes.len() as u64 };
+        let entry = Entry { fingerprint: 0, name: name.to_owned(), bytes: bytes.len() as u64 };
         let Head::Unusable(damage) = archive.head(&entry).await.unwrap() else {
             panic!("{name} is taken for a backup");
         };

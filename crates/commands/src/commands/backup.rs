@@ -1,17 +1,24 @@
 //! `strongroom backup`.
 
+mod branches;
 mod catalog;
 mod create;
-pub mod drill;
+pub(super) mod drill;
+mod ends;
+pub(super) mod key_restore;
 mod list;
+pub mod local;
 pub(super) mod place;
 mod preview;
+pub(super) mod remove_branch;
 mod replay;
 mod restore;
 pub(crate) mod schedule;
+mod tree;
 mod upload;
 mod verify;
 mod verify_place;
+mod writers;
 
 use clap::Subcommand;
 use serde::Serialize;
@@ -36,6 +43,10 @@ pub(crate) enum BackupCommand {
     /// Have the cluster create backups automatically
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
+    /// End the alert that the backups have forked; deletes nothing
+    AcknowledgeFork,
+    /// Delete a dead branch, after showing the key versions that only it has; needs no cluster
+    RemoveBranch(remove_branch::RemoveArgs),
 }
 
 pub(crate) async fn run(
@@ -45,7 +56,10 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         BackupCommand::Create(args) => create::create(&args, &session, environment).await?,
-        BackupCommand::Verify(_) | BackupCommand::Drill(_) => unreachable!("it needs no session"),
+        BackupCommand::Verify(_) | BackupCommand::Drill(_) | BackupCommand::RemoveBranch(_) => {
+            unreachable!("it needs no session")
+        }
+        BackupCommand::AcknowledgeFork => schedule::acknowledge_fork(&session).await?,
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => restore::restore(&args, &session, environment).await?,
         BackupCommand::Schedule(command) => schedule::run(&command, &session, environment).await?,
@@ -111,5 +125,8 @@ fn show_tried(
     output.say(format!("audit records:  {audit_size}"))?;
     output.say(format!("bytes:          {bytes}"))?;
     output.say(format!("signed:         {signature}"))?;
+    if let Some(unerased) = &shown.header.unerased {
+        output.say(crate::output::printable(&format!("deleted keys:   {unerased}")))?;
+    }
     if shares_open_it { output.say("shares:         the given ones open it") } else { Ok(()) }
 }

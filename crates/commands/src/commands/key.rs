@@ -96,6 +96,8 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
     },
+    /// Bring one key or KMIP object back from a backup; holders of shares must agree
+    Restore(super::backup::key_restore::RestoreArgs),
     #[command(flatten)]
     Life(LifeCommand),
     #[command(flatten)]
@@ -223,6 +225,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: Session) -> anyhow::Re
             waiting(*output, "disabling the key", call).await?;
             done(*output, &key_id, "Disabled")?;
         }
+        KeyCommand::Restore(_) => unreachable!("it needs the code of a server"),
         KeyCommand::Life(command) => life::run(command, &session).await?,
         KeyCommand::Import(command) => import::run(command, &session).await?,
         KeyCommand::Regions(command) => regions::run(command, &session).await?,
@@ -380,7 +383,8 @@ fn show(output: Output, key: &proto::KeyMetadata, names: &Names) -> anyhow::Resu
     }
     let plain = |text: &str| output.cell(text, Tone::Plain);
     let state = output.cell(names::key_state(key.key_state), names::key_state_tone(key.key_state));
-    let lines = names.lines();
+    let mut lines = names.lines();
+    lines.extend(key.restoration.iter().flat_map(restoration_lines));
     let facts = [
         ("key id", plain(&key.key_id)),
         ("arn", plain(&key.arn)),
@@ -410,6 +414,28 @@ fn show(output: Output, key: &proto::KeyMetadata, names: &Names) -> anyhow::Resu
     output.show(
         &output.facts(facts.into_iter().chain(deletion).chain(end).chain(regions).chain(names)),
     )
+}
+
+fn restoration_lines(restoration: &proto::KeyRestoration) -> Vec<(&'static str, String)> {
+    let trust = match restoration.verified {
+        true => "yes: the material was this cluster's own",
+        false => "no: whoever made the backup may know the material",
+    };
+    let mut lines = vec![
+        ("restored", format!("{} from {}", time_text(restoration.restored_ms), restoration.source)),
+        ("verified", trust.to_owned()),
+    ];
+    for added in &restoration.added_versions {
+        let end = match added.valid_to_ms {
+            0 => String::new(),
+            ms => format!(", until {}", time_text(ms)),
+        };
+        lines.push((
+            "only decrypts",
+            format!("version {}, material {}{end}", added.version, added.key_material_id),
+        ));
+    }
+    lines
 }
 
 /// Who manages a key, in words.

@@ -138,7 +138,7 @@ fn show(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {
             json!({
                 "object_id": it.object_id, "user": it.user, "names": it.names, "kind": it.kind, "state": it.state,
                 "disabled": it.disabled, "created_ms": it.created_ms, "deletion_ms": it.deletion_ms,
-                "withdrawn": it.withdrawn,
+                "withdrawn": it.withdrawn, "restoration": it.restoration.as_ref().map(crate::views::restoration),
             })
         };
         return output.json(&json!({ "objects": Vec::from_iter(objects.iter().map(view)) }));
@@ -154,6 +154,10 @@ fn show(output: Output, objects: &[KmipObject]) -> anyhow::Result<()> {
             time_text(it.created_ms),
         ];
         table.add_row(cells.map(|text| output.cell(text, Tone::Plain)));
+        if let Some(restoration) = &it.restoration {
+            let trust = if restoration.verified { "verified" } else { "not verified" };
+            eprintln!("note: {} was restored from {} ({trust})", it.object_id, restoration.source);
+        }
     }
     output.show(&table)
 }

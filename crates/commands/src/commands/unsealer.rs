@@ -80,7 +80,7 @@ Example:
 
 #[derive(Args)]
 #[command(after_help = "\
-Ask the operator who began it for the id, in person or by phone. It is the digest of all that gets the root key. The
+Ask the operator who began it for the id, in person or by phone. It is the digest of all that a share agrees to. The
 command shows that, then asks for the share.")]
 pub(crate) struct ShareArgs {
     /// Id that the operator's command printed
@@ -176,7 +176,7 @@ async fn begin(
     )
 }
 
-async fn share(session: &Session, args: &ShareArgs, next: &str) -> anyhow::Result<u8> {
+pub(super) async fn share(session: &Session, args: &ShareArgs, next: &str) -> anyhow::Result<u8> {
     let node = &session.client.nodes()[0];
     for share in args.consent.shares(node, (&args.id, false), &args.files).await? {
         let entered = node.submit_handover_share(SubmitHandoverShareRequest {

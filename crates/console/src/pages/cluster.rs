@@ -70,7 +70,7 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
         backups: if_allowed(
             api,
             frame.may(Operation::GetBackupSchedule),
-            GetBackupScheduleRequest { list_backups: true },
+            GetBackupScheduleRequest { list_backups: true, drill: None },
         )
         .await,
         authority: if_allowed(
@@ -130,17 +130,25 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
     match form.text("action") {
         "schedule-backups" => {
             let done = async {
-                let request = SetBackupScheduleRequest {
-                    schedule: Some(schedule(&form)?),
-                    back_up_now: false,
-                };
+                let request =
+                    SetBackupScheduleRequest { schedule: Some(schedule(&form)?), ..<_>::default() };
                 Ok::<_, Problem>(api.ask(request).await?)
             };
-            visitor.report(done.await, "The schedule is set. A backup that is due begins now.");
+            match done.await {
+                Ok(set) if !set.problem.is_empty() => {
+                    visitor.warn(format!(
+                        "The schedule is set, but its destination does not work: {}",
+                        set.problem
+                    ));
+                }
+                done => drop(
+                    visitor.report(done, "The schedule is set. A backup that is due begins now."),
+                ),
+            }
         }
         "back-up" => {
             let done =
-                api.ask(SetBackupScheduleRequest { schedule: None, back_up_now: true }).await;
+                api.ask(SetBackupScheduleRequest { back_up_now: true, ..<_>::default() }).await;
             visitor.report(done, "A backup begins within seconds. Reload the page to see it.");
         }
         "remove-schedule" => {

@@ -13,7 +13,7 @@ use strongroom_store_proto::{
 };
 
 use crate::{
-    cluster::{Cluster, RecordError},
+    cluster::{Cluster, RecordError, backup_branches::Branches},
     decision::{Basis, Reading, Writing},
     rows::{field, read::ReadError, tables::RowTable},
 };
@@ -78,6 +78,14 @@ pub struct BackupProgress {
     pub released: LogIndex,
     /// Whether copying fails.
     pub failing: bool,
+    /// The last entry of the newest backup that somebody created by hand, or that was restored.
+    pub(super) saved_by_hand: LogIndex,
+    /// Whether the leader can't list the place.
+    pub unreachable: bool,
+    /// The branch that this cluster writes to, and the others.
+    pub branches: Branches,
+    /// Whether every member can read the three fields above. Not stored.
+    pub can_branch: bool,
 }
 
 impl BackupProgress {
@@ -102,15 +110,41 @@ impl BackupProgress {
     /// Whether the backup that a restore begins with was found to be missing or damaged.
     #[must_use]
     pub fn has_lost_its_base(&self) -> bool {
-        self.copies()
-            && self.extra_backup == Some(ExtraBackup::Gap)
-            && self.restorable < self.base.index
+        self.has_gap() && self.restorable < self.base.index
+    }
+
+    /// Whether a new branch has no backup yet. Its log waits: alone, it would be an end that nobody
+    /// can restore.
+    #[must_use]
+    pub fn branch_awaits_backup(&self) -> bool {
+        !self.branches.forks.is_empty() && self.base.name.is_empty()
+    }
+
+    /// Whether the next restore lacks a file, until the next backup.
+    #[must_use]
+    pub fn has_gap(&self) -> bool {
+        self.is_in_force && self.extra_backup == Some(ExtraBackup::Gap)
+    }
+
+    /// The last entry that a restore from the present place reaches, as far as the leader has seen.
+    #[must_use]
+    pub fn in_place(&self) -> LogIndex {
+        if self.unreachable || self.has_lost_its_base() {
+            return LogIndex(0);
+        }
+        if self.copies() { self.base.index.max(self.restorable) } else { self.base.index }
     }
 
     /// The last entry that survives the loss of all nodes; zero if no backup is known.
     #[must_use]
     pub fn stored(&self) -> LogIndex {
-        self.saved.max(self.restorable)
+        self.saved_by_hand.max(self.in_place())
+    }
+
+    /// The journal of new material has nothing up to this entry.
+    #[must_use]
+    pub fn forgotten(&self) -> LogIndex {
+        self.saved
     }
 
     /// Reads it without relying on it.
@@ -165,6 +199,9 @@ impl BackupProgress {
             failing: self.failing,
             extra_backup: self.extra_backup.map_or(0, |cause| cause as u32),
             forget_through: forget_through.0,
+            saved_by_hand: self.can_branch.then_some(self.saved_by_hand.0),
+            unreachable: self.can_branch && self.unreachable,
+            branches: self.branches.encode(),
         })
     }
 
@@ -192,6 +229,8 @@ impl BackupProgress {
         };
         // What a restore brought back came from a backup.
         let restored = cluster.earlier.last().map_or(0, |earlier| earlier.last_revision.0);
+        // Earlier versions had one number for all backups.
+        let beyond_schedule = if record.saved > record.base_index { record.saved } else { 0 };
 
         Ok(Self {
             options: LogOptions {
@@ -214,6 +253,10 @@ impl BackupProgress {
             restorable: LogIndex(record.restorable),
             released: LogIndex(record.released),
             failing: record.failing,
+            saved_by_hand: LogIndex(record.saved_by_hand.unwrap_or(beyond_schedule).max(restored)),
+            unreachable: record.unreachable && history == Some(cluster.history),
+            branches: Branches::decode(record.branches, cluster.history),
+            can_branch: cluster.version >= Cluster::VERSION_WITH_BRANCHES,
         })
     }
 }

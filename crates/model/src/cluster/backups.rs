@@ -15,6 +15,7 @@ use crate::{
     cluster::{
         Cluster,
         backup_progress::{BackupProgress, BaseBackup, LogOptions},
+        backup_settings::ScheduleChange,
         log_copy::LogChange,
     },
     decision::{Approval, Basis, Decided, Decision, Reading, Viewed},
@@ -64,10 +65,18 @@ pub fn set_backup_schedule(
     basis: &Basis<'_>,
     caller: &Authenticated,
     request: &SetBackupSchedule,
-) -> Result<Decided<()>, ReadError> {
+) -> Result<Decided<ScheduleChange>, ReadError> {
+    decide_schedule(Reading::by(basis, caller), caller, request)
+}
+
+pub(super) fn decide_schedule(
+    mut reading: Reading<'_>,
+    caller: &Authenticated,
+    request: &SetBackupSchedule,
+) -> Result<Decided<ScheduleChange>, ReadError> {
+    let basis = reading.basis;
     let operation = Operation::SetBackupSchedule;
     let event = EventDraft::by(caller, operation).parameter(DESTINATION, &request.destination);
-    let mut reading = Reading::by(basis, caller);
     if let Err(refusal) = permit_call(&mut reading, caller, operation)? {
         return Ok(reading.refuse(event, refusal));
     }
@@ -80,7 +89,7 @@ pub fn set_backup_schedule(
     let values = options.described(options_before);
     let event = values.iter().fold(event, |event, (name, value)| event.parameter(*name, value));
 
-    let schedule = BackupSchedule {
+    let new_schedule = || BackupSchedule {
         every_hours: request.every_hours,
         keep: request.keep,
         destination: request.destination.clone(),
@@ -88,7 +97,14 @@ pub fn set_backup_schedule(
         set: basis.cluster_time,
         history: basis.cluster.history,
     };
+    let schedule = new_schedule();
     let earlier = reading.find::<BackupSchedule>(RowId::only())?;
+    let change = ScheduleChange {
+        before: earlier.clone(),
+        after: new_schedule(),
+        options_before,
+        options_after: options,
+    };
     let runs = reading.find::<BackupRuns>(RowId::only())?;
     // After a restore, the newest backups there may be another cluster's.
     let continues = earlier.as_ref().is_some_and(|earlier| {
@@ -96,10 +112,11 @@ pub fn set_backup_schedule(
     });
     let runs = runs.as_deref().cloned().unwrap_or_default();
     let runs = if continues {
-        let not_deleted = if schedule.keep.is_some() { runs.not_deleted } else { String::new() };
-        BackupRuns { last: runs.last, saved: runs.saved, not_deleted, ..BackupRuns::default() }
+        let not_deleted =
+            if schedule.keep.is_some() { runs.not_deleted.clone() } else { String::new() };
+        BackupRuns { not_deleted, ..runs.without_failures() }
     } else {
-        BackupRuns { saved: runs.saved, ..BackupRuns::default() }
+        BackupRuns { saved: runs.saved, fork: runs.fork, ..BackupRuns::default() }
     };
     let request = described(basis, &schedule);
     let only_keeps_more = earlier.is_some_and(|earlier| {
@@ -119,7 +136,7 @@ pub fn set_backup_schedule(
     }
     writing.put(RowId::only(), schedule);
     writing.put(RowId::only(), runs);
-    Ok(writing.allow(event, ()))
+    Ok(writing.allow(event, change))
 }
 
 /// Makes the next scheduled backup due at once. If it pushes an old one out, that needs a second person.
@@ -248,7 +265,8 @@ impl ScheduledBackups {
     /// that grows. `None` while the schedule rests.
     #[must_use]
     pub fn next_attempt(&self, rekeyed: Option<SealEpoch>) -> Option<UnixMillis> {
-        let is_urgent = self.progress.copies() && self.progress.extra_backup.is_some();
+        let is_urgent = self.progress.has_gap()
+            || (self.progress.copies() && self.progress.extra_backup.is_some());
         let due = if is_urgent { self.schedule.set } else { self.due(rekeyed) };
         if self.rests || self.runs.failures == 0 {
             return Some(due).filter(|_| !self.rests);
@@ -297,7 +315,11 @@ pub enum BackupRun {
         backup: LastBackup,
         /// Log index up to which it has everything.
         index: LogIndex,
-        /// Whether only the copied log needed it. It does not move the schedule then.
+        /// The branch in its header.
+        branch: String,
+        /// The deleted material that it may still have; empty: none.
+        unerased: String,
+        /// Whether only a gap or the copied log needed it. It does not move the schedule then.
         is_extra: bool,
         /// Number of older backups that were deleted.
         deleted: u64,
@@ -330,21 +352,31 @@ pub fn record_backup_run(
     let schedule = reading.find::<BackupSchedule>(RowId::only())?;
     let runs = reading.find::<BackupRuns>(RowId::only())?;
     let before = runs.as_deref().cloned().unwrap_or_default();
+    let progress = BackupProgress::read(&mut reading)?;
     let (runs, event) = match run {
-        BackupRun::Good { backup, index, is_extra, deleted, not_deleted } => {
+        BackupRun::Good { backup, index, is_extra, deleted, not_deleted, unerased, .. } => {
             let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
             let event = event.parameter(BACKUP, &backup.name);
             // Older programs know neither the further fields nor the reason.
             let is_known = basis.cluster.version >= Cluster::VERSION_WITH_WARNINGS;
             let seal_epoch = backup.seal_epoch.filter(|_| is_known);
-            let last = Some(LastBackup { seal_epoch, ..backup.clone() });
+            let new = LastBackup { seal_epoch, ..backup.clone() };
+            let replaces_last = progress.as_ref().is_some_and(|it| it.in_place() == LogIndex(0));
+            let last = match before.last.clone() {
+                // It stands in for a lost backup, whose time still decides when the next is due.
+                Some(lost) if *is_extra && replaces_last => {
+                    Some(LastBackup { began: lost.began, ..new })
+                }
+                last if *is_extra => last,
+                _ => Some(new),
+            };
+            let can_branch = basis.cluster.version >= Cluster::VERSION_WITH_BRANCHES;
             let runs = BackupRuns {
-                last: if *is_extra { before.last } else { last },
-                log_problem: before.log_problem,
+                last,
                 saved: before.saved.max(seal_epoch),
-                rotated: before.rotated,
                 not_deleted: if is_known { shortened(not_deleted) } else { String::new() },
-                ..BackupRuns::default()
+                unerased: if can_branch { shortened(unerased) } else { String::new() },
+                ..before.without_failures()
             };
             if runs.not_deleted.is_empty() {
                 (runs, event)
@@ -358,13 +390,13 @@ pub fn record_backup_run(
             (runs, event.refused_for(Reason::BackupFailed))
         }
     };
-    let progress = BackupProgress::read(&mut reading)?;
     let mut writing = reading.settle();
     if schedule.is_some_and(|schedule| schedule.set == set) {
         writing.put(RowId::only(), runs);
-        if let BackupRun::Good { backup, index, .. } = run
+        if let BackupRun::Good { backup, index, branch, .. } = run
             // A former leader can finish an older backup late.
             && let Some(progress) = progress.filter(|progress| progress.base.index <= *index)
+            && progress.branches.own() == *branch
         {
             let base = BaseBackup { index: *index, name: backup.name.clone(), bytes: backup.bytes };
             BackupProgress { base, ..progress }.write(&mut writing);

@@ -4,6 +4,7 @@ use strongroom_audit::{Operation, Reason};
 use strongroom_base::{HistoryId, LogIndex, NodeId};
 
 use super::{
+    backup_branches::FoundFork,
     backup_progress::{BackupProgress, BaseBackup, ExtraBackup, LogOptions},
     backups::shortened,
 };
@@ -11,7 +12,7 @@ use crate::{
     decision::{Basis, Decision, Reading, Writing},
     errors::{Problem, Refusal},
     events::{EventDraft, facts},
-    rows::{BackupRuns, read::ReadError, tables::RowId},
+    rows::{BackupRuns, BackupSchedule, read::ReadError, tables::RowId},
 };
 
 /// The options in a request. One that is left out stays as it is.
@@ -87,14 +88,69 @@ impl BackupProgress {
             // What exists may be in use.
             self.released = now;
         }
-        if !(self.copies() && options.continuous && is_same_place) {
-            self.log_start = now;
-            self.copied = now;
-            self.base = BaseBackup::default();
-            self.require_backup(ExtraBackup::First, now);
+        if !is_same_place {
+            self.start_over(ExtraBackup::First, now);
+        } else if options.continuous && !self.copies() {
+            let base = if self.has_lost_its_base() { <_>::default() } else { self.base.clone() };
+            self.start_over(ExtraBackup::First, now);
+            self.base = base;
         }
-        Self { options, history: Some(history), is_in_force: true, failing: false, ..self }
-            .write(writing);
+        self.failing = false;
+        self.unreachable = false;
+        Self { options, history: Some(history), is_in_force: true, ..self }.write(writing);
+    }
+
+    /// Relies on no file that was written before the entry `now`.
+    fn start_over(&mut self, cause: ExtraBackup, now: LogIndex) {
+        self.log_start = now;
+        self.copied = now;
+        self.restorable = LogIndex(0);
+        self.base = BaseBackup::default();
+        self.require_backup(cause, now);
+    }
+
+    /// Takes a step that began from the progress `seen`; false if it is outdated.
+    fn take(&mut self, step: &LogStep, seen: &Self, now: LogIndex) -> bool {
+        let is_same_copy = self.copies() && self.copied == seen.copied;
+        let is_same_base = self.base == seen.base;
+        match step {
+            LogStep::Copied(last) if is_same_copy => {
+                self.copied = *last;
+                self.failing = false;
+            }
+            LogStep::Failed(_) if is_same_copy => self.failing = true,
+            LogStep::Purged if is_same_copy => {
+                self.log_start = now;
+                self.copied = now;
+                self.require_backup(ExtraBackup::Gap, now);
+            }
+            LogStep::Gap { reached, .. }
+                if is_same_base && (!self.has_gap() || *reached < self.restorable) =>
+            {
+                self.restorable = *reached;
+                self.unreachable = false;
+                self.require_backup(ExtraBackup::Gap, now);
+            }
+            LogStep::Long if is_same_base && self.extra_backup.is_none() => {
+                self.require_backup(ExtraBackup::LongLog, now);
+            }
+            LogStep::Unreachable(_) if self.can_branch && !self.unreachable => {
+                self.unreachable = true
+            }
+            LogStep::Seen(base) if is_same_base => {
+                self.unreachable = false;
+                self.base = base.clone();
+            }
+            LogStep::Fork(found) if self.can_branch && self.branches == seen.branches => {
+                self.branches.add(found);
+                if found.new_branch.is_some() {
+                    self.failing = false;
+                    self.start_over(ExtraBackup::Gap, now);
+                }
+            }
+            _ => return false,
+        }
+        true
     }
 
     /// Makes a backup due that has an entry after `index`.
@@ -122,6 +178,27 @@ pub enum LogStep {
     },
     /// A replay would take much longer than the restore of a backup.
     Long,
+    /// Why the place can't be listed.
+    Unreachable(String),
+    /// The place can be listed, and has this backup.
+    Seen(BaseBackup),
+    /// Another cluster with the same identity has written to the place.
+    Fork(FoundFork),
+}
+
+impl LogStep {
+    /// Describes a step that is bad news.
+    #[must_use]
+    pub fn problem(&self) -> Option<&str> {
+        match self {
+            Self::Failed(problem) | Self::Gap { problem, .. } | Self::Unreachable(problem) => {
+                Some(problem)
+            }
+            Self::Fork(found) => Some(&found.problem),
+            Self::Purged => Some("the leader no longer has entries that were not copied"),
+            Self::Copied(_) | Self::Long | Self::Seen(_) => None,
+        }
+    }
 }
 
 /// Records a step that `node` took from the progress `seen`; `None` if that is outdated.
@@ -138,53 +215,35 @@ pub fn record_log_step(
     step: &LogStep,
 ) -> Result<Option<Decision>, ReadError> {
     let mut reading = Reading::by_itself(basis);
-    let Some(mut progress) = BackupProgress::read(&mut reading)?.filter(|present| {
-        present.copies() && (present.log_start, present.copied) == (seen.log_start, seen.copied)
-    }) else {
+    let history = basis.cluster.history;
+    let schedule = reading.find::<BackupSchedule>(RowId::only())?;
+    let is_scheduled = schedule.is_some_and(|schedule| schedule.history == history);
+    let Some(progress) = BackupProgress::read(&mut reading)?
+        .filter(|present| is_scheduled && present.log_start == seen.log_start)
+    else {
         return Ok(None);
     };
+    // A schedule from before cluster version 15 has left no history in this record.
+    let mut progress = BackupProgress { history: Some(history), is_in_force: true, ..progress };
     let runs = reading.find::<BackupRuns>(RowId::only())?.as_deref().cloned().unwrap_or_default();
     let mut writing = reading.settle();
-    let now = writing.decided_at();
-    let was_failing = progress.failing;
-    let is_same_chain = progress.has_chain() && progress.base == seen.base;
-
-    let problem = match step {
-        LogStep::Copied(last) => {
-            progress.copied = *last;
-            progress.failing = false;
-            None
-        }
-        LogStep::Failed(problem) => {
-            progress.failing = true;
-            Some(problem.as_str())
-        }
-        LogStep::Purged => {
-            progress.log_start = now;
-            progress.copied = now;
-            progress.require_backup(ExtraBackup::Gap, now);
-            Some("the leader no longer has entries that were not copied")
-        }
-        LogStep::Gap { reached, problem } if is_same_chain => {
-            progress.restorable = *reached;
-            progress.require_backup(ExtraBackup::Gap, now);
-            Some(problem.as_str())
-        }
-        LogStep::Long if is_same_chain && progress.extra_backup.is_none() => {
-            progress.require_backup(ExtraBackup::LongLog, now);
-            None
-        }
-        LogStep::Gap { .. } | LogStep::Long => return Ok(None),
+    let (news, has_recovered) = match step {
+        LogStep::Seen(_) => ("listed", progress.unreachable),
+        _ => ("copied", progress.failing),
     };
+    if !progress.take(step, seen, writing.decided_at()) {
+        return Ok(None);
+    }
 
     progress.write(&mut writing);
     let event = EventDraft::by_itself(Operation::RunBackupSchedule).fact(facts::node(node));
-    let Some(log_problem) = problem.map(shortened) else {
-        let decision = writing.finish(event.parameter("log", "copied"));
-        return Ok(Some(Decision { is_recorded: was_failing, ..decision }));
+    let Some(log_problem) = step.problem().map(shortened) else {
+        let decision = writing.finish(event.parameter("log", news));
+        return Ok(Some(Decision { is_recorded: has_recovered, ..decision }));
     };
     let event = event.parameter("log", &log_problem).refused_for(Reason::BackupFailed);
-    writing.put(RowId::only(), BackupRuns { log_problem, ..runs });
+    let fork = if matches!(step, LogStep::Fork(_)) { log_problem.clone() } else { runs.fork };
+    writing.put(RowId::only(), BackupRuns { log_problem, fork, ..runs });
     Ok(Some(writing.finish(event)))
 }
 
@@ -196,12 +255,14 @@ pub fn record_log_step(
 /// [`ReadError`] if the record can't be read.
 pub fn record_saved(basis: &Basis<'_>, index: LogIndex) -> Result<Option<Decision>, ReadError> {
     let mut reading = Reading::by_itself(basis);
-    let Some(progress) = BackupProgress::read(&mut reading)?.filter(|known| known.saved < index)
+    let Some(progress) =
+        BackupProgress::read(&mut reading)?.filter(|known| known.saved_by_hand < index)
     else {
         return Ok(None);
     };
     let mut writing = reading.settle();
-    BackupProgress { saved: index, ..progress }.write(&mut writing);
+    BackupProgress { saved: progress.saved.max(index), saved_by_hand: index, ..progress }
+        .write(&mut writing);
     let decision = writing.finish(EventDraft::by_itself(Operation::CreateBackup));
     Ok(Some(Decision { is_recorded: false, ..decision }))
 }

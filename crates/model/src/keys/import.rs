@@ -13,6 +13,7 @@ mod parameters;
 mod token;
 
 use strongroom_base::UnixMillis;
+use strongroom_crypto::KeyMaterial;
 
 pub(crate) use expiry::{Expired, delete_expired};
 pub use material::{
@@ -30,9 +31,9 @@ use crate::{
     errors::Refusal,
     keys::{KeyReference, schedule::KeyChange, states::require_state},
     rows::{
-        Key, KeyImports, KeyState, Origin,
+        AddedVersion, Key, KeyImports, KeyState, Origin,
         read::{Found, ReadError},
-        tables::RowId,
+        tables::{RowId, RowTable},
     },
 };
 
@@ -71,6 +72,7 @@ pub(crate) fn after_import(key: &Key, imports: &KeyImports) -> Key {
         _ => KeyState::PendingImport,
     };
     let ends = imports.materials.iter().filter_map(|material| material.valid_to);
+    let ends = ends.chain(key.added_versions().iter().filter_map(|added| added.valid_to));
     let open = imports.open.iter().map(|open| open.valid_to);
     Key {
         state,
@@ -96,6 +98,8 @@ struct ImportChange {
     id: RowId,
     imports: KeyImports,
     key: Option<KeyChange>,
+    /// The added versions that are deleted, with their rows.
+    removed: Vec<(AddedVersion, RowId)>,
 }
 
 impl ImportChange {
@@ -104,14 +108,35 @@ impl ImportChange {
         before: &Key,
         imports: KeyImports,
     ) -> Result<Self, ReadError> {
-        let after = after_import(before, &imports);
+        Self::removing(reading, before, imports, |_| false)
+    }
+
+    /// The same, and deletes some of the versions that came out of a backup.
+    fn removing(
+        reading: &mut Reading<'_>,
+        before: &Key,
+        imports: KeyImports,
+        is_removed: impl Fn(&AddedVersion) -> bool,
+    ) -> Result<Self, ReadError> {
+        let mut after = before.clone();
+        let mut removed = Vec::new();
+        if let Some(restoration) = &mut after.restoration {
+            for added in restoration.added.extract_if(.., |added| is_removed(added)) {
+                reading.must_find::<KeyMaterial>(added.row(before.id))?;
+                removed.push((added, added.row(before.id)));
+            }
+        }
+        let after = after_import(&after, &imports);
         // An unchanged row supersedes no use of the key.
         let key = (after != *before).then(|| KeyChange::prepare(reading, before, after));
-        Ok(Self { id: RowId::key(before.id), imports, key: key.transpose()? })
+        Ok(Self { id: RowId::key(before.id), imports, key: key.transpose()?, removed })
     }
 
     fn write(self, writing: &mut Writing) {
         writing.put(self.id, self.imports);
+        for (_, row) in self.removed {
+            writing.delete(RowTable::KeyMaterials, row);
+        }
         if let Some(key) = self.key {
             key.write(writing);
         }

@@ -178,7 +178,7 @@ pub fn rotate_key_on_demand(
     let event = EventDraft::by(caller, OPERATION).key(reference.within(basis.cluster));
     let mut reading = Reading::by(basis, caller);
     let key = match rotated(&mut reading, caller, OPERATION.into(), reference)? {
-        Ok(key) if key.current_version.0 >= limits::VERSIONS_ON_DEMAND_MAX => {
+        Ok(key) if key.highest_version().0 >= limits::VERSIONS_ON_DEMAND_MAX => {
             return Ok(reading.refuse(event, Refusal::LimitExceeded(Limit::Versions)));
         }
         Ok(key) if key.multi_region.as_ref().is_some_and(|regions| !regions.can_rotate()) => {
@@ -247,7 +247,7 @@ impl NextVersion {
         cause: RotationType,
         mut entropy: &mut dyn Entropy,
     ) -> Result<Self, ReadError> {
-        let version = KeyVersion(key.current_version.0 + 1);
+        let version = KeyVersion(key.highest_version().0 + 1);
         let row = RowId::material(key.id, version);
         // The key's row is guarded, and shows that there is no such version.
         reading.expect_absent(RowTable::KeyMaterials, row);
@@ -396,7 +396,7 @@ pub fn list_key_rotations(
         let last = match (&imports, key.origin) {
             (Some(imports), _) if request.with_first => imports.next_version().0 - 1,
             (None, Origin::External) => 0,
-            _ => key.current_version.0,
+            _ => key.highest_version().0,
         };
         let numbers = first..=last;
         let more = numbers.clone().nth(request.limit).is_some();

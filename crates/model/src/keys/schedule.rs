@@ -33,7 +33,7 @@ use crate::{
 };
 
 /// Limit on versions of keys for deleting several in one transaction: each version has two rows.
-const VERSIONS_TOGETHER: u32 = 500;
+const VERSIONS_TOGETHER: usize = 500;
 
 /// Milliseconds of the given number of days.
 pub(crate) const fn days_ms(days: u32) -> u64 {
@@ -77,7 +77,16 @@ impl KeyChange {
         before: &Key,
         after: Key,
     ) -> Result<Self, ReadError> {
-        let (had, has) = (before.scheduled(), after.scheduled());
+        Self::replacing(reading, before.scheduled(), after)
+    }
+
+    /// The same for a key that had this task, or that is new.
+    pub(crate) fn replacing(
+        reading: &mut Reading<'_>,
+        had: Option<Scheduled>,
+        after: Key,
+    ) -> Result<Self, ReadError> {
+        let has = after.scheduled();
         let mut change = Self { after, called_off: None, scheduled: None };
         if had == has {
             return Ok(change);
@@ -152,7 +161,7 @@ pub fn carry_out(
             (Work::Kmip(change), event)
         } else {
             let key = due_key(&mut reading, scheduled)?;
-            versions += key.current_version.0;
+            versions += key.current_version.0 as usize + key.added_versions().len();
             if !keys.insert(key.id) || (!works.is_empty() && versions > VERSIONS_TOGETHER) {
                 continue;
             }
@@ -236,8 +245,10 @@ fn delete(
         (RowTable::Keys, RowId::key(key.id)),
     ];
     // One more may wait for a rotation.
-    for version in (1..=key.current_version.0 + 1).map(KeyVersion) {
-        let row = RowId::material(key.id, version);
+    let numbered =
+        (1..=key.highest_version().0 + 1).map(|it| RowId::material(key.id, KeyVersion(it)));
+    let sharing = key.added_versions().iter().filter(|added| added.shares_number);
+    for row in numbered.chain(sharing.map(|added| added.row(key.id))) {
         if reading.find::<KeyMaterial>(row)?.is_some() {
             rows.push((RowTable::KeyMaterials, row));
         }

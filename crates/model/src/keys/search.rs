@@ -464,6 +464,7 @@ mod tests {
             next_end: None,
             has_policy: false,
             has_grants: false,
+            restoration: None,
             multi_region: None,
         }
     }

@@ -147,6 +147,7 @@ fn make(
         next_end: None,
         has_policy: false,
         has_grants: false,
+        restoration: None,
         multi_region: None,
     };
     let period_days = limits::ROTATION_DAYS_DEFAULT;

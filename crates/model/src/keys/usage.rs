@@ -173,6 +173,8 @@ struct Usable {
     key: Found<Key>,
     version: KeyVersion,
     material: Found<KeyMaterial>,
+    /// To decrypt: further material with the same number, from other branches of the backups.
+    alternatives: Vec<Found<KeyMaterial>>,
     arn: String,
 }
 
@@ -195,7 +197,7 @@ impl Usable {
     ) -> Result<Self, ReadError> {
         let material = reading.must_find::<KeyMaterial>(RowId::material(key.id, version))?;
         let arn = reading.basis.cluster.arn(key.id);
-        Ok(Self { key, version, material, arn })
+        Ok(Self { key, version, material, alternatives: Vec::new(), arn })
     }
 
     fn private_key(&self, basis: &Basis<'_>) -> Arc<ParsedKey> {
@@ -314,16 +316,37 @@ fn usable_for_blob(
     // Another region may encrypt with it already.
     let is_shared = key.multi_region.as_ref().is_some_and(|regions| regions.version_waits);
     // The rotation to it may have been lost with the old cluster.
-    let was_restored = !reading.basis.cluster.earlier.is_empty();
+    let was_restored = !reading.basis.cluster.earlier.is_empty() || key.restoration.is_some();
     if version > key.current_version && !is_shared && !was_restored {
         // Imported for a rotation that is still to come.
         return Ok(Err(Refusal::InvalidCiphertext));
     }
-    let Some(material) = reading.find::<KeyMaterial>(RowId::material(key_id, version))? else {
+    let mut alternatives = alternatives(reading, &key, version)?;
+    let own = reading.find::<KeyMaterial>(RowId::material(key_id, version))?;
+    let Some(material) = own.or_else(|| alternatives.pop()) else {
         return Ok(Err(Refusal::InvalidCiphertext));
     };
     let arn = reading.basis.cluster.arn(key_id);
-    Ok(Ok(Usable { key, version, material, arn }))
+    Ok(Ok(Usable { key, version, material, alternatives, arn }))
+}
+
+/// The added material that shares the number `version`, unless it has expired.
+fn alternatives(
+    reading: &mut Reading<'_>,
+    key: &Key,
+    version: KeyVersion,
+) -> Result<Vec<Found<KeyMaterial>>, ReadError> {
+    let mut found = Vec::new();
+    for added in key.added_versions().iter().filter(|it| it.shares_number && it.version == version)
+    {
+        match added.valid_to {
+            Some(end) if end <= reading.basis.cluster_time => continue,
+            Some(end) => reading.until(UnixMillis(end.0 - 1)),
+            None => {}
+        }
+        found.push(reading.must_find(added.row(key.id))?);
+    }
+    Ok(found)
 }
 
 /// Whether the key in a request is the one in its blob; if the blob names none, whether the key is

@@ -105,13 +105,21 @@ fn rows_of(
         )
     };
     (
-        KmipObject { id, owner, content, disabled: false, deletion: None, withdrawal: None },
+        KmipObject {
+            id,
+            owner,
+            content,
+            disabled: false,
+            deletion: None,
+            withdrawal: None,
+            restoration: None,
+        },
         KmipSecret(secret),
     )
 }
 
 /// Adds the rows of a new object to `change`.
-fn store(
+pub(super) fn store(
     change: Change,
     reading: &mut Reading<'_>,
     object: &KmipObject,

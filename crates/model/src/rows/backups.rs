@@ -1,5 +1,6 @@
 //! Rows of the backups that the cluster creates by itself: their schedule, and how they went.
 
+use sha2::{Digest as _, Sha256};
 use strongroom_base::{HistoryId, SealEpoch, UnixMillis};
 use strongroom_crypto::SecretBytes;
 use strongroom_store_proto::{self as format, store};
@@ -39,6 +40,16 @@ pub struct StoreAccess {
 }
 
 impl StoreAccess {
+    /// Whether both reach the same store with the same keys.
+    #[must_use]
+    pub fn is_same(&self, other: &Self) -> bool {
+        // Comparing digests tells nothing about the secret key by its timing.
+        let digest = |access: &Self| Sha256::digest(access.secret_access_key.expose());
+        (&self.endpoint, &self.region, &self.ca) == (&other.endpoint, &other.region, &other.ca)
+            && self.access_key_id == other.access_key_id
+            && digest(self) == digest(other)
+    }
+
     /// The same access. The copy is for a row that is written again.
     #[must_use]
     pub fn duplicate(&self) -> Self {
@@ -130,6 +141,10 @@ pub struct BackupRuns {
     pub rotated: UnixMillis,
     /// Why copying the log failed last, or where it had a gap.
     pub log_problem: String,
+    /// The file that showed the last fork.
+    pub fork: String,
+    /// The deleted material that the newest backup may still have; empty: none.
+    pub unerased: String,
 }
 
 /// A backup that was read back from its place.
@@ -146,6 +161,10 @@ pub struct LastBackup {
 }
 
 impl BackupRuns {
+    pub(crate) fn without_failures(self) -> Self {
+        Self { failures: 0, failed: UnixMillis::default(), problem: String::new(), ..self }
+    }
+
     pub(super) fn encode(&self) -> Vec<u8> {
         let last = self.last.as_ref();
         format::encode(&store::BackupRunsRow {
@@ -160,6 +179,8 @@ impl BackupRuns {
             not_deleted: self.not_deleted.clone(),
             rotated_ms: self.rotated.0,
             log_problem: self.log_problem.clone(),
+            fork: self.fork.clone(),
+            unerased: self.unerased.clone(),
         })
     }
 
@@ -173,6 +194,8 @@ impl BackupRuns {
             not_deleted: row.not_deleted,
             rotated: UnixMillis(row.rotated_ms),
             log_problem: row.log_problem,
+            fork: row.fork,
+            unerased: row.unerased,
             last: Some(LastBackup { began, name, bytes, seal_epoch })
                 .filter(|last| last.began.0 > 0),
             failures: row.failures,
@@ -242,6 +265,8 @@ mod tests {
             saved: Some(SealEpoch(3)),
             not_deleted: "d".into(),
             log_problem: "l".into(),
+            fork: "f".into(),
+            unerased: "u".into(),
         };
         assert!(BackupRuns::decode(&runs.encode()).is_ok_and(|read| read == runs));
         let none = BackupRuns::default();

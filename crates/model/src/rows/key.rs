@@ -4,7 +4,7 @@ use strongroom_base::{AccountId, KeyId, KeyVersion, PrincipalId, UnixMillis};
 use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_store_proto::{self as format, store};
 
-use super::{field, multi_region::MultiRegion};
+use super::{Restoration, field, multi_region::MultiRegion};
 use crate::cluster::RecordError;
 
 /// State of a key (AWS KMS, `KeyState`). Numbers: `strongroom.v1.KeyState`.
@@ -162,6 +162,8 @@ pub struct Key {
     pub has_grants: bool,
     /// Its regions, if it is a multi-Region key.
     pub multi_region: Option<MultiRegion>,
+    /// Set if the key, or some of its versions, came out of a backup.
+    pub restoration: Option<Box<Restoration>>,
 }
 
 impl Key {
@@ -194,6 +196,7 @@ impl Key {
             has_policy: self.has_policy,
             has_grants: self.has_grants,
             multi_region: self.multi_region.as_ref().map(MultiRegion::encode),
+            restoration: self.restoration.as_deref().map(Restoration::encode),
         })
     }
 
@@ -240,6 +243,7 @@ impl Key {
             has_policy: row.has_policy,
             has_grants: row.has_grants,
             multi_region: row.multi_region.map(MultiRegion::decode).transpose()?,
+            restoration: row.restoration.map(Restoration::decode).transpose()?,
         })
     }
 }
@@ -305,6 +309,7 @@ mod tests {
             next_end: None,
             has_policy: true,
             has_grants: false,
+            restoration: None,
             multi_region: Some(MultiRegion::new("local")),
         }
     }

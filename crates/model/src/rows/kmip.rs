@@ -5,7 +5,7 @@ use strongroom_crypto::SecretBytes;
 use strongroom_kmip::Object;
 use strongroom_store_proto::{self as format, store};
 
-use super::{Deletion, field};
+use super::{Deletion, Restoration, field};
 use crate::cluster::RecordError;
 
 /// An object without its bytes.
@@ -23,6 +23,8 @@ pub struct KmipObject {
     pub deletion: Option<Deletion>,
     /// Set instead of that while its deletion needs a second person.
     pub withdrawal: Option<KmipWithdrawal>,
+    /// Set if it came out of a backup.
+    pub restoration: Option<Box<Restoration>>,
 }
 
 /// An object is gone for its client, but no deletion is scheduled yet (ADR 0080).
@@ -41,6 +43,7 @@ impl KmipObject {
             disabled: self.disabled,
             deletion_ms: self.deletion.map_or(0, |deletion| deletion.date.0),
             deletion_announced: self.deletion.is_some_and(|deletion| deletion.announced),
+            restoration: self.restoration.as_deref().map(Restoration::encode),
             withdrawn: self.withdrawal.is_some(),
             change_id: self
                 .withdrawal
@@ -62,6 +65,7 @@ impl KmipObject {
             owner: format::principal_id("owner", &row.owner)?,
             content: Object::decode(&row.content).map_err(|_| field(ROW, "content"))?,
             disabled: row.disabled,
+            restoration: row.restoration.map(Restoration::decode).transpose()?,
             deletion: (row.deletion_ms != 0).then_some(deletion),
             withdrawal: row.withdrawn.then_some(KmipWithdrawal { change }),
         })

@@ -16,7 +16,7 @@ use crate::Role;
 pub enum RowTable {
     /// Keys; row id: the key's UUID.
     Keys = 1,
-    /// Key materials; row id: the key's UUID, then the version (4 bytes).
+    /// Key materials; row id: the key's UUID, then the version (4 bytes). See also [`crate::AddedVersion::row`].
     KeyMaterials = 2,
     /// Principals; row id: the principal's UUID.
     Principals = 3,

@@ -31,7 +31,9 @@ fn wanted(destination: &str) -> SetBackupSchedule {
 }
 
 fn set(world: &mut World, by: &TokenSecret, destination: &str) -> Result<(), Refusal> {
-    world.administer(by, |basis, by, _| set_backup_schedule(basis, by, &wanted(destination)))
+    world
+        .administer(by, |basis, by, _| set_backup_schedule(basis, by, &wanted(destination)))
+        .map(drop)
 }
 
 fn scheduled(world: &World) -> ScheduledBackups {
@@ -42,6 +44,8 @@ fn good(began: u64) -> BackupRun {
     let seal_epoch = Some(SealEpoch(1));
     let backup = LastBackup { began: UnixMillis(began), name: "a".into(), bytes: 5, seal_epoch };
     BackupRun::Good {
+        branch: String::new(),
+        unerased: String::new(),
         backup,
         index: LogIndex(3),
         is_extra: false,

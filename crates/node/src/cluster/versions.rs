@@ -171,6 +171,11 @@ pub fn require_event_names(replica: &ReplicaParts) -> Result<(), Status> {
     require(replica, Cluster::VERSION_WITH_EVENT_NAMES, "a choice of event names in feeds")
 }
 
+/// Whether every member can read a key that came out of a backup.
+pub(crate) fn require_key_restore(replica: &ReplicaParts) -> Result<(), Status> {
+    require(replica, Cluster::VERSION_WITH_BRANCHES, "restoring single keys")
+}
+
 /// Whether every member knows this policy. An older one would fail all calls of its holder.
 ///
 /// # Errors

@@ -6,15 +6,23 @@
 //!
 //! The leader also creates backups by the cluster's own schedule, and deletes the oldest of them.
 //! With continuous backup it copies the Raft log, too, which a restore replays (ADR 0067).
+//! It keeps reading the place, for lost files and for those of another branch (ADR 0086).
 
+mod ancestry;
 mod chain;
+mod comparison;
 mod contents;
 mod copier;
 mod create;
+mod erased;
 pub mod exposure;
+mod forks;
 pub(crate) mod hold;
+mod inspection;
 mod losses;
+pub(crate) mod parcel;
 mod place;
+pub mod probe;
 mod replay;
 mod restore;
 mod retention;
@@ -29,9 +37,11 @@ use strongroom_store_proto::store::PlainName;
 
 use crate::{core::Core, seal::unseal};
 
+pub use comparison::drill_problem;
 pub(crate) use contents::Contents;
-pub use copier::run as copy_log;
+pub use copier::{copy_before_exit, run as copy_log};
 pub use create::{Wanted, confirm, create};
+pub use inspection::run as inspect_place;
 pub use place::{PlaceError, open_place};
 pub use restore::{Restores, restore};
 pub use scheduled::{run as run_schedule, sample as sample_schedule, stored};

@@ -214,7 +214,7 @@ async fn once_copied(replica: &ReplicaParts, index: LogIndex) -> LogIndex {
     }
 }
 
-async fn rewrite_state(replica: &ReplicaParts) -> Result<Erasure, ErasureError> {
+pub(super) async fn rewrite_state(replica: &ReplicaParts) -> Result<Erasure, ErasureError> {
     loop {
         let state = replica.state.clone();
         let rewritten =

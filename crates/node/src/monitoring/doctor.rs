@@ -237,8 +237,15 @@ fn of_recovery(core: &Core) -> Vec<Finding> {
     }
     if let Some(exposure) = crate::jobs::backup::exposure::of(core) {
         let is_well = exposure.message.is_empty();
-        let message = if is_well { "every key version is in a backup" } else { &exposure.message };
-        let advice = if core.replica.backups.progress().copies() {
+        let progress = core.replica.backups.progress();
+        let message = match is_well {
+            false => &exposure.message,
+            true if core.seal.lifecycle.serving().is_err() && progress.in_place().0 > 0 => {
+                "no key version is newer than the last backup, but a sealed node can't check that it is still there"
+            }
+            true => "every key version is in a backup",
+        };
+        let advice = if progress.copies() || progress.unreachable || progress.has_gap() {
             "see `strongroom backup schedule show`"
         } else {
             "set the schedule with --continuous and --hold-new-material: `strongroom backup schedule set --help`"

@@ -72,6 +72,8 @@ pub struct BackupSample {
     pub rests: bool,
     /// Whether old backups could not be deleted.
     pub keeps_too_many: bool,
+    /// Whether the newest scheduled backup may still have deleted key material.
+    pub is_unerased: bool,
     /// The highest seal epoch of any backup, or with continuous backup that of the last scheduled one.
     /// The outer `None` until it is known.
     pub saved: Option<Option<SealEpoch>>,

@@ -50,6 +50,8 @@ kinds! {
     AuditRetention = "audit_retention",
     /// Scheduled backups fail, or rest.
     BackupFailing = "backup_failing",
+    /// Another cluster with this one's identity has written backups.
+    BackupForked = "backup_forked",
     /// The log is not copied, or its copy has a gap.
     BackupLog = "backup_log",
     /// No backup was made since the last rekey.
@@ -281,8 +283,8 @@ pub fn of(core: &Core) -> Vec<Warning> {
             warn(Kind::SlowLink, message);
         }
     }
-    if let Some(message) = of_copied_log(&core.replica.backups.progress()) {
-        warn(Kind::BackupLog, message);
+    for (kind, message) in of_place(&core.replica.backups.progress()) {
+        warn(kind, message);
     }
     for (kind, message) in crate::seal::custody::warnings(core) {
         warn(kind, message);
@@ -294,6 +296,24 @@ pub fn of(core: &Core) -> Vec<Warning> {
     warnings
 }
 
+/// What the leader has found in the place of the backups.
+fn of_place(progress: &BackupProgress) -> Vec<(Kind, String)> {
+    const SHOW: &str = "see `strongroom backup schedule show`";
+    let mut warnings = Vec::from_iter(of_copied_log(progress).map(|it| (Kind::BackupLog, it)));
+    if progress.branches.alert {
+        let message = format!(
+            "the backups have forked: this cluster's disks were rolled back, or a copy of them has run. \
+             It may lack keys and revocations: {SHOW}"
+        );
+        warnings.push((Kind::BackupForked, message));
+    }
+    if !progress.copies() && (progress.unreachable || progress.has_gap()) {
+        let message = format!("the newest scheduled backup is missing or can't be read: {SHOW}");
+        warnings.push((Kind::BackupFailing, message));
+    }
+    warnings
+}
+
 fn of_copied_log(progress: &BackupProgress) -> Option<String> {
     if !progress.copies() {
         let message = "since the restore, the log is not copied and new key material is not held: \
@@ -302,6 +322,7 @@ fn of_copied_log(progress: &BackupProgress) -> Option<String> {
     }
     let problem = match progress.extra_backup {
         _ if progress.failing => "the log can't be copied",
+        _ if progress.unreachable => "the place of the copied log can't be read",
         Some(ExtraBackup::Gap) => "the copied log has a gap until the next full backup",
         Some(ExtraBackup::First) => "the copied log waits for its first backup",
         Some(ExtraBackup::LongLog) | None => return None,
@@ -311,7 +332,7 @@ fn of_copied_log(progress: &BackupProgress) -> Option<String> {
 }
 
 /// States that are warnings while they hold.
-fn states(core: &Core) -> [(Kind, bool, &'static str); 13] {
+fn states(core: &Core) -> [(Kind, bool, &'static str); 14] {
     let (backups, audit) = (core.monitoring.samples.backups(), core.monitoring.samples.audit());
     [
         (
@@ -360,6 +381,11 @@ fn states(core: &Core) -> [(Kind, bool, &'static str); 13] {
             Kind::BackupsNotDeleted,
             backups.keeps_too_many,
             "old backups can't be deleted: see `strongroom backup schedule show`",
+        ),
+        (
+            Kind::Erasure,
+            backups.is_unerased,
+            "the newest backup may still have deleted key material: see `strongroom backup schedule show`",
         ),
         (
             Kind::CertificateFilesRefused,

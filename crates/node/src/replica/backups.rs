@@ -64,7 +64,8 @@ impl BackupWatch {
         if !has_progress || batch.verdicts.len() > 1 || applied.records > 0 {
             self.last_batch.store(index.0, Ordering::Release);
         }
-        if has_progress {
+        // What the record means depends on the cluster's version.
+        if has_progress || applied.plain_changed.contains(&PlainName::Cluster) {
             self.reload(state);
         }
 

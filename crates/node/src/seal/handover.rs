@@ -1,4 +1,4 @@
-//! Gathers the shares with which an unsealer is added, or a maintenance window is opened.
+//! Gathers the shares with which an unsealer is added, a maintenance window is opened, or a key is restored.
 //!
 //! An operator begins it on one unsealed node. From then on the receivers are fixed, and each share is for the digest
 //! of exactly these.
@@ -25,6 +25,7 @@ use crate::{
     seal::{
         ceremony::NotAccepted,
         custody,
+        key_restore::{self, OfferedKey},
         lifecycle::Phase,
         presence,
         terms::{self, Terms},
@@ -49,7 +50,8 @@ struct Begun {
     shares: UnsealProgress,
 }
 
-enum To {
+pub(super) enum To {
+    Key(Box<OfferedKey>),
     Unsealer(String, Receiver),
     /// With its length, instead of its end.
     Window(WindowRecord),
@@ -58,6 +60,7 @@ enum To {
 impl To {
     fn kind(&self) -> &'static str {
         match self {
+            Self::Key(_) => waiting::KEY_RESTORE,
             Self::Unsealer(..) => waiting::UNSEALER,
             Self::Window(_) => waiting::MAINTENANCE,
         }
@@ -104,7 +107,6 @@ pub async fn begin(
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
     versions::require_custody(&core.replica)?;
     let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
-    let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
     let (name, cluster) = (&request.unsealer, records.cluster.id);
     let (to, terms) = if name.is_empty() {
         window(core, request).await?
@@ -125,18 +127,31 @@ pub async fn begin(
         ];
         (To::Unsealer(name.clone(), receiver), terms)
     };
+    await_shares(core, caller, Operation::BeginHandover, to, terms).await
+}
+
+/// Records the beginning as `operation`, and takes shares for these terms from now on.
+pub(super) async fn await_shares(
+    core: &Arc<Core>,
+    caller: &Caller,
+    operation: Operation,
+    to: To,
+    terms: Vec<String>,
+) -> Result<v1::BeginHandoverResponse, Status> {
+    let records = unseal::records(&core.replica.state).map_err(|error| errors::internal(&error))?;
+    let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
     let (terms, threshold) = (Terms::new(terms, true), config.scheme().threshold().into());
     let id = terms.id;
     core.seal
         .ceremony
-        .record_by(
-            core,
-            &caller.noting("terms", terms.text()),
-            Operation::BeginHandover,
-            &[facts::change(id)],
-        )
+        .record_by(core, &caller.noting("terms", terms.text()), operation, &[facts::change(id)])
         .await;
     *core.seal.handover.0.lock() = Some(Begun { terms, to, shares: UnsealProgress::new(config) });
+    // Sealing may have come in between, and a sealed node keeps no key material.
+    core.seal.lifecycle.serving().map_err(|phase| {
+        core.seal.handover.forget();
+        errors::sealed(phase.name())
+    })?;
     let forgetful = Arc::downgrade(core);
     tokio::spawn(async move {
         tokio::time::sleep(VALID).await;
@@ -287,7 +302,15 @@ async fn commit(
     let opened = barrier::unseal(shares, config, records.revisions.keyring, &records.keyring)
         .map_err(|_| not_found())?;
     let (mut facts, mut unsealer, mut window) = (vec![facts::change(begun.terms.id)], None, None);
+    let indexes: Vec<_> = shares.iter().map(Share::index).collect();
+    let caller = caller
+        .noting("terms", begun.terms.text())
+        .noting("holders", records.seal.holder_names(&indexes));
     let (operation, name) = match &begun.to {
+        To::Key(offered) => {
+            drop(opened);
+            return key_restore::commit(core, &caller, offered, config.seal_epoch()).await;
+        }
         To::Unsealer(name, receiver) => {
             unsealer = Some(receiver.give(config.cluster(), config.seal_epoch(), opened.root()));
             (Operation::AddUnsealer, Some(&**name))
@@ -301,10 +324,6 @@ async fn commit(
         }
     };
     drop(opened);
-    let indexes: Vec<_> = shares.iter().map(Share::index).collect();
-    let caller = caller
-        .noting("terms", begun.terms.text())
-        .noting("holders", records.seal.holder_names(&indexes));
     custody::change(core, &caller, operation, (&facts, name), |seal, cluster| {
         if seal.seal_epoch != config.seal_epoch() {
             return Err(not_found());

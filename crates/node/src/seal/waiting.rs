@@ -16,6 +16,7 @@ pub(super) const REKEY: &str = "rekey";
 pub(super) const EMERGENCY_ACCESS: &str = "emergency-access";
 pub(super) const UNSEALER: &str = "unsealer";
 pub(super) const MAINTENANCE: &str = "maintenance";
+pub(super) const KEY_RESTORE: &str = "key restore";
 
 pub(super) fn shown(kind: &str, shares: &UnsealProgress) -> WaitingCeremony {
     WaitingCeremony {
@@ -45,11 +46,11 @@ pub async fn cancel(core: &Core, caller: &Caller, kind: &str) -> Result<bool, St
     let cancelled = match kind {
         REKEY => core.seal.rekeying.cancel(),
         EMERGENCY_ACCESS => core.seal.emergency.cancel(),
-        UNSEALER | MAINTENANCE => core.seal.handover.cancel(kind),
+        UNSEALER | MAINTENANCE | KEY_RESTORE => core.seal.handover.cancel(kind),
         _ => {
             return Err(errors::invalid_argument(
                 "kind",
-                "must be rekey, emergency-access, unsealer or maintenance",
+                "must be rekey, emergency-access, unsealer, maintenance or key restore",
             ));
         }
     };

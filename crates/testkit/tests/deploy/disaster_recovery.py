@@ -10,7 +10,8 @@ from pathlib import Path
 from common import commands, fails, isolate, say, sh, start, until
 
 SCRIPTS = [it for it in commands("disaster-recovery.md") if not it.startswith("helm")]
-PREPARE, REPLACE, COMPARE, CERTIFY, RESTORE, PROTECT, MOVE, STOP_HOLDING, REKEY, NEW_CA, CANCEL, RESTORE_EARLIER = SCRIPTS
+PREPARE, REPLACE, COMPARE, CERTIFY, RESTORE, PROTECT, MOVE, STOP_HOLDING, REKEY, NEW_CA = SCRIPTS[:10]
+CANCEL, RESTORE_KEY, SHOW_FORK, COMPARE_BRANCHES, MERGE_KEY, CLEAN_UP = SCRIPTS[10:]
 UNSEAL = "strongroom unseal --share-file share-1.txt --share-file share-2.txt"
 isolate()
 here = Path.cwd()
@@ -115,15 +116,46 @@ sh("rm new-ca/ca-key.pem; cp new-ca/*.pem new/")
 until("every node has a certificate of the new CA", lambda: sh("strongroom status"))
 say("the CA is replaced")
 
-os.environ["TIME"] = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
+before_deletion = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
 time.sleep(2)
 sh(f"strongroom key schedule-deletion $KEY --days 7; {CANCEL}")
 decrypt_all()
-sh("strongroom key schedule-deletion $KEY --days 7; strongroom key create")
+imported = json.loads(sh("strongroom key create --origin external --output json"))["key_metadata"]["key_id"]
+blobs.append("of-imported")
+sh(f"""openssl rand 32 >material; strongroom key import {imported} material; rm material
+echo data | strongroom --token-file app.token encrypt --key-id {imported} --out of-imported
+strongroom key delete-material {imported}""")
+assert "Do you agree" in on_terminal(f"KEY={imported}; {RESTORE_KEY}", "y\n")
+decrypt_all()
+say("deleted material is back")
+
+
+def schedule():
+    return json.loads(sh("strongroom backup schedule show --output json"))
+
+
+os.environ["OTHER"] = schedule()["branch"]
+for disks in "cp -a data images", "rm -r data; mv images data":
+    kill(1, 2, 3)
+    sh(disks)
+    for number in 1, 2, 3:
+        start_node("new", number)
+    until("the nodes run", lambda: sh("strongroom status", check=False).count("sealed") >= 3)
+    sh(UNSEAL)
+    until("the log is copied", lambda: (Path("images").exists() or schedule()["fork"]) and schedule()["restorable_index"])
+    encrypt_with_a_new_version()
+fails("INVALID_CIPHERTEXT", sh, f"strongroom --token-file app.token decrypt --in {blobs[-2]}")
+os.environ["LIVE"] = schedule()["branch"]
+assert f"└─ branch {os.environ['LIVE']}" in sh(SHOW_FORK)
+assert f"key {os.environ['KEY']} version" in sh(COMPARE_BRANCHES)
+on_terminal(MERGE_KEY, "y\n")
+assert "Other branches have every key version" in on_terminal(CLEAN_UP, "y\n")
+decrypt_all()
+assert "forked" not in sh("strongroom status; strongroom backup verify $PLACE")
+say("after a rollback, one cluster decrypts the data of both branches")
+
 kill(1, 2, 3)
 start_site("new")
-asked = on_terminal(RESTORE_EARLIER, "y\n")
+asked = on_terminal(f"strongroom --profile operator backup restore $PLACE --until {before_deletion}", "y\n")
 assert "ScheduleKeyDeletion" in asked and "Restore? [y/N]" in asked, asked
-sh(UNSEAL)
-decrypt_all()
-say("a key is restored from before its deletion")
+say("a point from before the fork is restored")

@@ -242,6 +242,18 @@ with cause("late", "BackupLate", "FeedLags"):
 until("Warning", lambda: any(it["labels"].get("kind") == "backup_failing" for it in get("http://127.0.0.1:9093/api/v2/alerts")))
 unfired.remove("Warning")
 
+forked = Cluster("forked", 7800, nodes=1)
+forked.configure(PLACES)
+monitor(forked.form())
+forked.run(f"backup schedule set {here}/forked --continuous --hold-new-material")
+with cause("forked", "BackupForked"):
+    for disk in "cp -a forked/data-1 image", "rm -r forked/data-1; mv image forked/data-1":
+        key_of(forked)
+        forked.kill(1)
+        sh(disk)
+        forked.start(1)
+        forked.unseal()
+
 ahead = Cluster("ahead", 7700, nodes=1, before=clock("+1h")).form()
 with cause("ahead", "ClusterTimeAhead", "SecretsNotLocked"):
     ahead.kill(1)

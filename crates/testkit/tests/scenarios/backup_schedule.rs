@@ -35,7 +35,7 @@ fn schedule(store: &ObjectStore, prefix: &str, keep: u32) -> BackupSchedule {
 }
 
 async fn set(caller: &Caller, schedule: BackupSchedule) -> Result<(), Status> {
-    let request = SetBackupScheduleRequest { schedule: Some(schedule), back_up_now: false };
+    let request = SetBackupScheduleRequest { schedule: Some(schedule), ..<_>::default() };
     BackupClient::new(caller.channel()).set_backup_schedule(request).await.map(drop)
 }
 

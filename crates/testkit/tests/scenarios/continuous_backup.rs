@@ -2,9 +2,16 @@
 
 mod copying;
 pub(crate) mod damage;
+mod destroyed_keys;
+mod earlier_release;
 mod exposure;
+mod forks;
+mod health;
 mod holding;
+mod probing;
+pub(crate) mod real_stores;
 mod restoring;
+mod single_keys;
 
 use std::{
     fs,
@@ -15,8 +22,10 @@ use std::{
 use anyhow::ensure;
 use serde_json::{Value, json};
 use strongroom_testkit::{
-    Builder, Caller, Cluster, Mishap, ObjectStore, StatusExt as _, Tenant, faults::files_under,
-    fixture::Shell, wait,
+    Builder, Caller, Cluster, Mishap, ObjectStore, StatusExt as _, Tenant,
+    faults::{DiskImages, files_under},
+    fixture::Shell,
+    wait,
 };
 use tempfile::TempDir;
 
@@ -38,6 +47,11 @@ fn allow(builder: Builder, folder: &TempDir) -> Builder {
         "allow_http",
         true,
     )
+}
+
+/// One node that inspects the place every second.
+fn watchful(name: &str) -> Builder {
+    Cluster::builder(name).nodes(1).set("backup", "reread_interval_ms", 1000)
 }
 
 impl Site {
@@ -119,6 +133,99 @@ impl Site {
         files
     }
 
+    fn schedule(&self) -> Value {
+        self.json("backup schedule show").unwrap()
+    }
+
+    fn branch(&self) -> String {
+        self.schedule()["branch"].as_str().unwrap().to_owned()
+    }
+
+    /// Sets a schedule without the log, and waits for its first backup.
+    async fn schedule_backups(&self, place: &str) {
+        self.says(&format!("backup schedule set {place}"), 0, "");
+        until("the first backup", async || self.schedule()["last_ms"] != 0).await;
+    }
+
+    /// Has the schedule create a backup, and waits for it.
+    async fn back_up(&self) {
+        let before = self.schedule()["last_ms"].take();
+        self.says("backup schedule run", 0, "");
+        until("a new backup", async || self.schedule()["last_ms"] != before).await;
+    }
+
+    /// Runs a command with enough shares.
+    #[track_caller]
+    fn with_shares(&self, line: &str, code: i32, text: &str) -> String {
+        self.says(&format!("{line} {}", share_flags(&self.cluster)), code, text)
+    }
+
+    async fn decrypts(&self, blob: &[u8]) -> bool {
+        self.user().decrypt(blob, &[]).await.is_ok_and(|plaintext| plaintext == b"data")
+    }
+
+    async fn rotate_and_encrypt(&self) -> Vec<u8> {
+        self.rotate(&self.tenant.key_id).await.unwrap();
+        self.encrypt(&self.tenant.key_id).await
+    }
+
+    /// Creates a key with imported material.
+    fn import_key(&self, flags: &str) -> String {
+        let key =
+            self.json("key create --origin external").unwrap()["key_metadata"]["key_id"].take();
+        let key = key.as_str().unwrap();
+        self.import(key, 0xa7, flags);
+        key.to_owned()
+    }
+
+    fn import(&self, key: &str, byte: u8, flags: &str) {
+        fs::write(self.cluster.folder().join("material"), [byte; 32]).unwrap();
+        self.says(format!("key import {key} material {flags}").trim(), 0, "");
+    }
+
+    async fn start(&self) {
+        futures::future::try_join_all(self.cluster.nodes().iter().map(|it| it.start()))
+            .await
+            .unwrap();
+        self.cluster.unseal_all().await.unwrap();
+    }
+
+    async fn take_images(&self) -> DiskImages {
+        self.cluster.kill_all().unwrap();
+        let images = DiskImages::take(&self.cluster).unwrap();
+        self.start().await;
+        images
+    }
+
+    async fn roll_back(&self, images: &DiskImages) {
+        self.cluster.kill_all().unwrap();
+        images.put_into(&self.cluster).unwrap();
+        self.start().await;
+    }
+
+    /// Starts a second cluster from the present disks of this one, which has one node and keeps running.
+    async fn copy(&self, builder: Builder) -> Self {
+        let builder = allow(builder.nodes(1).succeeding(&self.cluster), &self.folder);
+        let cluster = builder.prepare().await.unwrap();
+        self.cluster.node(1).pause().unwrap();
+        DiskImages::take(&self.cluster).unwrap().put_into(&cluster).unwrap();
+        self.cluster.node(1).resume().unwrap();
+        cluster.remember(self.cluster.ceremony());
+        let copy = Self { cluster, tenant: self.tenant.clone(), folder: TempDir::new().unwrap() };
+        copy.start().await;
+        copy
+    }
+
+    /// Waits until the cluster has left `branch`, and has a backup under the next.
+    async fn has_left(&self, branch: &str) {
+        self.cluster.node(1).wait_warning("backup_forked", true).await.unwrap();
+        until("a backup of the new branch", async || {
+            let shown = self.schedule();
+            shown["branch"] != branch && shown["log_problem"] == ""
+        })
+        .await;
+    }
+
     /// Kills the cluster, and starts an empty node in its place.
     async fn lose(self) -> Self {
         let Self { cluster: old, tenant, folder } = self;
@@ -136,7 +243,7 @@ fn name(file: &Path) -> &str {
 }
 
 /// Writes enough shares to files, and returns the flags that name them.
-fn share_flags(cluster: &Cluster) -> String {
+pub(crate) fn share_flags(cluster: &Cluster) -> String {
     let mut flags = Vec::new();
     for (number, share) in cluster.ceremony().enough().iter().enumerate() {
         fs::write(cluster.folder().join(format!("share-{number}")), share).unwrap();

@@ -21,7 +21,7 @@ const DAY_SECONDS: i64 = 86_400;
 const MATERIALS: u8 = 2;
 
 /// The sealed rows of a key's material, as stored on the disk of a stopped node.
-fn sealed_material(disk: &Disk, key_id: &str) -> Vec<Canary> {
+pub(crate) fn sealed_material(disk: &Disk, key_id: &str) -> Vec<Canary> {
     let id: uuid::Uuid = key_id.parse().unwrap();
     let begin = [&[MATERIALS], id.as_bytes().as_slice()].concat();
     let rows = disk.entries(Table::Rows).unwrap();

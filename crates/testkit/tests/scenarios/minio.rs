@@ -7,7 +7,10 @@ use futures::{StreamExt as _, stream};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
 use strongroom_testkit::{AwsClient, Cluster, fixture::Shell, free_address, skip_without, wait};
 
-use crate::{continuous_backup::damage, programs::serve};
+use crate::{
+    continuous_backup::{damage, real_stores::archive_works, share_flags},
+    programs::serve,
+};
 
 /// A test vector.
 const KEY: (&str, &str) = ("tests", "secret-of-the-tests");
@@ -76,6 +79,12 @@ async fn backups_go_into_a_bucket_with_object_lock_and_a_self_signed_certificate
     });
     scheduled.await.unwrap();
 
+    archive_works(
+        &shell,
+        &cluster.administrator(cluster.node(1)),
+        &place.replace("/kms/", "/audit/"),
+    )
+    .await;
     damaged_segments_are_named(&cluster, &shell, &client, &place.replace("/kms/", "/continuous/"))
         .await;
     cluster.finish().await.unwrap();
@@ -110,4 +119,15 @@ async fn damaged_segments_are_named(
         None => drop(client.s3("DELETE", &path, &[], "").await.unwrap()),
     };
     damage::each_is_named(cluster, shell, place, (name, &get(&path).await), replace).await;
+
+    // Somebody deletes one file after the other, the newest first.
+    let drill = format!("backup drill {place} {}", share_flags(cluster));
+    let whole = shell.says(&drill, 0, "");
+    let end = whole.lines().find(|line| line.starts_with("state hash")).unwrap();
+    let backups = get("/locked?list-type=2&prefix=continuous%2Fstrongroom").await;
+    let listing = String::from_utf8_lossy(&backups) + &*listing;
+    for (key, _) in listing.rsplit("<Key>").filter_map(|rest| rest.split_once("</Key>")) {
+        client.s3("DELETE", &format!("/locked/{key}"), &[], "").await.unwrap();
+        assert!(shell.says(&drill, 0, end).contains("behind the delete markers"));
+    }
 }

@@ -140,12 +140,15 @@ async fn the_unsealer_of_every_release_unseals() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_copied_log_of_every_release_and_of_this_program_is_replayed() {
-    use strongroom_testkit::fixture::copied_log;
+    use strongroom_testkit::fixture::{branches, copied_log};
     let own = tempfile::tempdir().unwrap();
     copied_log::write(own.path()).await.unwrap();
     assert!(copied_log::open(own.path()).unwrap());
+    branches::write(own.path()).await.unwrap();
+    assert!(branches::open(own.path()).unwrap());
     for folder in Fixture::folders().unwrap() {
         copied_log::open(&folder).unwrap();
+        branches::open(&folder).unwrap();
     }
 }
 

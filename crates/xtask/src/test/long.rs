@@ -26,9 +26,13 @@ impl LongTest {
 }
 
 /// The long tests that need the program of an earlier release.
-pub(crate) const UPGRADE: &str = "upgrade";
+const UPGRADE: &str = "upgrade";
 const UPGRADE_0_9: &str = "upgrade-0.9";
 const UPGRADE_0_8: &str = "upgrade-0.8";
+
+/// The part of `upgrade` that works with every earlier release.
+pub(crate) const ROLLING_UPGRADE: LongTest =
+    LongTest { name: UPGRADE, tests: &["upgrades::a_cluster_of_an_earlier"], needs: &[] };
 
 /// `CONTRIBUTING.md` says when to run each. None should take much more than five minutes.
 pub(crate) const ALL: &[LongTest] = &[
@@ -64,6 +68,7 @@ pub(crate) const ALL: &[LongTest] = &[
             "killed_steps::",
             "minio::",
             "releases::what_every_release_backed_up",
+            "continuous_backup::single_keys::a_key_out_of_every_release",
         ],
         needs: &[Program::Minio],
     },
@@ -90,6 +95,14 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &[
             "continuous_backup::copying::",
             "continuous_backup::damage::",
+            "continuous_backup::destroyed_keys::a_node_that",
+            "continuous_backup::forks::a_schedule_without",
+            "continuous_backup::forks::two_copies",
+            "continuous_backup::forks::unreadable",
+            "continuous_backup::health::a_drill",
+            "continuous_backup::health::an_idle",
+            "continuous_backup::health::an_unreadable",
+            "continuous_backup::single_keys::days_later",
             "continuous_backup::exposure::versions_from",
             "continuous_backup::holding::a_version_for_two",
             "continuous_backup::restoring::the_replayed",
@@ -142,6 +155,11 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[Program::Python, Program::Rclone],
     },
     LongTest {
+        name: "stores",
+        tests: &["continuous_backup::real_stores::"],
+        needs: &[Program::Stores],
+    },
+    LongTest {
         name: "tampering",
         tests: &["disk_tampering::", "imported_material::", "saved_summaries::"],
         needs: &[],
@@ -169,7 +187,11 @@ pub(crate) const ALL: &[LongTest] = &[
         ],
         needs: &[Program::Unsealers],
     },
-    LongTest { name: UPGRADE, tests: &["upgrades::a_cluster_of_an_earlier"], needs: &[] },
+    LongTest {
+        name: UPGRADE,
+        tests: &[ROLLING_UPGRADE.tests[0], "continuous_backup::earlier_release::"],
+        needs: &[],
+    },
     LongTest {
         name: UPGRADE_0_9,
         tests: &["upgrades::a_cluster_of_0_9", "rights::iam_upgrade::"],

@@ -156,6 +156,9 @@ fn about(fault: Fault) -> &'static str {
         Fault::ClockStrobe => "the wall clock of a node alternates between wrong and correct",
         Fault::RotateBarrier => "the barrier keys are rotated",
         Fault::LostAnswers => "the front does not get the answers of one node after the other",
+        Fault::RollBackAll => "all disks are rolled back; then the site is lost",
+        Fault::CopyRuns => "a copy of the cluster runs for a while; then the site is lost",
+        Fault::UnreadableFiles => "files of the backups become unreadable; then the site is lost",
         Fault::SiteLost => {
             "at the end, all nodes vanish with their disks, and new ones are restored"
         }

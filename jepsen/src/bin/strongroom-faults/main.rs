@@ -24,6 +24,7 @@
 )]
 
 mod arguments;
+mod branches;
 mod calls;
 mod catalogue;
 mod ceremony;

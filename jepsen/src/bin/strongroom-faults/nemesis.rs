@@ -52,7 +52,7 @@ pub(crate) async fn act(stand: &Stand, schedule: &Schedule) {
     let mut origin = Instant::now();
     for planned in &schedule.faults {
         tokio::time::sleep_until(origin + Duration::from_millis(planned.at_ms)).await;
-        if planned.kind == Fault::SiteLost {
+        if Fault::OF_BACKUPS.contains(&planned.kind) {
             // The run carries it out, because the callers end with it.
             return;
         }
@@ -173,7 +173,9 @@ async fn strike(
         // Takes effect in `hold`, if the front has links that can be broken.
         Fault::LostAnswers if stand.front().links().is_empty() => return Ok(Installed::Skipped),
         Fault::LostAnswers => {}
-        Fault::SiteLost => bail!("the loss of the site is the end of a run"),
+        Fault::RollBackAll | Fault::CopyRuns | Fault::UnreadableFiles | Fault::SiteLost => {
+            bail!("faults of backups are the end of a run")
+        }
         // Faults of links: installed above.
         Fault::Cut
         | Fault::Stall

@@ -27,7 +27,7 @@ impl Network {
             {
                 Some("only the network `proxy` supports slow links".to_owned())
             }
-            Self::Namespaces if faults.contains(&Fault::SiteLost) => {
+            Self::Namespaces if faults.iter().any(|it| Fault::OF_BACKUPS.contains(it)) => {
                 Some("only on the network `proxy` do nodes reach the store for backups".to_owned())
             }
             Self::Namespaces => Namespaces::missing(),

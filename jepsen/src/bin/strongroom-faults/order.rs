@@ -5,8 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::Context as _;
 use strongroom_jepsen::{
     checkers::{
-        Audit, Backup, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness, Members,
-        Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms, Versions,
+        Audit, Backup, Branches, Deletion, Envelope, Hashes, Import, KeySet, KeyState, Liveness,
+        Members, Processes, Retention, Revoke, Rotation, ScheduledWork, Seal, SiteLoss, Terms,
+        Versions,
     },
     gate::Gate,
     schedule::{Fault, Plan, Planned, Schedule, Target},
@@ -87,7 +88,7 @@ impl Order {
             order.workloads.retain(|workload| *workload != Workload::Members);
         }
         if self.loses_site() && !self.workloads.is_empty() {
-            println!("  no workloads: the fault `site-lost` has callers of its own");
+            println!("  no workloads: faults of backups have callers of their own");
             order.workloads.clear();
         }
         order
@@ -95,7 +96,7 @@ impl Order {
 
     /// Whether the run ends with the loss of all nodes.
     pub(crate) fn loses_site(&self) -> bool {
-        self.faults.contains(&Fault::SiteLost)
+        self.faults.iter().any(|fault| Fault::OF_BACKUPS.contains(fault))
     }
 
     /// Number of nodes that can join the cluster.
@@ -142,23 +143,27 @@ impl Order {
         Ok(schedule)
     }
 
-    /// The other faults, or kills if there are none, and then the loss.
+    /// The other faults, or kills if there are none, and then those of backups.
     fn schedule_with_site_loss(&self) -> anyhow::Result<Schedule> {
         let mut before = self.clone();
-        before.faults.retain(|fault| *fault != Fault::SiteLost);
+        before.faults.retain(|fault| !Fault::OF_BACKUPS.contains(fault));
         if before.faults.is_empty() {
             before.faults.push(Fault::Kill);
         }
         let mut schedule = before.schedule()?;
         let at_ms = u64::try_from(self.time.as_millis())?;
-        let fault = schedule.faults.len() as u64;
-        schedule.faults.push(Planned {
-            fault,
-            kind: Fault::SiteLost,
-            target: Target::All,
-            at_ms,
-            until_ms: at_ms,
-        });
+        for kind in Fault::OF_BACKUPS {
+            if kind == Fault::SiteLost || self.faults.contains(&kind) {
+                let fault = schedule.faults.len() as u64;
+                schedule.faults.push(Planned {
+                    fault,
+                    kind,
+                    target: Target::All,
+                    at_ms,
+                    until_ms: at_ms,
+                });
+            }
+        }
         Ok(schedule)
     }
 
@@ -185,6 +190,10 @@ impl Order {
 
     /// All checkers for which the run has something to check.
     pub(crate) fn checkers(&self, stand: &Stand) -> Vec<Box<dyn Checker>> {
+        if self.faults.iter().any(|it| Fault::OF_BACKUPS.contains(it) && *it != Fault::SiteLost) {
+            // Terms go back with the disks.
+            return vec![Box::new(Branches), Box::new(Processes)];
+        }
         if self.loses_site() {
             // The others need the final checks, for which no node is left.
             return vec![Box::new(SiteLoss), Box::new(Processes), Box::new(Terms)];

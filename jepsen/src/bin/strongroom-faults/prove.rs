@@ -48,10 +48,12 @@ enum Course {
     Retention,
     /// A leader is killed, and later the site is lost right after a hold has ended.
     SiteLoss,
+    /// A fault of the backups' place, and then the restores of all branches.
+    Place(Fault),
 }
 
 impl Course {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 14] = [
         Self::Kills,
         Self::Links,
         Self::Latecomer,
@@ -63,6 +65,9 @@ impl Course {
         Self::Rotations,
         Self::Retention,
         Self::SiteLoss,
+        Self::Place(Fault::RollBackAll),
+        Self::Place(Fault::CopyRuns),
+        Self::Place(Fault::UnreadableFiles),
     ];
 
     /// The run. It does not depend on the planted bug.
@@ -89,6 +94,7 @@ impl Course {
             Self::Rights => (vec![Workload::Rights], vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED),
             Self::Rotations => (vec![KeyState, Rotation], vec![Fault::Kill], 30, ROTATIONS_SEED),
             Self::SiteLoss => (Vec::new(), vec![Fault::SiteLost], 45, SITE_LOSS_SEED),
+            Self::Place(fault) => (Vec::new(), vec![fault], 25, PLACE_SEED),
             Self::Retention => {
                 let workloads = vec![Workload::Envelope, Workload::Retention, Workload::Unsealer];
                 (workloads, vec![Fault::Kill, Fault::KillAll], 36, KILLS_SEED)
@@ -122,6 +128,7 @@ impl Course {
             Self::Rotations => "rotations",
             Self::Retention => "retention",
             Self::SiteLoss => "site-loss",
+            Self::Place(fault) => fault.name(),
         }
     }
 }
@@ -144,6 +151,8 @@ const CHANGES_SEED: u64 = 1;
 const ROTATIONS_SEED: u64 = 1;
 /// Any even seed works.
 const SITE_LOSS_SEED: u64 = 2;
+/// Any seed works. With an odd one, the store replaces files.
+const PLACE_SEED: u64 = 1;
 /// More entries than such a run has.
 const SELDOM: u32 = 1_000_000;
 
@@ -172,6 +181,9 @@ fn proof(plant: Plant) -> (Course, &'static str) {
         Plant::PrunedBeforeArchived | Plant::CursorSkips => (Course::Retention, "retention"),
         Plant::MarkIgnored | Plant::ClusterSealIgnored => (Course::Retention, "seal"),
         Plant::HoldEndsEarly | Plant::GapAtLeaderChange => (Course::SiteLoss, "site loss"),
+        Plant::ForkIgnored => (Course::Place(Fault::RollBackAll), "branches"),
+        Plant::HighestBranchTaken => (Course::Place(Fault::CopyRuns), "branches"),
+        Plant::UnreadableSkipped => (Course::Place(Fault::UnreadableFiles), "branches"),
     }
 }
 
@@ -238,7 +250,7 @@ pub(crate) fn front(plant: Plant) -> anyhow::Result<FrontOptions> {
     Ok(FrontOptions { program: Some(program()?), environment, ..FrontOptions::default() })
 }
 
-fn program() -> anyhow::Result<PathBuf> {
+pub(crate) fn program() -> anyhow::Result<PathBuf> {
     let path = env::var_os(PROGRAM).map(PathBuf::from);
     path.with_context(|| format!("{PROGRAM} is not set: use `cargo xtask jepsen --prove`"))
 }

@@ -5,10 +5,11 @@ use std::{fs, ops::RangeInclusive, sync::Arc};
 
 use anyhow::{Context as _, anyhow};
 use rand::{RngExt as _, seq::IndexedRandom as _};
-use strongroom_jepsen::schedule::{Installed, Phase, Schedule, note};
+use strongroom_jepsen::schedule::{Fault, Installed, Phase, Schedule, note};
 use strongroom_testkit::{Cluster, Mishap, ObjectStore, Tenant, fixture::Shell, wait};
 
 use crate::{
+    branches,
     calls::Brought,
     finale::PATIENCE,
     monitor, nemesis,
@@ -55,6 +56,12 @@ pub(crate) async fn run(stand: &Arc<Stand>, schedule: &Schedule) -> anyhow::Resu
         () = nemesis::act(stand, schedule) => {}
         () = disturb(store, stand.book.scribe()) => {}
     }
+    let is_of_place = |kind| Fault::OF_BACKUPS.contains(kind) && *kind != Fault::SiteLost;
+    let of_place: Vec<_> = schedule.faults.iter().filter(|it| is_of_place(&it.kind)).collect();
+    for planned in &of_place {
+        store.misbehave((!stand.book.seed.is_multiple_of(2)).then_some(Mishap::IgnoresConditions));
+        branches::strike(stand, store, &tenant, planned).await?;
+    }
     let is_time = match stand.book.seed.is_multiple_of(2) {
         true => until_a_hold_has_ended(stand, store).await,
         false => Ok(()),
@@ -78,6 +85,10 @@ pub(crate) async fn run(stand: &Arc<Stand>, schedule: &Schedule) -> anyhow::Resu
 
     tokio::time::sleep(ObjectStore::SLOW_WRITE).await;
     store.misbehave(None);
+    if !of_place.is_empty() {
+        note(&stand.book.recorder, loss, Phase::Heal, Installed::Installed, &stand.ids());
+        return branches::restore_all(stand, store, &tenant).await;
+    }
     let restored = restore(stand, store, &tenant).await?;
     note(&stand.book.recorder, loss, Phase::Heal, Installed::Installed, &stand.ids());
     backup::sweep(stand, &restored, &tenant).await?;
@@ -119,7 +130,7 @@ async fn use_new_material(stand: Arc<Stand>, place: Place) {
     }
 }
 
-async fn create_and_rotate(
+pub(crate) async fn create_and_rotate(
     stand: &Stand,
     place: &Place,
     scribe: &mut Scribe,
@@ -144,7 +155,7 @@ async fn create_and_import(
     encrypt(stand, place, scribe, &key).await.and(imported)
 }
 
-async fn encrypt(
+pub(crate) async fn encrypt(
     stand: &Stand,
     place: &Place,
     scribe: &mut Scribe,

@@ -85,6 +85,8 @@ pub(crate) struct Stand {
     pub(crate) key_folder: Option<tempfile::TempDir>,
     /// Has the continuous backup, if the run has one.
     pub(crate) store: Option<ObjectStore>,
+    /// The planted bug, which can also be one of the command line.
+    pub(crate) plant: Option<Plant>,
     /// Held while one node is dead, paused or sealed on purpose. Meanwhile the others must
     /// answer in time, so none of them may be stopped.
     pub(crate) one_node_away: tokio::sync::Mutex<()>,
@@ -225,6 +227,7 @@ impl Stand {
             audit_folder,
             key_folder,
             store,
+            plant: shape.plant,
             one_node_away: tokio::sync::Mutex::default(),
             machines,
             stopping: watch::Sender::new(false),

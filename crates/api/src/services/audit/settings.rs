@@ -13,7 +13,10 @@ use strongroom_node::{
     core::Core,
     jobs::{
         audit::Window,
-        backup::{PlaceError, open_place},
+        backup::{
+            PlaceError, open_place,
+            probe::{self, Destination},
+        },
     },
 };
 use strongroom_state::{TablesError, window};
@@ -101,7 +104,7 @@ pub(super) async fn set_archive(
     core: &Core,
     caller: &Caller,
     wanted: Option<v1::AuditArchive>,
-) -> Result<(), Status> {
+) -> Result<Option<String>, Status> {
     let since = window::unarchived(&core.replica.state.latest())
         .map_err(|error| errors::internal(&error))?;
     let checked = |v1::AuditArchive { destination, object_store }| {
@@ -140,6 +143,32 @@ pub(super) async fn set_archive(
         }
     }
     let wanted = wanted.as_ref();
-    commit(core, caller, Effect::Change, |basis, by, _| model::set_audit_archive(basis, by, wanted))
-        .await
+    let problem = try_archive(core, caller, wanted).await?;
+    commit(core, caller, Effect::Change, |basis, by, _| {
+        model::set_audit_archive(basis, by, wanted)
+    })
+    .await?;
+    Ok(problem)
+}
+
+/// Returns why the leader can't use a new archive. It is tried only once the change would be allowed.
+async fn try_archive(
+    core: &Core,
+    caller: &Caller,
+    wanted: Option<&AuditArchive>,
+) -> Result<Option<String>, Status> {
+    fn destination(archive: &AuditArchive) -> Destination<'_> {
+        Destination { url: &archive.destination, store: archive.store.as_ref(), is_archive: true }
+    }
+    let Some(new) = wanted.map(destination) else { return Ok(None) };
+    let rehearsed = read(core, caller, Operation::SetAuditArchive, None, |basis, by| {
+        let is_allowed = model::set_audit_archive(basis, by, wanted)?.result.is_ok();
+        Ok(Ok(is_allowed.then_some(model::audit_plan(basis)?)))
+    });
+    let Some(plan) = rehearsed.await? else {
+        return Ok(Some("it was approved during this call, and was not tried".to_owned()));
+    };
+    let present =
+        plan.archive().filter(|(_, rests)| !rests).map(|(archive, _)| destination(archive));
+    probe::before_change(core, new, present, caller.deadline().0).await
 }

@@ -1,17 +1,27 @@
 //! The schedule of backups, between messages and decisions.
 
+use strongroom_audit::Operation;
 use strongroom_base::SealEpoch;
 use strongroom_crypto::SecretBytes;
 use strongroom_model::{
-    BackupSchedule, ExtraBackup, LogChange, ScheduledBackups, SetBackupSchedule, StoreAccess,
+    self as model, Authenticated, BackupSchedule, Basis, Decided, LogChange, ReadError,
+    ScheduleChange, ScheduledBackups, SetBackupSchedule, StoreAccess, UpdateBackupSchedule,
 };
 use strongroom_wire::v1;
 use tonic::Status;
 
 use strongroom_node::{
-    commit::errors,
+    cluster::versions,
+    commit::{
+        attempt::{Effect, commit, read, require_right},
+        caller::Caller,
+        errors,
+    },
     core::Core,
-    jobs::backup::{PlaceError, open_place},
+    jobs::backup::{
+        PlaceError, open_place,
+        probe::{self, Destination},
+    },
 };
 
 /// Hours of a year.
@@ -23,38 +33,152 @@ const TEXT_BYTES_MAX: usize = 1_024;
 /// Bytes of certificates.
 const CA_BYTES_MAX: usize = 32 * 1_024;
 
-/// Checks a request.
-pub(super) fn wanted(request: v1::SetBackupScheduleRequest) -> Result<SetBackupSchedule, Status> {
-    let invalid = errors::invalid_argument;
-    let schedule = request.schedule.ok_or_else(|| invalid("schedule", "is required"))?;
-    let v1::BackupSchedule {
-        every_hours,
-        keep,
-        destination,
-        object_store,
-        continuous,
-        hold_new_material,
-        keep_log_hours,
-    } = schedule;
-    let store = place(&destination, object_store)?;
-    if !(1..=HOURS_MAX).contains(&every_hours) {
-        return Err(invalid("every_hours", "must be from 1 to 8760"));
+/// A checked request.
+pub(super) enum Wanted {
+    Whole(SetBackupSchedule),
+    Changes(UpdateBackupSchedule),
+}
+
+impl Wanted {
+    pub(super) fn of(request: v1::SetBackupScheduleRequest) -> Result<Self, Status> {
+        if let Some(update) = request.update {
+            let v1::BackupScheduleUpdate {
+                every_hours,
+                keep,
+                destination,
+                object_store,
+                continuous,
+                hold_new_material,
+                keep_log_hours,
+            } = update;
+            let store = place(destination.as_deref().unwrap_or_default(), object_store)?;
+            require_ranges(every_hours, keep)?;
+            let log = LogChange { continuous, hold_new_material, keep_log_hours };
+            return Ok(Self::Changes(UpdateBackupSchedule {
+                every_hours,
+                keep,
+                destination,
+                store,
+                log,
+            }));
+        }
+        let schedule =
+            request.schedule.ok_or_else(|| errors::invalid_argument("schedule", "is required"))?;
+        let v1::BackupSchedule {
+            every_hours,
+            keep,
+            destination,
+            object_store,
+            continuous,
+            hold_new_material,
+            keep_log_hours,
+        } = schedule;
+        let store = place(&destination, object_store)?;
+        require_ranges(Some(every_hours), Some(keep))?;
+        Ok(Self::Whole(SetBackupSchedule {
+            every_hours,
+            keep: Some(keep).filter(|keep| *keep > 0),
+            destination,
+            store,
+            log: LogChange { continuous, hold_new_material, keep_log_hours },
+        }))
     }
-    if keep > KEEP_MAX {
-        return Err(invalid("keep", "must be at most 1000"));
+
+    pub(super) async fn require_place(&self, core: &Core, caller: &Caller) -> Result<(), Status> {
+        // Nobody learns by this what the configuration allows.
+        require_right(core, caller, Operation::SetBackupSchedule).await?;
+        match self {
+            Self::Whole(SetBackupSchedule { destination, store, .. })
+            | Self::Changes(UpdateBackupSchedule {
+                destination: Some(destination), store, ..
+            }) => require_place(core, destination, store.as_ref()),
+            Self::Changes(UpdateBackupSchedule { store: Some(_), .. }) => {
+                Err(errors::invalid_argument("destination", "is required with object_store"))
+            }
+            Self::Changes(_) => Ok(()),
+        }
     }
-    Ok(SetBackupSchedule {
-        every_hours,
-        keep: Some(keep).filter(|keep| *keep > 0),
-        destination,
-        store,
-        log: LogChange { continuous, hold_new_material, keep_log_hours },
-    })
+
+    /// Tries the place, and has the schedule committed.
+    pub(super) async fn set(
+        &self,
+        core: &Core,
+        caller: &Caller,
+    ) -> Result<v1::SetBackupScheduleResponse, Status> {
+        let (Self::Whole(SetBackupSchedule { log, .. })
+        | Self::Changes(UpdateBackupSchedule { log, .. })) = self;
+        if log.continuous == Some(true) {
+            versions::require_continuous_backup(&core.replica)?;
+        }
+        // A rehearsal: no node calls a place before the second person has approved it.
+        let rehearsed = read(core, caller, Operation::SetBackupSchedule, None, |basis, by| {
+            Ok(Ok(self.decide(basis, by)?.result.ok()))
+        });
+        let problem = match rehearsed.await? {
+            Some(change) => try_place(core, caller, &change).await?,
+            None => Some("it was approved during this call, and was not tried".to_owned()),
+        };
+        let change =
+            commit(core, caller, Effect::Schedule, |basis, by, _| self.decide(basis, by)).await?;
+        let changed = change.changed_settings().into_iter().map(|(name, before, after)| {
+            v1::ChangedSetting { name: name.to_owned(), before, after }
+        });
+        Ok(v1::SetBackupScheduleResponse {
+            problem: problem.unwrap_or_default(),
+            changed: changed.collect(),
+        })
+    }
+
+    fn decide(
+        &self,
+        basis: &Basis<'_>,
+        by: &Authenticated,
+    ) -> Result<Decided<ScheduleChange>, ReadError> {
+        match self {
+            Self::Whole(wanted) => model::set_backup_schedule(basis, by, wanted),
+            Self::Changes(wanted) => model::update_backup_schedule(basis, by, wanted),
+        }
+    }
+}
+
+async fn try_place(
+    core: &Core,
+    caller: &Caller,
+    change: &ScheduleChange,
+) -> Result<Option<String>, Status> {
+    fn destination(schedule: &BackupSchedule) -> Destination<'_> {
+        Destination {
+            url: &schedule.destination,
+            store: schedule.store.as_ref(),
+            is_archive: false,
+        }
+    }
+    let new = destination(&change.after);
+    let in_force = change.before.as_deref().filter(|before| before.history == change.after.history);
+    let present = in_force.map(destination);
+    if change.turns_something_off() && present.is_some_and(|present| present.is_same(&new)) {
+        return Ok(None);
+    }
+    probe::before_change(core, new, present, caller.deadline().0).await
+}
+
+fn require_ranges(every_hours: Option<u32>, keep: Option<u32>) -> Result<(), Status> {
+    if every_hours.is_some_and(|hours| !(1..=HOURS_MAX).contains(&hours)) {
+        return Err(errors::invalid_argument("every_hours", "must be from 1 to 8760"));
+    }
+    if keep > Some(KEEP_MAX) {
+        return Err(errors::invalid_argument("keep", "must be at most 1000"));
+    }
+    Ok(())
 }
 
 /// Refuses a place that this node would not write to. The others have the same configuration.
-pub(super) fn require_place(core: &Core, wanted: &SetBackupSchedule) -> Result<(), Status> {
-    let place = open_place(&core.config.backup, &wanted.destination, wanted.store.as_ref());
+fn require_place(
+    core: &Core,
+    destination: &str,
+    store: Option<&StoreAccess>,
+) -> Result<(), Status> {
+    let place = open_place(&core.config.backup.places(), destination, store);
     place.map(drop).map_err(|error| match error {
         PlaceError::Form | PlaceError::Keys => {
             errors::invalid_argument("destination", &error.to_string())
@@ -77,7 +201,10 @@ pub(super) fn shown(
     let last = runs.last.as_ref();
     let progress = &scheduled.progress;
     let has_problem =
-        progress.copies() && (progress.failing || progress.extra_backup == Some(ExtraBackup::Gap));
+        (progress.copies() && progress.failing) || progress.has_gap() || progress.unreachable;
+    let only_if = |is_shown: bool, text: &str| if is_shown { text } else { "" }.to_owned();
+    let fork =
+        if runs.fork.is_empty() { "it was found under an earlier schedule" } else { &runs.fork };
     v1::GetBackupScheduleResponse {
         schedule: Some(v1::BackupSchedule {
             every_hours: schedule.every_hours,
@@ -104,7 +231,15 @@ pub(super) fn shown(
             } else {
                 0
             },
-            log_problem: if has_problem { runs.log_problem.clone() } else { String::new() },
+            log_problem: only_if(has_problem, &runs.log_problem),
+            mended_problem: only_if(
+                !has_problem && runs.log_problem != runs.fork,
+                &runs.log_problem,
+            ),
+            branch: progress.branches.own(),
+            fork: only_if(progress.branches.alert, fork),
+            unerased: runs.unerased.clone(),
+            stored_index: progress.in_place().0,
         }),
         ..Default::default()
     }

@@ -147,10 +147,17 @@ impl Plan<'_> {
                     present.archive.as_ref().map_or("none", |it| &it.destination),
                     wanted.destination
                 );
-                self.add(change, on_one(client, move |node| {
-                    let archive = Some(wanted.clone());
-                    async move { node.set_audit_archive(SetAuditArchiveRequest { archive }).await }
-                }));
+                self.add(
+                    change,
+                    on_one(client, move |node| {
+                        let archive = Some(wanted.clone());
+                        async move {
+                            let set =
+                                node.set_audit_archive(SetAuditArchiveRequest { archive }).await;
+                            set.inspect(|set| schedule::warn_of_place(&set.problem))
+                        }
+                    }),
+                );
             }
         }
         let Some(retention) = &cluster.audit_retention else { return Ok(()) };

@@ -136,9 +136,12 @@ pub(super) async fn archive(
         let archive = archive.clone();
         async move { node.set_audit_archive(SetAuditArchiveRequest { archive }).await }
     });
-    waiting(session.output, "setting the archive", set).await?;
-    if archive.is_some() {
-        eprintln!("The leader tries it now. `strongroom audit archive show` tells how that went.");
+    let problem = waiting(session.output, "setting the archive", set).await?.problem;
+    crate::commands::backup::schedule::warn_of_place(&problem);
+    if archive.is_some() && problem.is_empty() {
+        eprintln!(
+            "The leader begins to archive now. `strongroom audit archive show` tells how that went."
+        );
     }
     show(session).await
 }

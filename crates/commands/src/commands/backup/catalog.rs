@@ -1,76 +1,97 @@
-//! What a place has: its backups by history, and the copied log of each.
+//! What a place has: its backups and copied logs, by history and branch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    path::Path,
+};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, stream};
-use jiff::Timestamp;
-use strongroom_archive::{
-    Archive, ArchiveError, Entry, Head, SegmentError, SegmentFile, SegmentList, Segments, name,
-};
-use strongroom_backup::{
-    Header, Opening,
-    segment::{Origin, Segment},
-};
+use strongroom_archive::{Archive, ArchiveError, Entry, Head, Segments, name};
+use strongroom_backup::Header;
 
+use super::{
+    branches::{self, Backup, Branch},
+    place::Place,
+    writers,
+};
 use crate::times::time_text;
 
 /// Files that are read at a time.
 pub(super) const TOGETHER: usize = 8;
+/// Of the backups behind delete markers, the newest are read. Retention leaves any number of older ones.
+const DELETED_MAX: usize = 200;
 
-/// A backup, by its beginning.
-pub(super) struct Backup {
-    pub(super) entry: Entry,
-    pub(super) header: Box<Header>,
-    pub(super) signed: bool,
-}
-
-impl Backup {
-    pub(super) fn created_ms(&self) -> u64 {
-        let created = self.header.created.parse::<Timestamp>().unwrap_or_default();
-        created.as_millisecond().try_into().unwrap_or(0)
-    }
-}
-
-/// A cluster from its `init` or restore on.
-#[derive(Default)]
-pub(super) struct History {
-    /// The oldest first.
-    pub(super) backups: Vec<Backup>,
-    pub(super) log: SegmentList,
-}
-
-/// The files of a place. Only their names and beginnings were read.
+/// The files of a place. Only their names and beginnings were read, and segments that overlap.
 #[derive(Default)]
 pub(super) struct Catalog {
-    pub(super) histories: BTreeMap<String, History>,
+    /// In the order of their histories.
+    pub(super) branches: Vec<Branch>,
     /// Files that are no backups or can't be read, and why.
     pub(super) others: Vec<(Entry, String)>,
+    /// What the place has, or may have, beside these files.
+    pub(super) notes: Vec<String>,
 }
 
 impl Catalog {
-    pub(super) async fn read(place: &Archive) -> Result<Self, ArchiveError> {
-        let mut catalog = Self::of_files(place, place.entries().await?).await;
-        let mut ids = BTreeSet::from_iter(Segments::histories(place).await?);
-        ids.extend(catalog.histories.keys().cloned());
-        for id in ids {
-            let log = Segments::new(place, &id).list(0).await?;
-            if !log.files.is_empty() || catalog.histories.contains_key(&id) {
-                catalog.histories.entry(id).or_default().log = log;
+    /// All files of a place, or the one that is named.
+    pub(super) async fn open(place: Place) -> anyhow::Result<(Archive, Self)> {
+        let (archive, name) = match place {
+            Place::Archive { archive, name, .. } => (archive, name),
+            Place::File(path) => {
+                ensure!(path.is_file(), "{} is neither a directory nor a file", path.display());
+                let name = path.file_name().and_then(|name| name.to_str());
+                (folder_of(&path), Some(name.context("the file's name is not UTF-8")?.to_owned()))
             }
+        };
+        let Some(name) = name else {
+            let catalog = Self::read(&archive).await?;
+            return Ok((archive, catalog));
+        };
+        let entry = archive.entries().await?.into_iter().find(|entry| entry.name == name);
+        let entry = entry.with_context(|| format!("{name} does not exist"))?;
+        let mut catalog = Self::of_files(&archive, vec![entry]).await;
+        if let Some(branch) = catalog.branches.first() {
+            catalog.notes.extend(beside(&archive, &branch.backups[0].header).await);
         }
+        Ok((archive, catalog))
+    }
+
+    pub(super) async fn read(place: &Archive) -> Result<Self, ArchiveError> {
+        let mut catalog = Self::visible(place, place.entries().await?).await?;
+        if let Err(error) = catalog.add_deleted(place).await {
+            catalog.notes.push(format!(
+                "files behind delete markers can't be listed, which needs s3:ListBucketVersions: {error}"
+            ));
+        }
+        for branch in std::mem::take(&mut catalog.branches) {
+            catalog.branches.extend(writers::split(place, branch, &mut catalog.notes).await);
+        }
+        branches::link(&mut catalog.branches);
         Ok(catalog)
     }
 
-    /// Of these files alone.
-    pub(super) async fn of_files(place: &Archive, entries: Vec<Entry>) -> Self {
+    async fn visible(place: &Archive, entries: Vec<Entry>) -> Result<Self, ArchiveError> {
+        let mut catalog = Self::of_files(place, entries).await;
+        for (history, id) in Segments::branches(place).await? {
+            catalog.branch_mut(&history, &id);
+        }
+        for branch in &mut catalog.branches {
+            branch.log = branch.segments(place).list(0).await?;
+        }
+        catalog.branches.retain(|branch| branch.last_index() > 0);
+        Ok(catalog)
+    }
+
+    async fn of_files(place: &Archive, entries: Vec<Entry>) -> Self {
         let heads = stream::iter(entries).map(|entry| async { (place.head(&entry).await, entry) });
         let mut catalog = Self::default();
         for (head, entry) in heads.buffer_unordered(TOGETHER).collect::<Vec<_>>().await {
             let problem = match head {
                 Ok(Head::Backup { header, signed }) => {
-                    let history = catalog.histories.entry(header.history.clone()).or_default();
-                    history.backups.push(Backup { entry, header, signed });
+                    let branch = catalog.branch_mut(&header.history, header.branch());
+                    branch.backups.push(Backup { entry, header, signed });
                     continue;
                 }
                 Ok(Head::Unusable(strongroom_backup::Damage::NotABackup)) => {
@@ -81,10 +102,49 @@ impl Catalog {
             };
             catalog.others.push((entry, problem));
         }
-        for history in catalog.histories.values_mut() {
-            history.backups.sort_by_key(|backup| (backup.header.index, backup.signed));
+        for branch in &mut catalog.branches {
+            branch.backups.sort_by_key(|backup| (backup.header.index, backup.signed));
         }
         catalog
+    }
+
+    fn branch_mut(&mut self, history: &str, id: &str) -> &mut Branch {
+        let found = self.branches.binary_search_by_key(&(history, id), |it| (&it.history, &it.id));
+        let position = found.unwrap_or_else(|position| {
+            self.branches.insert(position, Branch::new(history, id));
+            position
+        });
+        &mut self.branches[position]
+    }
+
+    /// Adds the files behind delete markers that lead beyond the visible end. Retention never deletes those.
+    async fn add_deleted(&mut self, place: &Archive) -> Result<(), ArchiveError> {
+        let mut entries = place.deleted_entries("").await?;
+        entries.retain(|entry| entry.name.ends_with(name::ENDING));
+        entries.sort_by_cached_key(|entry| Reverse(name::time_ms(&entry.name)));
+        entries.truncate(DELETED_MAX);
+        let deleted = Self::of_files(place, entries).await;
+        if let Some((_, problem)) = deleted.damaged().next() {
+            self.notes.push(format!("behind a delete marker is {problem}"));
+        }
+        for mut hidden in deleted.branches {
+            let newest = hidden.backups.pop().expect("a backup has made this branch");
+            let branch = self.branch_mut(&hidden.history, &hidden.id);
+            branch.visible_through = Some(branch.last_index());
+            if branch.reach() < newest.header.index {
+                branch.undeleted.push(newest.entry.name.clone());
+                branch.backups.push(newest);
+            }
+        }
+        for branch in self.branches.iter_mut().filter(|branch| !branch.backups.is_empty()) {
+            branch.visible_through = branch.visible_through.or(Some(branch.last_index()));
+            let segments = branch.segments(place);
+            let files = segments.deleted(branch.reach()).await?;
+            branch.undeleted.extend(files.iter().map(|file| segments.path(*file)));
+            branch.log.files.extend(files);
+            branch.log.files.sort_unstable();
+        }
+        Ok(())
     }
 
     /// Those of the other files that are named like backups: their names, and what is wrong.
@@ -93,48 +153,93 @@ impl Catalog {
         named.map(|(entry, problem)| (entry.name.as_str(), format!("{}: {problem}", entry.name)))
     }
 
-    /// The history with this id, or the only one.
-    pub(super) fn history(&self, id: Option<&str>) -> anyhow::Result<&History> {
-        let lines = self.histories.iter().map(|(id, history)| match history.backups.last() {
-            Some(newest) => format!(
-                "{id} (cluster {}, newest backup {} of {})",
-                newest.header.cluster,
-                newest.entry.name,
-                time_text(newest.created_ms())
-            ),
-            None => format!("{id} (a log without a backup)"),
-        });
-        let all = lines.collect::<Vec<_>>().join("; ");
-        let mut histories = self.histories.values();
-        match (id, histories.next(), histories.next()) {
-            (_, None, _) => match self.damaged().next() {
+    /// The branches by history.
+    pub(super) fn histories(&self) -> BTreeMap<&str, &[Branch]> {
+        let histories = self.branches.chunk_by(|one, other| one.history == other.history);
+        histories.map(|branches| (branches[0].history.as_str(), branches)).collect()
+    }
+
+    /// The branches of the history with this id, or with this branch, or of the only one.
+    pub(super) fn history(
+        &self,
+        id: Option<&str>,
+        branch: Option<&str>,
+    ) -> anyhow::Result<&[Branch]> {
+        let histories = self.histories();
+        if histories.is_empty() {
+            match self.damaged().next() {
                 Some((_, problem)) => bail!("there is no backup that can be restored. {problem}"),
                 None => bail!("there is no backup in this place"),
-            },
-            (Some(id), ..) => self
-                .histories
-                .get(&id.trim().to_ascii_lowercase())
-                .with_context(|| format!("the place has no such history, but: {all}")),
-            (None, Some(only), None) => Ok(only),
-            (None, ..) => bail!("the place has several histories. Name one with --history: {all}"),
+            }
+        }
+        let all = histories.values().map(|it| describe_history(it)).collect::<Vec<_>>().join("; ");
+        if let Some(id) = id {
+            let found = histories.get(&*id.trim().to_ascii_lowercase());
+            return found
+                .copied()
+                .with_context(|| format!("the place has no such history, but: {all}"));
+        }
+        let is_meant =
+            |it: &&Branch| branch.map_or(!it.is_removed, |id| id.starts_with(&it.folder));
+        let meant: BTreeSet<_> =
+            self.branches.iter().filter(is_meant).map(|it| &*it.history).collect();
+        match Vec::from_iter(meant)[..] {
+            [only] => Ok(histories[only]),
+            [] => bail!("the place has no such branch: see `strongroom backup list`"),
+            _ => bail!("the place has several histories. Name one with --history: {all}"),
         }
     }
 }
 
-/// Reads a segment of the history of `backup`. The same key must have signed both, unless the
-/// backup has no signature.
-pub(super) async fn read_segment(
-    place: &Archive,
-    backup: &Opening,
-    file: SegmentFile,
-) -> Result<Segment, SegmentError> {
-    let origin = Origin {
-        cluster: &backup.header.cluster,
-        history: &backup.header.history,
-        is_its_key: &|key| {
-            backup.signature.is_empty()
-                || strongroom_crypto::verify_backup(key, &backup.digest, &backup.signature).is_ok()
-        },
+pub(super) fn describe_history(branches: &[Branch]) -> String {
+    let id = &branches[0].history;
+    match branches.iter().flat_map(|it| &it.backups).max_by_key(|it| it.created_ms()) {
+        Some(newest) => format!(
+            "{id} (cluster {}, newest backup {} of {})",
+            newest.header.cluster,
+            newest.entry.name,
+            time_text(newest.created_ms())
+        ),
+        None => format!("{id} (a log without a backup)"),
+    }
+}
+
+pub(super) fn folder_of(file: &Path) -> Archive {
+    Archive::directory(Path::new(".").join(file.with_file_name("")))
+}
+
+/// Says so if the place of a backup that was named alone has more of its cluster.
+pub(super) async fn beside(place: &Archive, named: &Header) -> Option<String> {
+    let listed = async {
+        let mut entries = place.entries().await?;
+        entries.retain(|entry| entry.name.ends_with(name::ENDING));
+        Catalog::visible(place, entries).await
     };
-    Segments::new(place, origin.history).read(file, origin).await
+    let catalog = match listed.await {
+        Ok(catalog) => catalog,
+        Err(error) => {
+            return Some(format!("only this file is used, and its place may have more: {error}"));
+        }
+    };
+    let more = catalog.branches.iter().filter_map(|branch| {
+        let of_cluster =
+            || branch.backups.iter().map(|it| &it.header).filter(|it| it.cluster == named.cluster);
+        if branch.history != named.history {
+            return of_cluster().next().map(|_| "another history");
+        }
+        if branch.id != named.branch() {
+            return Some("another branch");
+        }
+        if branch.log.files.iter().any(|file| file.last > named.index) {
+            return Some("the log after it");
+        }
+        of_cluster()
+            .any(|it| it.index > named.index || it.created > named.created)
+            .then_some("a later backup")
+    });
+    let more = Vec::from_iter(more.collect::<BTreeSet<_>>()).join(", ");
+    (!more.is_empty()).then(|| format!(
+        "only this file is used, but its place has more, which can have further keys and revocations: {more}. \
+         To use that, name the directory or prefix"
+    ))
 }

@@ -168,6 +168,9 @@ async fn to_file(path: &Path, args: &CreateArgs, session: &Session) -> anyhow::R
 /// Tells the cluster that the backup is stored. If no node can record that, a warning about it stays.
 async fn confirm(session: &Session, summary: &Summary) {
     let header = &summary.opening.header;
+    if let Some(unerased) = &header.unerased {
+        eprintln!("warning: the node could not erase in time for this backup, so {unerased}");
+    }
     let request = ConfirmBackupRequest {
         seal_epoch: header.seal_epoch,
         history_id: header.history.clone(),

@@ -1,25 +1,32 @@
-//! `strongroom backup drill`. The crate `server` brings the database.
+//! `strongroom backup drill`.
 
-use std::{ffi::OsString, path::Path, time::Instant};
+use std::{ffi::OsString, time::Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use serde::Serialize;
-use strongroom_archive::Archive;
-use strongroom_client::proto::{ReplayProgress, ReplayStep};
+use strongroom_client::{
+    Client,
+    proto::{AuditPoint, DrillResult, GetBackupScheduleRequest},
+};
 
 use super::{
     catalog::Catalog,
+    ends,
+    local::{LocalRestore, Opened},
     place::{Place, StoreArgs},
     preview::CHECK_THE_END,
-    replay::{PointArgs, Replayer, replay},
+    replay::{Feeder, PointArgs, Replayed},
+    schedule,
 };
 use crate::{
-    commands::DONE, connect::without_session, output::Output, settings::Environment,
+    args::GlobalArgs,
+    commands::DONE,
+    connect::{with_session, without_session},
+    output::Output,
+    settings::Environment,
     shares::ShareFiles,
 };
 
-/// Arguments of `strongroom backup drill`.
 #[derive(Args)]
 #[command(after_help = "\
 This restores into a temporary directory (TMPDIR), which needs room for the whole state. It starts no
@@ -28,10 +35,13 @@ machine that you trust as much as a node.
 
 Example:
   strongroom backup drill s3://backups/strongroom --share-file share-1.txt --share-file share-2.txt")]
-pub struct DrillArgs {
+pub(crate) struct DrillArgs {
     /// Directory or s3://BUCKET/PREFIX, or one backup there
     #[arg(value_name = "PLACE")]
     place: OsString,
+    /// Fail if the place is further behind the live cluster than its schedule promises; needs an auditor's or administrator's token
+    #[arg(long, conflicts_with = "until")]
+    compare: bool,
     #[command(flatten)]
     point: PointArgs,
     #[command(flatten)]
@@ -40,108 +50,119 @@ pub struct DrillArgs {
     store: StoreArgs,
 }
 
-/// What the shares have opened.
-#[derive(Serialize)]
-pub struct Opened {
-    /// Keys.
-    pub keys: u64,
-    /// Their versions.
-    pub key_versions: u64,
-    /// KMIP objects.
-    pub kmip_objects: u64,
-}
-
-/// A restore in this process.
-pub trait LocalRestore {
-    /// Takes a step, as a node would.
-    ///
-    /// # Errors
-    ///
-    /// Why a node would refuse it.
-    fn replay(&mut self, step: &ReplayStep, data: &[u8]) -> anyhow::Result<ReplayProgress>;
-
-    /// Decrypts everything that was restored.
-    ///
-    /// # Errors
-    ///
-    /// The first thing that does not open.
-    fn open(&self, shares: &[&str]) -> anyhow::Result<Opened>;
-}
-
-impl<T: LocalRestore> Replayer for T {
-    async fn take(&mut self, step: ReplayStep, data: &[u8]) -> anyhow::Result<ReplayProgress> {
-        self.replay(&step, data)
-    }
-}
-
-/// Runs the drill; returns the exit code.
-///
-/// # Errors
-///
-/// Why a restore would fail, or would not bring everything back.
-pub fn run(
+pub(crate) fn run(
     args: &DrillArgs,
+    global: &GlobalArgs,
     environment: &Environment,
     output: Output,
-    restore: &mut impl LocalRestore,
+    restore: Box<dyn LocalRestore>,
 ) -> anyhow::Result<u8> {
     ensure!(
         !args.shares.share_file.is_empty(),
         "give a threshold of shares, each with --share-file. `strongroom backup verify` needs none"
     );
-    let shares = args.shares.read()?;
-    let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
-    without_session(async {
-        let began = Instant::now();
-        let (place, catalog) = files(Place::find(&args.place, &args.store, environment)?).await?;
-        let replayed = replay(&place, &catalog, &args.point, restore, output).await?;
-        let replay_seconds = began.elapsed().as_secs_f64();
-        if let Some(shortfall) = replayed.shortfall() {
-            bail!(shortfall);
-        }
-        let opened = restore.open(&shares)?;
-        let seconds = began.elapsed().as_secs_f64();
-
-        if output.is_json() {
-            let mut shown = replayed.json();
-            shown["opened"] = serde_json::to_value(&opened)?;
-            shown["replay_seconds"] = replay_seconds.into();
-            shown["seconds"] = seconds.into();
-            return output.json(&shown).map(|()| DONE);
-        }
-        let Opened { keys, key_versions, kmip_objects } = opened;
-        output.say(replayed.lines().join("\n"))?;
-        output.say(format!("\nEverything opens. Keys: {keys}, key versions: {key_versions}, KMIP objects: {kmip_objects}."))?;
-        output.say(format!(
-            "The drill took {seconds:.1} s, of which the replay took {replay_seconds:.1} s."
-        ))?;
-        eprintln!("{CHECK_THE_END}");
-        Ok(DONE)
+    if !args.compare {
+        return without_session(drill(args, environment, output, restore, None));
+    }
+    with_session(global, environment, async |session| {
+        drill(args, environment, session.output, restore, Some(&session.client)).await
     })
 }
 
-/// All files of a place, or the one that is named.
-async fn files(place: Place) -> anyhow::Result<(Archive, Catalog)> {
-    let (archive, name) = match place {
-        Place::Archive { archive, name, .. } => (archive, name),
-        Place::File(path) => {
-            ensure!(path.is_file(), "{} is neither a directory nor a file", path.display());
-            let name = path
-                .file_name()
-                .and_then(|name| name.to_str())
-                .context("the file's name is not UTF-8")?;
-            (
-                Archive::directory(Path::new(".").join(path.with_file_name(""))),
-                Some(name.to_owned()),
-            )
-        }
+async fn drill(
+    args: &DrillArgs,
+    environment: &Environment,
+    output: Output,
+    restore: Box<dyn LocalRestore>,
+    live: Option<&Client>,
+) -> anyhow::Result<u8> {
+    let shares = args.shares.read()?;
+    let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
+    let live = match live {
+        Some(client) => Some(LiveCluster::ask(client).await?),
+        None => None,
     };
-    let catalog = if let Some(name) = name {
-        let entry = archive.entries().await?.into_iter().find(|entry| entry.name == name);
-        Catalog::of_files(&archive, vec![entry.with_context(|| format!("{name} does not exist"))?])
-            .await
+    let began = Instant::now();
+    let (place, catalog) =
+        Catalog::open(Place::find(&args.place, &args.store, environment)?).await?;
+    let mut feeder = Feeder {
+        place: &place,
+        catalog: &catalog,
+        replayer: restore,
+        allow_unsigned: args.point.allow_unsigned,
+        output,
+    };
+    let replayed = ends::replay(&mut feeder, &args.point).await?;
+    let replay_seconds = began.elapsed().as_secs_f64();
+    if let Some(shortfall) = replayed.shortfall() {
+        bail!(shortfall);
+    }
+    let opened = feeder.replayer.open(&shares)?;
+    let seconds = began.elapsed().as_secs_f64();
+    if let Some(live) = live {
+        live.compare(&replayed).await?;
+    }
+
+    if output.is_json() {
+        let mut shown = replayed.json();
+        shown["opened"] = serde_json::to_value(&opened)?;
+        shown["replay_seconds"] = replay_seconds.into();
+        shown["seconds"] = seconds.into();
+        shown["compared"] = args.compare.into();
+        return output.json(&shown).map(|()| DONE);
+    }
+    let Opened { keys, key_versions, kmip_objects } = opened;
+    output.say(replayed.lines().join("\n"))?;
+    output.say(format!("\nEverything opens. Keys: {keys}, key versions: {key_versions}, KMIP objects: {kmip_objects}."))?;
+    output.say(format!(
+        "The drill took {seconds:.1} s, of which the replay took {replay_seconds:.1} s."
+    ))?;
+    if args.compare {
+        output.say("The place has all that the cluster's schedule promises.")?;
     } else {
-        Catalog::read(&archive).await?
-    };
-    Ok((archive, catalog))
+        eprintln!("{CHECK_THE_END} --compare does that.");
+    }
+    Ok(DONE)
+}
+
+/// The cluster, as it was just before the place was listed.
+struct LiveCluster<'a> {
+    client: &'a Client,
+    asked: Instant,
+    stored_index: u64,
+}
+
+impl<'a> LiveCluster<'a> {
+    async fn ask(client: &'a Client) -> anyhow::Result<Self> {
+        let backups = schedule::get(client, <_>::default()).await?.backups;
+        let backups = backups.context(
+            "the cluster has no schedule to compare with: `strongroom backup schedule set --help`",
+        )?;
+        Ok(Self { client, asked: Instant::now(), stored_index: backups.stored_index })
+    }
+
+    async fn compare(&self, replayed: &Replayed) -> anyhow::Result<()> {
+        let point = &replayed.preview;
+        let drill = DrillResult {
+            history_id: replayed.history.clone(),
+            audit_point: Some(AuditPoint {
+                audit_size: point.audit_size,
+                audit_root: point.audit_root.clone(),
+            }),
+            age_ms: self.asked.elapsed().as_millis().try_into()?,
+        };
+        let request = GetBackupScheduleRequest { drill: Some(drill), ..<_>::default() };
+        let problem = schedule::get(self.client, request).await?.drill_problem;
+        let mut problem = problem.context("the node's program can't compare: upgrade it")?;
+        if problem.is_empty() && point.index < self.stored_index {
+            problem =
+                format!("the cluster had stored everything up to log index {}", self.stored_index);
+        }
+        ensure!(
+            problem.is_empty(),
+            "the place restores until {}, which is behind the live cluster: {problem}. See `strongroom backup schedule show`",
+            replayed.end()
+        );
+        Ok(())
+    }
 }

@@ -6,12 +6,14 @@ use anyhow::bail;
 use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
-use strongroom_archive::{Archive, ArchiveError, SegmentError, Segments};
-use strongroom_backup::segment::Origin;
+use strongroom_archive::Archive;
 
 use super::{
-    catalog::{Backup, Catalog, History},
+    branches::{Backup, Branch},
+    catalog::Catalog,
     place::{Place, StoreArgs},
+    preview::warn,
+    tree,
 };
 use crate::{
     commands::DONE,
@@ -62,6 +64,12 @@ struct Listed {
     cluster: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<String>,
+    /// The branches whose restore can begin with it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    branches: Vec<String>,
+    /// Those of them that no other branch continues.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    ends: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     signed: Option<bool>,
     #[serde(flatten)]
@@ -89,7 +97,7 @@ impl Listed {
             history: Some(header.history.clone()),
             signed: Some(backup.signed),
             log: end,
-            problem: None,
+            ..Self::default()
         }
     }
 
@@ -110,13 +118,27 @@ pub(crate) async fn list(
     let catalog = waiting(output, "reading the backups", Catalog::read(&archive)).await?;
     let mut listed = Vec::new();
     let mut ranges = Vec::new();
-    for (id, history) in &catalog.histories {
-        ranges.extend(list_history(&archive, id, history, &mut listed).await?);
+    for branches in catalog.histories().into_values() {
+        for branch in branches {
+            let title = match branches.len() {
+                1 => format!("History {} can be restored to:", branch.history),
+                _ => format!(
+                    "Branch {} of history {} can be restored to:",
+                    branch.id, branch.history
+                ),
+            };
+            ranges.extend([String::new(), title]);
+            ranges.extend(list_branch(&archive, branch, &mut listed).await);
+        }
     }
-    listed.extend(catalog.others.into_iter().map(|(entry, problem)| Listed {
-        name: entry.name,
+    if catalog.branches.len() > 1 {
+        ranges.push(String::new());
+        ranges.extend(tree::draw(&catalog.branches));
+    }
+    listed.extend(catalog.others.iter().map(|(entry, problem)| Listed {
+        name: entry.name.clone(),
         file_bytes: entry.bytes,
-        problem: Some(problem),
+        problem: Some(problem.clone()),
         ..Listed::default()
     }));
     // What has no time comes last.
@@ -124,25 +146,30 @@ pub(crate) async fn list(
         other.time().cmp(&one.time()).then_with(|| one.name.cmp(&other.name))
     });
     show(output, &listed)?;
-    let has_log = catalog.histories.values().any(|history| !history.log.files.is_empty());
-    if !output.is_json() && (has_log || catalog.histories.len() > 1) {
+    if output.is_json() {
+        return Ok(DONE);
+    }
+    if catalog.branches.len() > 1 || catalog.branches.iter().any(|it| !it.log.files.is_empty()) {
         ranges.iter().try_for_each(|line| output.say(printable(line)))?;
+    }
+    catalog.notes.iter().for_each(|note| warn(note));
+    let present = || catalog.branches.iter().filter(|branch| !branch.is_removed);
+    present().filter_map(Branch::undeleted_note).for_each(|note| warn(&note));
+    if present().any(|it| it.backups.len() > 1 && !it.backups.iter().all(Backup::knows_branches)) {
+        eprintln!(
+            "note: backups of earlier versions name no branch. `strongroom backup verify` finds a fork among them"
+        );
     }
     Ok(DONE)
 }
 
-/// Adds the backups of a history to `listed`, and says which times can be restored.
-async fn list_history(
-    place: &Archive,
-    id: &str,
-    history: &History,
-    listed: &mut Vec<Listed>,
-) -> Result<Vec<String>, ArchiveError> {
-    let mut lines = vec![String::new(), format!("History {id} can be restored to:")];
+/// Adds the backups of a branch to `listed`, and says which times can be restored.
+async fn list_branch(place: &Archive, branch: &Branch, listed: &mut Vec<Listed>) -> Vec<String> {
+    let mut lines = Vec::new();
     let mut end = None::<LogEnd>;
-    for backup in &history.backups {
+    for backup in &branch.backups {
         if end.is_none_or(|end| end.log_until_index <= backup.header.index) {
-            end = log_end(place, history, backup).await?;
+            end = log_end(place, branch, backup).await;
             // Rounded up, so that `--until` takes these times as they are shown.
             let from = time_text(backup.created_ms() + 999);
             lines.push(match end {
@@ -153,44 +180,44 @@ async fn list_history(
                 None => format!("  {from}"),
             });
         }
-        listed.push(Listed::new(backup, end));
+        if branch.is_removed && branch.undeleted.contains(&backup.entry.name) {
+            continue;
+        }
+        let position =
+            listed.iter().position(|it| it.name == backup.entry.name).unwrap_or_else(|| {
+                listed.push(Listed::new(backup, end));
+                listed.len() - 1
+            });
+        listed[position].branches.push(branch.id.clone());
+        listed[position].ends.extend(branch.is_end().then(|| branch.id.clone()));
     }
 
     let reached = end
         .map(|end| end.log_until_index)
-        .or(history.backups.last().map(|newest| newest.header.index));
+        .or(branch.backups.last().map(|newest| newest.header.index));
     match reached {
         None => lines.push("  nothing: its log has no backup".to_owned()),
-        Some(reached) if history.log.files.iter().any(|file| file.last > reached) => {
+        Some(reached) if branch.log.files.iter().any(|file| file.last > reached) => {
             lines.push("  Then its log has a gap: see `strongroom backup verify`".to_owned());
         }
         Some(_) => {}
     }
-    Ok(lines)
+    lines
 }
 
 /// By the names of the segments, and the last one that is whole.
-async fn log_end(
-    place: &Archive,
-    history: &History,
-    backup: &Backup,
-) -> Result<Option<LogEnd>, ArchiveError> {
-    let header = &backup.header;
-    let origin =
-        Origin { cluster: &header.cluster, history: &header.history, is_its_key: &|_| true };
-    for file in history.log.chain_after(header.index).into_iter().rev() {
-        match Segments::new(place, origin.history).read(file, origin).await {
-            Ok(segment) => {
-                return Ok(Some(LogEnd {
-                    log_until_index: file.last,
-                    log_until_ms: segment.header.time_ms,
-                }));
-            }
-            Err(SegmentError::Place(error)) => return Err(error),
-            Err(_) => {}
+async fn log_end(place: &Archive, branch: &Branch, backup: &Backup) -> Option<LogEnd> {
+    /// After so many bad files, `backup verify` has to find the end.
+    const TRIES: usize = 16;
+    for file in branch.log.chain_after(backup.header.index).into_iter().rev().take(TRIES) {
+        if let Ok(segment) = branch.read_segment(place, None, file).await {
+            return Some(LogEnd {
+                log_until_index: file.last,
+                log_until_ms: segment.header.time_ms,
+            });
         }
     }
-    Ok(None)
+    None
 }
 
 fn show(output: Output, listed: &[Listed]) -> anyhow::Result<()> {

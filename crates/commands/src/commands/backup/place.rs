@@ -48,16 +48,22 @@ impl StoreArgs {
         if BucketUrl::is_meant(destination) {
             return self.for_cluster(environment).map(Some);
         }
-        if self.endpoint.is_some()
-            || self.region.is_some()
-            || self.store_ca.is_some()
-            || self.allow_http
-        {
+        if !self.given().is_empty() || self.allow_http {
             bail!(
                 "--endpoint, --region, --store-ca and --allow-http are only for s3://BUCKET/PREFIX"
             );
         }
         Ok(None)
+    }
+
+    /// Names of the settings that flags give.
+    pub(super) fn given(&self) -> Vec<&'static str> {
+        let flags = [
+            ("endpoint", self.endpoint.is_some()),
+            ("region", self.region.is_some()),
+            ("store-ca", self.store_ca.is_some()),
+        ];
+        flags.into_iter().filter_map(|(name, is_given)| is_given.then_some(name)).collect()
     }
 
     /// The store, for the cluster to keep.

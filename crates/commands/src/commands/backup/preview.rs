@@ -1,19 +1,48 @@
 //! Tells people what a replay has reached, and what it gives up.
 
+use std::io::{self, IsTerminal as _};
+
+use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use strongroom_client::proto::{LostRevocation, LostVersion};
+use strongroom_client::proto::{LostRevocation, LostVersion, RestorePreview};
 
 use super::replay::Replayed;
 use crate::{output::printable, times::time_text};
 
 /// Nothing in a place proves where its log ends.
-pub(super) const CHECK_THE_END: &str = "Whoever can delete in this place can remove its newest files unnoticed. Check that the \
-    last time is the one that you expect, and protect the place with Object Lock.";
+pub(super) const CHECK_THE_END: &str = "Unless this place has Object Lock, whoever can delete there can remove its newest files \
+    unnoticed. Check that the last time is the one that you expect.";
+
+pub(super) fn warn(warning: &str) {
+    eprintln!("warning: {}", printable(warning));
+}
+
+/// Has a person accept a loss, by `flag` or at the terminal.
+pub(super) fn confirm(
+    warning: &str,
+    question: &str,
+    has_flag: bool,
+    flag: &str,
+) -> anyhow::Result<()> {
+    ensure!(has_flag || io::stdin().is_terminal(), "{warning}. To accept that, add {flag}");
+    warn(warning);
+    if !has_flag {
+        eprint!("{question} [y/N] ");
+        let mut answer = String::new();
+        io::stdin().read_line(&mut answer).context("can't read the answer")?;
+        ensure!(matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes"), "you did not accept");
+    }
+    Ok(())
+}
 
 impl Replayed {
     pub(super) fn lines(&self) -> Vec<String> {
         let point = &self.preview;
-        let mut lines = vec![
+        let mut lines = Vec::new();
+        if !self.other_ends.is_empty() {
+            lines.push(format!("branch:         {}", self.branch));
+        }
+        lines.extend([
             format!("from backup:    {}", self.backup),
             format!("restores until: {}", self.end()),
             format!("state hash:     {}", point.state_hash),
@@ -21,43 +50,24 @@ impl Replayed {
                 "opened by:      {} of {} shares, seal epoch {}",
                 point.threshold, point.shares, point.seal_epoch
             ),
-        ];
-        let versions =
-            point.lost_versions.iter().map(|LostVersion { key_id, version }| match version {
-                0 => format!("KMIP object {key_id}"),
-                _ => format!("key {key_id} version {version}"),
-            });
-        lines.extend(list(
+        ]);
+        let titles = [
             "These key versions would be lost, with all data under them:",
-            versions,
-            point.lost_version_count,
-        ));
-
-        let revocations = point.lost_revocations.iter().map(|event| {
-            let LostRevocation { sequence, committed_ms, operation, subjects } = event;
-            format!(
-                "event {sequence}, {}: {operation} {}",
-                time_text(*committed_ms),
-                subjects.join(", ")
-            )
-        });
-        lines.extend(list(
             "These revocations and other changes would be undone:",
-            revocations,
-            point.lost_revocation_count,
-        ));
-        if point.pruned_events > 0 {
-            lines.push(format!(
-                "{} later events were pruned, so their revocations are not listed.",
-                point.pruned_events
-            ));
+        ];
+        lines.extend(loss_lines(point, titles.map(str::to_owned), &self.later_problems));
+        for other in &self.other_ends {
+            let lacks =
+                |what| format!("Branch {} lacks {what} of branch {}", self.branch, other.branch);
+            let titles = ["these key versions", "these revocations and other changes"];
+            let losses =
+                loss_lines(&other.losses, titles.map(|it| lacks(it) + ":"), &other.problems);
+            if losses.is_empty() {
+                lines.extend([String::new(), lacks("no key version and no change") + "."]);
+            }
+            lines.extend(losses);
         }
-        lines.extend(
-            self.later_problems
-                .iter()
-                .map(|problem| format!("More may be lost than is listed: {problem}")),
-        );
-        lines.iter().map(|line| printable(line).to_string()).collect()
+        lines.iter().map(|line| printable(line)).collect()
     }
 
     /// The point that it has reached.
@@ -81,33 +91,73 @@ impl Replayed {
 
     pub(super) fn json(&self) -> Value {
         let point = &self.preview;
-        let versions = point
-            .lost_versions
-            .iter()
-            .map(|lost| json!({ "key_id": lost.key_id, "version": lost.version }));
-        let revocations = point.lost_revocations.iter().map(|event| {
-            json!({
-                "sequence": event.sequence,
-                "committed_ms": event.committed_ms,
-                "operation": event.operation,
-                "subjects": event.subjects,
-            })
+        let others = self.other_ends.iter().map(|other| {
+            with_losses(json!({ "branch": other.branch }), &other.losses, &other.problems)
         });
-        json!({
+        let shown = json!({
             "backup": self.backup,
             "index": point.index,
             "time_ms": point.time_ms,
             "audit_size": point.audit_size,
             "state_hash": point.state_hash,
             "seal_epoch": point.seal_epoch,
-            "lost_versions": versions.collect::<Value>(),
-            "lost_version_count": point.lost_version_count,
-            "lost_revocations": revocations.collect::<Value>(),
-            "lost_revocation_count": point.lost_revocation_count,
-            "pruned_events": point.pruned_events,
-            "later_problems": self.later_problems,
-        })
+            "branch": self.branch,
+            "other_ends": others.collect::<Value>(),
+            "warnings": self.warnings,
+        });
+        with_losses(shown, point, &self.later_problems)
     }
+}
+
+pub(super) fn version_text(key_id: &str, version: u32) -> String {
+    match version {
+        0 => format!("KMIP object {key_id}"),
+        _ => format!("key {key_id} version {version}"),
+    }
+}
+
+/// `titles` are those of the versions and of the changes.
+fn loss_lines(losses: &RestorePreview, titles: [String; 2], problems: &[String]) -> Vec<String> {
+    let versions = losses.lost_versions.iter().map(|lost| version_text(&lost.key_id, lost.version));
+    let revocations = losses.lost_revocations.iter().map(|event| {
+        let LostRevocation { sequence, committed_ms, operation, subjects } = event;
+        format!(
+            "event {sequence}, {}: {operation} {}",
+            time_text(*committed_ms),
+            subjects.join(", ")
+        )
+    });
+    let mut lines = list(&titles[0], versions, losses.lost_version_count);
+    lines.extend(list(&titles[1], revocations, losses.lost_revocation_count));
+    if losses.pruned_events > 0 {
+        lines.push(format!(
+            "{} later events were pruned, so their revocations are not listed.",
+            losses.pruned_events
+        ));
+    }
+    lines.extend(
+        problems.iter().map(|problem| format!("More may be lost than is listed: {problem}")),
+    );
+    lines
+}
+
+fn with_losses(mut shown: Value, losses: &RestorePreview, problems: &[String]) -> Value {
+    let version = |LostVersion { key_id, version }: &LostVersion| json!({ "key_id": key_id, "version": version });
+    let revocations = losses.lost_revocations.iter().map(|event| {
+        json!({
+            "sequence": event.sequence,
+            "committed_ms": event.committed_ms,
+            "operation": event.operation,
+            "subjects": event.subjects,
+        })
+    });
+    shown["lost_versions"] = losses.lost_versions.iter().map(version).collect();
+    shown["lost_version_count"] = losses.lost_version_count.into();
+    shown["lost_revocations"] = revocations.collect();
+    shown["lost_revocation_count"] = losses.lost_revocation_count.into();
+    shown["pruned_events"] = losses.pruned_events.into();
+    shown["later_problems"] = problems.into();
+    shown
 }
 
 fn list(title: &str, items: impl ExactSizeIterator<Item = String>, count: u64) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::{
     ffi::OsString,
     fs::File,
-    io::{self, IsTerminal as _, Read, Seek as _, SeekFrom},
+    io::{self, Read, Seek as _, SeekFrom},
     path::{Path, PathBuf},
 };
 
@@ -18,10 +18,11 @@ use strongroom_client::{
 };
 
 use super::{
-    catalog::Catalog,
+    catalog::{Catalog, beside, folder_of},
+    ends,
     place::{Place, StoreArgs},
-    preview::CHECK_THE_END,
-    replay::{PointArgs, Replayer as _, replay},
+    preview::{self, CHECK_THE_END},
+    replay::{Feeder, PointArgs, Replayer as _},
     upload::Upload,
     verify::{read, read_archived},
 };
@@ -42,7 +43,7 @@ the old cluster. Afterwards the nodes are sealed: unseal them with the shares of
 Make sure that no node of the old cluster is still running: it would go on as a cluster of its own.
 
 From a place, this takes the newest backup and replays the log after it. A file that you name is
-restored alone.
+restored alone. If the history has forked, this shows what each end lacks, and you choose a --branch.
 
 Examples:
   strongroom --profile operator backup restore s3://backups/strongroom
@@ -176,10 +177,17 @@ async fn from_place(
     let output = session.output;
     let catalog = waiting(output, "reading the backups", Catalog::read(place)).await?;
     let mut upload = Upload::new(session, args.point.allow_unsigned).await?;
-    upload.take(ReplayStep::default(), &[]).await?;
-    let replayed = replay(place, &catalog, &args.point, &mut upload, output)
-        .await
-        .context("no cluster was formed")?;
+    // A node that can't restore says so before any file is read.
+    upload.begin().await?;
+    let mut feeder = Feeder {
+        place,
+        catalog: &catalog,
+        replayer: upload,
+        allow_unsigned: args.point.allow_unsigned,
+        output,
+    };
+    let replayed = ends::replay(&mut feeder, &args.point).await.context("no cluster was formed")?;
+    let mut upload = feeder.replayer;
     eprintln!("{}\n\n{CHECK_THE_END}\n", replayed.lines().join("\n"));
 
     if let Some(shortfall) = replayed.shortfall() {
@@ -200,23 +208,8 @@ async fn from_place(
     }
 }
 
-/// Has a person accept a loss, by `flag` or at the terminal.
 fn confirm(warning: &str, has_flag: bool, flag: &str) -> anyhow::Result<()> {
-    ensure!(
-        has_flag || io::stdin().is_terminal(),
-        "no cluster was formed: {warning}. To accept that, add {flag}"
-    );
-    eprintln!("warning: {warning}");
-    if !has_flag {
-        eprint!("Restore? [y/N] ");
-        let mut answer = String::new();
-        io::stdin().read_line(&mut answer).context("can't read the answer")?;
-        ensure!(
-            matches!(&*answer.trim().to_ascii_lowercase(), "y" | "yes"),
-            "no cluster was formed"
-        );
-    }
-    Ok(())
+    preview::confirm(warning, "Restore?", has_flag, flag).context("no cluster was formed")
 }
 
 async fn from_file(
@@ -225,8 +218,11 @@ async fn from_file(
     session: &Session,
 ) -> anyhow::Result<RestoredCluster> {
     ensure!(
-        args.point.until.is_none() && args.point.history.is_none() && !args.allow_incomplete,
-        "a file is restored alone: for --until, --history or --allow-incomplete, name its directory or prefix"
+        args.point.until.is_none()
+            && args.point.history.is_none()
+            && args.point.branch.is_none()
+            && !args.allow_incomplete,
+        "a file is restored alone: for --until, --history, --branch or --allow-incomplete, name its directory or prefix"
     );
     let summary = match &source {
         Source::File(path) => Some(read(path, session.output)?),
@@ -235,6 +231,12 @@ async fn from_file(
         }
         Source::Pipe(_) => None,
     };
+    let more = match (&source, &summary) {
+        (Source::File(path), Some(it)) => beside(&folder_of(path), &it.opening.header).await,
+        (Source::Archived(archive, _), Some(it)) => beside(archive, &it.opening.header).await,
+        _ => None,
+    };
+    more.iter().for_each(|more| preview::warn(more));
     let length = summary.as_ref().map(|summary| summary.bytes);
     if summary.is_some_and(|it| it.opening.signature.is_empty()) && !args.point.allow_unsigned {
         bail!(

@@ -1,30 +1,35 @@
 //! `strongroom backup schedule`.
 
+mod show;
+
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
-use serde::Serialize;
+use strongroom_admin_workflows::Calls as _;
 use strongroom_archive::BucketUrl;
 use strongroom_client::Client;
 use strongroom_client::proto::{
-    BackupSchedule, GetBackupScheduleRequest, GetBackupScheduleResponse,
-    RemoveBackupScheduleRequest, ScheduledBackups, SetBackupScheduleRequest,
+    BackupSchedule, BackupScheduleUpdate, ChangedSetting, GetBackupScheduleRequest,
+    GetBackupScheduleResponse, ObjectStore, RemoveBackupScheduleRequest, SetBackupScheduleRequest,
+    SetBackupScheduleResponse,
 };
 
-use super::place::StoreArgs;
+use super::{place::StoreArgs, preview::warn};
 use crate::{
     connect::{Session, on_one},
-    output::{Output, Tone},
+    output::printable,
     progress::waiting,
     settings::Environment,
-    times::{span_seconds, time_text},
+    times::span_seconds,
 };
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
     /// Set the schedule, in place of an earlier one; the first backup follows at once
     Set(SetArgs),
+    /// Change only the settings that you give
+    Update(UpdateArgs),
     /// Show the schedule, and how its latest backups went
     Show,
     /// Let the cluster create its next backup now
@@ -55,7 +60,8 @@ without TLS only with backup.allow_http.
 
 Without --continuous and --hold-new-material, the loss of all nodes loses the keys and versions since
 the last backup. If you leave out one of these two or --keep-log, it stays as it is. If you turn one
-of the two on or off, --every and --keep stay as they are, too, unless you give them.
+of the two on or off, --every and --keep stay as they are, too, unless you give them. To change
+single settings, use `strongroom backup schedule update`.
 
 Examples:
   strongroom backup schedule set s3://backups/strongroom --continuous --hold-new-material
@@ -73,6 +79,39 @@ pub(crate) struct SetArgs {
     #[arg(long, value_name = "NUMBER", default_value = "30")]
     #[arg(default_value_ifs = NO_DEFAULT_WITH)]
     keep: Option<u32>,
+    #[command(flatten)]
+    log: LogArgs,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+The keys of the object store are read from the environment only if you give DEST. So to replace them,
+give the present destination again.
+
+Examples:
+  strongroom backup schedule update --keep-log 2d
+  strongroom backup schedule update --no-hold-new-material
+  strongroom backup schedule update s3://backups/strongroom")]
+pub(crate) struct UpdateArgs {
+    /// s3://BUCKET/PREFIX, or an absolute path that leads to the same directory on every node
+    #[arg(value_name = "DEST")]
+    to: Option<String>,
+    /// Time between two backups, in whole hours: 6h, 1d
+    #[arg(long, value_name = "SPAN", value_parser = hours)]
+    every: Option<u32>,
+    /// Scheduled backups to keep; older ones are deleted. 0 keeps all
+    #[arg(long, value_name = "NUMBER")]
+    keep: Option<u32>,
+    #[command(flatten)]
+    log: LogArgs,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+#[derive(Args)]
+struct LogArgs {
     /// Also copy the Raft log, so that a restore loses only the last seconds
     #[arg(long)]
     continuous: bool,
@@ -88,8 +127,16 @@ pub(crate) struct SetArgs {
     /// How far back any point in time can be restored: 2d; `all` is as far as the backups go
     #[arg(long, value_name = "SPAN", value_parser = log_hours)]
     keep_log: Option<u32>,
-    #[command(flatten)]
-    store: StoreArgs,
+}
+
+impl LogArgs {
+    fn continuous(&self) -> Option<bool> {
+        (self.continuous || self.no_continuous).then_some(self.continuous)
+    }
+
+    fn hold_new_material(&self) -> Option<bool> {
+        (self.hold_new_material || self.no_hold_new_material).then_some(self.hold_new_material)
+    }
 }
 
 /// Reads a span of whole hours.
@@ -106,39 +153,49 @@ pub(crate) fn log_hours(text: &str) -> Result<u32, String> {
 }
 
 /// Sets a schedule. Older programs would ignore the options of the log, so they are not sent to one.
-pub(crate) async fn set(client: &Client, schedule: BackupSchedule) -> anyhow::Result<()> {
+pub(crate) async fn set(
+    client: &Client,
+    schedule: BackupSchedule,
+) -> anyhow::Result<SetBackupScheduleResponse> {
     const KNOWS_OPTIONS: u32 = 15;
     let has_options = schedule.continuous == Some(true)
         || schedule.hold_new_material == Some(true)
         || schedule.keep_log_hours > Some(0);
-    let request = SetBackupScheduleRequest { schedule: Some(schedule), back_up_now: false };
-    let is_set = on_one(client, |node| {
+    let request = SetBackupScheduleRequest { schedule: Some(schedule), ..<_>::default() };
+    let set = on_one(client, |node| {
         let request = request.clone();
         async move {
             if has_options && node.seal_status().await?.cluster_version_max < KNOWS_OPTIONS {
-                return Ok(false);
+                return Ok(None);
             }
-            node.set_backup_schedule(request).await.map(|_| true)
+            node.set_backup_schedule(request).await.map(Some)
         }
     });
-    ensure!(
-        is_set.await?,
-        "a node runs a program without continuous backup: upgrade all nodes first"
-    );
-    Ok(())
+    let set = set
+        .await?
+        .context("a node runs a program without continuous backup: upgrade all nodes first")?;
+    warn_of_place(&set.problem);
+    Ok(set)
 }
 
-async fn get(client: &Client) -> Result<GetBackupScheduleResponse, strongroom_client::Error> {
-    on_one(client, |node| async move {
-        node.get_backup_schedule(GetBackupScheduleRequest::default()).await
-    })
-    .await
+/// Shows why the leader can't use a place that was just set; an empty `problem` means that it can.
+pub(crate) fn warn_of_place(problem: &str) {
+    if !problem.is_empty() {
+        warn(&format!("the destination is set, but does not work: {problem}"));
+    }
 }
 
-/// Waits until the copied log has a backup to begin with. False if the caller may not see that.
+pub(super) async fn get(
+    client: &Client,
+    request: GetBackupScheduleRequest,
+) -> Result<GetBackupScheduleResponse, strongroom_client::Error> {
+    on_one(client, async |node| node.get_backup_schedule(request.clone()).await).await
+}
+
+/// Waits until the copied log has a backup to begin with. False if that can't be seen in the place.
 pub(crate) async fn until_restorable(client: &Client) -> anyhow::Result<bool> {
     loop {
-        let answer = match get(client).await {
+        let answer = match get(client, <_>::default()).await {
             Err(error) if error.reason() == "ACCESS_DENIED" => return Ok(false),
             answer => answer.context("the schedule is set, but its state is not known")?,
         };
@@ -152,7 +209,10 @@ pub(crate) async fn until_restorable(client: &Client) -> anyhow::Result<bool> {
              `strongroom backup schedule show`"
         );
         if backups.restorable_index > 0 {
-            return Ok(true);
+            let listed =
+                get(client, GetBackupScheduleRequest { list_backups: true, ..<_>::default() })
+                    .await?;
+            return Ok(!listed.stored.is_empty());
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
@@ -165,37 +225,16 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let output = session.output;
     match command {
-        ScheduleCommand::Set(args) => {
-            let mut schedule = schedule(args, environment)?;
-            if args.every.is_none() || args.keep.is_none() {
-                let present = get(&session.client)
-                    .await
-                    .context("can't read the present schedule: give --every and --keep")?;
-                if let Some(present) = present.schedule {
-                    schedule.every_hours = args.every.unwrap_or(present.every_hours);
-                    schedule.keep = args.keep.unwrap_or(present.keep);
-                }
-            }
-            waiting(output, "setting the schedule", set(&session.client, schedule)).await?;
-            let first_backup = until_restorable(&session.client);
-            if args.continuous && waiting(output, "waiting for a full backup", first_backup).await?
-            {
-                return output.say("The destination has a backup, and gets the log from now on.");
-            }
-            output.say("A backup that is due begins now. See: strongroom backup schedule show")
-        }
+        ScheduleCommand::Set(args) => replace(args, session, environment).await,
+        ScheduleCommand::Update(args) => update(args, session, environment).await,
         ScheduleCommand::Run => {
-            let request = SetBackupScheduleRequest { schedule: None, back_up_now: true };
-            waiting(
-                output,
-                "asking for a backup",
-                strongroom_admin_workflows::Calls::call(session, request),
-            )
-            .await?;
+            let request = SetBackupScheduleRequest { back_up_now: true, ..<_>::default() };
+            waiting(output, "asking for a backup", session.call(request)).await?;
             output.say("A backup begins now. See: strongroom backup schedule show")
         }
         ScheduleCommand::Show => {
-            show(output, &waiting(output, "asking for the schedule", get(&session.client)).await?)
+            let asked = get(&session.client, <_>::default());
+            show::show(output, &waiting(output, "asking for the schedule", asked).await?)
         }
         ScheduleCommand::Remove => {
             let removed = on_one(&session.client, |node| async move {
@@ -207,176 +246,133 @@ pub(super) async fn run(
     }
 }
 
-fn schedule(args: &SetArgs, environment: &Environment) -> anyhow::Result<BackupSchedule> {
-    let object_store = if BucketUrl::is_meant(&args.to) {
-        let url = BucketUrl::parse(&args.to)?;
-        if url.split().is_some() {
-            bail!("give a prefix, not the name of one backup: the cluster chooses the names");
-        }
-        Some(args.store.for_cluster(environment)?)
-    } else {
-        None
-    };
-    let destination = args.to.clone();
-    let switch = |on: bool, off: bool| (on || off).then_some(on);
-    Ok(BackupSchedule {
+async fn replace(
+    args: &SetArgs,
+    session: &Session,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let mut schedule = BackupSchedule {
         every_hours: args.every.unwrap_or(24),
         keep: args.keep.unwrap_or(30),
-        destination,
+        destination: args.to.clone(),
+        object_store: object_store(&args.to, &args.store, environment)?,
+        continuous: args.log.continuous(),
+        hold_new_material: args.log.hold_new_material(),
+        keep_log_hours: args.log.keep_log,
+    };
+    if args.every.is_none() || args.keep.is_none() {
+        let present = get(&session.client, <_>::default())
+            .await
+            .context("can't read the present schedule: give --every and --keep")?;
+        if let Some(present) = present.schedule {
+            schedule.every_hours = args.every.unwrap_or(present.every_hours);
+            schedule.keep = args.keep.unwrap_or(present.keep);
+        }
+    }
+    let done =
+        waiting(session.output, "setting the schedule", set(&session.client, schedule)).await?;
+
+    for ChangedSetting { name, before, after } in &done.changed {
+        let is_default = match name.as_str() {
+            "every" => args.every == Some(24),
+            "keep" => args.keep == Some(30),
+            "endpoint" | "region" | "store-ca" => !args.store.given().contains(&name.as_str()),
+            _ => false,
+        };
+        if is_default {
+            warn(&format!(
+                "--{name} was {before}, and is reset to {after}. `strongroom backup schedule update` changes only what it is given"
+            ));
+        }
+    }
+    conclude(session, &done, args.log.continuous).await
+}
+
+async fn update(
+    args: &UpdateArgs,
+    session: &Session,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let object_store =
+        object_store(args.to.as_deref().unwrap_or_default(), &args.store, environment)?;
+    if object_store.is_none() {
+        args.store.of("", environment).context("give the bucket as DEST, too")?;
+    }
+    let update = BackupScheduleUpdate {
+        every_hours: args.every,
+        keep: args.keep,
+        destination: args.to.clone(),
         object_store,
-        continuous: switch(args.continuous, args.no_continuous),
-        hold_new_material: switch(args.hold_new_material, args.no_hold_new_material),
-        keep_log_hours: args.keep_log,
+        continuous: args.log.continuous(),
+        hold_new_material: args.log.hold_new_material(),
+        keep_log_hours: args.log.keep_log,
+    };
+    ensure!(
+        update != <_>::default(),
+        "give a setting to change: see `strongroom backup schedule update --help`"
+    );
+    let request = SetBackupScheduleRequest { update: Some(update), ..<_>::default() };
+    let done = on_new_program(session, request).await?;
+    warn_of_place(&done.problem);
+    for ChangedSetting { name, before, after } in &done.changed {
+        session.output.say(printable(&format!("{name}: {before} → {after}")))?;
+    }
+    conclude(session, &done, args.log.continuous).await
+}
+
+pub(super) async fn acknowledge_fork(session: &Session) -> anyhow::Result<()> {
+    on_new_program(session, SetBackupScheduleRequest { acknowledge_fork: true, ..<_>::default() })
+        .await?;
+    session
+        .output
+        .say("The alert has ended. The other branch stays until `strongroom backup remove-branch`.")
+}
+
+/// Sends a request that an older program would take for an empty one.
+async fn on_new_program(
+    session: &Session,
+    request: SetBackupScheduleRequest,
+) -> anyhow::Result<SetBackupScheduleResponse> {
+    const KNOWS_REQUEST: u32 = 20;
+    let sent = on_one(&session.client, async |node| {
+        if node.seal_status().await?.cluster_version_max < KNOWS_REQUEST {
+            return Ok(None);
+        }
+        node.set_backup_schedule(request.clone()).await.map(Some)
+    });
+    waiting(session.output, "asking the cluster", sent)
+        .await?
+        .context("the node's program is too old for this: upgrade it")
+}
+
+/// Says what has become of a schedule that was just set.
+async fn conclude(
+    session: &Session,
+    done: &SetBackupScheduleResponse,
+    waits: bool,
+) -> anyhow::Result<()> {
+    let output = session.output;
+    let has_backup = waits
+        && waiting(output, "waiting for a full backup", until_restorable(&session.client)).await?;
+    output.say(match (done.problem.is_empty(), has_backup) {
+        (false, _) => "The cluster keeps trying. See: strongroom backup schedule show",
+        (true, true) => "The destination has a backup, and gets the log from now on.",
+        (true, false) => "A backup that is due begins now. See: strongroom backup schedule show",
     })
 }
 
-fn show(output: Output, answer: &GetBackupScheduleResponse) -> anyhow::Result<()> {
-    #[derive(Serialize)]
-    struct Shown<'a> {
-        destination: &'a str,
-        every_hours: u32,
-        keep: u32,
-        endpoint: Option<&'a str>,
-        region: Option<&'a str>,
-        access_key_id: Option<&'a str>,
-        last_ms: u64,
-        last_name: &'a str,
-        last_bytes: u64,
-        failures: u32,
-        failed_ms: u64,
-        problem: &'a str,
-        next_ms: u64,
-        last_seal_epoch: u64,
-        last_needs_earlier_shares: bool,
-        not_deleted: &'a str,
-        continuous: bool,
-        hold_new_material: bool,
-        keep_log_hours: u32,
-        restorable_index: u64,
-        log_problem: &'a str,
+fn object_store(
+    destination: &str,
+    args: &StoreArgs,
+    environment: &Environment,
+) -> anyhow::Result<Option<ObjectStore>> {
+    if !BucketUrl::is_meant(destination) {
+        return Ok(None);
     }
-    let Some(schedule) = &answer.schedule else {
-        return if output.is_json() {
-            output.json(&serde_json::Value::Null)
-        } else {
-            output.say("There is no schedule. Set one: strongroom backup schedule set --help")
-        };
-    };
-    let backups = answer.backups.as_ref().context("the node did not say how the backups went")?;
-    let store = schedule.object_store.as_ref();
-    if output.is_json() {
-        return output.json(&Shown {
-            destination: &schedule.destination,
-            every_hours: schedule.every_hours,
-            keep: schedule.keep,
-            endpoint: store.map(|store| &*store.endpoint),
-            region: store.map(|store| &*store.region),
-            access_key_id: store.map(|store| &*store.access_key_id),
-            last_ms: backups.last_ms,
-            last_name: &backups.last_name,
-            last_bytes: backups.last_bytes,
-            failures: backups.failures,
-            failed_ms: backups.failed_ms,
-            problem: &backups.problem,
-            next_ms: backups.next_ms,
-            last_seal_epoch: backups.last_seal_epoch,
-            last_needs_earlier_shares: backups.last_needs_earlier_shares,
-            not_deleted: &backups.not_deleted,
-            continuous: schedule.continuous(),
-            hold_new_material: schedule.hold_new_material(),
-            keep_log_hours: schedule.keep_log_hours(),
-            restorable_index: backups.restorable_index,
-            log_problem: &backups.log_problem,
-        });
+    if BucketUrl::parse(destination)?.split().is_some() {
+        bail!("give a prefix, not the name of one backup: the cluster chooses the names");
     }
-    let cell = |text: String| output.cell(text, Tone::Plain);
-    let keep = if schedule.keep == 0 { "all".to_owned() } else { schedule.keep.to_string() };
-    let mut facts = vec![
-        ("destination", cell(schedule.destination.clone())),
-        (
-            "every",
-            cell(match schedule.every_hours {
-                1 => "hour".to_owned(),
-                hours => format!("{hours} hours"),
-            }),
-        ),
-        ("keep", cell(keep)),
-    ];
-    if let Some(store) = store {
-        let or = |text: &str, other: &str| if text.is_empty() { other } else { text }.to_owned();
-        facts.push(("endpoint", cell(or(&store.endpoint, "AWS"))));
-        facts.push(("region", cell(or(&store.region, "us-east-1"))));
-        facts.push(("access key id", cell(store.access_key_id.clone())));
-    }
-    facts.extend(went(output, backups));
-    facts.extend(of_log(output, schedule, backups));
-    output.show(&output.facts(facts))
-}
-
-/// What happens between the backups.
-fn of_log(
-    output: Output,
-    schedule: &BackupSchedule,
-    backups: &ScheduledBackups,
-) -> Vec<(&'static str, comfy_table::Cell)> {
-    if !schedule.continuous() {
-        let text = "no: what is newer than the last backup can be lost";
-        return vec![("continuous", output.cell(text, Tone::Warning))];
-    }
-    let rests = backups.next_ms == 0;
-    let state = match backups.restorable_index {
-        _ if rests => output.cell("paused since the restore", Tone::Bad),
-        _ if !backups.log_problem.is_empty() => output.cell(&backups.log_problem, Tone::Bad),
-        0 => output.cell("waits for a full backup", Tone::Warning),
-        index => output.cell(format!("yes, up to log index {index}"), Tone::Good),
-    };
-    let held = if schedule.hold_new_material() && !rests {
-        "held until it is stored"
-    } else {
-        "used at once"
-    };
-    let kept = match schedule.keep_log_hours() {
-        0 => "as long as the backups".to_owned(),
-        hours => format!("{hours}h"),
-    };
-    vec![
-        ("continuous", state),
-        ("new material", output.cell(held, Tone::Plain)),
-        ("keep log", output.cell(kept, Tone::Plain)),
-    ]
-}
-
-/// How the backups went.
-fn went(output: Output, backups: &ScheduledBackups) -> Vec<(&'static str, comfy_table::Cell)> {
-    let ScheduledBackups { last_ms, last_name, last_bytes, .. } = backups;
-    let last = match last_ms {
-        0 => output.cell("none yet", Tone::Warning),
-        ms => {
-            let text = format!("{}, {last_bytes} bytes: {last_name}", time_text(*ms));
-            output.cell(text, Tone::Good)
-        }
-    };
-    let next = match backups.next_ms {
-        0 => output.cell(
-            "never: the cluster was restored since. Set the schedule again to continue it",
-            Tone::Bad,
-        ),
-        ms => output.cell(time_text(ms), Tone::Plain),
-    };
-    let mut facts = vec![("last good backup", last), ("next backup", next)];
-    if backups.last_needs_earlier_shares {
-        let text = "it opens only with the shares from before the last rekey: keep them";
-        facts.insert(1, ("shares", output.cell(text, Tone::Bad)));
-    }
-    if !backups.not_deleted.is_empty() {
-        facts.push(("old backups not deleted", output.cell(&backups.not_deleted, Tone::Bad)));
-    }
-    if backups.failures > 0 {
-        let (times, at) = (backups.failures, time_text(backups.failed_ms));
-        let text = format!("{times} since then, the last at {at}: {}", backups.problem);
-        facts.push(("failures", output.cell(text, Tone::Bad)));
-    }
-    facts
+    args.for_cluster(environment).map(Some)
 }
 
 #[cfg(test)]

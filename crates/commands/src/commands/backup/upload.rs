@@ -30,9 +30,7 @@ pub(super) struct Upload {
 impl Upload {
     pub(super) async fn new(session: &Session, allow_unsigned: bool) -> anyhow::Result<Self> {
         let node = waiting(session.output, "asking the nodes", first_member(session)).await?;
-        let mut id = [0; 16];
-        getrandom::fill(&mut id).context("the system gives no random bytes")?;
-        Ok(Self { node, id, allow_unsigned, offset: 0 })
+        Ok(Self { node, id: new_id()?, allow_unsigned, offset: 0 })
     }
 
     /// Sends the next bytes, until the node responds.
@@ -70,7 +68,19 @@ impl Upload {
     }
 }
 
+fn new_id() -> anyhow::Result<[u8; 16]> {
+    let mut id = [0; 16];
+    getrandom::fill(&mut id).context("the system gives no random bytes")?;
+    Ok(id)
+}
+
 impl Replayer for Upload {
+    async fn begin(&mut self) -> anyhow::Result<()> {
+        self.id = new_id()?;
+        self.offset = 0;
+        self.take(ReplayStep::default(), &[]).await.map(drop)
+    }
+
     async fn take(&mut self, step: ReplayStep, data: &[u8]) -> anyhow::Result<ReplayProgress> {
         let answer = self.send(data.to_vec(), Some(step)).await?;
         answer

@@ -69,7 +69,7 @@ pub(crate) async fn verify(
             check.end()?
         }
         (Place::Archive { archive, .. }, None) => {
-            return super::verify_place::verify(&archive, output).await;
+            return super::verify_place::verify(&archive, output, super::local::open(open)).await;
         }
         (Place::Archive { folder, .. }, Some(_)) => anyhow::bail!(
             "to try shares on a whole place, run `strongroom backup drill {folder}` with them"

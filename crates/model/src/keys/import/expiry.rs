@@ -43,6 +43,10 @@ pub(crate) fn delete_expired(
         gone.push((RowTable::ImportParameters, open.row));
     }
     let mut last = None;
+    // A key restore can have added the same material with another expiry.
+    let expired =
+        imports.materials.iter().filter(|it| it.valid_to.is_some_and(|end| end <= scheduled.due));
+    let expired: Vec<_> = expired.map(|material| material.id).collect();
     let versions = (1..imports.next_version().0).map(KeyVersion);
     // From the newest on: material that waited for a rotation leaves the list.
     for version in versions.rev() {
@@ -52,8 +56,12 @@ pub(crate) fn delete_expired(
             last = Some(version);
         }
     }
-    let change = ImportChange::prepare(reading, key, imports)?;
-    let count = facts::count(gone.len().try_into().expect("imports are bounded"));
+    let change = ImportChange::removing(reading, key, imports, |added| {
+        expired.contains(&added.material) || added.valid_to.is_some_and(|end| end <= scheduled.due)
+    })?;
+    let last = last.or(change.removed.first().map(|(added, _)| added.version));
+    let count =
+        facts::count((gone.len() + change.removed.len()).try_into().expect("imports are bounded"));
     let event = match last {
         Some(version) => {
             EventDraft::by_itself(Operation::DeleteExpiredKeyMaterial).version(version)

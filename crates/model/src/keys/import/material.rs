@@ -395,30 +395,40 @@ pub fn delete_imported_key_material(
         Ok(found) => found,
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };
-    let version = match request.material {
+    let own = match request.material {
         None => Some(key.current_version),
         Some(material) => imports.version_of(material),
     };
-    let Some(version) = version else {
+    let known = own.and_then(|version| imports.material(version));
+    let material = known.map(|known| known.id).or(request.material);
+    let is_imported = known.is_some_and(|known| known.imported);
+    // A backup can have brought the same material under another number.
+    let added = key.added_versions().iter().find(|added| Some(added.material) == material);
+    let Some(version) = own.or(added.map(|added| added.version)) else {
         return Ok(reading.refuse(event, Refusal::MaterialNotFound { key: key.id }));
     };
-    let material = imports.material(version).cloned();
-    let deleted = DeletedMaterial {
-        arn: basis.cluster.arn(key.id),
-        material: material.as_ref().map(|material| material.id),
-    };
-    if !material.is_some_and(|material| material.imported) {
+    let deleted = DeletedMaterial { arn: basis.cluster.arn(key.id), material };
+    if !is_imported && added.is_none() {
         return Ok(reading.allow(event, deleted));
     }
-    let (table, row) = remove(&mut reading, &key, &mut imports, version)?;
-    let change = ImportChange::prepare(&mut reading, &key, imports)?;
+    let row = is_imported.then(|| remove(&mut reading, &key, &mut imports, version)).transpose()?;
+    let change = ImportChange::removing(&mut reading, &key, imports, |added| {
+        Some(added.material) == material
+    })?;
     let request =
         ChangeRequest::new(OPERATION).with("key", &deleted.arn).with("version", version.0);
+    // The number alone would let the approval serve for other material.
+    let request = match added {
+        Some(added) => request.with("material", added.material),
+        None => request,
+    };
     if let Err(refusal) = second_person(&mut reading, caller, request)? {
         return Ok(reading.refuse(event, refusal));
     }
     let mut writing = reading.settle();
-    writing.delete(table, row);
+    if let Some((table, row)) = row {
+        writing.delete(table, row);
+    }
     change.write(&mut writing);
     Ok(writing.allow(event.version(version), deleted))
 }

@@ -363,6 +363,7 @@ fn create(
         next_end: None,
         has_policy: own_policy.is_some(),
         has_grants: false,
+        restoration: None,
         multi_region: Some(received.regions(None, last > current, basis.cluster_time)),
     };
     if let Some(policy) = policy {

@@ -240,6 +240,15 @@ pub(super) fn decrypt_with(
         Some(material) => decrypt_blob(material, &request.context, &request.blob),
         None => usable.private_key(basis).decrypt_rsa(request.algorithm, &request.blob),
     };
-    let plaintext = plaintext.map_err(|_| Refusal::InvalidCiphertext)?;
-    Ok(Decrypted { key: usable.used(), plaintext, algorithm: request.algorithm })
+    let algorithm = request.algorithm;
+    if let Ok(plaintext) = plaintext {
+        return Ok(Decrypted { key: usable.used(), plaintext, algorithm });
+    }
+    let decrypted = usable.alternatives.iter().find_map(|material| {
+        let plaintext =
+            decrypt_blob(material.symmetric()?, &request.context, &request.blob).ok()?;
+        let key = KeyUsed { material: material.id(), ..usable.used() };
+        Some(Decrypted { key, plaintext, algorithm })
+    });
+    decrypted.ok_or(Refusal::InvalidCiphertext)
 }

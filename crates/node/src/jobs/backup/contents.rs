@@ -1,6 +1,6 @@
 //! What the state in a backup says of itself, in the clear.
 
-use strongroom_backup::Header;
+use strongroom_backup::{Fork, Header, RestoredFrom};
 use strongroom_base::{LogIndex, Revision, UnixMillis};
 use strongroom_model::{Cluster, SealConfig};
 use strongroom_state::{Table, TablesReader};
@@ -15,7 +15,8 @@ pub(crate) struct Contents {
     pub(super) seal: SealConfig,
     pub(super) index: LogIndex,
     pub(super) audit_size: u64,
-    audit_root: String,
+    pub(super) audit_root: String,
+    forks: Vec<Fork>,
 }
 
 impl Contents {
@@ -27,7 +28,14 @@ impl Contents {
     pub(crate) fn read(tables: &impl TablesReader, index: u64) -> Result<Self, RecordsError> {
         let required = |name| strongroom_state::plain(tables, name)?.ok_or(RecordsError::NotFormed);
         required(PlainName::UnsealMark)?;
+        let forks = crate::replica::backups::read(tables)?.branches.forks.into_iter();
+        let forks = forks.map(|it| Fork {
+            branch: it.branch,
+            parent: it.parent,
+            shared_through: it.shared_through,
+        });
         Ok(Self {
+            forks: forks.collect(),
             cluster: Cluster::decode(&required(PlainName::Cluster)?.value)?,
             seal: SealConfig::decode(&required(PlainName::SealConfig)?.value)?,
             index: LogIndex(index),
@@ -51,7 +59,7 @@ impl Contents {
 
     /// The header of a backup that `node` creates.
     pub(crate) fn header(&self, node: u64, manifest: &SnapshotManifest) -> Header {
-        let Self { cluster, seal, index, audit_size, audit_root } = self;
+        let Self { cluster, seal, index, audit_size, audit_root, forks } = self;
         Header {
             cluster: cluster.id.to_string(),
             history: cluster.history.to_string(),
@@ -69,13 +77,20 @@ impl Contents {
             audit_size: *audit_size,
             audit_root: audit_root.clone(),
             bytes: manifest.files.iter().map(|file| file.length).sum(),
+            forks: forks.clone(),
+            restored_from: cluster.earlier.last().map(|earlier| RestoredFrom {
+                history: earlier.history.to_string(),
+                index: earlier.last_revision.0,
+            }),
+            unerased: None,
         }
     }
 
     /// The field of the header that contradicts the state; none if it describes the state.
     pub(super) fn contradicts(&self, header: &Header) -> Option<&'static str> {
-        let Self { cluster, seal, index, audit_size, audit_root } = self;
+        let Self { cluster, seal, index, audit_size, audit_root, forks } = self;
         let fields = [
+            ("forks", *forks == header.forks),
             ("cluster", cluster.id.to_string() == header.cluster),
             ("history", cluster.history.to_string() == header.history),
             ("seal_epoch", seal.seal_epoch.0 == header.seal_epoch),

@@ -9,18 +9,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, ensure};
-use strongroom_archive::{SegmentError, Segments};
-use strongroom_backup::segment::{
-    ENTRIES_MAX, ENTRY_BYTES_MAX, EntryId, Origin, Segment, SegmentHeader,
-};
+use anyhow::Context as _;
+use strongroom_archive::{ArchiveError, SegmentError};
+use strongroom_backup::segment::{ENTRIES_MAX, ENTRY_BYTES_MAX, EntryId, Segment, SegmentHeader};
 use strongroom_base::{LogIndex, Plant, Term, planted};
-use strongroom_model::{self as model, BackupProgress, Cluster, LogStep};
+use strongroom_model::{self as model, BackupProgress, LogStep};
 use strongroom_raft::replay;
 use strongroom_state::{Order, new_material};
 use tokio::time::{sleep, timeout};
 
-use super::chain::ChainCheck;
+use super::{
+    chain::Chain,
+    forks::{self, Scope},
+    store::OwnBranch,
+};
 use crate::{
     commit::own_acts,
     core::Core,
@@ -41,6 +43,13 @@ const PAUSE: Duration = Duration::from_secs(1);
 const SLOW: Duration = Duration::from_secs(10);
 /// Then it is given up. A directory of the network can hang for ever.
 const PATIENCE: Duration = Duration::from_secs(120);
+/// Before material is released, the chain is checked unless checks would take more than this share
+/// of the time.
+const SHARE_OF_TIME: u32 = 10;
+/// Such a check reads the first byte of so many segments.
+const TOUCHED: usize = 16;
+/// For this long, the look for another writer after one segment also serves before the next.
+const LOOK_LASTS: Duration = Duration::from_secs(1);
 
 /// Copies while this node leads, for ever.
 pub async fn run(core: Arc<Core>) {
@@ -57,7 +66,6 @@ pub async fn run(core: Arc<Core>) {
             _ = progress.wait_for(|now| !now.copies() || now.log_start != start) => {}
             _ = phases.wait_for(|phase| !phase.has_secrets()) => {}
         }
-        core.jobs.backup_store.close();
     }
 }
 
@@ -69,11 +77,9 @@ async fn copy_to_one_place(core: &Arc<Core>) {
         if copier.term != Some(term) {
             copier = Copier { term: Some(term), ..Copier::default() };
         }
-        let Some(cluster) = schedule::working(core).map(|secrets| secrets.cluster.clone()) else {
+        if schedule::working(core).is_none() {
             sleep(EVERY).await;
-            continue;
-        };
-        if !copier.step(core, &cluster).await {
+        } else if !copier.step(core).await {
             drop(timeout(EVERY, changes.changed()).await);
         }
     }
@@ -89,15 +95,18 @@ struct Copier {
     is_behind: bool,
     /// The failure that it has recorded, and when.
     reported: Option<(String, Instant)>,
-    chain: ChainCheck,
+    /// The tag of its last segment.
+    last_tag: Option<u64>,
+    /// The chain is not checked again before this time.
+    next_check: Option<Instant>,
 }
 
 impl Copier {
     /// Does what is due, and records it. Returns false if there was nothing to do.
-    async fn step(&mut self, core: &Arc<Core>, cluster: &Cluster) -> bool {
+    async fn step(&mut self, core: &Arc<Core>) -> bool {
         let progress = core.replica.backups.progress();
         let outcome = {
-            let mut work = pin!(self.work(core, cluster, &progress));
+            let mut work = pin!(self.work(core, &progress));
             if let Ok(outcome) = timeout(SLOW, &mut work).await {
                 outcome
             } else {
@@ -132,7 +141,6 @@ impl Copier {
     async fn work(
         &mut self,
         core: &Arc<Core>,
-        cluster: &Cluster,
         progress: &BackupProgress,
     ) -> anyhow::Result<Option<LogStep>> {
         let is_new_leader = self.last_segment.is_none();
@@ -142,14 +150,6 @@ impl Copier {
                 return Ok(None);
             }
         }
-        let store = &core.jobs.backup_store;
-        let place = store.open(core)?;
-        let origin = Origin {
-            cluster: &cluster.id.to_string(),
-            history: &cluster.history.to_string(),
-            is_its_key: &|key| key == cluster.batch_public_key,
-        };
-        let segments = Segments::new(&place, origin.history);
         let uncopied = new_material::after(
             &core.replica.state.latest(),
             progress.copied,
@@ -158,23 +158,19 @@ impl Copier {
         )?;
         let releases_material = progress.holds() && !uncopied.is_empty();
 
-        if !planted(Plant::GapAtLeaderChange)
-            && let Ok(_pruning) = store.pruning.try_lock()
-            && let Some(step) = self.chain.run(&place, origin, progress, releases_material).await?
-        {
-            return Ok(Some(step));
-        }
         if core.cluster.raft.applied() <= progress.copied
+            || progress.branch_awaits_backup()
             || !(releases_material || self.is_due(core, progress))
         {
             return Ok(None);
         }
-        if is_new_leader {
-            require_own_log(core, &segments, origin, progress.copied).await?;
+        let branch = core.jobs.backup_store.open(core, progress)?;
+        if let Some(step) = self.look(core, &branch, progress, releases_material).await? {
+            return Ok(Some(step));
         }
 
         let began = (Instant::now(), *core.replica.audit_size.borrow());
-        let Some(segment) = segment_after(core, progress.copied).await? else {
+        let Some(segment) = segment_after(core, progress.copied, self.last_tag).await? else {
             return Ok(Some(LogStep::Purged));
         };
         let step = LogStep::Copied(LogIndex(segment.header.last.index));
@@ -182,12 +178,56 @@ impl Copier {
             record(core, progress, &step).await;
         }
         if !(is_new_leader && planted(Plant::GapAtLeaderChange)) {
-            self.chain.verified(segments.add(&segment, origin).await?);
+            let added = branch.add(core, &segment).await;
+            // Another writer can also be why the name is taken.
+            if matches!(added, Ok(()) | Err(SegmentError::Place(ArchiveError::Exists { .. })))
+                && let Some(fork) =
+                    forks::survey(core, &branch, progress, Scope::Tail).await?.fork(progress)?
+            {
+                return Ok(Some(fork));
+            }
+            added?;
         }
+        self.last_tag = Some(segment.tag());
         self.last_segment = Some(began);
         self.is_behind = segment.header.state_hash.is_none();
         self.reported = None;
         Ok(Some(step))
+    }
+
+    /// Looks at the place before a write; returns a fork or a gap.
+    async fn look(
+        &mut self,
+        core: &Arc<Core>,
+        branch: &OwnBranch,
+        progress: &BackupProgress,
+        releases_material: bool,
+    ) -> anyhow::Result<Option<LogStep>> {
+        let began = Instant::now();
+        let checks_chain = releases_material
+            && progress.has_chain()
+            && self.next_check <= Some(began)
+            && !planted(Plant::GapAtLeaderChange);
+        let no_pruning = core.jobs.backup_store.pruning.try_lock().ok().filter(|_| checks_chain);
+        let scope = match self.last_segment {
+            _ if no_pruning.is_some() => Scope::Chain,
+            None => Scope::Chain,
+            Some((last, _)) if last.elapsed() < LOOK_LASTS => return Ok(None),
+            Some(_) => Scope::Tail,
+        };
+        let survey = forks::survey(core, branch, progress, scope).await?;
+        let fork = survey.fork(progress)?;
+        if fork.is_some() || no_pruning.is_none() {
+            return Ok(fork);
+        }
+
+        let gap = match Chain::find(branch, &survey, &progress.base, progress) {
+            Ok(chain) => chain.touch(TOUCHED).await?,
+            Err(gap) => Some(gap),
+        };
+        self.next_check =
+            gap.is_none().then(|| began + (began.elapsed() * SHARE_OF_TIME).min(SLOW));
+        Ok(gap)
     }
 
     fn is_due(&self, core: &Core, progress: &BackupProgress) -> bool {
@@ -201,39 +241,54 @@ impl Copier {
     }
 }
 
-/// Requires that what earlier leaders wrote without recording it is part of this node's log.
-async fn require_own_log(
-    core: &Arc<Core>,
-    segments: &Segments<'_>,
-    origin: Origin<'_>,
-    copied: LogIndex,
-) -> anyhow::Result<()> {
-    for file in segments.list(copied.0).await?.files {
-        let stored = match segments.read(file, origin).await {
-            Ok(stored) => stored,
-            Err(SegmentError::Place(error)) => return Err(error.into()),
-            // The check of the chain finds it, if it matters.
-            Err(_) => continue,
-        };
-        let is_applied = file.last <= core.cluster.raft.applied().0;
-        let own = segment_after(core, LogIndex(file.first - 1)).await?;
-        ensure!(
-            is_applied && own.is_none_or(|own| own.agrees_with(&stored)),
-            "{} has entries that this cluster lacks, so its disks were put back to an older state: \
-             restore from that place, or set a schedule with another one",
-            segments.path(file)
-        );
+/// Copies what is left when a node stops, within `patience`. Any node does that, because the others
+/// may be stopping too. Nothing is recorded, so the next leader copies the entries again.
+pub async fn copy_before_exit(core: &Arc<Core>, patience: Duration) {
+    let watch = &core.replica.backups;
+    let needed = watch.last_batch();
+    let progress = watch.progress();
+    if !progress.copies() || progress.copied >= needed || core.seal.lifecycle.serving().is_err() {
+        return;
     }
-    Ok(())
+    let copying = async {
+        anyhow::ensure!(!progress.branch_awaits_backup(), "the new branch has no backup yet");
+        let branch = core.jobs.backup_store.open(core, &progress)?;
+        let mut copied = progress.copied;
+        let mut last_tag = None;
+        while copied < needed {
+            let segment = segment_after(core, copied, last_tag).await?;
+            let segment = segment.context("this node no longer has the entries")?;
+            branch.add(core, &segment).await?;
+            copied = LogIndex(segment.header.last.index);
+            last_tag = Some(segment.tag());
+        }
+        anyhow::Ok(())
+    };
+    let copied =
+        timeout(patience, copying).await.context("the destination did not respond in time");
+    if let Err(error) = copied.flatten() {
+        tracing::warn!(error = format!("{error:#}"), "the end of the log is not in the backups");
+    }
 }
 
 /// The next segment after an entry; `None` if this node does not have its entries.
-async fn segment_after(core: &Arc<Core>, index: LogIndex) -> anyhow::Result<Option<Segment>> {
+pub(super) async fn segment_after(
+    core: &Arc<Core>,
+    index: LogIndex,
+    follows: Option<u64>,
+) -> anyhow::Result<Option<Segment>> {
     let core = Arc::clone(core);
     tokio::task::spawn_blocking(move || {
-        let (applied, time, hash) = core.replica.state.read(|tables| {
+        let (applied, time, hash, audit) = core.replica.state.read(|tables| {
             let time = strongroom_state::cluster_time(tables)?;
-            anyhow::Ok((replay::last_applied(tables)?, time, strongroom_state::state_hash(tables)?))
+            let audit =
+                (strongroom_state::audit_size(tables)?, hex(&strongroom_state::tree_root(tables)?));
+            anyhow::Ok((
+                replay::last_applied(tables)?,
+                time,
+                strongroom_state::state_hash(tables)?,
+                audit,
+            ))
         })?;
         let through = LogIndex(applied.index.min(index.0 + ENTRIES_MAX));
         let Some(excerpt) = replay::excerpt(&core.replica.log, index, through, ENTRY_BYTES_MAX)?
@@ -253,6 +308,8 @@ async fn segment_after(core: &Arc<Core>, index: LogIndex) -> anyhow::Result<Opti
             state_hash: is_complete.then(|| hex(&hash.0)),
             public_key: hex(&secrets.cluster.batch_public_key),
             entry_bytes: 0,
+            audit: is_complete.then_some(audit),
+            follows,
         };
         Ok(Some(Segment::new(header, &excerpt.entries, |bytes| {
             secrets.keyring().sign_segment(bytes)
@@ -266,12 +323,14 @@ pub(super) fn entry_id(id: replay::EntryId) -> EntryId {
 }
 
 /// Has a step committed. One that is lost is taken again.
-async fn record(core: &Core, seen: &BackupProgress, step: &LogStep) {
+pub(super) async fn record(core: &Core, seen: &BackupProgress, step: &LogStep) {
     let Some(secrets) = schedule::working(core) else { return };
     match step {
-        LogStep::Copied(_) => {}
+        LogStep::Copied(_) | LogStep::Seen(_) => {}
         LogStep::Failed(problem) => tracing::warn!(problem, "the log can't be copied"),
-        cause => tracing::warn!(?cause, "the copied log needs a new backup"),
+        LogStep::Unreachable(problem) => tracing::warn!(problem, "the backups can't be seen"),
+        LogStep::Fork(fork) => tracing::warn!(problem = fork.problem, "the backups have forked"),
+        cause => tracing::warn!(?cause, "a new backup is needed"),
     }
     let committed = own_acts::commit(core, secrets, |basis| {
         model::record_log_step(basis, core.node, seen, step)

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use strongroom_backup::Encoder;
+use strongroom_backup::{Encoder, Header};
 use strongroom_base::{LogIndex, Plant, SealEpoch, limits, planted};
 use strongroom_model::{Basis, Decision, ReadError, record_first_backup, record_saved};
 use strongroom_state::Verdict;
@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::{contents::Contents, rekeyed};
+use super::{contents::Contents, erased, rekeyed};
 use crate::{
     commit::{errors, own_acts},
     core::Core,
@@ -49,11 +49,11 @@ pub fn create(
     tokio::spawn(async move {
         let _permit = permit;
         let written = match snapshot(&core, wanted.complete).await {
-            Ok(snapshot) => {
+            Ok((snapshot, erased)) => {
                 let (core, pieces) = (Arc::clone(&core), pieces.clone());
                 // Reads the disk, and waits for the reader.
                 let written = tokio::task::spawn_blocking(move || {
-                    write(&core, &snapshot, &pieces, wanted.signed)
+                    write(&core, &snapshot, erased, &pieces, wanted.signed)
                 })
                 .await;
                 written.unwrap_or_else(|error| Err(errors::internal(&error)))
@@ -112,31 +112,40 @@ async fn record(
     Err(errors::contention())
 }
 
-/// A snapshot of everything that is applied by now.
-async fn snapshot(core: &Core, complete: bool) -> Result<SnapshotDir, Status> {
+/// A snapshot of everything that is applied by now, and the entry up to which it has no deleted material.
+async fn snapshot(core: &Core, complete: bool) -> Result<(SnapshotDir, LogIndex), Status> {
     if planted(Plant::BackupBehind)
         && let Some(older) = core.replica.state.newest_snapshot()
     {
-        return Ok(older);
+        return Ok((older, LogIndex(0)));
     }
     let caught_up = core.replica.reads.wait(Instant::now() + CATCH_UP).await.is_ok();
     if complete && !caught_up {
         return Err(errors::no_quorum());
     }
+    let erased = erased::rewrite(core).await;
     let failed = |error: String| errors::unavailable("NO_SNAPSHOT", error);
     core.cluster.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
-    let newest = core.replica.state.newest_snapshot();
+    let newest = core.replica.state.newest_snapshot().map(|newest| (newest, erased));
     newest.ok_or_else(|| failed("the snapshot was removed before it was read".to_owned()))
 }
 
-fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> Result<(), Status> {
+fn write(
+    core: &Core,
+    snapshot: &SnapshotDir,
+    erased: LogIndex,
+    pieces: &Pieces,
+    signed: bool,
+) -> Result<(), Status> {
     let manifest = snapshot.manifest();
     check_files(manifest).map_err(|problem| {
         errors::unavailable("NO_SNAPSHOT", format!("no node could restore this state: {problem}"))
     })?;
     // What can't be opened and read is no backup.
     let mut contents = Err(RecordsError::NotFormed);
+    let mut unerased = Ok(None);
     let opened = core.replica.state.verify(snapshot, |state| {
+        unerased = erased::remains(state, erased);
         contents = Contents::read_all(state, manifest.applied_index);
         true
     });
@@ -155,8 +164,9 @@ fn write(core: &Core, snapshot: &SnapshotDir, pieces: &Pieces, signed: bool) -> 
     let sign = |digest: &[u8; 32]| {
         secrets.map_or_else(Vec::new, |it| it.keyring().sign_backup(digest).to_vec())
     };
-    let (mut encoder, first) =
-        Encoder::begin(&contents.header(core.node.value(), manifest), manifest, sign);
+    let unerased = unerased.map_err(|error| errors::internal(&*error))?;
+    let header = Header { unerased, ..contents.header(core.node.value(), manifest) };
+    let (mut encoder, first) = Encoder::begin(&header, manifest, sign);
     if !send(pieces, first) {
         return Ok(());
     }

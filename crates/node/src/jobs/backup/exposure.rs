@@ -2,6 +2,7 @@
 //!
 //! The journal of new material has them, also on a sealed node. Material from before cluster
 //! version 15 is not in it. Until the next backup, an unsealed node judges that by its date.
+//! A scheduled backup counts only while the leader sees it in the place of the present schedule.
 
 use std::{
     collections::BTreeMap,
@@ -51,12 +52,13 @@ pub(crate) struct Exposure {
 pub fn of(core: &Core) -> Option<BackupExposure> {
     let Exposure { key_versions, oldest } = (*core.jobs.exposure.lock())?;
     let age_ms = clock::wall_now().0.saturating_sub(oldest.0);
-    let is_being_copied = age_ms < COPYING_MS && core.replica.backups.progress().has_chain();
-    Some(BackupExposure {
-        key_versions: key_versions as u64,
-        oldest_ms: oldest.0,
-        message: if is_being_copied { String::new() } else { message(key_versions, age_ms) },
-    })
+    let progress = core.replica.backups.progress();
+    let is_being_copied = age_ms < COPYING_MS && progress.has_chain() && !progress.unreachable;
+    let mut message = if is_being_copied { String::new() } else { message(key_versions, age_ms) };
+    if progress.unreachable && key_versions > 0 {
+        message += ". Scheduled backups don't count while their place can't be read";
+    }
+    Some(BackupExposure { key_versions: key_versions as u64, oldest_ms: oldest.0, message })
 }
 
 fn message(key_versions: usize, age_ms: u64) -> String {
@@ -113,17 +115,23 @@ fn count(core: &Core, before_journal: &mut Option<Dates>) -> anyhow::Result<Expo
     anyhow::ensure!(has_journal, "a member runs an older program");
 
     let progress = backups::read(&tables)?;
-    // The journal has forgotten what that backup had.
-    anyhow::ensure!(!progress.has_lost_its_base(), "the newest backup is missing or damaged");
     let stored = progress.stored();
     let was_upgraded = cluster.revision > plain(PlainName::UnsealMark)?.revision;
-    if stored > LogIndex(0) || !was_upgraded {
+    let has_lost_backups =
+        stored < progress.forgotten() || progress.unreachable || progress.has_gap();
+    if stored > LogIndex(0) || !was_upgraded || has_lost_backups {
         *before_journal = None;
     } else if before_journal.is_none() {
         *before_journal = Some(newer_than_last_backup(core)?);
     }
 
     let mut dates = before_journal.clone().unwrap_or_default();
+    if has_lost_backups && (stored < progress.forgotten() || stored == LogIndex(0)) {
+        // This material is exposed since the loss, not since its creation.
+        let counted = core.jobs.exposure.lock().filter(|before| before.key_versions > 0);
+        let since = counted.map_or_else(clock::wall_now, |before| before.oldest);
+        dates = written_after(&tables, stored, since)?;
+    }
     // A rotation has two rows in the journal.
     for new in new_material::after(&tables, stored, Order::Ascending, 2 * COUNTED_MAX)? {
         if u32::from(new.table) != RowTable::KeyVersions.number() {
@@ -141,6 +149,25 @@ fn count(core: &Core, before_journal: &mut Option<Dates>) -> anyhow::Result<Expo
         key_versions: dates.len().min(COUNTED_MAX),
         oldest: dates.into_values().min().unwrap_or_default(),
     })
+}
+
+/// Finds by their revisions the rows that the journal has forgotten. After a barrier rotation, that
+/// counts too many.
+fn written_after(
+    tables: &impl TablesReader,
+    index: LogIndex,
+    date: UnixMillis,
+) -> anyhow::Result<Dates> {
+    let mut dates = Dates::new();
+    for table in MATERIAL {
+        super::losses::each_row(tables, table, |id, row| {
+            if row.revision.0 > index.0 && dates.len() < COUNTED_MAX {
+                dates.insert((table.number(), id.to_vec()), date);
+            }
+            Ok(())
+        })?;
+    }
+    Ok(dates)
 }
 
 /// The material that was created since the last scheduled backup began, or all if there was none.

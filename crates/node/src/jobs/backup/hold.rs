@@ -125,9 +125,9 @@ pub(crate) async fn until_all_released(core: &Core, deadline: Instant) -> bool {
 /// Requires that new material would be stored.
 pub(crate) async fn require_store(core: &Core, deadline: Instant) -> Result<(), Status> {
     let deadline = patience(deadline);
-    if !until(core, deadline, |now| now.has_chain() && !now.failing).await {
-        let is_failing = core.replica.backups.progress().failing;
-        let cause = if is_failing {
+    if !until(core, deadline, |now| now.has_chain() && !now.failing && !now.unreachable).await {
+        let progress = core.replica.backups.progress();
+        let cause = if progress.failing || progress.unreachable {
             "the log can't be copied to it"
         } else {
             "it needs a full backup first"

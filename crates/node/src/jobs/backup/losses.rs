@@ -1,13 +1,16 @@
-//! What a restore to an earlier point gives up. Row ids and leaves tell that without any share.
+//! What a restore to an earlier point, or of another branch, gives up. Row ids and leaves tell that
+//! without any share.
 
-use strongroom_audit::{Leaf, LeafOutcome};
+use std::collections::{BTreeMap, BTreeSet};
+
+use strongroom_audit::{Fact, FactName, Leaf, LeafOutcome, Operation};
 use strongroom_base::{AuditSequence, KeyId};
 use strongroom_model::{EventView, RowTable};
 use strongroom_operations::Trace;
-use strongroom_state::{Order, StoredRow, TablesReader, window};
+use strongroom_state::{Order, StoredLeaf, StoredRow, TablesReader, window};
 use strongroom_wire::v1::{LostRevocation, LostVersion, RestorePreview};
 
-use super::exposure::MATERIAL;
+use super::{ancestry, exposure::MATERIAL};
 
 /// So many fit into one response.
 const VERSIONS_MAX: usize = 10_000;
@@ -30,18 +33,60 @@ pub(super) fn each_row(
     }
 }
 
-/// Adds the material that `later` has and `restored` lacks.
-pub(super) fn add_versions(
+/// Adds the material and the changes that `other` has and `restored` lacks. `continues` says that
+/// `other` is known to come from `restored`.
+pub(super) fn add(
     preview: &mut RestorePreview,
     restored: &impl TablesReader,
-    later: &impl TablesReader,
+    other: &impl TablesReader,
+    continues: bool,
 ) -> anyhow::Result<()> {
+    let shared = if continues {
+        Some(preview.audit_size)
+    } else {
+        ancestry::shared_records(restored, other)?
+    };
+    let first = shared.unwrap_or(0);
+    preview.pruned_events = window::start(other)?.saturating_sub(first);
+
+    // Both sides can have given a number to new material. This is the lowest such number of each key.
+    let mut renumbered = BTreeMap::new();
+    each_success(other, first, |sequence, stored, leaf| {
+        let traces = leaf.operation.traces();
+        let brings_material =
+            traces.iter().any(|it| matches!(it, Trace::NewMaterial | Trace::KnownMaterial));
+        let is_replicated = leaf.operation == Operation::SynchronizeMultiRegionKey;
+        if let Some(key) = leaf.key.filter(|_| brings_material || is_replicated) {
+            let version =
+                leaf.key_version.filter(|_| !is_replicated).map_or(1, |version| version.0);
+            renumbered
+                .entry(key)
+                .and_modify(|it: &mut u32| *it = version.min(*it))
+                .or_insert(version);
+        }
+        // Any change can take access away: a tag can meet a condition, and a group can have a `Deny`.
+        if traces.contains(&Trace::Change) {
+            add_change(preview, sequence, stored, leaf)?;
+        }
+        Ok(())
+    })?;
+
+    let brought_back = brought_back(restored, other, first)?;
     for table in MATERIAL {
-        each_row(later, table, |id, _| {
-            if strongroom_state::row(restored, table.number(), id)?.is_none() {
+        each_row(other, table, |id, row| {
+            let (key, version) = version_of(table, id)?;
+            let is_lost = match strongroom_state::row(restored, table.number(), id)? {
+                None => true,
+                // A barrier rotation changes the bytes of the same material.
+                Some(own) if own.value == row.value || table == RowTable::KmipSecrets => false,
+                Some(_) => {
+                    shared.is_none() || renumbered.get(&key).is_some_and(|from| version >= *from)
+                }
+            };
+            if is_lost && !brought_back.contains(&key) {
                 preview.lost_version_count += 1;
                 if preview.lost_versions.len() < VERSIONS_MAX {
-                    preview.lost_versions.push(version_of(id)?);
+                    preview.lost_versions.push(LostVersion { key_id: key.to_string(), version });
                 }
             }
             Ok(())
@@ -50,45 +95,74 @@ pub(super) fn add_versions(
     Ok(())
 }
 
-/// A row id is a key with a version, or an owner with a KMIP object.
-fn version_of(id: &[u8]) -> anyhow::Result<LostVersion> {
+/// A row id begins with a key and a version, or is an owner with a KMIP object.
+fn version_of(table: RowTable, id: &[u8]) -> anyhow::Result<(KeyId, u32)> {
     let (first, second) = id.split_at(id.len().min(16));
-    let (key, version) =
-        second.try_into().map_or((second, 0), |version| (first, u32::from_be_bytes(version)));
-    Ok(LostVersion { key_id: KeyId::from_slice(key)?.to_string(), version })
+    Ok(match second.first_chunk().filter(|_| table == RowTable::KeyMaterials) {
+        Some(version) => (KeyId::from_slice(first)?, u32::from_be_bytes(*version)),
+        None => (KeyId::from_slice(second)?, 0),
+    })
 }
 
-/// Adds the changes that `later` has after the restored events.
-pub(super) fn add_revocations(
-    preview: &mut RestorePreview,
-    later: &impl TablesReader,
+/// The keys that `key restore` has taken out of exactly the state `other`, and that have lost nothing since.
+fn brought_back(
+    restored: &impl TablesReader,
+    other: &impl TablesReader,
+    first: u64,
+) -> anyhow::Result<BTreeSet<KeyId>> {
+    let source =
+        Fact::Id(FactName::SourceState, strongroom_state::state_hash(other)?.0[..16].try_into()?);
+    let mut keys = BTreeSet::new();
+    each_success(restored, first, |_, _, leaf| {
+        if leaf.operation == Operation::RestoreKey && leaf.detail.facts().contains(&source) {
+            keys.extend(leaf.key);
+        } else if let Some(key) =
+            leaf.key.filter(|_| super::erased::DELETIONS.contains(&leaf.operation))
+        {
+            keys.remove(&key);
+        }
+        Ok(())
+    })?;
+    Ok(keys)
+}
+
+/// Calls `visit` with each stored audit record from `first` on whose operation succeeded.
+fn each_success(
+    tables: &impl TablesReader,
+    first: u64,
+    mut visit: impl FnMut(AuditSequence, &StoredLeaf, &Leaf) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    preview.pruned_events = window::start(later)?.saturating_sub(preview.audit_size);
-    let end = AuditSequence(strongroom_state::audit_size(later)?);
-    let mut next = AuditSequence(preview.audit_size);
+    let end = AuditSequence(strongroom_state::audit_size(tables)?);
+    let mut next = AuditSequence(first);
     while next < end {
-        let page = strongroom_state::leaves_page(later, next..end, Order::Ascending, PAGE)?;
+        let page = strongroom_state::leaves_page(tables, next..end, Order::Ascending, PAGE)?;
         next = page.last().map_or(end, |(last, _)| AuditSequence(last.0 + 1));
         for (sequence, stored) in page {
             let leaf = Leaf::decode(&stored.leaf)?;
-            // Any change can take access away: a tag can meet a condition, and a group can have a `Deny`.
-            let is_change = leaf.operation.traces().contains(&Trace::Change);
-            if leaf.outcome != LeafOutcome::Success || !is_change {
-                continue;
-            }
-            preview.lost_revocation_count += 1;
-            if preview.lost_revocations.len() < REVOCATIONS_MAX {
-                let facts = EventView::new(&stored.leaf, None)?.detail.into_iter();
-                let subjects =
-                    leaf.key.map(|key| ("key", key.to_string())).into_iter().chain(facts);
-                preview.lost_revocations.push(LostRevocation {
-                    sequence: sequence.0,
-                    committed_ms: stored.stamp.0,
-                    operation: leaf.operation.name().to_owned(),
-                    subjects: subjects.map(|(name, value)| format!("{name} {value}")).collect(),
-                });
+            if leaf.outcome == LeafOutcome::Success {
+                visit(sequence, &stored, &leaf)?;
             }
         }
+    }
+    Ok(())
+}
+
+fn add_change(
+    preview: &mut RestorePreview,
+    sequence: AuditSequence,
+    stored: &StoredLeaf,
+    leaf: &Leaf,
+) -> anyhow::Result<()> {
+    preview.lost_revocation_count += 1;
+    if preview.lost_revocations.len() < REVOCATIONS_MAX {
+        let facts = EventView::new(&stored.leaf, None)?.detail.into_iter();
+        let subjects = leaf.key.map(|key| ("key", key.to_string())).into_iter().chain(facts);
+        preview.lost_revocations.push(LostRevocation {
+            sequence: sequence.0,
+            committed_ms: stored.stamp.0,
+            operation: leaf.operation.name().to_owned(),
+            subjects: subjects.map(|(name, value)| format!("{name} {value}")).collect(),
+        });
     }
     Ok(())
 }

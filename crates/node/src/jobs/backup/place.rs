@@ -6,7 +6,7 @@ use strongroom_archive::{Access, AccessError, Archive, BucketUrl, Keys};
 use strongroom_model::StoreAccess;
 use zeroize::Zeroizing;
 
-use crate::config::BackupConfig;
+use crate::config::PlaceConfig;
 
 /// Why a place can't be used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -48,7 +48,7 @@ impl PlaceError {
 ///
 /// [`PlaceError`]. Nobody was asked.
 pub fn open_place(
-    config: &BackupConfig,
+    config: &PlaceConfig,
     destination: &str,
     store: Option<&StoreAccess>,
 ) -> Result<Archive, PlaceError> {
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     fn refusal(destination: &str, store: Option<&StoreAccess>) -> Option<PlaceError> {
-        let config = BackupConfig { directory: Some("/backup".into()), allow_http: false };
+        let config = PlaceConfig { directory: Some("/backup".into()), allow_http: false };
         open_place(&config, destination, store).err()
     }
 
@@ -118,7 +118,7 @@ mod tests {
         for path in ["/backup", "/backup/keys/"] {
             assert_eq!(refusal(path, None), None, "{path}");
         }
-        let nowhere = open_place(&BackupConfig::default(), "/backup", None);
+        let nowhere = open_place(&PlaceConfig::default(), "/backup", None);
         assert_eq!(nowhere.err(), Some(PlaceError::Directory));
     }
 

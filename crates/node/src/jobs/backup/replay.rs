@@ -9,14 +9,14 @@ use std::{mem, sync::Arc};
 use anyhow::{Context as _, ensure};
 use strongroom_backup::segment::{FILE_BYTES_MAX, Origin, Segment};
 use strongroom_model::Cluster;
-use strongroom_raft::replay::{Replay, last_applied};
+use strongroom_raft::replay::{Replay, id_of, last_applied};
 use strongroom_state::{Applied, Proposers};
 use strongroom_storage::{StateDb, StateView};
 use strongroom_wire::v1::{ReplayAction, ReplayProgress, ReplayStep, RestorePreview};
 use tonic::Status;
 
 use super::{
-    Contents,
+    Contents, ancestry,
     copier::entry_id,
     losses,
     unpack::{Admit, Unpacked, Unpacker},
@@ -34,6 +34,8 @@ pub(super) struct Replayer {
     restored: Option<Replayed>,
     later: Option<Replayed>,
     progress: ReplayProgress,
+    /// The step that `progress.preview` is for. A retry must not compute it again.
+    previewed: ReplayStep,
 }
 
 /// A backup with the segments so far.
@@ -41,7 +43,14 @@ struct Replayed {
     replay: Replay,
     cluster: Cluster,
     state: StateDb,
+    /// Whether a segment has led to its state hash, so that the log belongs to this backup.
+    log_fits: bool,
 }
+
+/// A segment that is whole, but does not fit to the state.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Mismatch(String);
 
 impl Replayer {
     /// Takes a step. After an error, nothing of it may be used.
@@ -72,8 +81,9 @@ impl Replayer {
                     "must be that of a file until the file ends",
                 ));
             }
-            ReplayAction::Preview if self.progress.preview.is_none() => {
-                self.progress.preview = Some(self.preview().map_err(|error| unusable(&error))?);
+            ReplayAction::Preview if self.progress.preview.is_none() || self.previewed != *step => {
+                self.progress.preview = Some(self.preview(step).map_err(|error| unusable(&error))?);
+                self.previewed = step.clone();
             }
             ReplayAction::Preview | ReplayAction::Form | ReplayAction::Unspecified => {}
         }
@@ -133,7 +143,13 @@ impl Replayer {
             let is_wanted = |entry: &Applied| {
                 is_within_limit(step, entry.stamp.0, entry.first_sequence.0 + entry.records)
             };
-            self.progress.reached_limit = !restored.apply(bytes, is_wanted)?;
+            match restored.apply(bytes, is_wanted) {
+                Err(error) if step.may_diverge && !restored.log_fits && error.is::<Mismatch>() => {
+                    self.progress.diverges = true;
+                    self.restored = None;
+                }
+                applied => self.progress.reached_limit = !applied?,
+            }
             return Ok(());
         }
         let later = match &mut self.later {
@@ -143,7 +159,7 @@ impl Replayer {
         later.apply(bytes, |_| true).map(drop)
     }
 
-    fn preview(&self) -> anyhow::Result<RestorePreview> {
+    fn preview(&self, step: &ReplayStep) -> anyhow::Result<RestorePreview> {
         let tables = self.tables()?;
         let contents = Contents::read(&tables, last_applied(&tables)?.index)?;
         let mut preview = RestorePreview {
@@ -154,11 +170,14 @@ impl Replayer {
             seal_epoch: contents.seal.seal_epoch.0,
             shares: contents.seal.shares.into(),
             threshold: contents.seal.threshold.into(),
+            audit_root: contents.audit_root,
             ..RestorePreview::default()
         };
+        for point in &step.audit_points {
+            preview.push_ancestries(ancestry::of(&tables, point.audit_size, &point.audit_root)?);
+        }
         if let Some(later) = &self.later {
-            losses::add_versions(&mut preview, &tables, &later.tables())?;
-            losses::add_revocations(&mut preview, &later.tables())?;
+            losses::add(&mut preview, &tables, &later.tables(), !step.other_branch)?;
         }
         Ok(preview)
     }
@@ -168,7 +187,7 @@ impl Replayed {
     fn new(backup: Unpacked) -> anyhow::Result<Self> {
         let proposers = Proposers::Members(Arc::new(Signatures::default()));
         let replay = Replay::new(&backup.state, &backup.snapshot, proposers)?;
-        Ok(Self { replay, cluster: backup.contents.cluster, state: backup.state })
+        Ok(Self { replay, cluster: backup.contents.cluster, state: backup.state, log_fits: false })
     }
 
     fn tables(&self) -> StateView {
@@ -196,8 +215,14 @@ impl Replayed {
         let segment = Segment::open(bytes, origin)?;
         let header = &segment.header;
         let last = entry_id(last_applied(&self.tables())?);
-        let overlaps = header.previous.index < last.index && last.index < header.last.index;
-        ensure!(header.previous == last || overlaps, "it does not continue entry {}", last.index);
+        // Where they overlap, the segment must have the last applied entry.
+        let shared = last
+            .index
+            .checked_sub(header.previous.index + 1)
+            .filter(|_| last.index < header.last.index);
+        let shared = shared.and_then(|position| segment.entries().nth(position.try_into().ok()?));
+        let meets = shared.and_then(id_of).map_or(header.previous, entry_id);
+        ensure!(meets == last, Mismatch(format!("it does not continue entry {}", last.index)));
 
         if !self.replay.apply(segment.entries(), is_wanted)? {
             return Ok(false);
@@ -205,10 +230,13 @@ impl Replayed {
         let hash = hex(&strongroom_state::state_hash(&self.tables())?.0);
         ensure!(
             header.state_hash.as_ref().is_none_or(|expected| *expected == hash),
-            "it leads to another state than the cluster had at entry {}: move it out of the place, \
+            Mismatch(format!(
+                "it leads to another state than the cluster had at entry {}: move it out of the place, \
              and restore what is before it",
-            header.last.index
+                header.last.index
+            ))
         );
+        self.log_fits |= header.state_hash.is_some();
         Ok(true)
     }
 }

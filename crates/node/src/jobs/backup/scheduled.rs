@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::{Stream, StreamExt as _};
-use strongroom_archive::{Archive, ArchiveError, PutError, Summary, name};
+use strongroom_archive::{ArchiveError, PutError, Summary, name};
 use strongroom_base::{LogIndex, SealEpoch, UnixMillis, limits};
 use strongroom_model::{self as model, BackupRun, LastBackup, ScheduledBackups};
 use strongroom_net::last_expiry;
@@ -18,9 +18,12 @@ use strongroom_state::Verdict;
 use tokio::sync::MutexGuard;
 
 use super::{
+    copier,
     create::{Wanted, create},
+    forks::{self, Scope, Survey},
     place, rekeyed,
     retention::{self, Keep, Pruned},
+    store::OwnBranch,
 };
 use crate::{
     cluster::clock,
@@ -48,6 +51,12 @@ enum RunError {
     /// The place refuses it.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
+    /// The place can't be opened.
+    #[error("{0:#}")]
+    Open(anyhow::Error),
+    /// The cluster may have another branch now, so the attempt begins anew.
+    #[error("the backups have forked")]
+    Forked,
     /// Another node leads, or this one was sealed or ends.
     #[error("this node stopped leading or serving")]
     Stopped,
@@ -76,6 +85,7 @@ pub fn sample(core: &Core) -> Option<BackupSample> {
         due: scheduled.due(rekeyed),
         rests: scheduled.rests,
         keeps_too_many: !scheduled.runs.not_deleted.is_empty(),
+        is_unerased: !scheduled.runs.unerased.is_empty(),
         store_ca_expires: store.and_then(|store| last_expiry(store.ca.as_bytes())),
     })
 }
@@ -94,7 +104,8 @@ pub async fn stored(
     /// As many as a schedule can keep.
     const MOST: usize = 1_000;
     let row = &scheduled.schedule;
-    let archive = place::open_place(&core.config.backup, &row.destination, row.store.as_ref());
+    let archive =
+        place::open_place(&core.config.backup.places(), &row.destination, row.store.as_ref());
     let archive = archive.map_err(|error| RunError::from(error).to_string())?;
     drop(scheduled);
     let entries = tokio::time::timeout(PATIENCE, archive.entries()).await;
@@ -170,16 +181,13 @@ async fn attempt<'a>(
         log_hours: scheduled.progress.options.keep_log_hours,
         now: began.min(clock::wall_now()),
     };
-    let work = async {
-        let kind = if is_extra { name::EXTRA } else { name::SCHEDULED };
-        let (archive, name, summary) = back_up(core, scheduled, kind).await?;
-        *pruning = Some(core.jobs.backup_store.pruning.lock().await);
-        if schedule::working(core).is_none() {
-            return Err(RunError::Stopped);
-        }
-        let pruned = retention::prune(&archive, keep, (&name, &summary)).await;
-        Ok((name, summary, pruned))
-    };
+    drop(scheduled);
+    let work = back_up_and_prune(
+        core,
+        if is_extra { name::EXTRA } else { name::SCHEDULED },
+        keep,
+        pruning,
+    );
 
     tracing::info!("a scheduled backup begins");
     let mut phases = core.seal.lifecycle.watch();
@@ -199,8 +207,19 @@ async fn attempt<'a>(
             core.monitoring.metrics.backup_ran(true);
             let backup = LastBackup { began, name, bytes, seal_epoch };
             let not_deleted = problem.unwrap_or_default();
-            return Some(BackupRun::Good { backup, index, is_extra, deleted, not_deleted });
+            let branch = header.branch().to_owned();
+            let unerased = header.unerased.as_ref().map_or_else(String::new, ToString::to_string);
+            return Some(BackupRun::Good {
+                backup,
+                index,
+                branch,
+                unerased,
+                is_extra,
+                deleted,
+                not_deleted,
+            });
         }
+        Err(RunError::Forked) => return None,
         Err(RunError::Stopped) => {
             tracing::info!("a scheduled backup was given up: another node has to create it");
             return None;
@@ -212,17 +231,66 @@ async fn attempt<'a>(
     Some(BackupRun::Failed { at: core.commit.admission.cluster_time(), problem })
 }
 
+async fn back_up_and_prune<'a>(
+    core: &'a Arc<Core>,
+    kind: &str,
+    keep: Keep,
+    pruning: &mut Option<MutexGuard<'a, ()>>,
+) -> Result<(String, Summary, Pruned), RunError> {
+    let store = &core.jobs.backup_store;
+    let progress = core.replica.backups.progress();
+    let branch = store.open(core, &progress).map_err(RunError::Open)?;
+    // A place that can't be listed still gets its backup.
+    drop(survey(core, &branch, Scope::Chain).await?);
+    let (name, summary) = back_up(core, &branch, kind).await?;
+
+    *pruning = Some(store.pruning.lock().await);
+    if schedule::working(core).is_none() {
+        return Err(RunError::Stopped);
+    }
+    let pruned = match survey(core, &branch, Scope::Whole).await {
+        Ok(_) if keep.is_everything() => Pruned::default(),
+        Ok(Ok(survey)) => retention::prune(&branch, &survey, keep, &name).await,
+        Ok(Err(error)) => Pruned { deleted: 0, problem: Some(format!("{error:#}")) },
+        Err(forked) => {
+            // It never counted, and a restore of the other branch would begin with it.
+            let _ = branch.place.delete(&name).await;
+            return Err(forked);
+        }
+    };
+    Ok((name, summary, pruned))
+}
+
+/// Records a fork, and fails then. The inner error says why a fork can't be ruled out.
+async fn survey(
+    core: &Arc<Core>,
+    branch: &OwnBranch,
+    scope: Scope,
+) -> Result<anyhow::Result<Survey>, RunError> {
+    let progress = core.replica.backups.progress();
+    if progress.branches.own() != branch.id {
+        return Err(RunError::Forked);
+    }
+    let survey = forks::survey(core, branch, &progress, scope).await;
+    match survey.and_then(|survey| Ok((survey.fork(&progress)?, survey))) {
+        Ok((Some(fork), _)) => {
+            copier::record(core, &progress, &fork).await;
+            Err(RunError::Forked)
+        }
+        surveyed => Ok(surveyed.map(|(_, survey)| survey)),
+    }
+}
+
 async fn back_up(
     core: &Arc<Core>,
-    scheduled: ScheduledBackups,
+    branch: &OwnBranch,
     kind: &str,
-) -> Result<(Archive, String, Summary), RunError> {
-    let row = &scheduled.schedule;
-    let archive = place::open_place(&core.config.backup, &row.destination, row.store.as_ref())?;
-    drop(scheduled);
+) -> Result<(String, Summary), RunError> {
+    let archive = &branch.place;
     let random = random_u64().to_be_bytes();
     let random = *random.first_chunk().expect("eight bytes have a first four");
     let name = name::new(kind, clock::wall_now().0, random);
+    branch.forks.lock().newest_backup = Some(name.clone());
     let written = archive.put(&name, source(core)).await.map_err(|error| match error {
         PutError::Source(error) => error,
         PutError::Damaged(damage) => RunError::Source(damage.to_string()),
@@ -236,7 +304,7 @@ async fn back_up(
             return Err(error.into());
         }
     };
-    Ok((archive, name, summary))
+    Ok((name, summary))
 }
 
 /// The bytes of a backup, as long as this node leads and serves.

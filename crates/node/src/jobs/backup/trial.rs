@@ -5,14 +5,15 @@ use std::{io::Read, path::Path, sync::Arc};
 use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_backup::Opening;
 use strongroom_barrier::{Step, UnsealProgress, Unsealed};
-use strongroom_base::{KeyVersion, NodeId, limits};
+use strongroom_base::{KeyId, KeyVersion, NodeId, limits};
 use strongroom_model::{Cluster, Key, Origin, RowId, RowTable, TypedRow};
 use strongroom_state::TablesReader;
 use strongroom_storage::{DataDir, StateDb, StateOptions};
 use strongroom_wire::v1::{ReplayAction, ReplayProgress, ReplayStep};
 use tempfile::TempDir;
 
-use super::{losses::each_row, replay::Replayer};
+pub use super::parcel::{OpenedKey, Presence};
+use super::{losses::each_row, parcel, replay::Replayer};
 use crate::{
     commit::errors, entropy::random_id, monitoring::status::hex, replica::rows, seal::unseal,
 };
@@ -65,6 +66,26 @@ impl Trial {
             .take(step, data, &mut admit)
             .map_err(|status| anyhow!("{}", status.message()))?;
         Ok(self.replayer.progress())
+    }
+
+    /// Whether the restored state has a key or KMIP object. Needs no shares.
+    ///
+    /// # Errors
+    ///
+    /// If the state can't be read.
+    pub fn find_key(&self, id: KeyId) -> anyhow::Result<Presence> {
+        parcel::find(&self.replayer.tables()?, id)
+    }
+
+    /// Decrypts the rows of one key or KMIP object.
+    ///
+    /// # Errors
+    ///
+    /// The shares don't open the state, or a row is damaged.
+    pub fn open_key(&self, id: KeyId, shares: &[&str]) -> anyhow::Result<OpenedKey> {
+        let tables = self.replayer.tables()?;
+        let (unsealed, cluster) = open_keyring(&tables, shares)?;
+        parcel::pack(&tables, unsealed.keyring(), &cluster, id)
     }
 
     /// Checks the state as a node does after its start, and decrypts every row.
@@ -160,8 +181,11 @@ fn open_keyring(
 
 /// Only imported material can be missing on purpose.
 fn require_versions(tables: &impl TablesReader, key: &Key) -> anyhow::Result<()> {
-    for version in (1..=key.last_version()).filter(|_| key.origin != Origin::External) {
-        let id = RowId::material(key.id, KeyVersion(version));
+    let generated = (1..=key.last_version()).filter(|_| key.origin != Origin::External);
+    let generated =
+        generated.map(|version| (version, RowId::material(key.id, KeyVersion(version))));
+    let added = key.added_versions().iter().map(|added| (added.version.0, added.row(key.id)));
+    for (version, id) in generated.chain(added) {
         let row = strongroom_state::row(tables, RowTable::KeyMaterials.number(), id.as_bytes())?;
         ensure!(row.is_some(), "version {version} of the key {} is missing", key.id);
     }

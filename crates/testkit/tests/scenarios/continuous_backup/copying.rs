@@ -92,6 +92,21 @@ async fn options_that_are_left_out_stay_and_turning_one_off_needs_the_second_per
         site.says(&format!("backup schedule set PLACE --keep 50 {less}"), 1, "APPROVAL_REQUIRED");
     }
     site.says("backup schedule set PLACE --keep 50", 0, "");
+    site.says("backup schedule update --keep 60", 0, "");
+    site.says("backup schedule update --keep 5", 1, "APPROVAL_REQUIRED");
+
+    let store = ObjectStore::start().await.unwrap();
+    let change = format!("backup schedule update {}", store.place());
+    site.says(&change, 1, "APPROVAL_REQUIRED");
+    assert_eq!(store.requests(), 0, "no place is tried before it is approved");
+    let waiting = site.json("approval list").unwrap()["changes"].take();
+    for change in waiting.as_array().unwrap() {
+        second
+            .call("Policies/ApproveChange", json!({ "change_id": change["change_id"] }))
+            .await
+            .unwrap();
+    }
+    site.says(&change, 0, "destination:");
     site.cluster.finish().await.unwrap();
 }
 

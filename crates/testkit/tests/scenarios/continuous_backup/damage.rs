@@ -31,7 +31,11 @@ pub(crate) async fn each_is_named(
     for damaged in [None, Some(&whole[..whole.len() - 1]), Some(&changed), Some(&foreign)] {
         replace(damaged).await;
         shell.says(&verify, 1, name);
-        assert!(shell.says(&drill, 1, name).contains("can go only until"));
+        if damaged.is_none() && place.starts_with("s3://locked") {
+            shell.says(&drill, 0, "behind the delete markers");
+        } else {
+            assert!(shell.says(&drill, 1, name).contains("can go only until"));
+        }
     }
     replace(Some(whole)).await;
     shell.says(&verify, 0, "Object Lock");

@@ -118,7 +118,13 @@ impl Scribe {
         caller: &Caller,
         blob: &Blob,
     ) -> Result<(), Failed> {
-        let asked = Value::map([("key", blob.key.as_str().into()), ("blob", blob.name())]);
+        // After the format, the algorithm and the key's id (docs/ciphertext.md).
+        let version = blob.bytes[18..22].iter().fold(0, |sum, byte| (sum << 8) | u64::from(*byte));
+        let asked = Value::map([
+            ("key", blob.key.as_str().into()),
+            ("version", version.into()),
+            ("blob", blob.name()),
+        ]);
         let question = Question::new("decrypt-restored", caller, asked);
         self.ask(Question { has_id: false, ..question }, |_| async move {
             let request = DecryptRequest {

@@ -7,7 +7,7 @@ use strongroom_files::pem;
 use strongroom_model::FeedTarget;
 
 use crate::{
-    config::{BackupConfig, FeedsConfig},
+    config::{FeedsConfig, PlaceConfig},
     jobs::backup::{PlaceError, open_place},
 };
 
@@ -64,8 +64,7 @@ pub fn open(
         )?);
     }
     let store = BucketUrl::is_meant(destination).then_some(access);
-    let places =
-        BackupConfig { directory: config.directory.clone(), allow_http: config.allow_http };
+    let places = PlaceConfig { directory: config.directory.clone(), allow_http: config.allow_http };
     let place = open_place(&places, destination, store).map_err(|error| match error {
         PlaceError::Directory => FeedError::Refused("is a directory", "directory"),
         PlaceError::Http => PLAIN,

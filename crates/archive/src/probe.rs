@@ -1,0 +1,50 @@
+//! Tries a place with a small file, which listings don't show.
+
+use std::fmt::Display;
+
+use bytes::Bytes;
+use strongroom_files::Existing;
+
+use crate::{Archive, ArchiveError, archive::Place};
+
+/// How the names of such files begin.
+pub(crate) const NAME: &str = ".strongroom-probe";
+const CONTENT: Bytes =
+    Bytes::from_static(b"Strongroom tried this place. You can delete this file.\n");
+
+impl Archive {
+    /// Lists, writes and reads. `random` keeps simultaneous probes apart.
+    ///
+    /// # Errors
+    ///
+    /// The first step that fails.
+    pub async fn probe(&self, random: u64) -> Result<(), ArchiveError> {
+        let name = format!("{NAME}-{random:016x}");
+        match &self.0 {
+            Place::Directory(directory) => drop(directory.list("").await?),
+            Place::Bucket(bucket) => _ = bucket.is_listed(&name).await?,
+        }
+        self.write(&name, CONTENT, Existing::Replace).await?;
+        let read = self.beginning(&name, CONTENT.len() as u64).await;
+        // A place that keeps everything needs no right to delete. Retention reports its own failures.
+        let _ = self.delete(&name).await;
+        if read? == CONTENT {
+            return Ok(());
+        }
+        Err(ArchiveError::NotKept { name, problem: "other bytes were read back".to_owned() })
+    }
+
+    /// Whether a write can replace a file although it must not, as in Garage. `node` keeps
+    /// simultaneous callers apart.
+    ///
+    /// # Errors
+    ///
+    /// [`ArchiveError`].
+    pub async fn replaces_files(&self, node: impl Display) -> Result<bool, ArchiveError> {
+        let Place::Bucket(bucket) = &self.0 else { return Ok(false) };
+        let name = format!("{NAME}-{node}");
+        let is_refused = bucket.refuses_to_replace(&name, CONTENT).await?;
+        let _ = self.delete(&name).await;
+        Ok(!is_refused)
+    }
+}

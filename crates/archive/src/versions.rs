@@ -1,0 +1,132 @@
+//! Objects behind delete markers, in a bucket with versions or Object Lock.
+//!
+//! The library can read a version, but has no `ListObjectVersions`.
+
+use std::{collections::BTreeMap, sync::Mutex};
+
+use http::{Request, StatusCode};
+use object_store::{
+    aws::{AwsAuthorizer, AwsCredential},
+    client::{HttpRequestBody, HttpService as _},
+};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Deserialize;
+
+use crate::{
+    ArchiveError, Entry,
+    archive::FILES_MAX,
+    error::{chain, told},
+    http::OneServer,
+};
+
+/// The characters that a signed query escapes.
+const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+
+/// Lists the versions in one bucket.
+pub(crate) struct Versions {
+    server: OneServer,
+    bucket_url: String,
+    region: String,
+    /// The newest version of each deleted object that was listed, by its key.
+    found: Mutex<BTreeMap<String, String>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct VersionsPage {
+    is_truncated: bool,
+    next_key_marker: String,
+    next_version_id_marker: String,
+    /// By key, and the newest of a key first. Delete markers are other elements.
+    version: Vec<ObjectVersion>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct ObjectVersion {
+    key: String,
+    version_id: String,
+    is_latest: bool,
+    size: u64,
+}
+
+impl Versions {
+    pub(crate) fn new(server: OneServer, bucket_url: String, region: &str) -> Self {
+        Self { server, bucket_url, region: region.to_owned(), found: Mutex::default() }
+    }
+
+    /// The version to read of an object that [`Versions::deleted`] has listed.
+    pub(crate) fn behind_marker(&self, key: &str) -> Option<String> {
+        self.found.lock().expect("no holder panics").get(key).cloned()
+    }
+
+    /// The deleted objects in `folder` whose names sort after `after`.
+    pub(crate) async fn deleted(
+        &self,
+        credential: &AwsCredential,
+        folder: &str,
+        after: &str,
+    ) -> Result<Vec<Entry>, ArchiveError> {
+        let mut page = VersionsPage::default();
+        if !after.is_empty() {
+            page.next_key_marker = format!("{folder}{after}");
+        }
+        let mut deleted = Vec::new();
+        let mut last_key = String::new();
+        // A page has up to 1,000 versions.
+        for _ in 0..FILES_MAX / 1_000 {
+            page = self.page_after(credential, folder, &page).await?;
+            let mut found = self.found.lock().expect("no holder panics");
+            for version in page.version.drain(..) {
+                // Only a marker can be later than the newest version.
+                if version.key != last_key
+                    && !version.is_latest
+                    && let Some(name) = version.key.strip_prefix(folder)
+                {
+                    deleted.push(Entry::new(name.to_owned(), version.size, &version.version_id));
+                    found.insert(version.key.clone(), version.version_id);
+                }
+                last_key = version.key;
+            }
+            if !page.is_truncated {
+                return Ok(deleted);
+            }
+        }
+        Err(ArchiveError::TooMany { max: FILES_MAX })
+    }
+
+    async fn page_after(
+        &self,
+        credential: &AwsCredential,
+        folder: &str,
+        previous: &VersionsPage,
+    ) -> Result<VersionsPage, ArchiveError> {
+        let mut url = format!("{}?versions=&delimiter=%2F", self.bucket_url);
+        for (name, value) in [
+            ("prefix", folder),
+            ("key-marker", &previous.next_key_marker),
+            ("version-id-marker", &previous.next_version_id_marker),
+        ] {
+            if !value.is_empty() {
+                url += &format!("&{name}={}", utf8_percent_encode(value, RESERVED));
+            }
+        }
+        let mut request = Request::get(url).body(HttpRequestBody::empty()).map_err(failed)?;
+        let signer = AwsAuthorizer::new(credential, "s3", &self.region);
+        signer.try_authorize(&mut request, None).map_err(failed)?;
+
+        let (response, body) = self.server.call(request).await.map_err(failed)?.into_parts();
+        let body = body.bytes().await.map_err(failed)?;
+        let text = String::from_utf8_lossy(&body);
+        match response.status {
+            StatusCode::OK => quick_xml::de::from_str(&text).map_err(failed),
+            // A store without versions has no markers.
+            _ if text.contains("<Code>NotImplemented</Code>") => Ok(VersionsPage::default()),
+            status => Err(ArchiveError::Store(told(&format!("{status}: {text}")))),
+        }
+    }
+}
+
+fn failed(error: impl std::error::Error) -> ArchiveError {
+    ArchiveError::Store(told(&chain(&error)))
+}

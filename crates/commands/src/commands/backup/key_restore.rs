@@ -1,0 +1,325 @@
+//! `strongroom key restore`: one key or KMIP object out of a backup, into a live cluster (ADR 0087).
+
+use std::{
+    ffi::OsString,
+    io::{self, IsTerminal as _},
+};
+
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, Subcommand};
+use serde_json::json;
+use strongroom_base::KeyId;
+use strongroom_client::{
+    Code, Node,
+    proto::{
+        BeginKeyRestoreRequest, PrepareKeyRestoreRequest, PrepareKeyRestoreResponse,
+        SubmitHandoverShareRequest,
+    },
+};
+use strongroom_crypto::Share;
+
+use super::{
+    branches::Branch,
+    catalog::Catalog,
+    ends::Ends,
+    local::{self, KeyInBackup, LocalRestore},
+    place::{Place, StoreArgs},
+    preview::warn,
+    replay::{Feeder, PointArgs, Replayed, Until},
+};
+use crate::{
+    commands::{DONE, ServerCommand, cancel_ceremony, unsealer},
+    connect::{Session, on_one},
+    output::printable,
+    progress::waiting,
+    settings::Environment,
+    shares::{self, ShareFiles},
+};
+
+const NEXT: &str = "What was missing arrives disabled. Decide who may use it, and then run `strongroom key enable` \
+    or `strongroom kmip enable`.";
+
+#[derive(Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "\
+This needs an operator certificate, and a threshold of the shares that open the backup. They rebuild
+its root key in this process, so run it on a machine that you trust as much as a node. The key travels
+encrypted for the cluster, and arrives once a threshold of that cluster's shares has agreed.
+
+A deleted key is taken from the last point that has it, and arrives disabled. A key that exists gains
+the versions that it lacks, which only decrypt.
+
+Example:
+  strongroom --profile operator key restore KEY-ID --from s3://backups/strongroom \\
+      --share-file share-1.txt --share-file share-2.txt"
+)]
+pub(crate) struct RestoreArgs {
+    #[command(subcommand)]
+    step: Option<Step>,
+    /// Id or ARN of the key, or id of the KMIP object
+    #[arg(value_name = "KEY-ID", required = true, value_parser = key_id)]
+    wanted: Option<KeyId>,
+    /// Directory or s3://BUCKET/PREFIX, or one backup
+    #[arg(long, value_name = "PLACE", required = true)]
+    from: Option<OsString>,
+    /// The user who gets a KMIP object [default: the one who had it]
+    #[arg(long, value_name = "USER")]
+    owner: Option<String>,
+    /// If the given shares are also the cluster's present ones, agree with them without asking
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    point: PointArgs,
+    #[command(flatten)]
+    shares: ShareFiles,
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+#[derive(Subcommand)]
+enum Step {
+    /// Agree with one share of the live cluster, on the same node
+    Share(unsealer::ShareArgs),
+    /// Cancel it while it waits for shares; needs an operator certificate
+    Cancel,
+}
+
+fn key_id(text: &str) -> Result<KeyId, &'static str> {
+    let text = text.trim();
+    text.rsplit_once(":key/").map_or(text, |(_, id)| id).parse().map_err(|_| {
+        "give an id, not an alias. `strongroom audit list --operation DeleteKey` shows those of deleted keys"
+    })
+}
+
+pub(crate) async fn run(
+    args: RestoreArgs,
+    session: Session,
+    environment: &Environment,
+    serve: impl FnOnce(ServerCommand) -> anyhow::Result<u8>,
+) -> anyhow::Result<u8> {
+    match &args.step {
+        Some(Step::Share(share)) => return unsealer::share(&session, share, NEXT).await,
+        Some(Step::Cancel) => return cancel_ceremony::run("key restore", &session).await,
+        None => {}
+    }
+    let (id, from) = args.wanted.zip(args.from.as_ref()).expect("they are required without a step");
+    ensure!(
+        session.settings.identity.is_some(),
+        "a restore needs an operator certificate: give --cert and --key"
+    );
+    ensure!(
+        !args.shares.share_file.is_empty(),
+        "give a threshold of the backup's shares, each with --share-file"
+    );
+    let shares = args.shares.read()?;
+    let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
+    let replayer = local::open(serve)?;
+    // A cluster that can't take the key says so before a long replay.
+    prepare(&session).await?;
+
+    let (place, catalog) = Catalog::open(Place::find(from, &args.store, environment)?).await?;
+    let mut feeder = Feeder {
+        place: &place,
+        catalog: &catalog,
+        replayer,
+        allow_unsigned: args.point.allow_unsigned,
+        output: session.output,
+    };
+    let replayed = find(&mut feeder, id, &args.point).await?;
+    eprintln!(
+        "{}",
+        printable(&format!("Found in {}, restored until {}.", replayed.backup, replayed.end()))
+    );
+    let key = feeder.replayer.open_key(id, &shares)?;
+    offer(&session, &args, id, &key, &shares).await
+}
+
+async fn prepare(session: &Session) -> anyhow::Result<(Node, PrepareKeyRestoreResponse)> {
+    let prepared = on_one(&session.client, async |node| {
+        node.prepare_key_restore(PrepareKeyRestoreRequest {}).await.map(|receiver| (node, receiver))
+    });
+    match waiting(session.output, "asking the nodes", prepared).await {
+        Err(error) if error.code() == Code::Unimplemented => {
+            bail!("the node's program can't restore a key: upgrade all nodes")
+        }
+        prepared => Ok(prepared?),
+    }
+}
+
+/// Replays the point that the arguments name. Without `--until`, that is the last one with the key.
+async fn find(
+    feeder: &mut Feeder<'_, Box<dyn LocalRestore>>,
+    id: KeyId,
+    args: &PointArgs,
+) -> anyhow::Result<Replayed> {
+    let catalog = feeder.catalog;
+    let ends =
+        Ends::find(feeder, catalog.history(args.history.as_deref(), args.branch.as_deref())?).await;
+    let mut branch = ends.choose(feeder, args).await?;
+    catalog.notes.iter().chain(&ends.notes).for_each(|note| warn(note));
+    let mut until = args.until;
+    let mut incomplete = None;
+    let mut is_before_deletion = false;
+    while let Some(earlier) = ends.leading_to(&branch, until) {
+        branch = earlier;
+        let replayed = feeder.restore(&branch, until, &[]).await?;
+        for problem in replayed.problems.iter().chain(&replayed.warnings) {
+            warn(&format!("the place may have further versions: {problem}"));
+        }
+        let presence = feeder.replayer.find_key(id)?;
+        if presence.is_whole || (presence.exists && args.until.is_some()) {
+            if let Some(event) = presence.deleted_by {
+                let before = event.saturating_sub(1);
+                warn(&format!(
+                    "event {event} deleted material of this key. To look before it, give --until {before}"
+                ));
+            }
+            let mut later = replayed.preview.lost_versions.iter();
+            if later.any(|lost| lost.key_id == id.to_string()) {
+                warn("later points have further versions of this key");
+            }
+            return Ok(replayed);
+        }
+        if presence.exists && (incomplete.is_none() || is_before_deletion) {
+            incomplete = Some((branch.clone(), until));
+        }
+        is_before_deletion = presence.deleted_by.is_some();
+        if let Some(event) = presence.deleted_by.filter(|_| args.until.is_none()) {
+            eprintln!("Looking before the deletion in audit event {event}.");
+        }
+        // The event of the deletion may be pruned, or in an earlier history. Then try each backup.
+        let records = presence
+            .deleted_by
+            .or_else(|| earlier_backup(&ends, &branch, replayed.preview.audit_size));
+        match records.and_then(|records| records.checked_sub(1)) {
+            Some(last) if args.until.is_none() => until = Some(Until::Event(last)),
+            _ => break,
+        }
+    }
+    let (branch, until) = incomplete.with_context(|| format!(
+        "{id} is not in these backups. Check the id, or name another backup, --history, --branch or --until"
+    ))?;
+    warn("no point of these backups has all the material of this key");
+    feeder.restore(&branch, until, &[]).await
+}
+
+/// The number of audit records in the last backup that has fewer than `records`.
+fn earlier_backup(ends: &Ends, branch: &Branch, records: u64) -> Option<u64> {
+    let branch = ends.leading_to(branch, Some(Until::Event(records.checked_sub(2)?)))?;
+    branch
+        .backups
+        .iter()
+        .map(|backup| backup.header.audit_size)
+        .filter(|size| *size < records)
+        .max()
+}
+
+async fn offer(
+    session: &Session,
+    args: &RestoreArgs,
+    key_id: KeyId,
+    key: &KeyInBackup,
+    shares: &[&str],
+) -> anyhow::Result<u8> {
+    let output = session.output;
+    let (node, receiver) = prepare(session).await?;
+    let owner = args.owner.clone().unwrap_or_default();
+    let request = BeginKeyRestoreRequest { owner, ..(key.encrypt_for)(&receiver)? };
+    let begun = waiting(output, "offering the key", node.begin_key_restore(request)).await?;
+    let (id, address) = (&begun.id, node.address().to_string());
+
+    let mut terms = Vec::new();
+    let mut is_done = true;
+    if id.is_empty() {
+        output.say(format!(
+            "The cluster already has all unexpired material that this backup has of {key_id}."
+        ))?;
+    } else {
+        show_left_behind(key);
+        terms = shares::show_terms(&node, id).await?.terms;
+        is_done = agree(&node, id, &terms, shares, args.yes).await?;
+        if is_done {
+            output.say(format!("{key_id} is restored."))?;
+            eprintln!("{NEXT}");
+        } else {
+            output.say(format!("id:  {id}"))?;
+            eprintln!(
+                "Nothing has changed yet. Holders of the cluster's present shares (threshold: {}) run this, within an hour:\n  \
+                 strongroom key restore share --id {id} --address {address} --confirm",
+                begun.threshold
+            );
+        }
+    }
+    if output.is_json() {
+        let of =
+            |kind| Vec::from_iter(key.left_behind.iter().filter(|it| it.0 == kind).map(|it| &it.1));
+        output.json(&json!({
+            "key_id": key_id.to_string(),
+            "done": is_done,
+            "id": id,
+            "threshold": begun.threshold,
+            "address": address,
+            "terms": terms,
+            "policy": of("policy").first(),
+            "aliases": of("alias"),
+            "tags": of("tag"),
+        }))?;
+    }
+    Ok(DONE)
+}
+
+fn show_left_behind(key: &KeyInBackup) {
+    if !key.left_behind.is_empty() {
+        eprintln!(
+            "The backup also has this of the key. It is not restored; set again what you want:"
+        );
+    }
+    for (kind, text) in &key.left_behind {
+        eprintln!("  {kind}: {}", printable(text));
+    }
+    if key.left_behind.iter().any(|(kind, _)| *kind == "policy") {
+        eprintln!(
+            "Until `strongroom key policy put`, the policies of users alone decide about a key that was missing."
+        );
+    }
+}
+
+/// Enters the shares that opened the backup, if they are this cluster's and a person agrees. True
+/// once the key is there.
+async fn agree(
+    node: &Node,
+    id: &str,
+    terms: &[String],
+    shares: &[&str],
+    yes: bool,
+) -> anyhow::Result<bool> {
+    let status = node.seal_status().await?;
+    // Another cluster must never get the shares of the backup.
+    let are_present = shares.iter().all(|share| {
+        Share::parse(share).is_ok_and(|it| {
+            it.cluster().to_string() == status.cluster_id && it.seal_epoch().0 == status.seal_epoch
+        })
+    });
+    if !are_present {
+        eprintln!(
+            "The given shares open the backup, but are not the present ones of this cluster."
+        );
+        return Ok(false);
+    }
+    if !(yes
+        || (io::stderr().is_terminal()
+            && shares::ask(terms, "Do you agree, with the given shares?")?))
+    {
+        return Ok(false);
+    }
+    for share in shares {
+        let request = SubmitHandoverShareRequest { id: id.to_owned(), share: (*share).to_owned() };
+        let entered = node.submit_handover_share(request).await?;
+        if entered.progress == entered.threshold {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}

@@ -1,0 +1,134 @@
+//! Changes of single settings of the schedule of backups, and the report of what a change did.
+
+use strongroom_audit::Operation;
+
+use super::{
+    backup_progress::LogOptions,
+    backups::{SetBackupSchedule, decide_schedule},
+    log_copy::LogChange,
+};
+use crate::{
+    access::{Authenticated, rights::permit_call},
+    decision::{Basis, Decided, Reading, or_refuse},
+    errors::{Problem, Refusal},
+    events::EventDraft,
+    rows::{
+        BackupSchedule, StoreAccess,
+        read::{Found, ReadError},
+        tables::RowId,
+    },
+};
+
+/// Changes of the schedule, as requested. What is `None` stays as it is.
+pub struct UpdateBackupSchedule {
+    /// Hours between two backups.
+    pub every_hours: Option<u32>,
+    /// Number of backups to keep; 0: all.
+    pub keep: Option<u32>,
+    /// Where they go. The stored keys are never used for another destination.
+    pub destination: Option<String>,
+    /// New keys. An empty endpoint, region or CA stays as it is.
+    pub store: Option<StoreAccess>,
+    /// What happens between the backups.
+    pub log: LogChange,
+}
+
+/// The schedule before and after a change.
+pub struct ScheduleChange {
+    /// `None` if there was no schedule.
+    pub before: Option<Found<BackupSchedule>>,
+    /// The new schedule.
+    pub after: BackupSchedule,
+    pub(super) options_before: LogOptions,
+    pub(super) options_after: LogOptions,
+}
+
+impl ScheduleChange {
+    /// Whether it turns off the hold or the copy. People do that when the store is down.
+    #[must_use]
+    pub fn turns_something_off(&self) -> bool {
+        let (before, after) = (self.options_before, self.options_after);
+        (before.continuous && !after.continuous)
+            || (before.hold_new_material && !after.hold_new_material)
+    }
+
+    /// Name, earlier value and new value of each setting that differs. No secret is among them.
+    #[must_use]
+    pub fn changed_settings(&self) -> Vec<(&'static str, String, String)> {
+        let Some(before) = &self.before else { return Vec::new() };
+        let before = settings(before, self.options_before).into_iter();
+        let pairs = before.zip(settings(&self.after, self.options_after));
+        let changed = pairs.filter(|(before, after)| before != after);
+        changed.map(|((name, before), (_, after))| (name, before, after)).collect()
+    }
+}
+
+/// The settings of a store come last, because a directory has none.
+fn settings(schedule: &BackupSchedule, options: LogOptions) -> Vec<(&'static str, String)> {
+    let all = || "all".to_owned();
+    let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
+    let or = |text: &str, default: &str| if text.is_empty() { default } else { text }.to_owned();
+    let mut settings = vec![
+        ("destination", schedule.destination.clone()),
+        ("every", format!("{}h", schedule.every_hours)),
+        ("keep", schedule.keep.map_or_else(all, |keep| keep.to_string())),
+        ("continuous", switch(options.continuous)),
+        ("hold-new-material", switch(options.hold_new_material)),
+        ("keep-log", options.keep_log_hours.map_or_else(all, |hours| format!("{hours}h"))),
+    ];
+    if let Some(store) = &schedule.store {
+        settings.extend([
+            ("endpoint", or(&store.endpoint, "AWS")),
+            ("region", or(&store.region, "us-east-1")),
+            ("store-ca", if store.ca.is_empty() { "none" } else { "a certificate" }.to_owned()),
+            ("access-key-id", store.access_key_id.clone()),
+        ]);
+    }
+    settings
+}
+
+/// Changes some settings. A second person sees the whole schedule that results.
+///
+/// # Errors
+///
+/// [`ReadError`] if a row can't be read.
+pub fn update_backup_schedule(
+    basis: &Basis<'_>,
+    caller: &Authenticated,
+    update: &UpdateBackupSchedule,
+) -> Result<Decided<ScheduleChange>, ReadError> {
+    let mut reading = Reading::by(basis, caller);
+    let present = reading.find::<BackupSchedule>(RowId::only())?;
+    // Changing a number must not let a restored copy write to the place of the original.
+    let Some(present) = present.filter(|present| present.history == basis.cluster.history) else {
+        let event = EventDraft::by(caller, Operation::SetBackupSchedule);
+        or_refuse!(
+            reading,
+            event,
+            permit_call(&mut reading, caller, Operation::SetBackupSchedule)?
+        );
+        let problem = Problem::Malformed("used with a schedule that is in force: set one first");
+        return Ok(reading.refuse(event, Refusal::invalid("update", problem)));
+    };
+
+    let kept = present.store.as_ref().filter(|_| update.destination.is_none());
+    let mut store = update.store.as_ref().or(kept).map(StoreAccess::duplicate);
+    if let (Some(new), Some(old)) = (&mut store, &present.store) {
+        let fields = [
+            (&mut new.endpoint, &old.endpoint),
+            (&mut new.region, &old.region),
+            (&mut new.ca, &old.ca),
+        ];
+        for (new, old) in fields.into_iter().filter(|(new, _)| new.is_empty()) {
+            new.clone_from(old);
+        }
+    }
+    let request = SetBackupSchedule {
+        every_hours: update.every_hours.unwrap_or(present.every_hours),
+        keep: update.keep.or(present.keep).filter(|keep| *keep > 0),
+        destination: update.destination.as_ref().unwrap_or(&present.destination).clone(),
+        store,
+        log: update.log,
+    };
+    decide_schedule(reading, caller, &request)
+}

@@ -1,0 +1,109 @@
+//! Places that the last release has written, whose files name no branch.
+
+use strongroom_testkit::server_binary;
+
+use super::*;
+use crate::upgrades::{EARLIER, earlier};
+
+fn old_cluster(name: &str) -> Option<Builder> {
+    Some(Cluster::builder(name).nodes(1).program(earlier(EARLIER)?.into()))
+}
+
+async fn upgrade(site: &Site) {
+    site.cluster.node(1).stop(PATIENCE).await.unwrap();
+    site.cluster.node(1).use_program(server_binary().unwrap());
+    site.start().await;
+    site.cluster.wait_newest_version().await.unwrap();
+}
+
+/// The number of keys at each end, ascending.
+fn keys_by_end(site: &Site) -> Vec<u64> {
+    let asked = site.with_shares("backup drill PLACE", 1, "--branch");
+    let ends = asked.lines().filter_map(|line| line.strip_prefix("branch:"));
+    let drills = ends.map(|id| site.drill(&format!("PLACE --branch {}", id.trim())).unwrap());
+    let mut keys: Vec<_> = drills.map(|drill| drill["opened"]["keys"].as_u64().unwrap()).collect();
+    keys.sort_unstable();
+    keys
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_log_is_replayed_across_the_raise_of_the_cluster_version() {
+    let Some(builder) = old_cluster("raised") else { return };
+    let site = Site::new(builder).await;
+    site.protect("PLACE");
+    let before = site.rotate_and_encrypt().await;
+    upgrade(&site).await;
+    let after = site.rotate_and_encrypt().await;
+    assert_eq!(site.files(".srb").len(), 1);
+    assert_eq!(site.schedule()["fork"], "");
+    // A job on another machine may still have the old program.
+    let mut verify = std::process::Command::new(earlier(EARLIER).unwrap());
+    assert!(verify.args(["backup", "verify"]).arg(site.folder.path()).status().unwrap().success());
+
+    let site = site.lose().await;
+    site.says("backup restore PLACE", 0, "");
+    site.cluster.unseal_all().await.unwrap();
+    assert!(site.decrypts(&before).await && site.decrypts(&after).await);
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_is_found_whether_its_backup_is_within_the_other_log_or_beyond() {
+    let Some(builder) = old_cluster("old-rollback") else { return };
+    let site = Site::new(builder).await;
+    site.protect("PLACE");
+    let images = site.take_images().await;
+    for _ in 0..8 {
+        site.create_key().await;
+    }
+    site.roll_back(&images).await;
+    site.back_up().await;
+    assert_eq!(keys_by_end(&site), [1, 9]);
+    for _ in 0..30 {
+        site.encrypt(&site.tenant.key_id).await;
+    }
+    site.back_up().await;
+    assert_eq!(keys_by_end(&site), [1, 9]);
+    site.says("backup verify PLACE", 1, "has forked");
+
+    upgrade(&site).await;
+    site.has_left("").await;
+    site.create_key().await;
+    assert_eq!(keys_by_end(&site), [2, 9]);
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_segments_of_a_copy_are_told_from_those_of_the_original() {
+    let Some(builder) = old_cluster("old-original") else { return };
+    let site = Site::new(builder).await;
+    site.protect("PLACE");
+    site.create_key().await;
+    let copy = site.copy(old_cluster("old-copy").unwrap()).await;
+    copy.create_key().await;
+    copy.cluster.finish().await.unwrap();
+    let key = &site.tenant.key_id;
+    // The original's next name would be taken.
+    for _ in 0..20 {
+        site.encrypt(key).await;
+    }
+    for _ in 0..3 {
+        site.create_key().await;
+    }
+    site.says("backup list PLACE", 0, "└─ branch");
+    assert_eq!(keys_by_end(&site), [3, 5]);
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_backup_of_an_old_schedule_is_watched_after_the_upgrade() {
+    let Some(builder) = old_cluster("old-schedule") else { return };
+    let site = Site::new(builder).await;
+    site.schedule_backups("PLACE").await;
+    // That release forgets its newest backup here.
+    site.says("backup schedule set PLACE --keep 40", 0, "");
+    fs::remove_file(&site.files(".srb")[0]).unwrap();
+    upgrade(&site).await;
+    until("an extra backup", async || site.files("extra").len() == 1).await;
+    site.cluster.finish().await.unwrap();
+}

@@ -1,0 +1,200 @@
+//! Faults that fork the backups or make their files unreadable, and the restores of every branch afterwards.
+
+use std::{collections::BTreeSet, process::Command, time::Duration};
+
+use anyhow::{Context as _, anyhow, ensure};
+use futures::future::try_join_all;
+use strongroom_base::PLANT_VARIABLE;
+use strongroom_jepsen::{
+    schedule::{Fault, Installed, Phase, Planned, note},
+    value::Value,
+};
+use strongroom_testkit::{Cluster, ObjectStore, Tenant, faults::DiskImages, fixture::Shell, wait};
+
+use crate::{
+    finale::PATIENCE,
+    prove, site_loss,
+    stand::{Place, Stand},
+    workloads::backup,
+};
+
+/// How long callers work on each side of a fork.
+const WHILE: Duration = Duration::from_secs(5);
+
+/// Carries out one of these faults, while the callers go on.
+pub(crate) async fn strike(
+    stand: &Stand,
+    store: &ObjectStore,
+    tenant: &Tenant,
+    planned: &Planned,
+) -> anyhow::Result<()> {
+    println!("  fault {}: {}", planned.fault, planned.kind.name());
+    note(&stand.book.recorder, planned, Phase::Install, Installed::Installed, &stand.ids());
+    if planned.kind == Fault::UnreadableFiles {
+        freeze_newest(store);
+        work_on(stand, &stand.cluster, tenant).await?;
+    } else {
+        kill_all(stand)?;
+        let images = DiskImages::take(&stand.cluster)?;
+        if planned.kind == Fault::CopyRuns {
+            run_copy(stand, &images, tenant).await?;
+        } else {
+            stand.revive_all().await?;
+            work_on(stand, &stand.cluster, tenant).await?;
+            kill_all(stand)?;
+            images.put_into(&stand.cluster)?;
+            stand.revive_all().await?;
+            // Long enough to pass the log index of the other branch.
+            tokio::time::sleep(2 * WHILE).await;
+        }
+        prune(&stand.cluster, tenant).await?;
+        work_on(stand, &stand.cluster, tenant).await?;
+    }
+    note(&stand.book.recorder, planned, Phase::Heal, Installed::Installed, &stand.ids());
+    Ok(())
+}
+
+fn kill_all(stand: &Stand) -> anyhow::Result<()> {
+    stand.cluster.kill_all()?;
+    stand.nodes().iter().try_for_each(|node| stand.note_end(node))
+}
+
+/// Both clusters start at the same time, so that they race for the next file.
+async fn run_copy(stand: &Stand, images: &DiskImages, tenant: &Tenant) -> anyhow::Result<()> {
+    let builder =
+        Cluster::builder("copy").succeeding(&stand.cluster).nodes(stand.ids().len() as u64);
+    let copy = builder.set("backup", "allow_http", true).prepare().await?;
+    images.put_into(&copy)?;
+    copy.remember(stand.cluster.ceremony());
+    let started = async {
+        try_join_all(copy.nodes().iter().map(|node| node.start())).await?;
+        copy.unseal_all().await
+    };
+    tokio::try_join!(stand.revive_all(), started)?;
+    work_on(stand, &copy, tenant).await?;
+    prune(&copy, tenant).await?;
+    copy.discard();
+    Ok(())
+}
+
+/// Makes sure that a cluster has versions of its own, also of a key that the other side rotates.
+async fn work_on(stand: &Stand, cluster: &Cluster, tenant: &Tenant) -> anyhow::Result<()> {
+    tokio::time::sleep(WHILE).await;
+    let caller = |token| cluster.node(1).caller().with_token(token);
+    let place = Place {
+        user: caller(&tenant.user),
+        administrator: caller(&tenant.administrator),
+        ..stand.places[0].clone()
+    };
+    let key = &stand.steady_keys[0];
+    wait::until("new versions are used", PATIENCE, || async {
+        let mut scribe = stand.book.scribe();
+        let used = async {
+            site_loss::create_and_rotate(stand, &place, &mut scribe).await?;
+            scribe.rotate_key(&place.administrator, key).await?;
+            site_loss::encrypt(stand, &place, &mut scribe, key).await
+        };
+        used.await.map_err(|failed| anyhow!("{failed:?}"))
+    })
+    .await
+}
+
+/// Lets retention delete all that it dares to.
+async fn prune(cluster: &Cluster, tenant: &Tenant) -> anyhow::Result<()> {
+    let shell = Shell::new(cluster, &tenant.administrator);
+    let last =
+        || anyhow::Ok(shell.print(&["backup", "schedule", "show"])?.output["last_ms"].take());
+    let before = wait::until("a backup is asked for", PATIENCE, || async {
+        shell.run(&["backup", "schedule", "update", "--keep", "1"])?;
+        let before = last()?;
+        shell.run(&["backup", "schedule", "run"])?;
+        Ok(before)
+    })
+    .await?;
+    wait::until("the backup is made", PATIENCE, || async {
+        ensure!(last()? != before, "not yet");
+        Ok(())
+    })
+    .await
+}
+
+fn freeze_newest(store: &ObjectStore) {
+    const FROZEN: usize = 8;
+    store
+        .freeze(store.names().into_iter().rev().filter(|name| name.contains("/log/")).take(FROZEN));
+}
+
+/// Restores as a hasty person would, also with unreadable files, and then each branch that is listed.
+pub(crate) async fn restore_all(
+    stand: &Stand,
+    store: &ObjectStore,
+    tenant: &Tenant,
+) -> anyhow::Result<()> {
+    let empty =
+        async || Cluster::builder("restored").nodes(1).succeeding(&stand.cluster).start().await;
+    store.freeze([]);
+    let cluster = empty().await?;
+    let listing = stand.book.scribe().invoke_offline("list-place", Value::Nil);
+    let line = format!("backup list {}", store.place());
+    let files = Shell::new(&cluster, "")
+        .with(ObjectStore::KEYS)
+        .print(&Vec::from_iter(line.split(' ')))?
+        .output;
+    let files = files.as_array().context("no list of files")?;
+    let ends = files.iter().filter_map(|file| file["ends"].as_array()).flatten();
+    let ends: BTreeSet<_> = ends.filter_map(|end| end.as_str()).collect();
+    println!("  the place has these ends: {ends:?}");
+
+    restore(stand, cluster, tenant, None).await?;
+    freeze_newest(store);
+    restore(stand, empty().await?, tenant, None).await?;
+    store.freeze([]);
+    for end in &ends {
+        restore(stand, empty().await?, tenant, Some(end)).await?;
+    }
+    listing.ok(Value::map([("ends", Vec::from_iter(ends).into())]));
+    Ok(())
+}
+
+/// Runs `backup restore`. If that succeeds, the cluster is asked for every blob.
+async fn restore(
+    stand: &Stand,
+    cluster: Cluster,
+    tenant: &Tenant,
+    branch: Option<&str>,
+) -> anyhow::Result<()> {
+    let place = stand.store.as_ref().context("the run has no store")?.place();
+    let shell = Shell::new(&cluster, &tenant.administrator).as_operator().with(ObjectStore::KEYS);
+    let mut command = shell.command(&["backup", "restore"])?;
+    command.args(place.split(' '));
+    if let Some(branch) = branch {
+        command.args(["--branch", branch]);
+    } else if let Some(plant) = stand.plant {
+        // The listed branches are restored without the bug: they show what the place has.
+        let mut planted = Command::new(prove::program()?);
+        let variables = command.get_envs().filter_map(|(name, value)| Some((name, value?)));
+        planted.args(command.get_args()).envs(variables).env(PLANT_VARIABLE, plant.name());
+        command = planted;
+    }
+
+    let asked = Value::map([("branch", branch.map_or(Value::Nil, Value::from))]);
+    let call = stand.book.scribe().invoke_offline("restore-place", asked);
+    let output = command.output()?;
+    let said = String::from_utf8_lossy(&output.stderr);
+    if !output.status.success() {
+        println!("  a restore is refused: {}", said.lines().last().unwrap_or("without a word"));
+        call.fail("REFUSED");
+        return cluster.finish().await;
+    }
+    let named: Vec<_> =
+        said.lines().map(str::trim).filter(|line| line.starts_with("key ")).collect();
+    call.ok(Value::map([
+        ("listed", Value::Bool(branch.is_some())),
+        ("named", named.into()),
+        ("unread", Value::Bool(said.contains("can't be read"))),
+    ]));
+    cluster.remember(stand.cluster.ceremony());
+    cluster.unseal_all().await?;
+    backup::sweep(stand, &cluster, tenant).await?;
+    cluster.finish().await
+}
