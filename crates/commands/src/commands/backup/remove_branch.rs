@@ -88,6 +88,11 @@ pub(crate) async fn run(
     BTreeSet::from_iter(doubts)
         .iter()
         .for_each(|it| warn(&format!("more may be lost than is listed: {it}")));
+    if !branch.is_end() {
+        warn(
+            "another branch continues this one. Without its files, points before the fork can't be restored",
+        );
+    }
     let warning = format!("this deletes {} files of branch {id}", doomed.len());
     confirm(&warning, "Delete?", args.yes, "--yes").context("nothing was deleted")?;
 
