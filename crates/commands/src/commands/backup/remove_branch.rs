@@ -69,11 +69,7 @@ pub(crate) async fn run(
     };
     let ends = Ends::find(&mut feeder, catalog.history(None, Some(id))?).await;
     let branch = ends.named(id)?;
-    let after = if branch.is_end() { branch.shared_through } else { 0 };
-    let mut doomed = paths(&place, branch, after);
-    let staying = ends.branches.iter().filter(|other| other.id != *id && other.is_end());
-    let staying: BTreeSet<_> = staying.flat_map(|other| paths(&place, other, 0)).collect();
-    doomed.retain(|path| !staying.contains(path) && !branch.undeleted.contains(path));
+    let doomed = own_paths(&place, &ends, branch);
     ensure!(!doomed.is_empty(), "branch {id} has no visible file of its own");
 
     let mut doubts = [&catalog.notes[..], &ends.notes].concat();
@@ -107,19 +103,45 @@ pub(crate) async fn run(
             .json(&json!({ "branch": id, "deleted_files": doomed.len(), "lost_versions": lost }))?;
     }
     output.say(format!("Deleted {} files of branch {id}.", doomed.len()))?;
-    if branch.through(after).last_index() > 0 {
+    if branch.is_end()
+        && branch.through(branch.shared_through).last_index() > 0
+        && siblings(&ends, branch).next().is_none()
+    {
         output.say("Its files from before the fork stay. To delete those too, run this again.")?;
     }
     Ok(DONE)
 }
 
-/// The files with entries after `index`. The newest come first, so that an interrupted removal leaves no gap.
-fn paths(place: &Archive, branch: &Branch, index: u64) -> Vec<String> {
+/// The other branches whose files name the same branch as those of `branch`.
+fn siblings<'a>(ends: &'a Ends, branch: &'a Branch) -> impl Iterator<Item = &'a Branch> {
+    ends.branches.iter().filter(|other| other.folder == branch.folder && other.id != branch.id)
+}
+
+/// The visible files that go with `branch`.
+fn own_paths(place: &Archive, ends: &Ends, branch: &Branch) -> Vec<String> {
+    let other_ends = ends.ends().filter(|other| other.id != branch.id);
+    let mut staying: BTreeSet<_> = other_ends.flat_map(|other| paths(place, other)).collect();
+    if branch.is_end() {
+        // If two clusters wrote under one name, the headers place the fork too late.
+        let mut keepers: Vec<_> = siblings(ends, branch).collect();
+        if keepers.is_empty() {
+            keepers.push(branch);
+        }
+        staying
+            .extend(keepers.iter().flat_map(|it| paths(place, &it.through(branch.shared_through))));
+    }
+    let mut own = paths(place, branch);
+    own.retain(|path| !staying.contains(path) && !branch.undeleted.contains(path));
+    own
+}
+
+/// The files of a branch. The newest come first, so that an interrupted removal leaves no gap.
+fn paths(place: &Archive, branch: &Branch) -> Vec<String> {
     let segments = branch.segments(place);
     let backups =
         branch.backups.iter().map(|backup| (backup.header.index, backup.entry.name.clone()));
     let log = branch.log.files.iter().map(|file| (file.last, segments.path(*file)));
-    let files: BTreeSet<_> = backups.chain(log).filter(|(last, _)| *last > index).collect();
+    let files: BTreeSet<_> = backups.chain(log).collect();
     files.into_iter().rev().map(|(_, path)| path).collect()
 }
 

@@ -16,11 +16,15 @@ async fn upgrade(site: &Site) {
     site.cluster.wait_newest_version().await.unwrap();
 }
 
+fn ends(site: &Site) -> Vec<String> {
+    let asked = site.with_shares("backup drill PLACE", 1, "--branch");
+    asked.lines().filter_map(|line| Some(line.strip_prefix("branch:")?.trim().to_owned())).collect()
+}
+
 /// The number of keys at each end, ascending.
 fn keys_by_end(site: &Site) -> Vec<u64> {
-    let asked = site.with_shares("backup drill PLACE", 1, "--branch");
-    let ends = asked.lines().filter_map(|line| line.strip_prefix("branch:"));
-    let drills = ends.map(|id| site.drill(&format!("PLACE --branch {}", id.trim())).unwrap());
+    let drills =
+        ends(site).into_iter().map(|id| site.drill(&format!("PLACE --branch {id}")).unwrap());
     let mut keys: Vec<_> = drills.map(|drill| drill["opened"]["keys"].as_u64().unwrap()).collect();
     keys.sort_unstable();
     keys
@@ -70,6 +74,10 @@ async fn a_rollback_is_found_whether_its_backup_is_within_the_other_log_or_beyon
     site.has_left("").await;
     site.create_key().await;
     assert_eq!(keys_by_end(&site), [2, 9]);
+    let live = site.branch();
+    let dead = ends(&site).into_iter().find(|id| *id != live).unwrap();
+    site.says(&format!("backup remove-branch PLACE --branch {dead} --yes"), 0, "Only branch");
+    assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 2);
     site.cluster.finish().await.unwrap();
 }
 
