@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use strongroom_base::LogIndex;
+use strongroom_base::{LogIndex, Plant, planted};
 use strongroom_model::{self as model, BackupProgress, BaseBackup, LastBackup, LogStep};
 use tokio::time::{sleep, timeout};
 
@@ -154,7 +154,8 @@ impl Inspector {
         {
             return Ok(Some(adopt(survey, last)));
         }
-        if base.name.is_empty() || progress.has_lost_its_base() {
+        if base.name.is_empty() || progress.has_lost_its_base() || planted(Plant::GapAtLeaderChange)
+        {
             return Ok(is_back);
         }
 
