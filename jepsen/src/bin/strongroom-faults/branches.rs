@@ -44,7 +44,8 @@ pub(crate) async fn strike(
             kill_all(stand)?;
             images.put_into(&stand.cluster)?;
             stand.revive_all().await?;
-            // Long enough to pass the log index of the other branch.
+            // Callers work twice as long here, so this side usually passes the other's log index.
+            // The laws must hold either way.
             tokio::time::sleep(2 * WHILE).await;
         }
         prune(&stand.cluster, tenant).await?;

@@ -136,6 +136,7 @@ async fn an_idle_cluster_downloads_less_than_2_gb_a_month() {
     assert!(place_bytes > 2_400_000, "{place_bytes}");
 
     let (bytes, requests) = (store.sent_bytes(), store.requests());
+    // This measures a rate, so there is no state to wait for.
     tokio::time::sleep(Duration::from_secs(WATCHED_SECONDS)).await;
     let monthly = |count: u64| count * MONTH_SECONDS / WATCHED_SECONDS;
     let requests = monthly(store.requests() - requests);
