@@ -45,6 +45,9 @@ const FLAGS: &[&str] = &[
 ];
 /// The processor that `.cargo/config.toml` names for Rust code.
 const X86_64_FLAGS: &[&str] = &["-march=x86-64-v2", "-msse4.2", "-mpclmul"];
+/// Without these extensions, RocksDB computes CRC32C from tables. It uses them only on a processor that
+/// has them.
+const AARCH64_FLAGS: &[&str] = &["-march=armv8-a+crc+crypto"];
 /// How the paths of the files begin that are not compiled. If you call something in them, the linker
 /// names an undefined symbol of `rocksdb::`. Then remove its line here.
 const LEFT_OUT: &[&str] = &[
@@ -148,9 +151,11 @@ fn compiled(cache: &Path, source: &Path) -> Result<PathBuf> {
     let mut build = cc::Build::new();
     build.cpp(true).opt_level(2).debug(false).warnings(false).inherit_rustflags(false);
     build.force_frame_pointer(false).flags(FLAGS);
-    if env::var("CARGO_CFG_TARGET_ARCH")? == "x86_64" {
-        build.flags(X86_64_FLAGS);
-    }
+    build.flags(match &*env::var("CARGO_CFG_TARGET_ARCH")? {
+        "x86_64" => X86_64_FLAGS,
+        "aarch64" => AARCH64_FLAGS,
+        _ => &[],
+    });
     build.includes([source.join("rocksdb/include"), source.join("rocksdb"), source.to_owned()]);
     let files = files(source)?;
 
