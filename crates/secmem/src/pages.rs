@@ -26,8 +26,13 @@ pub(crate) struct Advice {
     pub(crate) wiped_on_fork: Result<(), Errno>,
 }
 
-/// Size of a page in bytes.
-pub(crate) fn page_bytes() -> usize {
+/// Size of a page in bytes. On arm64 it depends on the kernel: 4, 16 or 64 KiB.
+///
+/// # Panics
+///
+/// Never: every system reports it.
+#[must_use]
+pub fn page_bytes() -> usize {
     // SAFETY: `sysconf` reads a constant of the system and touches no memory.
     let size = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
     usize::try_from(size).expect("a page has a positive size")

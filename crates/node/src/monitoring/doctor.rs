@@ -59,7 +59,7 @@ fn memory() -> [Finding; 2] {
     [
         finding(
             "locked memory",
-            locked,
+            format!("{locked}, in pages of {} KiB", strongroom_secmem::page_bytes() >> 10),
             is_locked,
             "allow 8 MiB: LimitMEMLOCK=, `ulimit -l`, or --ulimit memlock of Docker",
         ),
