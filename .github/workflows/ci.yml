@@ -41,7 +41,7 @@ jobs:
         run: |
           sudo chown --recursive "$USER" ~/.cargo target
           cargo clean --workspace
-          rm -rf ~/.cargo/strongroom-build/{earlier,tmp}
+          rm -rf ~/.cargo/strongroom-build/{arm64,earlier,tmp,tools/cross-gcc-aarch64}
       - if: steps.trim.outcome == 'success'
         uses: actions/cache/save@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:

@@ -12,6 +12,7 @@
     reason = "a task runner: it talks to its terminal and times its steps"
 )]
 
+mod arm64;
 mod bench;
 mod book;
 mod boot;

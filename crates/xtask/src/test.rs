@@ -19,6 +19,7 @@ use anyhow::{Context as _, bail};
 
 use self::{long::LongTest, skips::Skips};
 use crate::{
+    arm64,
     cargo::{Built, build_in_profile, build_tests, cargo},
     jepsen, prerequisites, program,
     steps::{self, Steps},
@@ -106,6 +107,12 @@ impl Selection<'_> {
             let commit = self.earlier.unwrap_or(earlier.commit);
             steps.step(&format!("build the program of {commit}"), || {
                 runner.env(earlier.variable, upgrade::build(commit, rocksdb.as_deref())?);
+                Ok(())
+            });
+        }
+        if self.long.iter().any(|long| long.name == long::ARM64) {
+            steps.step("build the programs for arm64", || {
+                runner.env(arm64::VARIABLE, arm64::build()?);
                 Ok(())
             });
         }

@@ -11,6 +11,7 @@
 mod administrators;
 mod apply;
 mod approvals;
+mod arm64;
 mod arns;
 mod audit_log;
 mod authorise_at_commit;

@@ -79,6 +79,15 @@ async fn open_and_go_on(folder: &Path) {
     site.finish().await;
 }
 
+/// Opens the newest fixture with the nodes of `builder`, and compares all answers.
+pub(crate) async fn open_newest(builder: strongroom_testkit::Builder) {
+    let folder = Fixture::folders().unwrap().pop().unwrap();
+    let site = Site::open_with(builder, &folder, None).await;
+    site.answers_as_it_did().await;
+    objects::open(&site.cluster, &folder).await.unwrap();
+    site.finish().await;
+}
+
 async fn archive_and_prune(folder: &Path) {
     let place = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let site = Site::open(folder, None).await;

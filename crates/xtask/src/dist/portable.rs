@@ -22,13 +22,88 @@ pub(super) const GLIBC: u32 = 28;
 /// How the names of its libraries begin.
 const PARTS_OF_GLIBC: [&str; 7] =
     ["ld-linux", "libc.", "libdl.", "libm.", "libpthread.", "librt.", "libutil."];
+/// Kernels for arm64 have pages of up to this size.
+const ARM64_PAGE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The `bin` of a GCC that compiles against that glibc.
-pub(crate) fn toolchain() -> anyhow::Result<PathBuf> {
-    let platform = if ARCH == "x86_64" { "64" } else { ARCH };
-    let compiler = format!("gxx_impl_linux-{platform}=13");
-    let sysroot = format!("sysroot_linux-{platform}=2.{GLIBC}");
-    tools::conda_environment("portable-gcc", &[&compiler, &sysroot])
+/// A GCC that compiles against that glibc.
+pub(crate) struct Gcc {
+    bin: PathBuf,
+    /// The processor that it compiles for, as Rust names it.
+    arch: &'static str,
+}
+
+impl Gcc {
+    pub(crate) fn install(arch: &'static str) -> anyhow::Result<Self> {
+        let (name, version) = if arch == ARCH {
+            ("portable-gcc".to_owned(), 13)
+        } else {
+            (format!("cross-gcc-{arch}"), 14)
+        };
+        let platform = if arch == "x86_64" { "64" } else { arch };
+        let compiler = format!("gxx_impl_linux-{platform}={version}");
+        let sysroot = format!("sysroot_linux-{platform}=2.{GLIBC}");
+        Ok(Self { bin: tools::conda_environment(&name, &[&compiler, &sysroot])?, arch })
+    }
+
+    pub(crate) fn tool(&self, name: &str) -> PathBuf {
+        self.bin.join(format!("{}-conda-linux-gnu-{name}", self.arch))
+    }
+
+    /// The folder with glibc and its headers.
+    pub(crate) fn sysroot(&self) -> PathBuf {
+        self.bin.with_file_name(format!("{}-conda-linux-gnu", self.arch)).join("sysroot")
+    }
+
+    /// The command that builds both programs, with further flags for rustc.
+    pub(crate) fn cargo_build(
+        &self,
+        profile: &str,
+        more_flags: &[&str],
+    ) -> anyhow::Result<Command> {
+        // This file only makes programs look for libraries in the compiler's folder.
+        let specs = printed(Command::new(self.tool("gcc")).arg("-print-file-name=specs"))?;
+        let specs = Path::new(specs.trim());
+        if specs.is_absolute() {
+            fs::remove_file(specs)?;
+        }
+
+        // Crates ask for these two as shared libraries. The linker finds scripts under their names first.
+        let scripts = self.bin.with_file_name("static-runtime");
+        fs::create_dir_all(&scripts)?;
+        fs::write(scripts.join("libstdc++.so"), "INPUT(-l:libstdc++.a)\n")?;
+        fs::write(scripts.join("libgcc_s.so"), "INPUT(-lgcc_eh -lgcc)\n")?;
+        let linker = format!("-Clinker={}", self.tool("gcc").display());
+        let libraries = format!("-Lnative={}", scripts.display());
+        let flags = json!([&[linker.as_str(), libraries.as_str()], more_flags].concat());
+
+        // With a target, build scripts don't get these flags.
+        let target = format!("{}-unknown-linux-gnu", self.arch);
+        let mut build = cargo::cargo([
+            "build",
+            "--profile",
+            profile,
+            "--locked",
+            "--target",
+            &target,
+            MESSAGES,
+        ]);
+        build.args(["--package=strongroom-cli", "--package=strongroom-ctl"]);
+        build.arg(format!("--config=target.{target}.rustflags={flags}")).env_remove("RUSTFLAGS");
+        let compilers = ["gcc", "g++", "ar"].map(|name| self.tool(name));
+        if self.arch == ARCH {
+            build.envs(["CC", "CXX", "AR"].into_iter().zip(compilers));
+        } else {
+            build.envs(["TARGET_CC", "TARGET_CXX", "TARGET_AR"].into_iter().zip(compilers));
+            build
+                .env("BINDGEN_EXTRA_CLANG_ARGS", format!("--sysroot={}", self.sysroot().display()));
+        }
+        Ok(build)
+    }
+}
+
+/// The one for this machine's processor.
+pub(crate) fn toolchain() -> anyhow::Result<Gcc> {
+    Gcc::install(ARCH)
 }
 
 /// Builds both programs in the profile `release`.
@@ -38,46 +113,28 @@ pub(super) fn build() -> anyhow::Result<Programs> {
 
 /// The command for that, with further flags for the compiler.
 pub(super) fn cargo_build(more_flags: &[&str]) -> anyhow::Result<Command> {
-    let bin = toolchain()?;
-    let tool = |name: &str| bin.join(format!("{ARCH}-conda-linux-gnu-{name}"));
-
-    // This file only makes programs look for libraries in the compiler's folder.
-    let specs = printed(Command::new(tool("gcc")).arg("-print-file-name=specs"))?;
-    let specs = Path::new(specs.trim());
-    if specs.is_absolute() {
-        fs::remove_file(specs)?;
-    }
-
-    // Crates ask for these two as shared libraries. The linker finds scripts under their names first.
-    let scripts = bin.with_file_name("static-runtime");
-    fs::create_dir_all(&scripts)?;
-    fs::write(scripts.join("libstdc++.so"), "INPUT(-l:libstdc++.a)\n")?;
-    fs::write(scripts.join("libgcc_s.so"), "INPUT(-lgcc_eh -lgcc)\n")?;
-    let linker = format!("-Clinker={}", tool("gcc").display());
-    let libraries = format!("-Lnative={}", scripts.display());
-    let flags = json!([&[linker.as_str(), libraries.as_str()], more_flags].concat());
-
-    // With a target, build scripts don't get these flags.
-    let target = format!("{ARCH}-unknown-linux-gnu");
-    let mut build = cargo::cargo(["build", "--release", "--locked", "--target", &target, MESSAGES]);
-    build.args(["--package=strongroom-cli", "--package=strongroom-ctl"]);
-    build.arg(format!("--config=target.{target}.rustflags={flags}")).env_remove("RUSTFLAGS");
-    build.env("CC", tool("gcc")).env("CXX", tool("g++")).env("AR", tool("ar"));
-    Ok(build)
+    toolchain()?.cargo_build("release", more_flags)
 }
 
 /// Runs that command, and checks its programs.
-pub(super) fn finish(build: Command) -> anyhow::Result<Programs> {
+pub(crate) fn finish(build: Command) -> anyhow::Result<Programs> {
     let programs = cargo::build(build)?;
     programs.values().try_for_each(|program| check(program))?;
     Ok(programs)
 }
 
-/// Fails if a program needs anything but that glibc.
+/// Fails if a program needs anything but that glibc, or if a kernel with large pages can't load it.
 pub(crate) fn check(program: &Path) -> anyhow::Result<()> {
-    let mut readelf = Command::new("readelf");
-    readelf.args(["--dynamic", "--version-info", "--wide"]).arg(program).env("LC_ALL", "C");
-    let listing = printed(&mut readelf)?;
+    let readelf = |parts: [&str; 2]| {
+        printed(Command::new("readelf").args(parts).arg("--wide").arg(program).env("LC_ALL", "C"))
+    };
+    let headers = readelf(["--file-header", "--segments"])?;
+    ensure!(
+        !headers.contains("AArch64") || alignment(&headers) >= Some(ARM64_PAGE_BYTES_MAX),
+        "{} is not portable: its segments are not aligned for pages of 64 KiB",
+        program.display()
+    );
+    let listing = readelf(["--dynamic", "--version-info"])?;
     ensure!(listing.contains("Name: GLIBC_2."), "readelf lists no versions of symbols");
     let needs = other_needs(&listing);
     ensure!(
@@ -87,6 +144,12 @@ pub(crate) fn check(program: &Path) -> anyhow::Result<()> {
         needs.join(", ")
     );
     Ok(())
+}
+
+/// The smallest alignment of a loaded segment, in bytes.
+fn alignment(headers: &str) -> Option<u64> {
+    let loaded = headers.lines().filter(|line| line.trim_start().starts_with("LOAD "));
+    loaded.map(|line| u64::from_str_radix(line.rsplit_once("0x")?.1, 16).ok()).min()?
 }
 
 /// The libraries, search paths and versions of symbols that an old system lacks.
@@ -110,6 +173,16 @@ fn other_needs(listing: &str) -> Vec<&str> {
 
 #[cfg(test)]
 mod tests {
+    #[test]
+    fn the_least_aligned_of_the_loaded_segments_counts() {
+        let headers = "
+            LOAD    0x000000 0x000000 0x000000 0x000b1c 0x000b1c R E 0x10000
+            LOAD    0x000d88 0x001d88 0x001d88 0x0002c8 0x0002d0 RW  0x1000
+            DYNAMIC 0x000d98 0x001d98 0x001d98 0x000210 0x000210 RW  0x8";
+        assert_eq!(super::alignment(headers), Some(4096));
+        assert_eq!(super::alignment(""), None);
+    }
+
     #[test]
     fn a_newer_symbol_another_library_and_a_search_path_are_found() {
         let listing = "

@@ -25,6 +25,8 @@ impl LongTest {
     }
 }
 
+/// The long test that needs the programs for arm64.
+pub(super) const ARM64: &str = "arm64";
 /// The long tests that need the program of an earlier release.
 const UPGRADE: &str = "upgrade";
 const UPGRADE_0_9: &str = "upgrade-0.9";
@@ -41,6 +43,7 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &["alerts::alerts_fire", "alerts::chart::"],
         needs: &[Program::Helm],
     },
+    LongTest { name: ARM64, tests: &["arm64::"], needs: &[] },
     LongTest {
         name: "audit",
         tests: &[
@@ -203,6 +206,7 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &[
             ROLLING_UPGRADE.tests[0],
             "continuous_backup::earlier_release::",
+            "objects::earlier_release::",
             "rights::last_release::",
         ],
         needs: &[],

@@ -1,0 +1,60 @@
+//! Builds both programs for arm64, and what `qemu-user` needs to run them in the long test `arm64`.
+//!
+//! They are linked like those of a release, but have the profile `dev`.
+
+mod rust;
+
+use std::{fs, os::unix::fs::symlink, path::PathBuf, process::Command};
+
+use crate::{
+    cargo::build_directory,
+    dist::portable::{self, Gcc},
+    prerequisites,
+    steps::printed,
+};
+
+/// Scenarios find the result of [`build`] in this variable.
+pub(crate) const VARIABLE: &str = "STRONGROOM_ARM64";
+const LOADER: &str = "lib/ld-linux-aarch64.so.1";
+/// All processors of qemu have the optional instructions for cryptography and CRC. This library hides
+/// them from a program.
+const NO_EXTENSIONS: &str = "#include <sys/auxv.h>
+unsigned long __getauxval(unsigned long);
+unsigned long getauxval(unsigned long type) {
+    return type == AT_HWCAP ? HWCAP_FP | HWCAP_ASIMD : type == AT_HWCAP2 ? 0 : __getauxval(type);
+}
+";
+
+/// Returns a folder for qemu's option `-L`. It has glibc, the programs, and `no-extensions.so`.
+pub(crate) fn build() -> anyhow::Result<PathBuf> {
+    prerequisites::ensure_programs(&[("qemu-aarch64", "qemu-user")])?;
+    let gcc = Gcc::install("aarch64")?;
+    let mut build = gcc.cargo_build("dev", &[])?;
+    // Other builds don't have to wait for this one.
+    let own_directory = build_directory()?.join("arm64");
+    build.env("CARGO_BUILD_BUILD_DIR", &own_directory).env("CARGO_INCREMENTAL", "0");
+    if !rust::add_target()? {
+        build.env("RUSTC", rust::from_debian()?);
+    }
+    let programs = portable::finish(build)?;
+
+    let folder = own_directory.join("system");
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    fs::create_dir_all(folder.join("lib"))?;
+    programs.iter().try_for_each(|(name, path)| symlink(path, folder.join(name)))?;
+    symlink(gcc.sysroot().join("lib64"), folder.join("lib64"))?;
+
+    // The loader expects zeros from the end of its data to the end of that page. qemu clears only the
+    // host's smaller page, so nothing may follow the data in the file.
+    let mut strip = Command::new(gcc.tool("objcopy"));
+    strip.arg("--strip-section-headers").args([gcc.sysroot().join(LOADER), folder.join(LOADER)]);
+    printed(&mut strip)?;
+
+    fs::write(folder.join("no-extensions.c"), NO_EXTENSIONS)?;
+    let mut compile = Command::new(gcc.tool("gcc"));
+    compile.args(["-shared", "-fPIC", "-o", "no-extensions.so", "no-extensions.c"]);
+    printed(compile.current_dir(&folder))?;
+    Ok(folder)
+}
