@@ -113,7 +113,7 @@ impl Action {
         let of_resource = match self.resource() {
             Resource::Key | Resource::AliasAndKey => OF_KEYS,
             Resource::Role => OF_ROLES,
-            Resource::Object => &[Key::S3AuthType, Key::S3SignatureVersion],
+            Resource::Object => &[Key::S3AuthType, Key::S3SignatureVersion, Key::S3TlsVersion],
             Resource::Iam([.., "role/" | "user/"]) => OF_PRINCIPALS,
             Resource::Iam(_) => &[Key::ResourceTag],
             Resource::Any => &[],

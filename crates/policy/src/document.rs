@@ -130,6 +130,11 @@ impl Document {
         self.statements.iter().any(|statement| statement.effect == Effect::Deny)
     }
 
+    /// Whether one of its conditions is about this key.
+    pub fn has_condition_on(&self, key: crate::Key) -> bool {
+        self.statements.iter().flat_map(|it| &it.conditions).any(|it| it.key == key)
+    }
+
     /// Whether a statement with the effect `Allow` names an action, whatever its conditions.
     #[must_use]
     pub fn can_allow(&self, action: Action) -> bool {

@@ -170,6 +170,7 @@ condition_keys! {
     S3MetadataDirective = "s3:x-amz-metadata-directive": Text;
     S3Prefix = "s3:prefix": Text;
     S3SignatureVersion = "s3:signatureversion": Text;
+    S3TlsVersion = "s3:TlsVersion": Number;
 
     SshCertificateType = "ssh:CertificateType": Text;
     SshExtensions = "ssh:Extensions": Text (several);

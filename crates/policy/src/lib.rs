@@ -101,6 +101,7 @@ mod operator;
 mod parse;
 mod principal;
 mod providers;
+mod public;
 mod reused_names;
 mod team;
 mod text;

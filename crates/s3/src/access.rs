@@ -12,7 +12,7 @@ use strongroom_client::{
     Error, ErrorKind,
     proto::{AccessObjectRequest, AccessObjectResponse, ObjectKeyUse, ObjectSignature},
 };
-use strongroom_policy::Action;
+use strongroom_policy::{Action, Document, Key, Kind};
 use zeroize::Zeroizing;
 
 use crate::{
@@ -27,6 +27,8 @@ use crate::{
     records::{Bucket, Encryption, Pairs, Wrapped},
 };
 
+const OLD_NODES: &str = "The nodes of the key cluster are too old for this request. Upgrade them.";
+
 /// A request to a bucket.
 pub(crate) struct Access<'a> {
     gateway: &'a Gateway,
@@ -36,6 +38,8 @@ pub(crate) struct Access<'a> {
     /// The record of the bucket is damaged, so its policy is not known. It can only be deleted.
     damage: Option<S3Error>,
     pub(crate) values: Pairs,
+    /// Whether a node before version 0.11.0 must not decide, whatever the bucket's record says.
+    pub(crate) needs_new_node: bool,
 }
 
 impl Gateway {
@@ -64,7 +68,15 @@ impl Gateway {
         if bucket.is_none() && damage.is_none() && !name.is_empty() {
             self.store.require_present().await?;
         }
-        Ok(Access { gateway: self, call, name, bucket, damage, values: call.values() })
+        Ok(Access {
+            gateway: self,
+            call,
+            name,
+            bucket,
+            damage,
+            values: call.values(),
+            needs_new_node: false,
+        })
     }
 
     /// Has an action allowed that needs no key. `object` is empty for one on the bucket.
@@ -75,16 +87,7 @@ impl Gateway {
         bucket: &str,
         object: &str,
     ) -> S3Result<Allowed> {
-        let access = self.access(call, bucket).await?;
-        let AccessObjectResponse { account, region, name_generation, shown_bucket_policy, .. } =
-            access.ask(action, object, Vec::new()).await?;
-        Ok(Allowed {
-            bucket: access.bucket.ok_or_else(no_such_bucket)?,
-            account,
-            region,
-            name_generation,
-            shown_bucket_policy,
-        })
+        self.access(call, bucket).await?.allow(action, object).await
     }
 }
 
@@ -99,6 +102,11 @@ pub(crate) struct Allowed {
 
 pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "The bucket does not exist.")
+}
+
+pub(crate) fn compares_tls_version(policy: &str) -> bool {
+    let document = Document::parse(Kind::Bucket, policy.as_bytes());
+    document.is_ok_and(|document| document.has_condition_on(Key::S3TlsVersion))
 }
 
 fn signed(call: &Call) -> AccessObjectRequest {
@@ -128,6 +136,37 @@ impl Access<'_> {
         self.bucket.as_ref().is_some_and(|it| it.record.amazon_etags)
     }
 
+    /// Has an action allowed that needs no key, in a bucket that exists.
+    pub(crate) async fn allow(self, action: Action, object: &str) -> S3Result<Allowed> {
+        let AccessObjectResponse { account, region, name_generation, shown_bucket_policy, .. } =
+            self.ask(action, object, Vec::new()).await?;
+        let bucket = self.bucket.ok_or_else(no_such_bucket)?;
+        Ok(Allowed { bucket, account, region, name_generation, shown_bucket_policy })
+    }
+
+    /// A node before version 0.11.0 refuses the value of `s3:TlsVersion`, and would ignore
+    /// `restrict_public`. It is asked again without that value only if neither matters.
+    async fn send(&self, mut request: AccessObjectRequest) -> S3Result<AccessObjectResponse> {
+        let client = &self.gateway.client;
+        let answer = client.access_object(request.clone()).await;
+        let field = answer.as_ref().err().and_then(|error| error.metadata().get("field"));
+        match field.map(String::as_str) {
+            Some("action") => Err(s3_error!(NotImplemented, "{OLD_NODES}")),
+            Some("values")
+                if self.needs_new_node
+                    || request.restrict_public
+                    || compares_tls_version(&request.bucket_policy) =>
+            {
+                Err(s3_error!(ServiceUnavailable, "{OLD_NODES}"))
+            }
+            Some("values") => {
+                request.values.remove(Key::S3TlsVersion.text());
+                accepted(self.call, client.access_object(request).await)
+            }
+            _ => accepted(self.call, answer),
+        }
+    }
+
     /// Has an action allowed, whether the bucket exists or not.
     pub(crate) async fn ask(
         &self,
@@ -135,6 +174,7 @@ impl Access<'_> {
         object: &str,
         key_uses: Vec<ObjectKeyUse>,
     ) -> S3Result<AccessObjectResponse> {
+        let block = self.bucket.as_ref().and_then(|it| it.record.public_access_block);
         let request = AccessObjectRequest {
             source_address: self.call.address.to_string(),
             action: action.name().to_owned(),
@@ -150,12 +190,13 @@ impl Access<'_> {
                 .as_ref()
                 .and_then(|it| it.record.name_generation)
                 .map_or(0, u64::from),
+            restrict_public: block.is_some_and(|block| block.restrict_public_buckets),
             values: self.values.clone(),
             key_uses,
             signed_chunks: self.call.has_signed_chunks(),
             ..signed(self.call)
         };
-        let mut answer = accepted(self.call, self.gateway.client.access_object(request).await)?;
+        let mut answer = self.send(request).await?;
         if let Some(refusal) = answer.refusal {
             return Err(errors::refused(refusal));
         }

@@ -4,6 +4,7 @@
 
 mod acl;
 mod attributes;
+mod bucket_tags;
 mod buckets;
 mod completion;
 mod conditions;
@@ -11,7 +12,9 @@ mod download;
 mod lists;
 mod multipart;
 mod new_object;
+mod public_access;
 mod receive;
+mod restore;
 mod tags;
 mod upload;
 
@@ -53,6 +56,12 @@ operations! {
     buckets::get_bucket_policy(GetBucketPolicyInput) -> GetBucketPolicyOutput;
     buckets::put_bucket_policy(PutBucketPolicyInput) -> PutBucketPolicyOutput;
     buckets::delete_bucket_policy(DeleteBucketPolicyInput) -> DeleteBucketPolicyOutput;
+    bucket_tags::get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput;
+    bucket_tags::put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput;
+    bucket_tags::delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput;
+    public_access::get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
+    public_access::put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput;
+    public_access::delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;
     lists::list_buckets(ListBucketsInput) -> ListBucketsOutput;
     lists::list_objects(ListObjectsInput) -> ListObjectsOutput;
     lists::list_objects_v2(ListObjectsV2Input) -> ListObjectsV2Output;
@@ -60,6 +69,7 @@ operations! {
     lists::list_multipart_uploads(ListMultipartUploadsInput) -> ListMultipartUploadsOutput;
     download::get_object(GetObjectInput) -> GetObjectOutput;
     download::head_object(HeadObjectInput) -> HeadObjectOutput;
+    restore::restore_object(RestoreObjectInput) -> RestoreObjectOutput;
     acl::get_bucket_acl(GetBucketAclInput) -> GetBucketAclOutput;
     acl::put_bucket_acl(PutBucketAclInput) -> PutBucketAclOutput;
     acl::get_object_acl(GetObjectAclInput) -> GetObjectAclOutput;

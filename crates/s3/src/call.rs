@@ -8,10 +8,12 @@ use std::{
     },
 };
 
-use http::{HeaderMap, HeaderName, HeaderValue};
+use bytes::Bytes;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_aws::s3::{Signature, SigningKey};
+use strongroom_policy::Key;
 
 use crate::records::Pairs;
 
@@ -35,6 +37,10 @@ const OF_HEADERS: [(&str, &str); 10] = [
     ),
 ];
 
+/// The version of a connection's TLS, such as `1.3`. The listener adds it to each request.
+#[derive(Clone, Copy)]
+pub(crate) struct TlsVersion(pub(crate) &'static str);
+
 /// It has no `Debug`: headers can have the key of a customer.
 pub(crate) struct Call {
     pub(crate) signature: Signature,
@@ -52,6 +58,13 @@ pub(crate) struct Call {
 #[derive(Default)]
 pub(crate) struct Progress {
     pub(crate) operation: OnceLock<&'static str>,
+    pub(crate) tls_version: OnceLock<TlsVersion>,
+    /// The body, if it is XML. `s3s` skips the elements that it does not know.
+    pub(crate) xml: OnceLock<Bytes>,
+    /// The status of a success, if it is not the usual one.
+    pub(crate) status: OnceLock<StatusCode>,
+    /// Whether the request asked for a storage class that the object did not get.
+    pub(crate) is_class_ignored: AtomicBool,
     /// From the cluster, for a body with signed chunks.
     pub(crate) signing_key: Mutex<Option<SigningKey>>,
     /// What followed the last chunk of the body.
@@ -100,6 +113,7 @@ impl Call {
         headers
             .chain(query)
             .chain(own)
+            .chain(self.progress.tls_version.get().map(|it| (Key::S3TlsVersion.text(), it.0)))
             .map(|(key, value)| (key.to_owned(), value.to_owned()))
             .collect()
     }

@@ -37,6 +37,7 @@ pub(crate) async fn run(gateway: Arc<Gateway>, listener: Arc<Listener>) {
 async fn watch(gateway: &Arc<Gateway>, listener: &Arc<Listener>) {
     loop {
         gateway.bucket_keys.expire();
+        listener.metrics.update_class_warning();
         if let Some(directory) = gateway.store.directory() {
             let problem =
                 "the store's disk is nearly full, so replaced content is not kept for copies";

@@ -107,6 +107,8 @@ pub struct StoreConfig {
     pub only_gateway: bool,
     /// The content of a replaced or deleted object stays for so many hours, for copies in progress.
     pub keep_replaced_hours: u32,
+    /// Whether the storage class of an upload is passed on to a store in S3.
+    pub storage_classes: bool,
 }
 
 impl Default for StoreConfig {
@@ -120,6 +122,7 @@ impl Default for StoreConfig {
             create: true,
             only_gateway: false,
             keep_replaced_hours: 24,
+            storage_classes: false,
         }
     }
 }
@@ -189,6 +192,12 @@ impl Config {
             let is_url = directory.to_string_lossy().contains("://");
             need(!is_url, "store.directory", "is a URL: put it into store.url")?;
         }
+        let is_s3 = store.url.as_ref().is_some_and(|url| url.trim().starts_with("s3://"));
+        need(
+            is_s3 || !store.storage_classes,
+            "store.storage_classes",
+            "needs a store.url that begins with s3://",
+        )?;
         sources.anchor([
             &mut cluster.ca,
             &mut cluster.token_file,

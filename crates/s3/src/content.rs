@@ -17,7 +17,7 @@ use s3s::S3Result;
 use strongroom_client::envelope::{ChunkCipher, ChunkError, EnvelopeDataKey};
 
 pub(crate) use self::{
-    read::read,
+    read::{read, sections},
     write::{too_large, write},
 };
 use crate::records::{Body, Id};

@@ -111,6 +111,9 @@ impl Entry {
         match read {
             Ok((routed, form)) => {
                 known.get_or_init(|| Arc::clone(&routed.call));
+                if let Some(version) = parts.extensions.get() {
+                    routed.call.progress.tls_version.get_or_init(|| *version);
+                }
                 let mut answer = self.route(routed).await.unwrap_or_else(refusal);
                 if let Some(form) = form.filter(|_| answer.status().is_success()) {
                     form.confirm(&mut answer);
@@ -147,7 +150,8 @@ impl Entry {
             };
         }
         let body = if is_xml {
-            xml::read(body).await?.into()
+            let xml = xml::read(body).await?;
+            call.progress.xml.get_or_init(|| xml.into()).clone().into()
         } else {
             let failing = Arc::clone(&call);
             let frames = body.map_ok(Frame::data).map_err(move |error| {
@@ -167,6 +171,9 @@ impl Entry {
             answer.headers_mut().extend(std::mem::take(&mut *call.progress.answer.lock()));
             if answer.headers().contains_key(header::CONTENT_RANGE) {
                 *answer.status_mut() = StatusCode::PARTIAL_CONTENT;
+            }
+            if let Some(status) = call.progress.status.get() {
+                *answer.status_mut() = *status;
             }
         }
         if call.progress.operation.get() == Some(&"GetObjectAttributes") {

@@ -47,7 +47,23 @@ pub(crate) fn is_damage(error: &S3Error) -> bool {
 /// The store failed. Its words stay in the log: they name servers and files.
 pub(crate) fn store(error: impl std::error::Error + Send + Sync + 'static) -> S3Error {
     tracing::error!(error = layout::without_names(&error.to_string()), "the store failed");
+    // The library has the store's answer only in the text of its error.
+    if error.to_string().contains("<Code>InvalidStorageClass</Code>") {
+        return no_such_class();
+    }
     s3_error!(error, ServiceUnavailable, "The store behind the gateway failed.")
+}
+
+pub(crate) fn no_such_class() -> S3Error {
+    s3_error!(InvalidStorageClass, "The store behind the gateway does not have this storage class.")
+}
+
+pub(crate) fn cold() -> S3Error {
+    s3_error!(
+        InvalidObjectState,
+        "The object is in cold storage. Call RestoreObject, and wait until HeadObject shows that it \
+         is restored."
+    )
 }
 
 /// The store has neither its mark nor a bucket. Without this error, it would look empty.

@@ -7,8 +7,8 @@ use strongroom_client::{Client, Token};
 use strongroom_files::read;
 
 use crate::{
-    bucket_keys::BucketKeys, catalog::Catalog, config::Config, listing::Listed, objects::Locks,
-    store::Store,
+    bucket_keys::BucketKeys, catalog::Catalog, cold::Restored, config::Config, listing::Listed,
+    objects::Locks, store::Store,
 };
 
 /// Largest file with certificates or a token that is read.
@@ -22,6 +22,7 @@ pub(crate) struct Gateway {
     pub(crate) bucket_keys: BucketKeys,
     pub(crate) locks: Locks,
     pub(crate) listed: Listed,
+    pub(crate) restored: Restored,
 }
 
 impl Gateway {
@@ -29,8 +30,8 @@ impl Gateway {
     pub(crate) fn new(config: Config, client: Client, store: Store) -> Self {
         let store = Arc::new(store);
         let catalog = Catalog::new(Arc::clone(&store), client.clone());
-        let (bucket_keys, locks, listed) = Default::default();
-        Self { config, client, store, catalog, bucket_keys, locks, listed }
+        let (bucket_keys, locks, listed, restored) = Default::default();
+        Self { config, client, store, catalog, bucket_keys, locks, listed, restored }
     }
 }
 

@@ -3,6 +3,7 @@
 //! | path | content |
 //! |---|---|
 //! | `buckets/<bucket>` | record of a bucket |
+//! | `tags/<bucket>` | record of its tags |
 //! | `objects/<bucket>/<name>` | record of an object |
 //! | `uploads/<bucket>/<name>.<upload id>` | record of a multipart upload |
 //! | `parts/<upload id>/<number, 5 digits>` | record of one of its parts |
@@ -29,7 +30,8 @@ pub(crate) const UPLOADS: &str = "uploads/";
 pub(crate) const PARTS: &str = "parts/";
 pub(crate) const BODIES: &str = "bodies/";
 pub(crate) const REPLACED: &str = "replaced/";
-pub(crate) const FOLDERS: [&str; 6] = [BODIES, BUCKETS, OBJECTS, PARTS, REPLACED, UPLOADS];
+pub(crate) const TAGS: &str = "tags/";
+pub(crate) const FOLDERS: [&str; 7] = [BODIES, BUCKETS, OBJECTS, PARTS, REPLACED, TAGS, UPLOADS];
 pub(crate) const MARK: &str = "strongroom-s3-store";
 /// With bucket, hash, upload id and a prefix of the store, a path stays below 1,024 bytes.
 const STEM_CHARS_MAX: usize = 700;
@@ -38,6 +40,10 @@ const SEGMENT_BYTES_MAX: usize = 64;
 
 pub(crate) fn bucket(bucket: &str) -> String {
     format!("{BUCKETS}{bucket}")
+}
+
+pub(crate) fn tags(bucket: &str) -> String {
+    format!("{TAGS}{bucket}")
 }
 
 /// What the paths of a bucket in `OBJECTS` or `UPLOADS` begin with.
@@ -97,7 +103,7 @@ pub(crate) fn is_own(path: &str) -> bool {
         return false;
     };
     match (folder, rest.split_once('/')) {
-        (BUCKETS, None) => check_bucket_name(rest),
+        (BUCKETS | TAGS, None) => check_bucket_name(rest),
         (OBJECTS, Some((bucket, name))) => check_bucket_name(bucket) && is_name(name),
         (UPLOADS, Some((bucket, own))) => {
             check_bucket_name(bucket)

@@ -10,7 +10,7 @@
 //! | `api` | the operations of S3 |
 //! | `access`, `bucket_keys`, `encryption` | decisions and data keys of the cluster |
 //! | `objects`, `replaced`, `listing` | replacing and finding objects |
-//! | `content`, `checksum` | bodies |
+//! | `content`, `checksum`, `cold` | bodies |
 //! | `catalog`, `records`, `layout`, `store` | what is stored, and where |
 //! | [`Maintenance`] | work that an operator starts |
 
@@ -23,6 +23,7 @@ mod call;
 mod catalog;
 mod checksum;
 mod chores;
+mod cold;
 pub mod config;
 mod content;
 mod encryption;

@@ -9,8 +9,7 @@ use hyper::{server::conn::http1::Builder, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use s3s::s3_error;
 use socket2::SockRef;
-use strongroom_base::limits::HANDSHAKE_TIMEOUT_MS;
-use strongroom_base::limits::gateway::HEADERS_MAX;
+use strongroom_base::limits::{HANDSHAKE_TIMEOUT_MS, gateway::HEADERS_MAX};
 use strongroom_net::WebCertificate;
 use tokio::{
     io::AsyncWriteExt as _,
@@ -22,6 +21,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use self::sources::Sources;
 use crate::{
+    call::TlsVersion,
     config::LimitsConfig,
     entry::{self, Entry, STALL},
     monitor::Metrics,
@@ -34,6 +34,8 @@ const LINGER: Duration = Duration::from_secs(10);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 22;
+/// Its number in a handshake. The only other version that is accepted is 1.2.
+const TLS_1_3: u16 = 0x0304;
 const NOT_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n\
     <Error><Code>InvalidRequest</Code><Message>The gateway needs https://.</Message></Error>";
 
@@ -96,8 +98,11 @@ impl Listener {
             return self.linger(tcp).await;
         }
         let mut tls = timeout(patience, self.certificate.accept(tcp)).await??;
+        let is_1_3 = tls.get_ref().1.protocol_version().map(u16::from) == Some(TLS_1_3);
+        let version = TlsVersion(if is_1_3 { "1.3" } else { "1.2" });
         {
-            let answer = service_fn(|request| {
+            let answer = service_fn(|mut request: http::Request<_>| {
+                request.extensions_mut().insert(version);
                 // A task of its own: a write must not stop in the middle because its client has left.
                 let (respond, response) = oneshot::channel();
                 requests.spawn(Arc::clone(&self).answer(request, address, respond));

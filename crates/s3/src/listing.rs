@@ -12,7 +12,7 @@ use crate::{
     gateway::Gateway,
     layout,
     records::{Id, Object, Time},
-    store::Paths,
+    store::{Class, Paths},
 };
 
 /// Sorts after every character of a path.
@@ -41,10 +41,11 @@ pub(crate) struct Entry {
     pub(crate) bytes: u64,
     pub(crate) etag: String,
     pub(crate) modified: Time,
+    pub(crate) class: Class,
 }
 
 /// What listings have read from the records of a remote store. Its own listing says whether a record is still the same.
-pub(crate) struct Listed(Cache<Id, (u64, String, Time)>);
+pub(crate) struct Listed(Cache<Id, (u64, String, Time, Class)>);
 
 impl Default for Listed {
     fn default() -> Self {
@@ -110,23 +111,25 @@ async fn entry(
     let (path, Listed(listed)) = (layout::object(bucket, &name), &gateway.listed);
     // Only conditional writes show that the store's tags follow the content.
     let tag = tag.filter(|_| !gateway.store.is_unconditional());
-    let (bytes, etag, modified) =
+    let (bytes, etag, modified, class) =
         match tag.as_ref().and_then(|tag| listed.get(&Listed::id(&path, tag))) {
             Some(known) => known,
             None => match gateway.catalog.read::<Object>(&path).await {
                 Ok(Some(Found { record, version })) => {
-                    let read = (record.bytes(), record.etag, record.modified);
+                    let read = (record.bytes(), record.etag, record.modified, record.class);
                     if let Some(tag) = tag.and(version.e_tag()) {
                         listed.insert(Listed::id(&path, tag), read.clone());
                     }
                     read
                 }
                 Ok(None) => return Ok(None),
-                Err(error) if errors::is_damage(&error) => (0, "damaged".to_owned(), Time(0)),
+                Err(error) if errors::is_damage(&error) => {
+                    (0, "damaged".to_owned(), Time(0), Class::Standard)
+                }
                 Err(error) => return Err(error),
             },
         };
-    Ok(Some(Entry { name, bytes, etag, modified }))
+    Ok(Some(Entry { name, bytes, etag, modified, class: gateway.store.class(class) }))
 }
 
 /// The names of objects, ascending.

@@ -1,7 +1,11 @@
 //! The monitor listener: `/metrics`, `/livez`, `/readyz`, `/status`. It reveals no name of a bucket, object
 //! or caller.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use axum::{Router, routing::get};
 use http::{StatusCode, header};
@@ -18,6 +22,9 @@ use crate::{errors, gateway::Gateway};
 
 const STORE_PATIENCE: Duration = Duration::from_secs(5);
 
+/// The warning about an ignored storage class ends this long after the last such upload.
+const CLASS_WARNING_LASTS: Duration = Duration::from_hours(1);
+
 /// What needs an operator.
 #[derive(Clone, Copy)]
 pub(crate) enum Warning {
@@ -25,6 +32,7 @@ pub(crate) enum Warning {
     CertificateFilesRefused,
     DiskFull,
     ReplacedNotDeleted,
+    StorageClassIgnored,
     StoreUnconditional,
 }
 
@@ -35,6 +43,7 @@ impl Warning {
             Self::CertificateFilesRefused => "certificate_files_refused",
             Self::DiskFull => "disk_full",
             Self::ReplacedNotDeleted => "replaced_not_deleted",
+            Self::StorageClassIgnored => "storage_class_ignored",
             Self::StoreUnconditional => "store_unconditional",
         }
     }
@@ -48,6 +57,7 @@ pub(crate) struct Metrics {
     warning: IntGaugeVec,
     /// Messages by kind.
     warnings: Mutex<BTreeMap<&'static str, String>>,
+    class_last_ignored: Mutex<Option<Instant>>,
 }
 
 impl Metrics {
@@ -77,6 +87,7 @@ impl Metrics {
             refused_connections,
             warning,
             warnings: Mutex::default(),
+            class_last_ignored: Mutex::default(),
         })
     }
 
@@ -91,6 +102,20 @@ impl Metrics {
             }
             warnings.insert(kind, message);
         }
+    }
+
+    pub(crate) fn class_ignored(&self) {
+        *self.class_last_ignored.lock() = Some(Instant::now());
+        self.update_class_warning();
+    }
+
+    pub(crate) fn update_class_warning(&self) {
+        let last = self.class_last_ignored.lock();
+        let problem = "an upload of the last hour asked for a storage class, and was stored as \
+                       STANDARD: with a store in S3, set store.storage_classes = true; otherwise \
+                       remove the class from the client";
+        let is_recent = last.is_some_and(|last| last.elapsed() < CLASS_WARNING_LASTS);
+        self.warn(Warning::StorageClassIgnored, is_recent.then(|| problem.to_owned()));
     }
 
     fn status(&self) -> String {

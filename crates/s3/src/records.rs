@@ -10,10 +10,16 @@ use std::{
 };
 
 use data_encoding::HEXLOWER;
-use s3s::dto::{ETag, Timestamp};
+use s3s::{
+    S3Error, S3Result,
+    dto::{ETag, Timestamp, TimestampFormat},
+};
 use serde::{Deserialize, Serialize};
 
-use crate::checksum::{Algorithm, Checksum};
+use crate::{
+    checksum::{Algorithm, Checksum},
+    store::Class,
+};
 
 pub(crate) type Pairs = BTreeMap<String, String>;
 
@@ -62,13 +68,26 @@ impl TryFrom<String> for Id {
 }
 
 /// Milliseconds since 1970.
-#[derive(Clone, Copy, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Time(pub(crate) u64);
 
 impl Time {
     pub(crate) fn now() -> Self {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Self(since.as_millis().try_into().unwrap_or(u64::MAX))
+    }
+
+    pub(crate) fn of_http_date(text: &str) -> Option<Self> {
+        let time = jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(text).ok()?;
+        time.as_millisecond().try_into().ok().map(Self)
+    }
+
+    pub(crate) fn http_date(self) -> S3Result<String> {
+        let mut text = Vec::new();
+        self.shown()
+            .format(TimestampFormat::HttpDate, &mut text)
+            .map_err(S3Error::internal_error)?;
+        String::from_utf8(text).map_err(S3Error::internal_error)
     }
 
     /// In whole seconds, so that listings and headers agree.
@@ -89,6 +108,28 @@ pub(crate) struct Bucket {
     /// Whether an entity tag that is no MD5 looks like one, as in Amazon S3. Otherwise it ends with `-1`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) amazon_etags: bool,
+    /// It is in this record so that an older gateway, which would ignore it, refuses the bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) public_access_block: Option<PublicAccessBlock>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[expect(clippy::struct_excessive_bools, reason = "the four switches of Amazon S3")]
+pub(crate) struct PublicAccessBlock {
+    pub(crate) block_public_acls: bool,
+    pub(crate) ignore_public_acls: bool,
+    pub(crate) block_public_policy: bool,
+    pub(crate) restrict_public_buckets: bool,
+}
+
+/// A record of its own, so that older gateways can still read the bucket's.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BucketTags {
+    /// An older gateway deletes a bucket without its tags. A new one of that name must not get them.
+    pub(crate) bucket_created: Time,
+    pub(crate) tags: Pairs,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -127,6 +168,9 @@ pub(crate) struct Object {
     pub(crate) bodies: Vec<Body>,
     /// Only for a multipart upload: the values of condition keys in the request that began it.
     pub(crate) multipart: Option<Pairs>,
+    /// The storage class with which its bodies are written.
+    #[serde(default, skip_serializing_if = "Class::is_standard")]
+    pub(crate) class: Class,
 }
 
 impl Object {

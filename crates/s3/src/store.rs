@@ -1,5 +1,7 @@
 //! The store: files that appear whole or not at all, conditional writes, and sorted listings.
 
+mod archive;
+mod class;
 mod directory;
 mod mark;
 mod paths;
@@ -10,13 +12,18 @@ use std::{ops::Range, sync::Arc};
 use anyhow::Context as _;
 use bytes::Bytes;
 use object_store::{
-    Error, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode,
+    Attribute, Error, GetOptions, GetResult, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode,
     UpdateVersion, buffered::BufWriter, list::PaginatedListStore, path::Path,
 };
 use s3s::S3Result;
 use strongroom_base::limits::gateway::RECORD_BYTES_MAX;
 
-pub(crate) use self::{directory::Directory, paths::Paths};
+pub(crate) use self::{
+    archive::{Archive, Restore, State},
+    class::Class,
+    directory::Directory,
+    paths::Paths,
+};
 use crate::{config::StoreConfig, errors};
 
 /// Bytes that are written at once. Remote stores take no parts below 5 MiB.
@@ -32,6 +39,8 @@ pub(crate) struct Store {
     kind: Kind,
     /// Whether a write compares first and then overwrites, which is safe only within one process.
     is_unconditional: bool,
+    /// Only a store in S3 has one.
+    pub(crate) archive: Option<Archive>,
 }
 
 enum Kind {
@@ -162,15 +171,37 @@ impl Store {
             Some(size) if size != bytes => {
                 Err(errors::damaged(path, "the content has another length"))
             }
-            Some(_) => got.map_err(errors::store),
+            Some(_) => got.map_err(|error| {
+                let is_cold = error.to_string().contains("<Code>InvalidObjectState</Code>");
+                if is_cold { errors::cold() } else { errors::store(error) }
+            }),
         }
     }
 
     /// Begins to write a body. It appears when the writer is shut down.
-    pub(crate) fn write_body(&self, path: &str) -> BufWriter {
+    pub(crate) fn write_body(&self, path: &str, class: Class) -> BufWriter {
+        let class = Some(self.class(class)).filter(|class| !class.is_standard());
+        let attributes = class.into_iter().map(|class| (Attribute::StorageClass, class.name()));
         let bytes = if self.directory().is_some() { LOCAL_PART_BYTES } else { REMOTE_PART_BYTES };
         BufWriter::with_capacity(Arc::clone(&self.files), self.location(path), bytes)
+            .with_attributes(attributes.collect())
             .with_max_concurrency(PARTS_AT_ONCE)
+    }
+
+    /// The class of a body that was written with `written`. A store can be copied to one that has no
+    /// classes.
+    pub(crate) fn class(&self, written: Class) -> Class {
+        if self.archive.is_some() { written } else { Class::Standard }
+    }
+
+    /// Refuses a new body that has not got its class. Some stores accept any class, and ignore it.
+    pub(crate) async fn require_class(&self, path: &str, class: Class) -> S3Result<()> {
+        match &self.archive {
+            Some(archive) if !class.is_standard() && archive.class(path).await? != class => {
+                Err(errors::no_such_class())
+            }
+            _ => Ok(()),
+        }
     }
 }
 

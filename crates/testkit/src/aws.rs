@@ -110,6 +110,17 @@ impl AwsClient {
         })
     }
 
+    /// The same client without TLS 1.3.
+    ///
+    /// # Errors
+    ///
+    /// When `ca` is no certificate.
+    pub fn with_only_tls_1_2(&self, ca: &[u8]) -> anyhow::Result<Self> {
+        let builder = Client::builder().tls_certs_only([Certificate::from_pem(ca)?]);
+        let http = builder.tls_version_max(reqwest::tls::Version::TLS_1_2).build()?;
+        Ok(Self { http, ..self.clone() })
+    }
+
     /// The same client at another address.
     #[must_use]
     pub fn at(&self, address: SocketAddr) -> Self {

@@ -86,9 +86,17 @@ impl Gateway {
     ///
     /// If it does not become ready.
     pub async fn restart(&self) -> anyhow::Result<()> {
+        self.restart_as(&server_binary()?).await
+    }
+
+    /// The same with another program, such as that of an earlier release.
+    ///
+    /// # Errors
+    ///
+    /// If it does not become ready.
+    pub async fn restart_as(&self, program: &Path) -> anyhow::Result<()> {
         let log = self.folder.join("gateway.log");
-        let process =
-            Process::start(&server_binary()?, "s3", &self.config(), &self.folder, &log, &[], None)?;
+        let process = Process::start(program, "s3", &self.config(), &self.folder, &log, &[], None)?;
         *self.process.lock() = Some(process);
         self.ready().await.with_context(|| format!("see {}", log.display()))
     }

@@ -183,13 +183,23 @@ fn checked(request: v1::AccessObjectRequest, proof: Arc<Proof>) -> Result<Object
     }
     let policy = Some(&request.bucket_policy).filter(|text| !text.is_empty());
     let policy = policy.map(|text| Document::parse(Kind::Bucket, text.as_bytes())).transpose();
-    let policy = policy.map_err(|_| invalid("bucket_policy", "must be the policy of a bucket"))?;
+    let mut policy =
+        policy.map_err(|_| invalid("bucket_policy", "must be the policy of a bucket"))?;
+    if let Some(policy) = policy.as_mut().filter(|_| request.restrict_public) {
+        policy.void_public_statements();
+    }
     let value = |(name, value): (String, String)| match Key::parse(&name).0 {
         key @ (Key::Referer | Key::UserAgent) => Ok((key, value)),
         key if key.text().starts_with("s3:") => Ok((key, value)),
         _ => Err(invalid("values", "must have only condition keys of S3")),
     };
-    let values = request.values.into_iter().map(value).collect::<Result<_, _>>()?;
+    let mut values: Vec<_> = request.values.into_iter().map(value).collect::<Result<_, _>>()?;
+    // An older gateway does not tell the version. It accepts none below this one.
+    if policy.as_ref().is_some_and(|policy| policy.has_condition_on(Key::S3TlsVersion))
+        && values.iter().all(|(key, _)| *key != Key::S3TlsVersion)
+    {
+        values.push((Key::S3TlsVersion, "1.2".to_owned()));
+    }
     let uses = request.key_uses.into_iter().map(|asked| ObjectKeyUse {
         key_id: asked.key_id,
         blob: asked.ciphertext_blob,

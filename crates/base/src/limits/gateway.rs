@@ -31,3 +31,9 @@ pub const RECORD_KEYS_MAX: usize = 4096;
 pub const BUCKET_KEYS_MAX: usize = 4096;
 /// Objects of a remote store that a listing need not read again: about 20 MiB.
 pub const LISTED_OBJECTS_MAX: usize = 100_000;
+/// Tags of an object, as in Amazon S3.
+pub const OBJECT_TAGS_MAX: usize = 10;
+/// Tags of a bucket, as in Amazon S3.
+pub const BUCKET_TAGS_MAX: usize = 50;
+/// Large cold objects that a gateway remembers as restored.
+pub const RESTORED_OBJECTS_MAX: usize = 4096;

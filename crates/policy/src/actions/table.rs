@@ -186,6 +186,8 @@ actions! {
     GetBucketAcl = "s3:GetBucketAcl": Read, Object [];
     GetBucketLocation = "s3:GetBucketLocation": Read, Object [];
     GetBucketPolicy = "s3:GetBucketPolicy": Read, Object [];
+    GetBucketPublicAccessBlock = "s3:GetBucketPublicAccessBlock": Read, Object [];
+    GetBucketTagging = "s3:GetBucketTagging": Read, Object [];
     GetBucketVersioning = "s3:GetBucketVersioning": Read, Object [];
     GetEncryptionConfiguration = "s3:GetEncryptionConfiguration": Read, Object [];
     GetObject = "s3:GetObject": Read, Object [];
@@ -198,10 +200,13 @@ actions! {
     ListMultipartUploadParts = "s3:ListMultipartUploadParts": List, Object [];
     PutBucketAcl = "s3:PutBucketAcl": PermissionsManagement, Object [ACL];
     PutBucketPolicy = "s3:PutBucketPolicy": PermissionsManagement, Object [];
+    PutBucketPublicAccessBlock = "s3:PutBucketPublicAccessBlock": PermissionsManagement, Object [];
+    PutBucketTagging = "s3:PutBucketTagging": Tagging, Object [];
     PutEncryptionConfiguration = "s3:PutEncryptionConfiguration": Write, Object [];
     PutObject = "s3:PutObject": Write, Object [UPLOAD, MATCH];
     PutObjectAcl = "s3:PutObjectAcl": PermissionsManagement, Object [ACL];
     PutObjectTagging = "s3:PutObjectTagging": Tagging, Object [];
+    RestoreObject = "s3:RestoreObject": Write, Object [];
 
     AssumeRole = "sts:AssumeRole": Write, Role [SESSION, TAGS, EXTERNAL];
     AssumeRoleWithSaml = "sts:AssumeRoleWithSAML": Write, Role [SESSION, TAGS];

@@ -34,6 +34,7 @@ pub(super) fn of_key(key: Key) -> Option<Vec<&'static str>> {
     let forms = match key {
         // Other advice is about keys that never have a value.
         _ if key.is_only_in_aws() || key == Key::Unknown => "<any>",
+        Key::S3TlsVersion => "1.0 1.1 1.2 1.3",
         _ if key.value_type() == Type::Bool => "true false",
         _ if key.value_type() == Type::Number => "<number>",
         _ if key.value_type() == Type::Date => "<number>-<number>-<number>T<any>Z",

@@ -33,7 +33,8 @@ pub(super) async fn get_object_attributes(
         last_modified: Some(object.modified.shown()),
         object_parts: has_parts.then(|| page(&object.bodies, &input)).transpose()?,
         object_size: size.then(|| object.bytes().cast_signed()),
-        storage_class: class.then(|| StorageClass::from_static(StorageClass::STANDARD)),
+        storage_class: class
+            .then(|| StorageClass::from_static(gateway.store.class(object.class).name())),
         ..Default::default()
     })
 }

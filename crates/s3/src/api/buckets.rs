@@ -5,8 +5,9 @@ use serde_json::Value;
 use strongroom_base::limits::KEY_ID_CHARS_MAX;
 use strongroom_policy::{Action, Concern, Document, Kind, lint, refusal};
 
+use super::{bucket_tags, public_access};
 use crate::{
-    access::{Allowed, no_such_bucket},
+    access::{Allowed, compares_tls_version, no_such_bucket},
     call::Call,
     catalog::Found,
     errors,
@@ -22,6 +23,7 @@ pub(super) async fn create_bucket(
 ) -> S3Result<CreateBucketOutput> {
     call.require_plain_write()?;
     gateway.access(call, &input.bucket).await?.ask(Action::CreateBucket, "", Vec::new()).await?;
+    let tags = bucket_tags::of_new_bucket(call)?;
     let (path, _alone) =
         (layout::bucket(&input.bucket), gateway.locks.of(&input.bucket, "").write().await);
     if gateway.store.describe(&path).await?.is_some() {
@@ -33,8 +35,12 @@ pub(super) async fn create_bucket(
         policy: None,
         name_generation: None,
         amazon_etags: true,
+        public_access_block: None,
     };
     gateway.catalog.write(&path, &bucket, None).await?;
+    if !tags.is_empty() {
+        bucket_tags::write(gateway, &input.bucket, &bucket, tags).await?;
+    }
     Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
 }
 
@@ -56,6 +62,7 @@ pub(super) async fn delete_bucket(
         store.remove(&path, None).await?;
     }
     store.remove(&layout::bucket(&input.bucket), None).await?;
+    let _harmless_if_left = store.remove(&layout::tags(&input.bucket), None).await;
     Ok(DeleteBucketOutput {})
 }
 
@@ -178,8 +185,9 @@ pub(super) async fn put_bucket_policy(
     call: &Call,
     input: PutBucketPolicyInput,
 ) -> S3Result<PutBucketPolicyOutput> {
-    let Allowed { bucket, name_generation, .. } =
-        gateway.allow(call, Action::PutBucketPolicy, &input.bucket, "").await?;
+    let mut access = gateway.access(call, &input.bucket).await?;
+    access.needs_new_node = compares_tls_version(&input.policy);
+    let Allowed { bucket, name_generation, .. } = access.allow(Action::PutBucketPolicy, "").await?;
     let document = Document::parse(Kind::Bucket, input.policy.as_bytes());
     let document = document.map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
     let before =
@@ -202,9 +210,11 @@ pub(super) async fn put_bucket_policy(
         ));
     }
     gateway
-        .change_bucket(&input.bucket, |bucket| {
+        .try_change_bucket(&input.bucket, |bucket| {
+            public_access::require_unblocked(bucket, &document)?;
             bucket.policy = Some(input.policy);
             bucket.name_generation = name_generation.try_into().ok();
+            Ok(())
         })
         .await?;
     Ok(PutBucketPolicyOutput {})
@@ -239,10 +249,22 @@ impl Gateway {
         name: &str,
         change: impl FnOnce(&mut Bucket),
     ) -> S3Result<()> {
+        let change = |bucket: &mut Bucket| {
+            change(bucket);
+            Ok(())
+        };
+        self.try_change_bucket(name, change).await
+    }
+
+    async fn try_change_bucket(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut Bucket) -> S3Result<()>,
+    ) -> S3Result<()> {
         let (path, _alone) = (layout::bucket(name), self.locks.of(name, "").write().await);
         let Found { mut record, version } =
             self.catalog.read(&path).await?.ok_or_else(no_such_bucket)?;
-        change(&mut record);
+        change(&mut record)?;
         self.catalog.write(&path, &record, Some(&version)).await
     }
 }

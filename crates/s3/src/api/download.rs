@@ -6,13 +6,13 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use s3s::{
-    S3Error, S3Result,
+    S3Result,
     dto::{self, *},
     s3_error,
 };
 use strongroom_policy::Action;
 
-use super::{conditions, new_object::STANDARD, require_no_version};
+use super::{conditions, new_object::STANDARD, require_no_version, restore};
 use crate::{
     call::{Call, bytewise},
     content::{self, DataKeys, Plaintext},
@@ -20,6 +20,7 @@ use crate::{
     gateway::Gateway,
     objects::Lease,
     records::{Body, Object},
+    store::Class,
 };
 
 /// An object that the caller may read.
@@ -69,6 +70,7 @@ impl Readable {
 
     pub(super) async fn content(self, gateway: &Gateway, range: Range<u64>) -> S3Result<Plaintext> {
         let Self { object, keys, lease } = self;
+        gateway.require_readable(&object, &range).await?;
         let content = content::read(&gateway.store, keys, &object.bodies, range).await?;
         Ok(content
             .inspect(move |_| {
@@ -84,7 +86,7 @@ pub(super) async fn get_object(
     input: GetObjectInput,
 ) -> S3Result<GetObjectOutput> {
     let readable = Readable::open(gateway, call, &input.bucket, &input.key, CUSTOMER).await?;
-    let range = describe(call, &readable.object, input.part_number)?;
+    let range = describe(gateway, call, &readable.object, input.part_number)?;
     let frames = readable.content(gateway, range).await?.map_ok(Frame::data);
     let body = s3s::Body::http_body_unsync(StreamBody::new(frames));
     Ok(GetObjectOutput { body: Some(body.into()), ..Default::default() })
@@ -104,8 +106,9 @@ pub(super) async fn head_object(
         object.encryption.customer_key(call, CUSTOMER)?;
         object
     };
-    describe(call, &object, input.part_number)?;
-    Ok(HeadObjectOutput::default())
+    describe(gateway, call, &object, input.part_number)?;
+    let restore = restore::header(gateway.state(&object).await?)?;
+    Ok(HeadObjectOutput { restore, ..Default::default() })
 }
 
 fn wants_checksum(call: &Call) -> bool {
@@ -113,17 +116,16 @@ fn wants_checksum(call: &Call) -> bool {
 }
 
 /// Sets the headers of the answer. Returns the bytes that were asked for.
-fn describe(call: &Call, object: &Object, part: Option<i32>) -> S3Result<Range<u64>> {
+fn describe(
+    gateway: &Gateway,
+    call: &Call,
+    object: &Object,
+    part: Option<i32>,
+) -> S3Result<Range<u64>> {
     if call.header(MODE).is_some() {
         return Err(s3_error!(InvalidArgument, "Only uploads can have the header {MODE}."));
     }
-    let mut modified = Vec::new();
-    object
-        .modified
-        .shown()
-        .format(TimestampFormat::HttpDate, &mut modified)
-        .map_err(S3Error::internal_error)?;
-    call.answer("last-modified", &bytewise(&modified));
+    call.answer("last-modified", &object.modified.http_date()?);
     call.answer("etag", &format!("\"{}\"", object.etag));
     call.answer("content-type", "binary/octet-stream");
     object.headers.iter().for_each(|(name, value)| call.answer(name, value));
@@ -136,6 +138,9 @@ fn describe(call: &Call, object: &Object, part: Option<i32>) -> S3Result<Range<u
         return Err(s3_error!(NotModified));
     }
     object.encryption.announce(call);
+    if !gateway.store.class(object.class).is_standard() {
+        call.answer(Class::HEADER, object.class.name());
+    }
     if !object.tags.is_empty() {
         call.answer("x-amz-tagging-count", &object.tags.len().to_string());
     }

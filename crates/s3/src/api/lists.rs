@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64URL_NOPAD;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use s3s::{S3Result, dto::*, s3_error};
 use strongroom_base::limits::gateway::PAGE_BUCKETS_MAX;
 use strongroom_policy::Action;
 
-use super::{owner, page_size};
+use super::{owner, page_size, restore};
 use crate::{
     call::Call,
+    catalog::READS_AT_ONCE,
     entry::encoded,
     errors,
     gateway::Gateway,
@@ -18,8 +19,6 @@ use crate::{
     listing::{self, Entry, Query},
     records::{self, Time, Upload},
 };
-
-const STANDARD: &str = "STANDARD";
 
 fn query<'a>(call: &'a Call, after: Option<&'a str>, most: Option<i32>) -> S3Result<Query<'a>> {
     let [prefix, delimiter] =
@@ -44,17 +43,26 @@ fn prefixes(call: &Call, prefixes: &[String]) -> Vec<CommonPrefix> {
     prefixes.iter().map(|prefix| CommonPrefix { prefix: Some(shown(call, prefix)) }).collect()
 }
 
-fn objects(call: &Call, entries: Vec<Entry>, account: Option<&str>) -> Vec<Object> {
-    let object = |entry: Entry| Object {
-        key: Some(shown(call, &entry.name)),
-        size: Some(entry.bytes.cast_signed()),
-        e_tag: Some(ETag::Strong(entry.etag)),
-        last_modified: Some(entry.modified.shown()),
-        storage_class: Some(ObjectStorageClass::from_static(STANDARD)),
-        owner: account.map(owner),
-        ..Default::default()
+async fn objects(
+    gateway: &Gateway,
+    call: &Call,
+    bucket: &str,
+    entries: Vec<Entry>,
+    account: Option<&str>,
+) -> S3Result<Vec<Object>> {
+    let object = |entry: Entry| async move {
+        Ok(Object {
+            restore_status: restore::listed(gateway, call, bucket, &entry).await?,
+            key: Some(shown(call, &entry.name)),
+            size: Some(entry.bytes.cast_signed()),
+            e_tag: Some(ETag::Strong(entry.etag)),
+            last_modified: Some(entry.modified.shown()),
+            storage_class: Some(ObjectStorageClass::from_static(entry.class.name())),
+            owner: account.map(owner),
+            ..Default::default()
+        })
     };
-    entries.into_iter().map(object).collect()
+    stream::iter(entries).map(object).buffered(READS_AT_ONCE).try_collect().await
 }
 
 pub(super) async fn list_buckets(
@@ -107,6 +115,7 @@ pub(super) async fn list_objects(
     let account = gateway.allow(call, Action::ListBucket, &input.bucket, "").await?.account;
     let query = query(call, input.marker.as_deref(), input.max_keys)?;
     let page = listing::page(gateway, &input.bucket, &query).await?;
+    let contents = objects(gateway, call, &input.bucket, page.entries, Some(&account)).await?;
     Ok(ListObjectsOutput {
         name: Some(input.bucket),
         prefix: Some(shown(call, query.prefix)),
@@ -115,7 +124,7 @@ pub(super) async fn list_objects(
         max_keys: query.most.try_into().ok(),
         is_truncated: Some(page.next.is_some()),
         next_marker: page.next.map(|next| shown(call, &next)),
-        contents: Some(objects(call, page.entries, Some(&account))),
+        contents: Some(contents),
         common_prefixes: Some(prefixes(call, &page.prefixes)),
         encoding_type: input.encoding_type,
         request_charged: None,
@@ -142,6 +151,8 @@ pub(super) async fn list_objects_v2(
     };
     let query = query(call, after.as_deref(), input.max_keys)?;
     let page = listing::page(gateway, &input.bucket, &query).await?;
+    let account = (input.fetch_owner == Some(true)).then_some(&*account);
+    let contents = objects(gateway, call, &input.bucket, page.entries, account).await?;
     Ok(ListObjectsV2Output {
         name: Some(input.bucket),
         prefix: Some(shown(call, query.prefix)),
@@ -149,14 +160,10 @@ pub(super) async fn list_objects_v2(
         start_after: input.start_after.map(|after| shown(call, &after)),
         continuation_token: input.continuation_token,
         max_keys: query.most.try_into().ok(),
-        key_count: (page.entries.len() + page.prefixes.len()).try_into().ok(),
+        key_count: (contents.len() + page.prefixes.len()).try_into().ok(),
         is_truncated: Some(page.next.is_some()),
         next_continuation_token: page.next.map(|next| BASE64URL_NOPAD.encode(next.as_bytes())),
-        contents: Some(objects(
-            call,
-            page.entries,
-            (input.fetch_owner == Some(true)).then_some(&account),
-        )),
+        contents: Some(contents),
         common_prefixes: Some(prefixes(call, &page.prefixes)),
         encoding_type: input.encoding_type,
         request_charged: None,
@@ -171,13 +178,15 @@ pub(super) async fn list_object_versions(
     let account = gateway.allow(call, Action::ListBucketVersions, &input.bucket, "").await?.account;
     let query = query(call, input.key_marker.as_deref(), input.max_keys)?;
     let page = listing::page(gateway, &input.bucket, &query).await?;
+    let contents = objects(gateway, call, &input.bucket, page.entries, Some(&account)).await?;
     let version = |object: Object| ObjectVersion {
         key: object.key,
         size: object.size,
         e_tag: object.e_tag,
         last_modified: object.last_modified,
         owner: object.owner,
-        storage_class: Some(ObjectVersionStorageClass::from_static(STANDARD)),
+        storage_class: object.storage_class.map(|class| class.as_str().to_owned().into()),
+        restore_status: object.restore_status,
         is_latest: Some(true),
         version_id: Some("null".to_owned()),
         ..Default::default()
@@ -191,9 +200,7 @@ pub(super) async fn list_object_versions(
         is_truncated: Some(page.next.is_some()),
         next_version_id_marker: page.next.as_ref().map(|_| "null".to_owned()),
         next_key_marker: page.next.map(|next| shown(call, &next)),
-        versions: Some(
-            objects(call, page.entries, Some(&account)).into_iter().map(version).collect(),
-        ),
+        versions: Some(contents.into_iter().map(version).collect()),
         common_prefixes: Some(prefixes(call, &page.prefixes)),
         encoding_type: input.encoding_type,
         ..Default::default()
@@ -216,13 +223,15 @@ pub(super) async fn list_multipart_uploads(
     while let Some((path, upload)) = all.try_next().await? {
         // A damaged one is listed, so that it can be aborted.
         let damaged = || Some((layout::named(&path)?.1?, layout::id(&path)?, Time(0)));
+        let class =
+            upload.as_ref().map(|it| gateway.store.class(it.object.class)).unwrap_or_default();
         let intact = upload.map(|Upload { object, .. }| (object.name, object.id, object.modified));
         let Some((name, id, began)) = intact.or_else(damaged) else { continue };
         let (name, id) = query.group(&name).map_or((&*name, Some(id.to_string())), |it| (it, None));
         let is_later =
             name > query.after || (name == query.after && after_id.is_some() && id > after_id);
         if is_later && name.starts_with(query.prefix) {
-            page.insert((name.to_owned(), id), began);
+            page.insert((name.to_owned(), id), (began, class));
         }
         if page.len() > query.most {
             is_truncated = page.pop_last().is_some();
@@ -231,17 +240,16 @@ pub(super) async fn list_multipart_uploads(
     let (next_key, next_id) = page.keys().next_back().filter(|_| is_truncated).cloned().unzip();
     let groups: Vec<_> =
         page.keys().filter(|(_, id)| id.is_none()).map(|(name, _)| name.clone()).collect();
-    let uploads =
-        page.into_iter().filter(|((_, id), _)| id.is_some()).map(|((name, upload_id), time)| {
-            MultipartUpload {
-                key: Some(shown(call, &name)),
-                upload_id,
-                initiated: Some(time.shown()),
-                owner: Some(owner(&account)),
-                storage_class: Some(StorageClass::from_static(STANDARD)),
-                ..Default::default()
-            }
-        });
+    let uploads = page.into_iter().filter(|((_, id), _)| id.is_some()).map(
+        |((name, upload_id), (time, class))| MultipartUpload {
+            key: Some(shown(call, &name)),
+            upload_id,
+            initiated: Some(time.shown()),
+            owner: Some(owner(&account)),
+            storage_class: Some(StorageClass::from_static(class.name())),
+            ..Default::default()
+        },
+    );
     Ok(ListMultipartUploadsOutput {
         bucket: Some(input.bucket),
         prefix: Some(shown(call, query.prefix)),

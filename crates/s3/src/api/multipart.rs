@@ -100,7 +100,7 @@ impl<'a> Named<'a> {
             ));
         }
         incoming.part = Some(number);
-        let received = incoming.store(self.gateway, &upload.object.encryption, &keys).await?;
+        let received = incoming.store(self.gateway, &upload.object, &keys).await?;
         let (etag, checksum, body) = (received.etag, received.checksum, received.body);
         let _stays_open = locks.of(self.bucket, self.name).read().await;
         if let Err(error) = self.open().await {
@@ -247,7 +247,9 @@ pub(super) async fn list_parts(
         parts: Some(parts.into_iter().map(shown).collect()),
         checksum_algorithm: upload.algorithm.map(|it| it.name().into()),
         owner: Some(owner(&account)),
-        storage_class: Some(StorageClass::from_static(StorageClass::STANDARD)),
+        storage_class: Some(StorageClass::from_static(
+            gateway.store.class(upload.object.class).name(),
+        )),
         ..Default::default()
     })
 }

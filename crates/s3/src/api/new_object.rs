@@ -1,7 +1,9 @@
 //! What a request says about a new object, apart from its content.
 
+use std::sync::atomic::Ordering::Relaxed;
+
 use s3s::{S3Result, s3_error};
-use strongroom_base::limits::gateway::HEADERS_BYTES_MAX;
+use strongroom_base::limits::gateway::{HEADERS_BYTES_MAX, OBJECT_TAGS_MAX};
 
 use super::tags;
 use crate::{
@@ -10,6 +12,7 @@ use crate::{
     content::DataKeys,
     gateway::Gateway,
     records::{Id, Object, Pairs, Time},
+    store::Class,
 };
 
 /// Headers that are stored with an object, and that a download can override.
@@ -33,7 +36,7 @@ pub(super) async fn new_object(
     call.require_plain_write()?;
     let headers = headers(call)?;
     let sent = form_urlencoded::parse(call.header("x-amz-tagging").unwrap_or_default().as_bytes());
-    let tags = tags::checked(sent.into_owned())?;
+    let tags = tags::checked(sent.into_owned(), OBJECT_TAGS_MAX)?;
     let (encryption, keys) = access.encrypt(&name).await?;
     gateway.catalog.prepare().await?;
     encryption.announce(call);
@@ -48,8 +51,21 @@ pub(super) async fn new_object(
         encryption,
         bodies: Vec::new(),
         multipart: None,
+        class: class(gateway, call)?,
     };
     Ok((object, keys))
+}
+
+fn class(gateway: &Gateway, call: &Call) -> S3Result<Class> {
+    match call.header(Class::HEADER) {
+        None | Some("" | "STANDARD") => Ok(Class::Standard),
+        Some(name) if gateway.config.store.storage_classes => Class::parse(name),
+        // To report the class without storing it would make the AWS CLI skip the object.
+        Some(_) => {
+            call.progress.is_class_ignored.store(true, Relaxed);
+            Ok(Class::Standard)
+        }
+    }
 }
 
 fn headers(call: &Call) -> S3Result<Pairs> {

@@ -15,8 +15,9 @@ use crate::{
     checksum::{self, Algorithm, Checksum, Hasher},
     content::{self, DataKeys, Plaintext},
     gateway::Gateway,
+    layout,
     objects::discard,
-    records::{Body, Encryption},
+    records::{Body, Object},
 };
 
 /// Content that is to be stored.
@@ -80,7 +81,7 @@ impl<'a> Incoming<'a> {
     pub(super) async fn store(
         self,
         gateway: &Gateway,
-        encryption: &Encryption,
+        Object { encryption, class, .. }: &Object,
         keys: &DataKeys,
     ) -> S3Result<Received> {
         let hides_digests = encryption.mode.hides_digests();
@@ -91,7 +92,7 @@ impl<'a> Incoming<'a> {
             md5.iter_mut().for_each(|md5| md5.update(piece));
             hasher.iter_mut().chain(&mut crc).for_each(|hasher| hasher.update(piece));
         });
-        let body = content::write(&gateway.store, keys, content).await?;
+        let body = content::write(&gateway.store, keys, *class, content).await?;
         let (md5, checksum) = (md5.map(Md5::finalize), hasher.map(Hasher::finish));
         let verified = match self.sender.zip(checksum.as_ref()) {
             _ if self.md5.is_some() && self.md5 != md5 => {
@@ -100,7 +101,8 @@ impl<'a> Incoming<'a> {
             Some((call, checksum)) => verify(call, checksum),
             None => Ok(()),
         };
-        if let Err(error) = verified {
+        let has_class = gateway.store.require_class(&layout::body(body.id), *class).await;
+        if let Err(error) = verified.and(has_class) {
             discard(&gateway.store, &[body]).await;
             return Err(error);
         }

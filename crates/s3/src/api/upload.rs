@@ -79,7 +79,7 @@ async fn write(
     incoming: Incoming<'_>,
 ) -> S3Result<Object> {
     let mode = object.encryption.mode;
-    let received = incoming.store(gateway, &object.encryption, &keys).await?;
+    let received = incoming.store(gateway, &object, &keys).await?;
     // With `-`, clients don't take it for an MD5.
     let has_suffix = mode.hides_digests() && !access.has_amazon_etags();
     object.etag = if has_suffix { received.etag + "-1" } else { received.etag };

@@ -31,6 +31,19 @@ pub(crate) async fn read(
     bodies: &[Body],
     range: Range<u64>,
 ) -> S3Result<Plaintext> {
+    let wanted = sections(bodies, &range);
+    let store = Arc::clone(store);
+    let open = move |(body, range): (Body, Range<u64>)| {
+        Arc::new(Section { layers: Layers::new(&keys, body.id), body, range })
+            .open(Arc::clone(&store))
+    };
+    let mut batches = stream::iter(wanted).then(open).try_flatten().boxed();
+    let batches = stream::iter(batches.try_next().await?.map(Ok)).chain(batches);
+    Ok(batches.map_ok(|texts| stream::iter(texts).map(Ok)).try_flatten().boxed())
+}
+
+/// The bodies that a range of their object touches, each with its own part of the range.
+pub(crate) fn sections(bodies: &[Body], range: &Range<u64>) -> Vec<(Body, Range<u64>)> {
     let (mut wanted, mut start) = (Vec::new(), 0);
     for body in bodies {
         let within = |at: u64| at.saturating_sub(start).min(body.bytes);
@@ -40,14 +53,7 @@ pub(crate) async fn read(
         }
         start += body.bytes;
     }
-    let store = Arc::clone(store);
-    let open = move |(body, range): (Body, Range<u64>)| {
-        Arc::new(Section { layers: Layers::new(&keys, body.id), body, range })
-            .open(Arc::clone(&store))
-    };
-    let mut batches = stream::iter(wanted).then(open).try_flatten().boxed();
-    let batches = stream::iter(batches.try_next().await?.map(Ok)).chain(batches);
-    Ok(batches.map_ok(|texts| stream::iter(texts).map(Ok)).try_flatten().boxed())
+    wanted
 }
 
 /// A range of one body's plaintext; not empty.

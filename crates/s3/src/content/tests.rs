@@ -19,7 +19,7 @@ fn text(len: usize) -> Vec<u8> {
 
 async fn put(store: &Store, keys: &DataKeys, text: &[u8]) -> Body {
     let pieces = text.chunks(50_000).map(|piece| Ok(Bytes::copy_from_slice(piece)));
-    write(store, keys, stream::iter(pieces)).await.unwrap()
+    write(store, keys, <_>::default(), stream::iter(pieces)).await.unwrap()
 }
 
 async fn get(

@@ -13,7 +13,7 @@ use super::{CHUNK_BYTES, DataKeys, Layers};
 use crate::{
     errors, layout,
     records::{Body, Id},
-    store::Store,
+    store::{Class, Store},
 };
 
 pub(crate) fn too_large() -> S3Error {
@@ -24,10 +24,11 @@ pub(crate) fn too_large() -> S3Error {
 pub(crate) async fn write(
     store: &Store,
     keys: &DataKeys,
+    class: Class,
     plaintext: impl Stream<Item = S3Result<Bytes>> + Unpin,
 ) -> S3Result<Body> {
     let id = Id::random();
-    let mut writer = store.write_body(&layout::body(id));
+    let mut writer = store.write_body(&layout::body(id), class);
     let (layers, limit) = (Layers::new(keys, id), Duration::from_millis(BODY_WRITE_MS_MAX));
     let too_slow = |_| {
         Err(s3_error!(

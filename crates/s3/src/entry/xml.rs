@@ -18,10 +18,9 @@ pub(super) fn is_sent(method: &Method, path: &str, query: &Pairs) -> bool {
     let has = |name| query.contains_key(name);
     let is_to_bucket = s3s::path::check_bucket_name(path.trim_matches('/'));
     match *method {
-        Method::POST => has("delete") || has("uploadId"),
+        Method::POST => has("delete") || has("restore") || has("uploadId"),
         Method::PUT => {
-            (has("tagging") || has("acl") || (is_to_bucket && has("encryption")))
-                && !has("uploadId")
+            (has("tagging") || has("acl") || (is_to_bucket && !has("policy"))) && !has("uploadId")
         }
         _ => false,
     }

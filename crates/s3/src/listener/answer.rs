@@ -56,6 +56,9 @@ impl Listener {
                 break keep_alive(work, pieces).await;
             }
         };
+        if known.get().is_some_and(|call| call.progress.is_class_ignored.load(Relaxed)) {
+            self.metrics.class_ignored();
+        }
         let operation = known.get().and_then(|call| call.progress.operation.get());
         let operation = operation.copied().unwrap_or("other");
         self.metrics.answered(operation, status, began.elapsed());

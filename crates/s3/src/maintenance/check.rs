@@ -15,7 +15,7 @@ use crate::{
     content, errors,
     gateway::Gateway,
     layout,
-    records::{Body, Bucket, Encryption, Object, Part, Upload},
+    records::{Body, Bucket, BucketTags, Encryption, Object, Part, Upload},
 };
 
 /// Further problems are only counted.
@@ -54,7 +54,12 @@ pub struct Finding {
 
 impl Finding {
     fn new(path: &str, name: Option<String>, message: impl Into<String>) -> Self {
-        let of_bucket = || (path.trim_start_matches(layout::BUCKETS), None);
+        let of_bucket = || {
+            (
+                path.strip_prefix(layout::TAGS).unwrap_or(path).trim_start_matches(layout::BUCKETS),
+                None,
+            )
+        };
         let (bucket, in_path) = layout::named(path).unwrap_or_else(of_bucket);
         let (bucket, path) = (bucket.to_owned(), path.to_owned());
         Self { bucket, name: name.or(in_path), path, message: message.into() }
@@ -93,6 +98,17 @@ async fn check(gateway: &Gateway) -> S3Result<Checked> {
         }
         suffixed.insert(path, (bucket.is_some_and(|it| !it.amazon_etags), 0));
     }
+    let mut tags = pin!(gateway.catalog.all::<BucketTags>(layout::TAGS.to_owned()));
+    while let Some((path, found)) = tags.try_next().await? {
+        if found.is_none() {
+            checked.add(Finding::new(
+                &path,
+                None,
+                "its tags are damaged: set them again, or delete that file",
+            ));
+        }
+    }
+
     let objects = gateway.catalog.all::<Object>(layout::OBJECTS.to_owned());
     let mut objects =
         pin!(objects.map_ok(|found| object(gateway, found)).try_buffered(READS_AT_ONCE));

@@ -47,7 +47,7 @@ pub(super) fn open(path: &Path) -> anyhow::Result<Store> {
     let files = Arc::new(LocalFileSystem::new_with_prefix(path)?.with_fsync(true));
     let directory = Directory { path: path.to_owned(), turns: [const { Mutex::const_new(()) }; _] };
     let kind = Kind::Local(Box::new(directory));
-    Ok(Store { files, root: String::new(), kind, is_unconditional: false })
+    Ok(Store { files, root: String::new(), kind, is_unconditional: false, archive: None })
 }
 
 /// Writes a record. It owns the lock, which must last as long as the write, even if nobody waits for it.

@@ -7,13 +7,13 @@ use object_store::{
     Certificate, ClientConfigKey, ClientOptions, ObjectStore, RetryConfig,
     aws::{AmazonS3Builder, AmazonS3ConfigKey as S3},
     azure::{AzureConfigKey as Azure, MicrosoftAzureBuilder},
-    client::{HttpClient, HttpConnector},
+    client::{HttpClient, HttpConnector, ReqwestConnector},
     gcp::{GoogleCloudStorageBuilder, GoogleConfigKey as Google},
     list::PaginatedListStore,
 };
 use strongroom_files::{pem, read};
 
-use super::{Kind, Store};
+use super::{Archive, Kind, Store};
 use crate::{config::StoreConfig, gateway::FILE_BYTES_MAX};
 
 const FORM: &str =
@@ -61,12 +61,14 @@ pub(super) fn open(config: &StoreConfig) -> anyhow::Result<Store> {
         !bucket.is_empty() && rest.split('/').all(fits) && prefix.len() <= PREFIX_BYTES_MAX,
         "{FORM}, with at most {PREFIX_BYTES_MAX} letters, digits and -_./ in the prefix"
     );
-    let root =
+    let root: String =
         prefix.split('/').filter(|part| !part.is_empty()).flat_map(|part| [part, "/"]).collect();
     Ok(match scheme {
         "s3" => {
             let builder = builder!(AmazonS3Builder, config, [S3::AccessKeyId]);
-            store(builder.with_bucket_name(bucket).with_disable_bulk_delete(true).build()?, root)
+            let s3 = builder.with_bucket_name(bucket).with_disable_bulk_delete(true).build()?;
+            let archive = Archive { s3: s3.clone(), http: s3_client(config)?, root: root.clone() };
+            Store { archive: Some(archive), ..store(s3, root) }
         }
         "gs" => {
             let credentials =
@@ -93,7 +95,27 @@ pub(super) fn open(config: &StoreConfig) -> anyhow::Result<Store> {
 
 fn store(remote: impl ObjectStore + PaginatedListStore, root: String) -> Store {
     let remote = Arc::new(remote);
-    Store { files: remote.clone(), root, kind: Kind::Remote(remote), is_unconditional: false }
+    Store {
+        files: remote.clone(),
+        root,
+        kind: Kind::Remote(remote),
+        is_unconditional: false,
+        archive: None,
+    }
+}
+
+/// A client with the same settings as the library's own, for the requests that the library lacks.
+fn s3_client(config: &StoreConfig) -> anyhow::Result<HttpClient> {
+    let mut options = client_options(config)?;
+    for (name, value) in &config.options {
+        if let S3::Client(key) = name.parse()? {
+            options = options.with_config(key, value.trim());
+        }
+    }
+    Ok(match Trusting::new(config)? {
+        Some(connector) => connector.connect(&options)?,
+        None => ReqwestConnector::default().connect(&options)?,
+    })
 }
 
 fn client_options(config: &StoreConfig) -> anyhow::Result<ClientOptions> {

@@ -1,6 +1,8 @@
 //! The S3 gateway.
 
+mod bucket_settings;
 mod care;
+mod earlier_release;
 mod habits;
 mod kills;
 mod outages;
@@ -36,6 +38,10 @@ struct Site {
 impl Site {
     async fn new(name: &str, nodes: u64, settings: &str) -> Self {
         let cluster = Cluster::builder(name).nodes(nodes).fixed_ports().serving().await.unwrap();
+        Self::of(cluster, settings).await
+    }
+
+    async fn of(cluster: Cluster, settings: &str) -> Self {
         let (tenant, token) =
             (cluster.tenant().await.unwrap(), Gateway::create_token(&cluster).await.unwrap());
         let gateway = Gateway::start(&cluster, 1, &token, settings).await.unwrap();

@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, env, fs, process::Command};
 
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
-use strongroom_testkit::{AwsClient, Cluster, skip_without};
+use strongroom_testkit::{AwsClient, Cluster, Gateway, create_access_key, skip_without};
 use tempfile::TempDir;
 
 use crate::{
@@ -171,5 +171,38 @@ async fn a_module_with_iam_is_applied_changed_destroyed_and_applied_again() {
     applies(2).await;
     project.tofu("destroy -auto-approve", 0);
     applies(1).await;
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_and_its_bucket_are_applied_changed_and_destroyed() {
+    if skip_without("tofu") {
+        return;
+    }
+    let cluster = Cluster::builder("opentofu-s3").nodes(1).serving().await.unwrap();
+    let token = Gateway::create_token(&cluster).await.unwrap();
+    let gateway = Gateway::start(&cluster, 1, &token, "").await.unwrap();
+    let key =
+        create_access_key(&cluster.administrator(cluster.node(1)), "owner", Gateway::ALL_RIGHTS)
+            .await;
+    let s3 = gateway.client(key.unwrap()).unwrap();
+    let client = s3.at(cluster.node(1).client_address().unwrap());
+    let project = Project::new(&cluster, &client);
+    project.write("terraform.tfvars.json", &json!({ "gateway": s3.endpoint }).to_string());
+    for team in ["billing", "sales"] {
+        project
+            .write("bucket.tf", &block(PAGE, "hcl\nvariable \"gateway\"").replace("billing", team));
+        project.tofu("fmt -check -diff", 0);
+        project.converge();
+        assert_eq!(s3.s3_texts("GET", "/invoices?tagging=", &[], "Value").await.unwrap(), [team]);
+    }
+    let stored = s3.s3("PUT", "/invoices/a", &[], "a").await.unwrap();
+    let key_id = stored.headers()["x-amz-server-side-encryption-aws-kms-key-id"].to_str().unwrap();
+    let key = client.kms("DescribeKey", &json!({ "KeyId": key_id })).await.unwrap().body;
+    assert_eq!(key["KeyMetadata"]["Description"], "Invoices");
+    s3.s3("DELETE", "/invoices/a", &[], "").await.unwrap();
+    project.tofu("destroy -auto-approve", 0);
+    assert!(s3.s3_texts("GET", "/", &[], "Name").await.unwrap().is_empty());
+    drop(gateway);
     cluster.finish().await.unwrap();
 }

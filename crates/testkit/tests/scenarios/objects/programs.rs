@@ -40,3 +40,20 @@ async fn clients_of_s3_work_with_each_kind_of_encryption_and_leave_only_cipherte
     assert!(findings.is_empty() && scanned > 200, "{scanned} files: {findings:?}");
     site.finish().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_object_goes_cold_is_maintained_and_is_restored() {
+    let Some(programs) = Programs::install_from("moto") else { return };
+    let site = Site::new("s3-cold", 1, "").await;
+    // The program starts it again, with other stores.
+    site.gateway.kill();
+    let at_node = site.client.at(site.cluster.node(1).client_address().unwrap());
+    let config = site.gateway.config();
+    programs.run_all(
+        &["cold.py"],
+        &site.cluster,
+        &at_node,
+        ("TEST_GATEWAY_CONFIG", config.to_str().unwrap()),
+    );
+    site.finish().await;
+}

@@ -19,7 +19,7 @@ const OF_KEY: &str = "aws:ResourceTag/team=shop kms:CustomerMasterKeySpec=SYMMET
     kms:KeyUsage=ENCRYPT_DECRYPT kms:MultiRegion=true kms:MultiRegionKeyType=PRIMARY";
 const OF_ROLE: &str = "aws:ResourceTag/team=shop iam:ResourceTag/team=shop";
 const OF_OBJECT: &str = "aws:Referer=page aws:UserAgent=test s3:authType=REST-HEADER \
-    s3:signatureversion=AWS4-HMAC-SHA256";
+    s3:signatureversion=AWS4-HMAC-SHA256 s3:TlsVersion=1.3";
 /// Reasons that say nothing about rights.
 const UNDECIDED: [&str; 6] =
     ["", "DENIAL_LIMIT", "INTERNAL", "NO_ANSWER", "OVERLOADED", "UNAUTHENTICATED"];

@@ -1,0 +1,124 @@
+//! Which statements of a bucket policy are public, for the public access block.
+//!
+//! An `Allow` is public unless it provably limits the callers to fixed names or networks.
+//! Source: the section on the meaning of "public" in the Amazon S3 User Guide.
+
+use ipnet::IpNet;
+
+use crate::{
+    ActionSet, Document, Effect, Key,
+    condition::{Condition, Expected},
+    document::Statement,
+    glob,
+    operator::Quantifier,
+    principal::Principal,
+};
+
+/// Condition keys whose fixed values limit who calls.
+const OF_CALLERS: [Key; 13] = [
+    Key::PrincipalAccount,
+    Key::PrincipalArn,
+    Key::PrincipalOrgId,
+    Key::PrincipalOrgPaths,
+    Key::PrincipalServiceName,
+    Key::SourceAccount,
+    Key::SourceArn,
+    Key::SourceIp,
+    Key::SourceOrgId,
+    Key::SourceOrgPaths,
+    Key::SourceVpc,
+    Key::SourceVpce,
+    Key::UserId,
+];
+
+impl Document {
+    /// The index of its first public statement.
+    pub fn public_statement(&self) -> Option<usize> {
+        self.statements.iter().position(Statement::is_public)
+    }
+
+    /// Makes its public statements allow nothing. All statements keep their numbers.
+    pub fn void_public_statements(&mut self) {
+        for statement in self.statements.iter_mut().filter(|it| it.is_public()) {
+            statement.actions = ActionSet::default();
+        }
+    }
+}
+
+impl Statement {
+    fn is_public(&self) -> bool {
+        let is_open = |it: &Principal| matches!(it, Principal::Everyone | Principal::Provider(_));
+        self.effect == Effect::Allow
+            && self.who.as_ref().is_some_and(|who| who.except || who.list.iter().any(is_open))
+            && !self.conditions.iter().any(Condition::limits_callers)
+    }
+}
+
+impl Condition {
+    fn limits_callers(&self) -> bool {
+        let holds_without_value = self.operator.negated
+            || self.operator.if_exists
+            || self.operator.quantifier == Some(Quantifier::All);
+        if holds_without_value || !OF_CALLERS.contains(&self.key) {
+            return false;
+        }
+        match &self.expected {
+            Expected::Text(_, texts) | Expected::Arn(texts) => texts.iter().all(|text| {
+                !text.any_value().iter().any(|byte| [glob::MANY, glob::ONE].contains(byte))
+            }),
+            Expected::Address(networks) => networks.iter().all(|network| match network {
+                IpNet::V4(network) => network.prefix_len() >= 8,
+                IpNet::V6(network) => network.prefix_len() >= 32,
+            }),
+            _ => false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use crate::{Document, Kind};
+
+    const USER: &str = "arn:aws:iam::111122223333:user/shop";
+
+    fn is_public(changes: &Value) -> bool {
+        let mut statement =
+            json!({ "Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "*" });
+        statement.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+        let text = json!({ "Version": "2012-10-17", "Statement": statement }).to_string();
+        Document::parse(Kind::Bucket, text.as_bytes()).unwrap().public_statement().is_some()
+    }
+
+    #[test]
+    fn an_allow_for_everybody_is_public() {
+        assert!(is_public(&json!({})));
+        assert!(is_public(&json!({ "Principal": { "AWS": [USER, "*"] } })));
+        assert!(!is_public(&json!({ "Principal": { "AWS": [USER, "111122223333"] } })));
+        assert!(!is_public(&json!({ "Effect": "Deny" })));
+    }
+
+    #[test]
+    fn only_fixed_callers_and_small_networks_make_it_private() {
+        for (operator, key, values, expected) in [
+            ("ArnEquals", "aws:PrincipalArn", &[USER][..], false),
+            ("ArnEquals", "aws:PrincipalArn", &[USER, "arn:aws:iam::*:user/shop"], true),
+            ("ArnNotEquals", "aws:PrincipalArn", &[USER], true),
+            ("StringEquals", "aws:PrincipalArn", &["${aws:PrincipalArn}"], true),
+            ("StringEquals", "aws:SourceVpc", &["vpc-1"], false),
+            ("StringLike", "aws:SourceVpc", &["vpc-?"], true),
+            ("StringEqualsIfExists", "aws:SourceVpc", &["vpc-1"], true),
+            ("ForAllValues:StringEquals", "aws:SourceVpc", &["vpc-1"], true),
+            ("Null", "aws:PrincipalArn", &["false"], true),
+            ("StringEquals", "aws:Referer", &["page"], true),
+            ("IpAddress", "aws:SourceIp", &["10.0.0.0/8", "2001:db8::/32"], false),
+            ("IpAddress", "aws:SourceIp", &["10.0.0.0/8", "0.0.0.0/1"], true),
+            ("IpAddress", "aws:SourceIp", &["::ffff:0:0/96"], true),
+            ("IpAddress", "aws:SourceIp", &["2001::/16"], true),
+        ] {
+            let condition = json!({ "Condition": { operator: { key: values } } });
+            assert_eq!(is_public(&condition), expected, "{condition}");
+        }
+    }
+}

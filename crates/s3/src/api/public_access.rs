@@ -1,0 +1,74 @@
+//! The public access block of a bucket. Its two switches for ACLs always hold: no ACL can be public.
+
+use http::StatusCode;
+use s3s::{S3Result, dto::*, s3_error};
+use strongroom_policy::{Action, Document};
+
+use crate::{
+    call::Call,
+    errors,
+    gateway::Gateway,
+    records::{self, PublicAccessBlock},
+};
+
+pub(super) async fn get_public_access_block(
+    gateway: &Gateway,
+    call: &Call,
+    input: GetPublicAccessBlockInput,
+) -> S3Result<GetPublicAccessBlockOutput> {
+    let allowed =
+        gateway.allow(call, Action::GetBucketPublicAccessBlock, &input.bucket, "").await?;
+    let block = allowed.bucket.record.public_access_block.ok_or_else(|| {
+        let code = "NoSuchPublicAccessBlockConfiguration";
+        errors::custom(StatusCode::NOT_FOUND, code, "The bucket has no public access block.")
+    })?;
+    let shown = PublicAccessBlockConfiguration {
+        block_public_acls: Some(block.block_public_acls),
+        ignore_public_acls: Some(block.ignore_public_acls),
+        block_public_policy: Some(block.block_public_policy),
+        restrict_public_buckets: Some(block.restrict_public_buckets),
+    };
+    Ok(GetPublicAccessBlockOutput { public_access_block_configuration: Some(shown) })
+}
+
+pub(super) async fn put_public_access_block(
+    gateway: &Gateway,
+    call: &Call,
+    input: PutPublicAccessBlockInput,
+) -> S3Result<PutPublicAccessBlockOutput> {
+    gateway.allow(call, Action::PutBucketPublicAccessBlock, &input.bucket, "").await?;
+    let sent = input.public_access_block_configuration;
+    if sent == PublicAccessBlockConfiguration::default() {
+        return Err(s3_error!(InvalidRequest, "Send at least one of the four settings."));
+    }
+    let block = PublicAccessBlock {
+        block_public_acls: sent.block_public_acls == Some(true),
+        ignore_public_acls: sent.ignore_public_acls == Some(true),
+        block_public_policy: sent.block_public_policy == Some(true),
+        restrict_public_buckets: sent.restrict_public_buckets == Some(true),
+    };
+    gateway.change_bucket(&input.bucket, |bucket| bucket.public_access_block = Some(block)).await?;
+    Ok(PutPublicAccessBlockOutput {})
+}
+
+pub(super) async fn delete_public_access_block(
+    gateway: &Gateway,
+    call: &Call,
+    input: DeletePublicAccessBlockInput,
+) -> S3Result<DeletePublicAccessBlockOutput> {
+    gateway.allow(call, Action::PutBucketPublicAccessBlock, &input.bucket, "").await?;
+    gateway.change_bucket(&input.bucket, |bucket| bucket.public_access_block = None).await?;
+    Ok(DeletePublicAccessBlockOutput {})
+}
+
+/// Refuses a policy that the bucket's block forbids.
+pub(super) fn require_unblocked(bucket: &records::Bucket, policy: &Document) -> S3Result<()> {
+    let blocks = bucket.public_access_block.is_some_and(|block| block.block_public_policy);
+    let Some(index) = policy.public_statement().filter(|_| blocks) else { return Ok(()) };
+    Err(s3_error!(
+        AccessDenied,
+        "Statement {} is public, and the bucket has BlockPublicPolicy. Name its users or roles, or \
+         limit it to fixed values of aws:PrincipalArn or aws:SourceIp.",
+        index + 1
+    ))
+}

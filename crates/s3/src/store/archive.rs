@@ -1,0 +1,156 @@
+//! What `object_store` lacks for cold files in S3: their state, and `RestoreObject`.
+
+use std::{io, time::Duration};
+
+use http::{HeaderMap, Method, Request, StatusCode, header::CONTENT_TYPE};
+use object_store::{
+    aws::AmazonS3,
+    client::{HttpClient, HttpResponse},
+    path::Path,
+    signer::{SignedUrlOptions, Signer as _},
+};
+use s3s::{S3Error, S3Result, s3_error};
+
+use super::Class;
+use crate::{errors, records::Time};
+
+/// A signed URL is used at once, but the store's clock can be ahead.
+const URL_LIFETIME: Duration = Duration::from_mins(15);
+/// Pauses before a failed request is repeated.
+const PAUSES_MS: [u64; 3] = [100, 400, 1600];
+
+pub(crate) struct Archive {
+    pub(super) s3: AmazonS3,
+    pub(super) http: HttpClient,
+    pub(super) root: String,
+}
+
+/// Whether a body can be read. The state of an object is the least of its bodies' states.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum State {
+    Cold,
+    Restoring,
+    RestoredUntil(Time),
+    /// Restored, and the store names no end.
+    Restored,
+    /// It needs no restore.
+    Warm,
+}
+
+/// What a restore asks for.
+#[derive(Clone, Copy)]
+pub(crate) struct Restore {
+    pub(crate) days: Option<i32>,
+    pub(crate) tier: &'static str,
+}
+
+impl State {
+    pub(crate) fn is_readable(self) -> bool {
+        self > Self::Restoring
+    }
+
+    fn of(headers: &HeaderMap) -> Self {
+        if !class_in(headers).is_cold() && !headers.contains_key("x-amz-archive-status") {
+            return Self::Warm;
+        }
+        let restore = headers.get("x-amz-restore").and_then(|it| it.to_str().ok());
+        let value = |name: &str| restore?.split_once(name)?.1.split('"').nth(1);
+        match value("ongoing-request=") {
+            Some("true") => Self::Restoring,
+            Some("false") => value("expiry-date=")
+                .and_then(Time::of_http_date)
+                .map_or(Self::Restored, Self::RestoredUntil),
+            _ => Self::Cold,
+        }
+    }
+}
+
+fn class_in(headers: &HeaderMap) -> Class {
+    headers
+        .get(Class::HEADER)
+        .and_then(|it| Class::parse(it.to_str().ok()?).ok())
+        .unwrap_or_default()
+}
+
+impl Archive {
+    pub(super) async fn class(&self, path: &str) -> S3Result<Class> {
+        Ok(class_in(self.head(path).await?.headers()))
+    }
+
+    pub(crate) async fn state(&self, path: &str) -> S3Result<State> {
+        Ok(match State::of(self.head(path).await?.headers()) {
+            // The store can remove such a copy at any moment.
+            State::RestoredUntil(end) if end <= Time::now() => State::Cold,
+            state => state,
+        })
+    }
+
+    /// Begins to restore a body, or sets a new end for its restored copy.
+    pub(crate) async fn restore(
+        &self,
+        path: &str,
+        Restore { days, tier }: Restore,
+    ) -> S3Result<()> {
+        let days = days.map(|days| format!("<Days>{days}</Days>")).unwrap_or_default();
+        let xml = format!(
+            "<RestoreRequest xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">{days}\
+             <GlacierJobParameters><Tier>{tier}</Tier></GlacierJobParameters></RestoreRequest>"
+        );
+        let options = SignedUrlOptions::new().with_query([("restore", "")]);
+        let answer = self.send(Method::POST, path, &options, &xml).await?;
+        let status = answer.status();
+        let xml = answer.into_body().bytes().await.map_err(errors::store)?;
+        let xml = String::from_utf8_lossy(&xml);
+        // Only the code is passed on: the rest can quote the signed URL.
+        let code = xml
+            .split_once("<Code>")
+            .and_then(|(_, rest)| rest.split('<').next())
+            .unwrap_or_default();
+        if status.is_success() || code == "RestoreAlreadyInProgress" {
+            Ok(())
+        } else if status == StatusCode::BAD_REQUEST
+            || code == "GlacierExpeditedRetrievalNotAvailable"
+        {
+            Err(s3_error!(InvalidRequest, "The store refuses these days or this tier ({code})."))
+        } else {
+            Err(failed(format!("RestoreObject of {path}: {status} {code}")))
+        }
+    }
+
+    async fn head(&self, path: &str) -> S3Result<HttpResponse> {
+        let answer = self.send(Method::HEAD, path, &SignedUrlOptions::new(), "").await?;
+        match answer.status() {
+            StatusCode::OK => Ok(answer),
+            StatusCode::NOT_FOUND => Err(errors::damaged(path, "the content is missing")),
+            status => Err(failed(format!("HeadObject of {path}: {status}"))),
+        }
+    }
+
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        options: &SignedUrlOptions,
+        xml: &str,
+    ) -> S3Result<HttpResponse> {
+        let location = Path::from(format!("{}{path}", self.root));
+        let url = self.s3.signed_url_opts(method.clone(), &location, URL_LIFETIME, options).await;
+        let url = url.map_err(errors::store)?;
+        let request = Request::builder()
+            .method(method)
+            .uri(url.as_str())
+            .header(CONTENT_TYPE, "application/xml");
+        let request = request.body(xml.to_owned().into()).map_err(errors::store)?;
+        for pause in PAUSES_MS {
+            match self.http.execute(request.clone()).await {
+                Ok(answer) if !answer.status().is_server_error() => return Ok(answer),
+                _ => tokio::time::sleep(Duration::from_millis(pause)).await,
+            }
+        }
+        self.http.execute(request).await.map_err(errors::store)
+    }
+}
+
+fn failed(message: String) -> S3Error {
+    errors::store(io::Error::other(message))
+}

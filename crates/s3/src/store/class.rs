@@ -1,0 +1,59 @@
+//! The storage classes of Amazon S3. Their names in JSON are a stored format.
+
+use s3s::{S3Result, s3_error};
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "SCREAMING_SNAKE_CASE")]
+pub(crate) enum Class {
+    #[default]
+    Standard,
+    ReducedRedundancy,
+    StandardIa,
+    OnezoneIa,
+    IntelligentTiering,
+    GlacierIr,
+    Glacier,
+    DeepArchive,
+}
+
+const NAMES: [(Class, &str); 8] = [
+    (Class::Standard, "STANDARD"),
+    (Class::ReducedRedundancy, "REDUCED_REDUNDANCY"),
+    (Class::StandardIa, "STANDARD_IA"),
+    (Class::OnezoneIa, "ONEZONE_IA"),
+    (Class::IntelligentTiering, "INTELLIGENT_TIERING"),
+    (Class::GlacierIr, "GLACIER_IR"),
+    (Class::Glacier, "GLACIER"),
+    (Class::DeepArchive, "DEEP_ARCHIVE"),
+];
+
+impl Class {
+    pub(crate) const HEADER: &str = "x-amz-storage-class";
+
+    pub(crate) fn parse(name: &str) -> S3Result<Self> {
+        NAMES.iter().find(|(_, known)| *known == name).map(|(class, _)| *class).ok_or_else(|| {
+            let names = NAMES.map(|(_, name)| name).join(", ");
+            s3_error!(InvalidStorageClass, "The storage class must be one of {names}.")
+        })
+    }
+
+    pub(crate) fn name(self) -> &'static str {
+        NAMES.iter().find(|(known, _)| *known == self).expect("each class has a name").1
+    }
+
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+    pub(crate) fn is_standard(&self) -> bool {
+        *self == Self::Standard
+    }
+
+    /// Whether its content must always be restored before it is read.
+    pub(crate) fn is_cold(self) -> bool {
+        matches!(self, Self::Glacier | Self::DeepArchive)
+    }
+
+    /// The same, or the store decides about that by how the content is used.
+    pub(crate) fn can_be_cold(self) -> bool {
+        self.is_cold() || self == Self::IntelligentTiering
+    }
+}
