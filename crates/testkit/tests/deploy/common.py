@@ -2,6 +2,7 @@
 
 import atexit
 import configparser
+import fcntl
 import hashlib
 import hmac
 import http.client
@@ -25,7 +26,8 @@ ROOT = Path(__file__).resolve().parents[4]
 DIST = ROOT / "target/dist"
 TOOLS = Path(os.environ["STRONGROOM_TOOLS"])
 PROGRAM = DIST / "image/usr/bin/strongroom"
-CGROUP = "strongroom-test"
+# Tests that run at the same time need different names, because each removes its control groups at its end.
+CGROUP = os.environ.get("TEST_CGROUP", "strongroom-test")
 BEGAN = time.monotonic()
 
 
@@ -88,7 +90,7 @@ def isolate(prepare=lambda: None):
         tools = [DIST / "image/usr/bin"] + [TOOLS / it / "bin" for it in ("kube-apiserver", "docker-compose", "age", "prometheus/usr")]
         path = ":".join(map(str, tools + ["/usr/sbin", "/usr/bin", os.environ["PATH"]]))
         environment = {"PATH": path, "HOME": work, "STRONGROOM_TOOLS": str(TOOLS), "STRONGROOM_ISOLATED": "1"}
-        environment |= {name: os.environ[name] for name in ("STRONGROOM_XTASK", "CARGO_MANIFEST_DIR") if name in os.environ}
+        environment |= {name: os.environ[name] for name in ("STRONGROOM_XTASK", "CARGO_MANIFEST_DIR", "TEST_PROGRAM", "TEST_CGROUP") if name in os.environ}
         # The shell is process 1, and collects orphans.
         unshare = "unshare --net --mount --pid --uts --kill-child --mount-proc bash -c".split() + ['"$@"; exit $?', "-"]
         code = subprocess.run(unshare + [sys.executable, "-B", os.path.abspath(sys.argv[0])], cwd=work, env=environment).returncode
@@ -106,8 +108,10 @@ def isolate(prepare=lambda: None):
 def debian(name, packages):
     """The directory of a system with systemd and these packages."""
     folder = TOOLS / f"debian-with-{name}"
-    if not folder.exists():
-        sh(f"rm -rf {folder}.part; mmdebstrap --variant=apt --include=systemd-sysv,dbus,adduser,libstdc++6,{packages} bookworm {folder}.part; mv {folder}.part {folder}")
+    with open(f"{folder}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            sh(f"rm -rf {folder}.part; mmdebstrap --variant=apt --include=systemd-sysv,dbus,adduser,libstdc++6,{packages} bookworm {folder}.part; mv {folder}.part {folder}")
     return folder
 
 
@@ -120,9 +124,27 @@ class Machine:
         nspawn = f"systemd-nspawn --quiet --boot --register=no --keep-unit --resolv-conf=off --console=pipe --capability=CAP_IPC_LOCK --directory {name} {flags}"
         self.process = start(name, f"bash -c '{join}; exec {nspawn}'")
 
-    def run(self, script, user="root", check=True):
+    def run(self, script, user="root", check=True, **options):
         pid = sh(f"pgrep --parent {self.process.pid}").split()[0]
-        return sh(f"nsenter --all --target {pid} runuser --login {user} --command {shlex.quote('set -eo pipefail; ' + script)}", check)
+        return sh(f"nsenter --all --target {pid} runuser --login {user} --command {shlex.quote('set -eo pipefail; ' + script)}", check, **options)
+
+
+def prepare_host(cluster, machine, name):
+    """Gives the machine in the directory NAME its key and its token, as docs/disks.md says."""
+    create, install = (it.replace("db-1", name) for it in blocks("disks.md", "sh")[:2])
+    create_key, allow = create.split("\n", 1)
+    key = re.search("[0-9a-f-]{36}", sh(f"{cluster.variables} {create_key}"))[0]
+    sh(f"export {cluster.variables}\n{allow.replace('KEY', key)}")
+    sh(f"mv host.token {name}/root/; cp {cluster.name}/ca.pem {name}/root/")
+    addresses = json.dumps([cluster.address(it) for it in cluster.nodes])
+    machine.run(re.sub("address = .*", f"address = {addresses}", install))
+
+
+def unpack_registry():
+    """Installing it would start a server."""
+    if not (TOOLS / "registry").exists():
+        with tempfile.TemporaryDirectory(dir=TOOLS) as folder:
+            sh(f"apt-get download docker-registry || (apt-get update; apt-get download docker-registry); dpkg-deb -x *.deb registry; mv registry {TOOLS}/", cwd=folder)
 
 
 def prometheus_programs():

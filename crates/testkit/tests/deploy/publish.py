@@ -1,19 +1,10 @@
 """Publishes to a registry on this machine, verifies that as docs/installation.md says, and installs the chart from there."""
 
 import os
-import tempfile
 from pathlib import Path
 
-from common import DIST, ROOT, TOOLS, blocks, fails, get, isolate, say, sh, start, until
+from common import DIST, ROOT, TOOLS, blocks, fails, get, isolate, say, sh, start, unpack_registry, until
 from helm_release import ONE_MACHINE, kubectl, start_kubernetes, with_holders
-
-
-def unpack_registry():
-    """Installing it would start a server."""
-    if not (TOOLS / "registry").exists():
-        with tempfile.TemporaryDirectory() as folder:
-            sh(f"apt-get download docker-registry; dpkg-deb -x *.deb {TOOLS}/registry", cwd=folder)
-
 
 isolate(unpack_registry)
 VERSION = next(DIST.glob("strongroom-*.tgz")).stem.removeprefix("strongroom-")

@@ -1,18 +1,18 @@
-"""docs/ssh.md, MariaDB in docs/databases.md and docs/gocryptfs.md as printed, on a host with systemd."""
+"""docs/ssh.md and MariaDB in docs/databases.md as printed, on a host with systemd."""
 
 import json
 from pathlib import Path
 
-from common import DIST, Cluster, Machine, blocks, commands, debian, fails, isolate, on_failure, say, sh, until
+from common import DIST, Cluster, Machine, blocks, commands, debian, fails, isolate, on_failure, prepare_host, say, sh, until
 
-PACKAGES = "openssh-server,mariadb-server,gocryptfs,fuse3,openssl"
+PACKAGES = "openssh-server,mariadb-server,openssl"
 SECRET = "a-secret-that-no-disk-may-show"
 
 isolate(lambda: debian("services", PACKAGES))
 cluster = Cluster("pki", 7400).form()
 sh(f"cp -a {debian('services', PACKAGES)} db-1; echo db-1 >db-1/etc/hostname; echo 127.0.0.1 localhost db-1 >db-1/etc/hosts")
 sh(f"cp -a pki {DIST}/strongroom_*.deb db-1/root/; chroot db-1 useradd --create-home --password '*' deploy")
-machine = Machine("db-1", "--bind /dev/fuse")
+machine = Machine("db-1", "")
 on_failure("journalctl --directory db-1/var/log/journal --lines 150")
 until("the host runs", lambda: machine.run("systemctl is-active ssh mariadb"))
 machine.run("dpkg --install strongroom_*.deb; mkdir -p .ssh; ssh-keyscan db-1 >.ssh/known_hosts")
@@ -92,14 +92,6 @@ def ssh():
     say("certificates of users and hosts work, within their policies")
 
 
-def prepare_host():
-    create, install = blocks("disks.md", "sh")[:2]
-    administrator("KEY=$(strongroom key create --output json | grep -om1 '[0-9a-f-]\\{36\\}' | head -1)\n" + create.split("\n", 1)[1].replace("KEY", "$KEY"))
-    for node in cluster.nodes:
-        install = install.replace(f"10.0.0.{node}:7400", cluster.address(node))
-    machine.run("cp pki/ca.pem .\n" + install)
-
-
 def host(script):
     return machine.run(f"export STRONGROOM_CLIENT_CONFIG=/etc/strongroom-host/client.toml\n{script}")
 
@@ -127,14 +119,6 @@ def mariadb():
     say("MariaDB's tables are encrypted, and open only with the cluster")
 
 
-def gocryptfs():
-    host(commands("gocryptfs.md")[0])
-    host(f"echo {SECRET} >/srv/shared/letter")
-    stays_closed("shared", "cat /srv/shared/letter", "/srv")
-    say("so is the directory of gocryptfs")
-
-
 ssh()
-prepare_host()
+prepare_host(cluster, machine, "db-1")
 mariadb()
-gocryptfs()
