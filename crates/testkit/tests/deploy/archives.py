@@ -1,7 +1,6 @@
 """docs/parquet.md and docs/archives.md as printed."""
 
 import os
-import re
 from pathlib import Path
 
 from common import Cluster, blocks, commands, fails, isolate, python_packages, say, sh
@@ -14,21 +13,14 @@ os.environ["PATH"] = f"{python_packages('parquet', PACKAGES)}:{os.environ['PATH'
 cluster = Cluster("pki", 7400).form()
 cluster.export()
 
-said = sh(commands("parquet.md")[0])
+sh(commands("parquet.md")[0])
 Path("lake.py").write_text(blocks("parquet.md", "python")[0])
 sh("ruff check lake.py; mypy --strict --ignore-missing-imports --allow-subclassing-any lake.py")
-os.environ.update(
-    AWS_ACCESS_KEY_ID=re.search(r"(?i)access.key.id\W+(\S+)", said)[1],
-    AWS_SECRET_ACCESS_KEY=re.search(r"(?im)^secret[^:]*:\s+(\S+)", said)[1],
-    AWS_ENDPOINT_URL_KMS=f"https://{cluster.address(2)}",
-    AWS_CA_BUNDLE="pki/ca.pem",
-    AWS_DEFAULT_REGION="local",
-    AWS_EC2_METADATA_DISABLED="true",
-)
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 
 def lake(code):
-    return sh("python -", input=f"from lake import *\n{code}")
+    return sh(". ./etl.env; python -", input=f"from lake import *\n{code}")
 
 
 lake(f"write(pa.table({{'name': ['name-{SECRET}'], 'salary': ['salary-{SECRET}']}}), 'staff.parquet')")
