@@ -96,7 +96,10 @@ impl AwsClient {
         (id, secret): (String, String),
     ) -> anyhow::Result<Self> {
         let ca = Certificate::from_pem(ca)?;
-        let builder = Client::builder().tls_certs_only([ca]).http1_only().timeout(PATIENCE);
+        let builder = Client::builder()
+            .tls_certs_only([ca])
+            .http1_only()
+            .timeout(crate::wait::stretched(PATIENCE));
         let endpoint = format!("https://{address}");
         let region = REGION.to_owned();
         Ok(Self {

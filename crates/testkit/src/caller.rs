@@ -95,7 +95,7 @@ impl Interceptor for Headers {
             request.metadata_mut().insert("authorization", token.clone());
         }
         if request.metadata().get("grpc-timeout").is_none() {
-            request.set_timeout(self.deadline);
+            request.set_timeout(crate::wait::stretched(self.deadline));
         }
         Ok(request)
     }

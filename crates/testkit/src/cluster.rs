@@ -363,7 +363,7 @@ impl Cluster {
     /// If a process did not end cleanly or left a panic in its log.
     pub async fn finish(self) -> anyhow::Result<()> {
         let running = self.running();
-        try_join_all(running.iter().map(|node| node.stop(SHUTDOWN))).await?;
+        try_join_all(running.iter().map(|node| node.stop(wait::stretched(SHUTDOWN)))).await?;
         for node in &self.nodes {
             let log = node.log().unwrap_or_default();
             let panic = log.lines().find(|line| line.contains("panicked at"));

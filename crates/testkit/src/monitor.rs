@@ -155,7 +155,7 @@ pub(crate) async fn metrics(address: SocketAddr) -> anyhow::Result<Metrics> {
 
 /// One HTTP/1.1 GET on a connection of its own.
 pub(crate) async fn fetch(address: SocketAddr, path: &str) -> anyhow::Result<(StatusCode, Bytes)> {
-    tokio::time::timeout(TIMEOUT, async {
+    tokio::time::timeout(crate::wait::stretched(TIMEOUT), async {
         let stream = TokioIo::new(TcpStream::connect(address).await?);
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
         let driving = tokio::spawn(connection);

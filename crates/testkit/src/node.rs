@@ -390,7 +390,8 @@ impl Node {
     }
 
     fn dialer(&self, who: Who, address: &Address) -> anyhow::Result<Dialer> {
-        let connector = Connector::new(self.pki.store(who)?, NodeId::new(self.id)?, DIAL);
+        let connector =
+            Connector::new(self.pki.store(who)?, NodeId::new(self.id)?, wait::stretched(DIAL));
         Ok(Dialer { address: Arc::clone(address), connector })
     }
 

@@ -2,6 +2,7 @@
 
 use std::{
     future::Future,
+    sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
@@ -9,6 +10,17 @@ use anyhow::bail;
 
 /// Between two looks.
 const PERIOD: Duration = Duration::from_millis(25);
+
+static SLOWNESS: AtomicU32 = AtomicU32::new(1);
+
+/// Multiplies the limits of waits and calls in this process, for servers that are emulated.
+pub fn stretch_limits(factor: u32) {
+    SLOWNESS.store(factor, Ordering::Relaxed);
+}
+
+pub(crate) fn stretched(limit: Duration) -> Duration {
+    limit.saturating_mul(SLOWNESS.load(Ordering::Relaxed))
+}
 
 /// Looks until `look` gives a value.
 ///
@@ -21,6 +33,7 @@ where
     F: FnMut() -> Fut,
     Fut: Future<Output = anyhow::Result<T>>,
 {
+    let limit = stretched(limit);
     let started = Instant::now();
     loop {
         let seen = match tokio::time::timeout(limit, look()).await {

@@ -69,6 +69,7 @@ pub struct Builder {
     cluster: Option<ClusterId>,
     certificate_days: u32,
     program: Option<PathBuf>,
+    programs_on: BTreeMap<u64, PathBuf>,
     data_dirs: BTreeMap<u64, PathBuf>,
     proxied: bool,
     namespaces: bool,
@@ -91,6 +92,7 @@ impl Builder {
             cluster: None,
             certificate_days: Validity::LEAF_DAYS,
             program: None,
+            programs_on: BTreeMap::new(),
             data_dirs: BTreeMap::new(),
             proxied: true,
             namespaces: false,
@@ -166,6 +168,13 @@ impl Builder {
     #[must_use]
     pub fn program(mut self, path: PathBuf) -> Self {
         self.program = Some(path);
+        self
+    }
+
+    /// The same for one server.
+    #[must_use]
+    pub fn program_on(mut self, node: u64, path: PathBuf) -> Self {
+        self.programs_on.insert(node, path);
         self
     }
 
@@ -363,7 +372,7 @@ impl Builder {
         let variable = |(_, name, value): &(u64, String, String)| (name.clone(), value.clone());
         Ok(Places {
             environment: own_variables.map(variable).collect(),
-            program: program.to_owned(),
+            program: self.programs_on.get(&id).map_or(program, PathBuf::as_path).to_owned(),
             config: own.join("server.toml"),
             log: own.join("server.log"),
             folder: own,

@@ -6,13 +6,11 @@
 mod checksums;
 mod emulator;
 
-use std::{fs, time::Duration};
+use std::fs;
 
 use emulator::{Emulator, Processor, Trace};
-use serde_json::json;
 use strongroom_testkit::{Cluster, fixture::Shell};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// The locked memory that `docs/operations.md` asks for.
 const LOCKED_KIB_MAX: u64 = 8 * 1024;
 
@@ -26,10 +24,18 @@ async fn a_ceremony_data_keys_and_a_restart_work_with_pages_of_64_kib() {
     ceremony_data_keys_and_restart(64).await;
 }
 
+/// The other two nodes are native. They keep the quorum in time, and must get the same hash of the state.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_newest_fixture_opens_whole() {
     let Some(emulator) = Emulator::new(Processor::CortexA53, 64, Trace::Nothing) else { return };
-    crate::releases::open_newest(emulator.cluster()).await;
+    // The emulated node leaves elections to them.
+    let builder = emulator.cluster().set_on(1, "raft", "election_min_ms", 30_000).set_on(
+        1,
+        "raft",
+        "election_max_ms",
+        40_000,
+    );
+    crate::releases::open_newest(builder).await;
 }
 
 async fn ceremony_data_keys_and_restart(page_kib: u64) {
@@ -38,7 +44,7 @@ async fn ceremony_data_keys_and_restart(page_kib: u64) {
     };
     let cluster = emulator.cluster().nodes(1).start().await.unwrap();
     let read = |name: &str| fs::read(cluster.folder().join(name)).unwrap();
-    let operator = Shell::new(&cluster, "").as_operator();
+    let operator = Shell::new(&cluster, "").as_operator().with([("STRONGROOM_TOKEN_FILE", "")]);
     emulator.ctl(&operator, "init --shares 3 --threshold 2 --share-dir out");
     emulator.ctl(&operator, "unseal --share-file out/share-1.txt --share-file out/share-2.txt");
 
@@ -57,16 +63,9 @@ async fn ceremony_data_keys_and_restart(page_kib: u64) {
     assert_eq!((read("again").len(), read("again")), (32, read("plain")));
 
     // A row of more than 8 KiB gets pages of its own.
-    let resources: Vec<_> = (0..100).map(|it| format!("arn:aws:s3:::data/{it:080}")).collect();
-    let policy = json!({ "Statement": { "Effect": "Allow", "Action": "s3:GetObject", "Resource": resources } });
-    fs::write(cluster.folder().join("large.json"), policy.to_string()).unwrap();
-    emulator.ctl(&administrator, "policy put large large.json");
+    emulator.ctl(&administrator, &format!("key create --description {}", "a".repeat(8192)));
 
-    let doctor = administrator
-        .command(&["doctor", "--output=json", "--timeout=60"])
-        .unwrap()
-        .output()
-        .unwrap();
+    let doctor = administrator.command(&["doctor", "--output=json"]).unwrap().output().unwrap();
     let seen = format!("in pages of {page_kib} KiB");
     assert!(
         String::from_utf8_lossy(&doctor.stdout).contains(&seen),

@@ -79,10 +79,10 @@ async fn open_and_go_on(folder: &Path) {
     site.finish().await;
 }
 
-/// Opens the newest fixture with the nodes of `builder`, and compares all answers.
+/// Opens the newest fixture with the nodes of `builder`, and compares all answers of node 1.
 pub(crate) async fn open_newest(builder: strongroom_testkit::Builder) {
     let folder = Fixture::folders().unwrap().pop().unwrap();
-    let site = Site::open_with(builder, &folder, None).await;
+    let site = Site::open_with(builder, &folder, None).await.through_first_node();
     site.answers_as_it_did().await;
     objects::open(&site.cluster, &folder).await.unwrap();
     site.finish().await;

@@ -3,12 +3,8 @@
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use data_encoding::BASE64;
 use strongroom_testkit::{AwsClient, Cluster, Gateway, Sse, create_access_key, server_binary};
-use tokio::process::Command;
 
-use super::{
-    PATIENCE,
-    emulator::{Emulator, Processor, Trace},
-};
+use super::emulator::{Emulator, Processor, Trace};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn optional_instructions_are_used_where_the_processor_has_them() {
@@ -17,11 +13,22 @@ async fn optional_instructions_are_used_where_the_processor_has_them() {
     };
     exchange_data(&emulator).await;
     let used = emulator.optional_instructions();
-    println!("{used:#?}");
     for (kind, function) in [
         // RocksDB.
         ("crc32", "crc32c_arm64"),
         ("pmull", "crc32c_arm64"),
+        // The Raft log and S3.
+        ("crc32", "crc_fast"),
+        ("pmull", "crc_fast"),
+        // Rows, ciphertexts and the audit log.
+        ("aes", "aarch64_aes"),
+        ("pmull", "polyval"),
+        ("sha256", "aarch64_sha2"),
+        // TLS and objects.
+        ("aes", "aws_lc"),
+        ("pmull", "aws_lc"),
+        ("sha1", "aws_lc"),
+        ("sha256", "aws_lc"),
     ] {
         let is_used = used.iter().any(|it| it.0 == kind && it.1.contains(function));
         assert!(is_used, "no {kind} in {function}: {used:#?}");
@@ -44,17 +51,22 @@ async fn a_recent_processor_gives_the_same_results() {
 }
 
 async fn exchange_data(emulator: &Emulator) {
-    let cluster =
-        emulator.cluster().program(server_binary().unwrap()).nodes(1).serving().await.unwrap();
+    let cluster = emulator
+        .cluster()
+        .program_on(1, server_binary().unwrap())
+        .nodes(1)
+        .serving()
+        .await
+        .unwrap();
     exchange_data_directory(emulator, &cluster).await;
     exchange_objects(emulator, &cluster).await;
     cluster.finish().await.unwrap();
 }
 
-/// Each program is killed, so the next one finds the new key only in records with RocksDB's CRC32C.
+/// Each program is killed, so the next one finds the new key only in the database's log, with its CRC32C.
 async fn exchange_data_directory(emulator: &Emulator, cluster: &Cluster) {
     let (node, tenant) = (cluster.node(1), cluster.tenant().await.unwrap());
-    let caller = |token: &str| node.caller().with_token(token).with_deadline(PATIENCE);
+    let caller = |token: &str| node.caller().with_token(token);
     for next in [emulator.server(), server_binary().unwrap()] {
         // RocksDB has other code for records of 1 KiB and more.
         let key = caller(&tenant.administrator).create_key(&"a".repeat(3000)).await.unwrap();
@@ -77,14 +89,11 @@ async fn exchange_objects(emulator: &Emulator, cluster: &Cluster) {
     put_with_each_checksum(&client(), "/data/native", &content).await;
     gateway.kill();
 
-    let mut emulated = Command::new(emulator.server());
-    emulated.args(["s3", "--config"]).arg(gateway.config()).current_dir(gateway.folder());
-    let mut emulated = emulated.kill_on_drop(true).spawn().unwrap();
-    gateway.ready().await.unwrap();
+    gateway.restart_as(&emulator.server()).await.unwrap();
     assert!(client().download("/data/native", Sse::Default).await.unwrap() == content);
     put_with_each_checksum(&client(), "/data/emulated", &content[..100]).await;
     put_with_each_checksum(&client(), "/data/emulated", &content).await;
-    emulated.kill().await.unwrap();
+    gateway.kill();
 
     gateway.restart().await.unwrap();
     assert!(client().download("/data/emulated", Sse::Default).await.unwrap() == content);

@@ -10,7 +10,7 @@ use std::{
     process::Command,
 };
 
-use strongroom_testkit::{Builder, Cluster, fixture::Shell, skip};
+use strongroom_testkit::{Builder, Cluster, fixture::Shell, skip, wait};
 use tempfile::TempDir;
 
 /// The folder with the programs and their glibc. `cargo xtask test arm64` builds it and sets this.
@@ -46,6 +46,7 @@ impl Emulator {
             skip("it needs the programs that `cargo xtask test arm64` builds");
             return None;
         };
+        wait::stretch_limits(6);
         let folder = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         fs::create_dir(folder.path().join("traces")).unwrap();
         let cpu = match processor {
@@ -73,14 +74,15 @@ impl Emulator {
         self.0.path().join("strongroom")
     }
 
-    /// A cluster of emulated nodes. They are too slow for the usual times of Raft.
+    /// A cluster whose node 1 is emulated. It is too slow for the usual times of Raft.
     pub(super) fn cluster(&self) -> Builder {
         Cluster::builder("arm64")
-            .program(self.server())
+            .program_on(1, self.server())
             .set("raft", "heartbeat_ms", 1000)
             .set("raft", "election_min_ms", 4000)
             .set("raft", "election_max_ms", 7000)
             .set("raft", "flush_lag_max_ms", 60_000)
+            .set("limits", "shutdown_ms", 60_000)
     }
 
     /// Runs `strongroomctl` with the settings of `shell`. The command must succeed.
@@ -89,7 +91,6 @@ impl Emulator {
         let native = shell.command(&[]).unwrap();
         let output = Command::new(self.0.path().join("strongroomctl"))
             .args(line.split(' '))
-            .args(["--timeout", "60"])
             .envs(native.get_envs().filter_map(|(name, value)| Some((name, value?))))
             .current_dir(native.get_current_dir().unwrap())
             .output()

@@ -37,6 +37,8 @@ pub(super) struct Site {
     folder: PathBuf,
     /// By node, then by role.
     callers: Vec<[Caller; ROLES.len()]>,
+    /// Calls that are repeated at a time.
+    together: usize,
 }
 
 impl Site {
@@ -99,7 +101,14 @@ impl Site {
         let callers =
             |node: &Arc<Node>| ROLES.map(|role| node.caller().with_token(fixture.token(role)));
         let callers = cluster.nodes().iter().map(callers).collect();
-        Self { cluster, fixture, reader, folder: folder.to_owned(), callers }
+        Self { cluster, fixture, reader, folder: folder.to_owned(), callers, together: TOGETHER }
+    }
+
+    /// Only node 1 is called, and calls are repeated one at a time.
+    pub(super) fn through_first_node(mut self) -> Self {
+        self.callers.truncate(1);
+        self.together = 1;
+        self
     }
 
     /// Sets an empty archive, as soon as the cluster has the version for it.
@@ -155,7 +164,7 @@ impl Site {
             let now = call.repeat(self.caller(position, call.role)).await;
             self.reader.compare(call, &now.explain(&call.method)?)
         });
-        let done: Vec<()> = repeated.buffer_unordered(TOGETHER).try_collect().await.unwrap();
+        let done: Vec<()> = repeated.buffer_unordered(self.together).try_collect().await.unwrap();
         assert_eq!(done.len(), calls.len());
     }
 
