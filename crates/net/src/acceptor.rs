@@ -16,6 +16,7 @@ use strongroom_base::limits::{
 };
 use strongroom_cert_identity::CertificateSummary;
 use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{TcpListener, TcpStream},
     task::{JoinError, JoinSet},
     time::Sleep,
@@ -188,8 +189,14 @@ impl Incoming {
             self.limits.handshake_timeout / 10
         };
         self.silent.spawn(async move {
-            let heard = tokio::time::timeout(patience, tcp.peek(&mut [0])).await;
+            let mut first = [0];
+            let heard = tokio::time::timeout(patience, tcp.peek(&mut first)).await;
             match (heard, tcp.peer_addr()) {
+                (_, Ok(remote)) if first[0].is_ascii_uppercase() => {
+                    let _client_left =
+                        tokio::time::timeout(patience / 10, refuse_plain_http(tcp)).await;
+                    Err(HandshakeFailed { remote, error: HandshakeError::PlainHttp, offer: None })
+                }
                 (Err(_), Ok(remote)) => {
                     Err(HandshakeFailed { remote, error: too_long(patience), offer: None })
                 }
@@ -378,6 +385,17 @@ pub(crate) async fn shake_hands(
     info.public_key =
         of_peer.and_then(|it| strongroom_cert_identity::public_key(it)).map(Arc::from);
     Ok(TlsConn::new(stream, info, not_after, open))
+}
+
+/// Says to use HTTPS, in a form that clients of AWS KMS show.
+async fn refuse_plain_http(mut tcp: TcpStream) -> io::Result<()> {
+    const ANSWER: &str = "HTTP/1.1 400 Bad Request: use https\r\nConnection: close\r\n\
+        Content-Type: application/x-amz-json-1.1\r\n\r\n{\"__type\":\"InvalidRequest\",\
+        \"message\":\"This port needs TLS: use https:// in place of http://.\"}\n";
+    tcp.write_all(ANSWER.as_bytes()).await?;
+    tcp.shutdown().await?;
+    // To close with an unread request would reset the connection, and the answer could get lost.
+    tokio::io::copy(&mut tcp.take(64 * 1024), &mut tokio::io::sink()).await.map(drop)
 }
 
 fn too_long(timeout: Duration) -> HandshakeError {

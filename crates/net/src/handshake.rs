@@ -41,6 +41,9 @@ pub enum HandshakeError {
         /// The time that was allowed.
         timeout_ms: u64,
     },
+    /// A request of HTTP came in place of a handshake.
+    #[error("the client sent plain HTTP: it must use https://")]
+    PlainHttp,
     /// No certificate, although one is required.
     #[error("the other end has no certificate")]
     NoCertificate,

@@ -37,7 +37,7 @@ const HANDSHAKE: u8 = 22;
 /// Its number in a handshake. The only other version that is accepted is 1.2.
 const TLS_1_3: u16 = 0x0304;
 const NOT_TLS: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n\
-    <Error><Code>InvalidRequest</Code><Message>The gateway needs https://.</Message></Error>";
+    <Error><Code>InvalidRequest</Code><Message>This port needs TLS: use https://.</Message></Error>";
 
 pub(crate) struct Listener {
     pub(crate) entry: Entry,
