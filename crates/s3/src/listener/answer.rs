@@ -38,10 +38,16 @@ impl Listener {
         respond: oneshot::Sender<Response<Body>>,
     ) {
         let (began, has_body) = (Instant::now(), !request.body().is_end_stream());
+        let lacks_continue = !has_body && request.headers().contains_key(header::EXPECT);
         let (id, known) = (&Id::random().to_string()[..16], OnceLock::<Arc<Call>>::new());
         let mut work = pin!(async {
             let mut answer = self.entry.answer(request, address, &known).await;
             explain(&mut answer, id, known.get().and_then(|call| call.progress.condition.get()));
+            // hyper sends no `100 Continue` for an empty body. botocore would then misread the next
+            // answer on this connection.
+            if lacks_continue {
+                answer.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
             answer
         });
         let status = loop {
