@@ -222,7 +222,6 @@ fn is_own_matter(name: &str, value: &Value) -> Result<bool, Fault> {
             Err(Fault { name: "CustomKeyStoreNotFoundException", message: None })
         }
         ("Recipient", _) => refuse("answers for Nitro enclaves are not supported"),
-        ("DryRunModifiers", _) => refuse("DryRunModifiers are not supported"),
         ("GranteeServicePrincipal" | "RetiringServicePrincipal", _) => {
             refuse(&format!("{name} is not supported: no service of AWS calls this cluster"))
         }

@@ -270,6 +270,7 @@ pub(crate) async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Resu
         key_id: args.key_id,
         encryption_algorithm: args.algorithm.unwrap_or_default().into(),
         dry_run: args.dry_run.dry_run,
+        dry_run_modifiers: Vec::new(),
     };
     let call = session.client.decrypt(request);
     let Some(answer) = args.dry_run.answer(session.output, "decrypting", call).await? else {
@@ -332,6 +333,7 @@ pub(crate) async fn re_encrypt(args: ReEncryptArgs, session: Session) -> anyhow:
         source_encryption_algorithm: args.source_algorithm.unwrap_or_default().into(),
         destination_encryption_algorithm: args.destination_algorithm.unwrap_or_default().into(),
         dry_run: args.dry_run.dry_run,
+        dry_run_modifiers: Vec::new(),
     };
     let call = session.client.re_encrypt(request);
     let Some(answer) = args.dry_run.answer(session.output, "re-encrypting", call).await? else {

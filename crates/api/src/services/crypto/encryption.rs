@@ -39,13 +39,33 @@ fn encrypt_response(done: Encrypted) -> v1::EncryptResponse {
     }
 }
 
+/// Whether the modifiers of a dry run say that the ciphertext is ignored.
+fn ignores_ciphertext(modifiers: &[String], dry_run: bool) -> Result<bool, Status> {
+    let problem = match modifiers {
+        [] => return Ok(false),
+        _ if modifiers.iter().any(|it| it != "IGNORE_CIPHERTEXT") => {
+            "can only have IGNORE_CIPHERTEXT"
+        }
+        _ if !dry_run => "needs dry_run",
+        _ => return Ok(true),
+    };
+    Err(strongroom_node::commit::errors::invalid_argument("dry_run_modifiers", problem))
+}
+
 fn decrypt_request(request: v1::DecryptRequest) -> Result<DecryptRequest, Status> {
     let context = context("encryption_context", request.encryption_context)?;
-    let key = optional_key("key_id", &request.key_id)?;
+    let asked = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
+        Ok(DecryptRequest::without_ciphertext(context, key("key_id", &request.key_id)?))
+    } else {
+        DecryptRequest::new(
+            request.ciphertext_blob,
+            context,
+            optional_key("key_id", &request.key_id)?,
+        )
+    };
     let algorithm = number(request.encryption_algorithm);
-    let asked = DecryptRequest::new(request.ciphertext_blob, context, key)
-        .and_then(|asked| asked.by_algorithm(algorithm, Side::Only))
-        .map_err(refused)?;
+    let asked =
+        asked.and_then(|asked| asked.by_algorithm(algorithm, Side::Only)).map_err(refused)?;
     Ok(asked.dry_run(request.dry_run))
 }
 
@@ -132,11 +152,16 @@ pub(super) async fn re_encrypt(
     caller: Caller,
     request: v1::ReEncryptRequest,
 ) -> Result<v1::ReEncryptResponse, Status> {
-    let source = DecryptRequest::new(
-        request.ciphertext_blob,
-        context("source_encryption_context", request.source_encryption_context)?,
-        optional_key("source_key_id", &request.source_key_id)?,
-    );
+    let from_context = context("source_encryption_context", request.source_encryption_context)?;
+    let source = if ignores_ciphertext(&request.dry_run_modifiers, request.dry_run)? {
+        Ok(DecryptRequest::without_ciphertext(
+            from_context,
+            key("source_key_id", &request.source_key_id)?,
+        ))
+    } else {
+        let key = optional_key("source_key_id", &request.source_key_id)?;
+        DecryptRequest::new(request.ciphertext_blob, from_context, key)
+    };
     let (from, to) = (
         number(request.source_encryption_algorithm),
         number(request.destination_encryption_algorithm),

@@ -48,6 +48,16 @@ impl DecryptRequest {
         Ok(Self { blob, context, key, algorithm, dry_run: false })
     }
 
+    /// A dry run that checks only the caller's rights and the key. It never yields a plaintext.
+    pub fn without_ciphertext(context: Arc<Context>, key: KeyReference) -> Self {
+        let algorithm = EncryptionAlgorithm::SymmetricDefault;
+        Self { blob: Vec::new(), context, key: Some(key), algorithm, dry_run: true }
+    }
+
+    fn blob_names_key(&self) -> bool {
+        self.algorithm == EncryptionAlgorithm::SymmetricDefault && !self.blob.is_empty()
+    }
+
     /// Sets the algorithm, a number of `strongroom.v1.EncryptionAlgorithm`. An RSA algorithm needs
     /// a key, because the ciphertext names none, and accepts no context. `side` says which fields
     /// of the request these are.
@@ -78,8 +88,7 @@ impl DecryptRequest {
 
     /// The blob's data about itself, if it has any.
     fn header(&self) -> Option<BlobHeader> {
-        let speaks = self.algorithm == EncryptionAlgorithm::SymmetricDefault;
-        speaks.then(|| BlobHeader::parse(&self.blob).ok()).flatten()
+        self.blob_names_key().then(|| BlobHeader::parse(&self.blob).ok()).flatten()
     }
 
     pub(super) fn key(&self) -> Option<&KeyReference> {
@@ -96,7 +105,7 @@ impl DecryptRequest {
 
     /// The key that the record names: the blob's, if the blob names one.
     pub(super) fn key_id(&self, cluster: &Cluster) -> Option<KeyId> {
-        if self.algorithm == EncryptionAlgorithm::SymmetricDefault {
+        if self.blob_names_key() {
             return self.header().map(|header| header.key.key_id);
         }
         self.key.as_ref().and_then(|key| key.within(cluster))
@@ -221,9 +230,7 @@ pub(super) fn find(
     let algorithm = Some(Algorithm::Encryption(request.algorithm));
     let ask = Ask { algorithm, context: Some(&*request.context), ..ask };
     match &request.key {
-        Some(key) if request.algorithm != EncryptionAlgorithm::SymmetricDefault => {
-            usable_even_if_held(reading, caller, ask, key)
-        }
+        Some(key) if !request.blob_names_key() => usable_even_if_held(reading, caller, ask, key),
         expected => {
             let header = request.header();
             usable_for_blob(reading, caller, ask, header.as_ref(), expected.as_ref())
@@ -236,6 +243,9 @@ pub(super) fn decrypt_with(
     usable: &Usable,
     request: &DecryptRequest,
 ) -> Result<Decrypted, Refusal> {
+    if request.blob.is_empty() {
+        return Err(Refusal::DryRun);
+    }
     let plaintext = match usable.material.symmetric() {
         Some(material) => decrypt_blob(material, &request.context, &request.blob),
         None => usable.private_key(basis).decrypt_rsa(request.algorithm, &request.blob),
