@@ -12,6 +12,7 @@ pub mod exposure;
 pub mod history;
 pub mod key_users;
 pub mod kmip;
+pub mod least_policy;
 pub mod lock_out;
 pub mod names;
 pub mod results;

@@ -15,7 +15,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::{Calls as _, results, unmatched};
+use strongroom_admin_workflows::{Calls as _, least_policy, results, unmatched};
 use strongroom_client::proto::{
     self, AttachPolicyRequest, DeletePolicyRequest, DetachPolicyRequest, GetPolicyRequest,
     ListPoliciesRequest, PutPolicyRequest, SetPermissionsBoundaryRequest, attach_policy_request,
@@ -24,6 +24,7 @@ use strongroom_client::proto::{
 use strongroom_files::text;
 use strongroom_policy::{Document, Kind, Team};
 
+pub(crate) use self::lint::lint_file;
 use crate::{
     commands::{
         DONE, entity,
@@ -32,12 +33,10 @@ use crate::{
     },
     connect::Session,
     files,
-    output::{Output, Tone},
+    output::{Output, Tone, printable},
     progress::{all_pages, changing, waiting},
-    times::time_text,
+    times::{PointInTime, point_in_time, time_text},
 };
-
-pub(crate) use self::lint::lint_file;
 
 /// Largest file that is read as a policy.
 const DOCUMENT_BYTES_MAX: usize = strongroom_policy::limits::TEXT_BYTES_MAX;
@@ -91,6 +90,19 @@ Examples:
     },
     /// Say whether a user may do something, and which statements decide
     Simulate(simulate::SimulateArgs),
+    /// Print the least policy for what a user or role has done, from the audit log
+    #[command(after_help = "\
+Read the policy and its notes before you use it.
+
+Example:
+  strongroom policy generate shop --since 7d > shop.json")]
+    Generate {
+        /// Name or id of a user, or role/NAME
+        user: String,
+        /// Only events from this time on: a time, a day, or a span before now like 1h or 7d
+        #[arg(long, value_name = "TIME", value_parser = point_in_time)]
+        since: Option<PointInTime>,
+    },
     /// Check a document, or all documents of the cluster: mistyped actions, statements without effect …
     Lint(lint::LintArgs),
     /// Show or say whether a parameter that needs a second action in AWS needs an Allow of it
@@ -125,6 +137,15 @@ you turn them on. `strongroom policy lint` shows first what would change.")]
     /// Manage policies that belong to one user, role or group
     #[command(subcommand)]
     Inline(inline::InlineCommand),
+}
+
+async fn generate(session: &Session, user: &str, since: Option<PointInTime>) -> anyhow::Result<u8> {
+    anyhow::ensure!(!user.trim().is_empty(), "name a user or role");
+    let reading = least_policy::of(session, user, since.map_or(0, |time| time.0));
+    let policy = waiting(session.output, "reading events", reading).await?;
+    session.output.say(serde_json::to_string_pretty(&policy.document)?)?;
+    policy.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
+    Ok(DONE)
 }
 
 #[derive(Args)]
@@ -222,6 +243,7 @@ pub(crate) async fn run(command: PolicyCommand, session: Session) -> anyhow::Res
                 None => format!("{user} has no permissions boundary"),
             }
         }
+        PolicyCommand::Generate { user, since } => return generate(&session, &user, since).await,
         PolicyCommand::Simulate(args) => {
             simulate::run(args, &session).await?;
             return Ok(DONE);

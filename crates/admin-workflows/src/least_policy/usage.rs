@@ -1,0 +1,375 @@
+//! From audit events to the actions and resources that they needed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+use strongroom_operations::Operation as Op;
+use strongroom_policy::{Action, Resource, actions_of};
+
+use crate::{
+    events,
+    search::{request, value},
+    v1::Event,
+};
+
+/// A successful read leaves no event.
+const KEY_READS: [Action; 8] = [
+    Action::DescribeKey,
+    Action::GetKeyPolicy,
+    Action::GetKeyRotationStatus,
+    Action::GetPublicKey,
+    Action::ListGrants,
+    Action::ListKeyPolicies,
+    Action::ListKeyRotations,
+    Action::ListResourceTags,
+];
+
+const IAM_LISTS: [(&str, Action); 4] = [
+    ("group/", Action::IamListGroups),
+    ("policy/", Action::IamListPolicies),
+    ("role/", Action::IamListRoles),
+    ("user/", Action::IamListUsers),
+];
+
+/// Why a right is in the policy.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Ground {
+    #[default]
+    Used,
+    /// The request failed for another reason than rights. A test can expect exactly that error.
+    Tried,
+    Assumed,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Target {
+    Key(String),
+    KeyWithAlias(String),
+    /// Those that the caller created.
+    NewKeys,
+    /// What a `CreateKey` with tags needs its second action on.
+    KeyInCreation,
+    /// An action on keys is decided on an alias only if that names no key. The caller then learns that,
+    /// instead of being denied.
+    MissingAlias,
+    /// A service, and the end of an ARN.
+    Named(&'static str, String),
+    Account,
+}
+
+#[derive(Default)]
+pub(super) struct Usage {
+    /// Actions by their ground, the service through which they were used, and their target.
+    pub(super) rights: BTreeMap<(Ground, String, Target), BTreeSet<&'static str>>,
+    pub(super) new_keys: BTreeSet<String>,
+    /// Patterns for the tags that all new keys have had all the time.
+    pub(super) tags_of_new_keys: Option<BTreeMap<String, String>>,
+    /// Aliases of service-managed keys by their ids, which differ in each cluster.
+    pub(super) service_keys: BTreeMap<String, String>,
+    pub(super) notes: BTreeSet<String>,
+    /// Patterns for the aliases, buckets, users and so on that the caller created, by their names.
+    created: BTreeMap<String, String>,
+    /// Of the operation that is being added.
+    ground: Ground,
+    via: String,
+}
+
+impl Usage {
+    /// Takes the events in their order.
+    pub(super) fn add(&mut self, event: &Event) {
+        let Some(operation) = events::operation(event) else {
+            return self.left_out(&event.operation, "this program does not know it");
+        };
+        let request = request(event);
+        for single in events::operations(event) {
+            if single.is_denied() || event.kind == "denial" {
+                self.left_out(&event.operation, "it was denied");
+                continue;
+            }
+            if single.reason == "KEY_NOT_FOUND" {
+                let note = "a request named a key id that does not exist: with another such id, it will be denied";
+                self.notes.insert(note.to_owned());
+            }
+            self.ground = if single.reason.is_empty() { Ground::Used } else { Ground::Tried };
+            value(event, "via_service").clone_into(&mut self.via);
+            match (operation, Action::from_name(value(event, "iam_action"))) {
+                (Op::GetSessionToken | Op::RenewToken | Op::AssumeRoleWithWebIdentity, _) => {}
+                (Op::AccessObject, _) => self.object(event),
+                (Op::ReEncrypt, _) if single.item == Some(0) => {
+                    self.on_key(Action::ReEncryptFrom, single.key_id)
+                }
+                (Op::ReEncrypt, _) => self.on_key(Action::ReEncryptTo, single.key_id),
+                (_, Some(action)) => self.action(action, event, &request, single.key_id),
+                (_, None) => {
+                    for action in actions_of(operation) {
+                        self.action(*action, event, &request, single.key_id);
+                    }
+                }
+            }
+        }
+    }
+
+    fn action(&mut self, action: Action, event: &Event, request: &Value, key_id: &str) {
+        let (alias, has) = (value(event, "alias_name"), |field| !request[field].is_null());
+        if alias.starts_with("alias/strongroom/") && key_id == event.key_id {
+            self.service_keys.insert(key_id.to_owned(), alias.to_owned());
+        }
+        match action.resource() {
+            Resource::Key => self.on_key(action, key_id),
+            Resource::AliasAndKey if !alias.is_empty() => {
+                if action == Action::CreateAlias {
+                    self.create(alias, alias);
+                }
+                let alias = self.pattern(alias);
+                if action == Action::UpdateAlias {
+                    self.allow(action, Target::KeyWithAlias(alias.clone()));
+                }
+                self.allow(action, Target::Named("kms", alias));
+                self.on_key(action, key_id);
+            }
+            Resource::Role => {
+                self.on_entity(action, &["role/"], event, request);
+                for (field, second) in
+                    [("tags", Action::TagSession), ("source_identity", Action::SetSourceIdentity)]
+                {
+                    if has(field) {
+                        self.on_entity(second, &["role/"], event, request);
+                    }
+                }
+            }
+            Resource::Iam(kinds) => {
+                self.on_entity(action, kinds, event, request);
+                if has("tags")
+                    && let Some(second) =
+                        Action::from_name(&action.name().replace(":Create", ":Tag"))
+                {
+                    self.on_entity(second, kinds, event, request);
+                }
+            }
+            Resource::Any => {
+                if action.iam_actions().next().is_some() {
+                    self.notes
+                        .insert(format!("{action} is allowed for all users, roles and policies"));
+                }
+                self.allow(action, Target::Account);
+            }
+            Resource::AliasAndKey | Resource::Object => {
+                self.left_out(action.name(), "its event names no resource")
+            }
+        }
+        match action {
+            Action::CreateKey => self.new_key(event, request),
+            Action::ReplicateKey => {
+                self.allow(Action::CreateKey, Target::Account);
+                if has("tags") {
+                    self.on_key(Action::TagResource, key_id);
+                }
+            }
+            Action::TagResource | Action::UntagResource if self.new_keys.contains(key_id) => {
+                let is_changed =
+                    |name: &String| event.request.contains(&Value::from(name.as_str()).to_string());
+                self.tags_of_new_keys.get_or_insert_default().retain(|name, _| !is_changed(name));
+            }
+            _ => {}
+        }
+    }
+
+    fn new_key(&mut self, event: &Event, request: &Value) {
+        if !request["tags"].is_null() {
+            self.allow(Action::TagResource, Target::KeyInCreation);
+        }
+        if self.ground == Ground::Used {
+            self.new_keys.insert(event.key_id.clone());
+            if !request["policy"].is_null()
+                && request["bypass_policy_lockout_safety_check"].is_null()
+            {
+                // The author of a key policy must be able to change it again.
+                self.allow(Action::PutKeyPolicy, Target::NewKeys);
+            }
+            let tags = event.parameters.iter().filter_map(|(name, value)| {
+                Some((name.strip_prefix("tag:")?.to_owned(), random_as_wildcards(value)))
+            });
+            let tags: BTreeMap<_, _> = tags.collect();
+            let common = self.tags_of_new_keys.get_or_insert_with(|| tags.clone());
+            common.retain(|name, value| tags.get(name) == Some(value));
+        }
+    }
+
+    fn on_key(&mut self, action: Action, id: &str) {
+        match id {
+            "" if action.resource() == Resource::Key => self.allow(action, Target::MissingAlias),
+            "" => self.left_out(action.name(), "a request named no key that exists"),
+            _ if self.new_keys.contains(id) => self.allow(action, Target::NewKeys),
+            _ => self.allow(action, Target::Key(id.to_owned())),
+        }
+    }
+
+    /// `kinds` are the beginnings of the names that the action can be about, such as `user/`.
+    fn on_entity(&mut self, action: Action, kinds: &[&str], event: &Event, request: &Value) {
+        let named = kinds.iter().find_map(|kind| {
+            let parameter = value(event, kind.trim_end_matches('/').trim_start_matches("oidc-"));
+            let name = value(event, "target").strip_prefix(kind).unwrap_or(parameter);
+            (!name.is_empty()).then(|| (*kind, name.trim_start_matches("https://")))
+        });
+        let Some((kind, name)) = named else {
+            return self.left_out(action.name(), "its event names no resource");
+        };
+        let short = format!("{kind}{name}");
+        if let Some(path) = request["path"].as_str() {
+            self.create(&short, &format!("{kind}{}{name}", path.trim_start_matches('/')));
+        }
+        if !self.created.contains_key(&short) && kind != "oidc-provider/" {
+            // Events have no paths, but names are unique across paths.
+            self.allow(action, Target::Named("iam", format!("{kind}*/{}", literal(name))));
+        }
+        self.allow(action, Target::Named("iam", self.pattern(&short)));
+    }
+
+    fn object(&mut self, event: &Event) {
+        let resource = value(event, "resource").split_once(":::").map(|(_, name)| name);
+        let Some((action, resource)) = Action::from_name(value(event, "action")).zip(resource)
+        else {
+            return self.left_out(&event.operation, "its action is not known");
+        };
+        let (bucket, objects) = resource.split_once('/').map_or((resource, ""), |it| (it.0, "/*"));
+        match action {
+            Action::ListAllMyBuckets => return self.allow(action, Target::Account),
+            Action::CreateBucket => self.create(bucket, bucket),
+            _ => {}
+        }
+        self.allow(action, Target::Named("s3", self.pattern(bucket) + objects));
+        // With a bucket key that the gateway held, the use of the key has no event of its own.
+        if !event.key_id.is_empty() {
+            "s3.*.amazonaws.com".clone_into(&mut self.via);
+            let is_read = action == Action::GetObject;
+            self.on_key(
+                if is_read { Action::Decrypt } else { Action::GenerateDataKey },
+                &event.key_id,
+            );
+        }
+    }
+
+    fn create(&mut self, name: &str, with_path: &str) {
+        if self.ground != Ground::Used {
+            return;
+        }
+        let pattern = random_as_wildcards(with_path);
+        if pattern.contains('?') {
+            self.notes.insert(format!(
+                "{pattern} stands for random names, and matches any name of that form"
+            ));
+        }
+        self.created.insert(name.to_owned(), pattern);
+    }
+
+    fn pattern(&self, name: &str) -> String {
+        self.created.get(name).cloned().unwrap_or_else(|| literal(name))
+    }
+
+    fn allow(&mut self, action: Action, target: Target) {
+        self.rights
+            .entry((self.ground, self.via.clone(), target))
+            .or_default()
+            .insert(action.name());
+    }
+
+    fn left_out(&mut self, what: &str, why: &str) {
+        self.notes.insert(format!("a call of {what} is left out: {why}"));
+    }
+
+    /// Adds the usual reads, and drops what is there twice.
+    pub(super) fn finish(&mut self) {
+        let all = self.rights.clone();
+        self.rights.retain(|(ground, via, target), actions| {
+            if *ground == Ground::Tried
+                && let Some(used) = all.get(&(Ground::Used, via.clone(), target.clone()))
+            {
+                *actions = &*actions - used;
+            }
+            !actions.is_empty()
+        });
+        if self.rights.keys().any(|(ground, ..)| *ground == Ground::Tried) {
+            let note = "the statements TriedAndFailed are for requests that failed, possibly before \
+                        rights were checked: keep them only if a test expects those errors";
+            self.notes.insert(note.to_owned());
+        }
+
+        (self.ground, self.via) = (Ground::Assumed, String::new());
+        let direct = all
+            .into_iter()
+            .filter(|((_, via, _), _)| via.is_empty())
+            .map(|((.., target), actions)| (target, actions));
+        let created = (!self.new_keys.is_empty()).then(|| (Target::NewKeys, BTreeSet::new()));
+        for (target, actions) in direct.chain(created) {
+            if matches!(target, Target::Key(_) | Target::NewKeys) {
+                for action in KEY_READS {
+                    self.allow(action, target.clone());
+                }
+                self.allow(Action::DescribeKey, Target::MissingAlias);
+                self.allow(Action::ListAliases, Target::Account);
+                self.allow(Action::ListKeys, Target::Account);
+            } else if let Target::Named("iam", name) = &target
+                && actions.iter().any(|it| it.starts_with("iam:"))
+            {
+                for (_, list) in IAM_LISTS.iter().filter(|(kind, _)| name.starts_with(kind)) {
+                    self.allow(*list, Target::Account);
+                }
+                self.rights.insert(
+                    (Ground::Assumed, String::new(), target),
+                    ["iam:Get*", "iam:List*"].into(),
+                );
+            }
+        }
+        self.notes
+            .insert("successful reads leave no event: add the keys that were only read".to_owned());
+    }
+}
+
+/// A pattern that matches only this text.
+fn literal(text: &str) -> String {
+    text.replace('$', "${$}").replace('*', "${*}").replace('?', "${?}")
+}
+
+/// A pattern for a name that a test makes up anew in each run, such as `orders-3f9a1c07`.
+fn random_as_wildcards(name: &str) -> String {
+    let (name, is_digit) = (literal(name), |it: &u8| it.is_ascii_hexdigit());
+    let (mut pattern, mut follows_random) = (Vec::new(), false);
+    for run in name.as_bytes().chunk_by(|one, next| is_digit(one) == is_digit(next)) {
+        let decimals = run.iter().filter(|it| it.is_ascii_digit()).count();
+        let is_account = run.len() == 12 && decimals == 12;
+        // The middle of a UUID has groups of four.
+        let is_random = is_digit(&run[0])
+            && if follows_random {
+                run.len() >= 4
+            } else {
+                !is_account && (run.len() >= 8 || (run.len() >= 6 && decimals > 0))
+            };
+        follows_random = is_random || (follows_random && run == b"-");
+        pattern.extend(run.iter().map(|it| if is_random { b'?' } else { *it }));
+    }
+    let pattern = String::from_utf8_lossy(&pattern);
+    // A short pattern without a fixed part would match ordinary names.
+    let own = pattern.split_once('/').map_or(&*pattern, |it| it.1);
+    if own.len() < 16 && own.bytes().all(|it| it == b'?') { name } else { pattern.into() }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::random_as_wildcards;
+
+    #[test]
+    fn only_the_random_digits_of_a_name_become_wildcards() {
+        for (name, pattern) in [
+            ("alias/test-3f9a1c07-b", "alias/test-????????-b"),
+            ("test1798903569", "test??????????"),
+            ("3f9a1c07-1234-4abc-8def-123456789012", "????????-????-????-????-????????????"),
+            ("a*${b}", "a${*}${$}{b}"),
+        ] {
+            assert_eq!(random_as_wildcards(name), pattern);
+        }
+        for name in ["alias/orders-2026", "user/3f9a1c07", "api-facade", "acme-111122223333-größe"]
+        {
+            assert_eq!(random_as_wildcards(name), name);
+        }
+    }
+}
