@@ -22,7 +22,7 @@ pub use answers::About;
 pub use errors::Fault;
 pub use messages::{Asked, Messages};
 pub use operations::Operation;
-pub use signature::{Request, Scope, SignatureError, Signed, s3};
+pub use signature::{Request, Scope, SignatureError, Signed, Signer, s3};
 pub use sts::{Assumption, Form, StsFault, StsRequest, sts_answer};
 pub use value::Value;
 pub use xks::{

@@ -51,6 +51,12 @@ impl Operation {
             ("PutKeyPolicy", _) if request.text("PolicyName") == Some("AWS_RAM") => {
                 Err(invalid("The AWS_RAM policy can only be managed by the RAM service"))
             }
+            ("Decrypt" | "ReEncrypt", _)
+                if matches!(request.get("DryRunModifiers"), Some(Value::List(list)) if !list.is_empty())
+                    && request.get("KeyId").or(request.get("SourceKeyId")).is_none() =>
+            {
+                Err(invalid("IGNORE_CIPHERTEXT needs KeyId, or for ReEncrypt SourceKeyId."))
+            }
             ("GenerateRandom", _) if request.get("NumberOfBytes").is_none() => {
                 Err(invalid("NumberOfBytes is required."))
             }
@@ -67,6 +73,25 @@ impl Operation {
         }
         let message = "Key Aliases are not supported for this operation.";
         Err(Fault::new("InvalidArnException", message))
+    }
+}
+
+impl Value {
+    /// Turns each key of a request that is named `alias/aws/SERVICE` into the service-managed key.
+    /// Returns those services.
+    pub fn rename_aws_aliases(&mut self) -> Vec<String> {
+        let Self::Map(members) = self else { return Vec::new() };
+        let mut services = Vec::new();
+        for name in ["KeyId", "SourceKeyId", "DestinationKeyId"] {
+            if let Some(Self::Text(key)) = members.get_mut(name)
+                && let Some((arn, service)) = key.split_once(RESERVED_ALIAS)
+                && (arn.is_empty() || arn.ends_with(':'))
+            {
+                services.push(service.to_owned());
+                **key = format!("{arn}alias/strongroom/{service}");
+            }
+        }
+        services
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod canonical;
 pub mod s3;
+mod signer;
 mod time;
 
 use std::fmt;
@@ -14,6 +15,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use zeroize::Zeroizing;
 
 pub(crate) use self::canonical::decoded;
+pub use self::signer::Signer;
 use self::{
     canonical::{canonical_request, parameters},
     time::{COMPACT_CHARS, seconds_of, text_of},

@@ -21,7 +21,8 @@ use crate::{
     propagate_version = true,
     subcommand_required = true,
     arg_required_else_help = true,
-    after_help = "Start with `strongroom dev`, or with `strongroom tls init --help` for a cluster.",
+    after_help = "Start with `strongroom dev`, or with `strongroom tls init --help` for a cluster.\n\
+                  For a stand-in for AWS KMS in tests, set STRONGROOM_DEV_EMULATOR=1.",
     after_long_help = "\
 Exit codes:
   0  done
@@ -260,7 +261,7 @@ impl Cli {
             }
         }
         let mut all = command_of(version);
-        let matches = all.try_get_matches_from_mut(std::env::args_os())?;
+        let matches = all.try_get_matches_from_mut(arguments())?;
         let (mut command, mut below) = (&all, &matches);
         let mut path = Vec::new();
         while let Some((name, further)) = below.subcommand() {
@@ -275,6 +276,15 @@ impl Cli {
         }
         Ok((cli, command.clone()))
     }
+}
+
+/// A service of a CI job can have variables, but no arguments. So the variable alone starts an emulator.
+fn arguments() -> Vec<std::ffi::OsString> {
+    let mut arguments: Vec<_> = std::env::args_os().collect();
+    if arguments.len() == 1 && commands::dev::is_emulator_asked_for() {
+        arguments.push("dev".into());
+    }
+    arguments
 }
 
 fn unmeant(number: usize, found: char) -> String {
@@ -295,6 +305,10 @@ pub(crate) fn command() -> clap::Command {
 
 fn command_of(version: &'static str) -> clap::Command {
     let mut command = crate::help::add(with_aliases(Cli::command().version(version)));
+    command = command.mut_subcommands(|it| match it.get_name() {
+        "dev" => it.mut_args(commands::dev::without_empty_variable),
+        _ => it,
+    });
     // Copies the global options to the subcommands, where they can be hidden.
     command.build();
     for name in ["server", "front", "dev", "health", "tls", "completions", "man-pages"] {

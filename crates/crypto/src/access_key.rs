@@ -16,6 +16,8 @@ use crate::{Entropy, NotAToken};
 
 const LASTING: &str = "AKIA";
 const OF_SESSION: &str = "ASIA";
+/// Follows either of them in the ids that an emulator issues.
+const EMULATOR_MARK: &str = "SREMU";
 const ID_CHARS: usize = 20;
 const ID_RANDOM_BYTES: usize = 10;
 const SECRET_CHARS: usize = 40;
@@ -46,10 +48,16 @@ impl AccessKeyId {
         str::from_utf8(&self.0).expect("an id is ASCII")
     }
 
+    /// Whether an emulator has issued it.
+    pub fn is_of_emulator(&self) -> bool {
+        self.as_str()[LASTING.len()..].starts_with(EMULATOR_MARK)
+    }
+
     fn generate(prefix: &str, entropy: &mut impl Entropy) -> Self {
         let mut random = [0; ID_RANDOM_BYTES];
         entropy.fill(&mut random);
-        let text = format!("{prefix}{}", BASE32_NOPAD.encode(&random));
+        let mark = if entropy.marks_access_keys() { EMULATOR_MARK } else { "" };
+        let text = format!("{prefix}{mark}{}", &BASE32_NOPAD.encode(&random)[mark.len()..]);
         Self(text.as_bytes().try_into().expect("ten bytes are 16 characters of base32"))
     }
 }

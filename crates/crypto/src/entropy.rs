@@ -8,6 +8,11 @@ pub trait Entropy {
     /// Fills `bytes` with uniform random bytes, independent of all before.
     fn fill(&mut self, bytes: &mut [u8]);
 
+    /// Whether the ids of access keys get the mark of an emulator. Their secrets are not affected.
+    fn marks_access_keys(&self) -> bool {
+        false
+    }
+
     /// Draws an array that is not secret: a nonce, a salt, an id.
     fn draw<const N: usize>(&mut self) -> [u8; N]
     where
@@ -22,5 +27,9 @@ pub trait Entropy {
 impl<E: Entropy + ?Sized> Entropy for &mut E {
     fn fill(&mut self, bytes: &mut [u8]) {
         (**self).fill(bytes);
+    }
+
+    fn marks_access_keys(&self) -> bool {
+        (**self).marks_access_keys()
     }
 }

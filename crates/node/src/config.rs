@@ -85,6 +85,11 @@ pub struct Config {
     /// Only `strongroom dev` has some: no file, variable or call can set them.
     #[serde(skip)]
     pub fixed_keys: FixedKeys,
+    /// Whether it is behind `strongroom dev --emulator`, which alone can set this. The node then marks
+    /// the ids of access keys, knows `alias/aws/…`, and elects itself at once. It checks every
+    /// request as usual.
+    #[serde(skip)]
+    pub is_emulated: bool,
 }
 
 /// Secrets that a development server is given, in place of random ones.

@@ -39,9 +39,14 @@ pub enum CallEntropy {
     Direct,
     /// The same bytes, fetched ahead for many requests: for the data keys, nonces and ids of uses.
     Pooled,
+    /// As `Direct`, in the node of an emulator, which must recognise the access keys that it issued.
+    Emulated,
 }
 
 impl Entropy for CallEntropy {
+    fn marks_access_keys(&self) -> bool {
+        matches!(self, Self::Emulated)
+    }
     fn fill(&mut self, bytes: &mut [u8]) {
         match self {
             Self::Pooled if bytes.len() <= POOL_BYTES / 8 => {

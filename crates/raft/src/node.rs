@@ -218,7 +218,12 @@ impl RaftNode {
         self.0.raft.runtime_config().elect(true);
     }
 
-    /// Whether it does.
+    /// Campaigns without waiting for an election timeout. For the only member of a cluster.
+    pub async fn campaign(&self) {
+        let _stopped = self.0.raft.trigger().elect(false).await;
+    }
+
+    /// Whether the silence has ended.
     #[must_use]
     pub fn takes_part(&self) -> bool {
         self.0.service.takes_part()

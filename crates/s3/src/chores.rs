@@ -71,7 +71,9 @@ fn certificates(gateway: &Gateway, listener: &Listener) {
 }
 
 async fn delete_replaced(gateway: &Gateway, metrics: &Metrics) {
-    if let Err(error) = monitor::ready(gateway).await {
+    if !gateway.config.delays_service_key
+        && let Err(error) = monitor::ready(gateway).await
+    {
         tracing::warn!("not ready yet: {}", errors::told(error));
     }
     loop {

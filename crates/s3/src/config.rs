@@ -39,6 +39,10 @@ pub struct Config {
     /// Log output.
     #[serde(default)]
     pub log: LogConfig,
+    /// Whether the service's key is created by the first write, and not at the start. Only an emulator
+    /// sets it, because tests count keys.
+    #[serde(skip)]
+    pub delays_service_key: bool,
 }
 
 /// How objects are stored if nobody says how.

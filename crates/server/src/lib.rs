@@ -5,6 +5,7 @@
 
 pub mod commands;
 mod connections;
+mod emulated;
 mod monitor;
 mod parts;
 mod peer_service;
@@ -117,6 +118,7 @@ fn with_all_crates_of_a_node(filter: &str) -> String {
 ///
 /// What would prevent the node from starting.
 fn check(config: &Config) -> anyhow::Result<()> {
+    emulated::require_apart(config)?;
     if let Some(problem) = config.log.problem() {
         bail!("log.level {problem}");
     }
@@ -133,6 +135,7 @@ fn check(config: &Config) -> anyhow::Result<()> {
 ///
 /// Why it can't: configuration, certificates, data directory, addresses.
 pub(crate) async fn start(mut config: Config) -> anyhow::Result<Arc<Running>> {
+    emulated::require_apart(&config)?;
     let certificates = open::certificates(&config)?;
     strongroom_protocols::console::provider(&config.console)?;
     if let Some(traces) = &config.traces {

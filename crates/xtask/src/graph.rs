@@ -198,6 +198,8 @@ const TABLE: &[Row] = &[
         &[
             "admin-workflows",
             "api",
+            "aws",
+            "outbound-tls",
             "traces",
             "base",
             "client",

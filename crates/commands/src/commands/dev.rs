@@ -2,9 +2,17 @@
 
 #![expect(missing_docs, reason = "the comment of a type of arguments would become its help")]
 
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    ffi::OsStr,
+    net::{IpAddr, SocketAddr},
+    path::PathBuf,
+};
 
-use clap::Args;
+use clap::{
+    Arg, Args, Command,
+    builder::{BoolishValueParser, FalseyValueParser, TypedValueParser},
+    parser::ValueSource,
+};
 use strongroom_base::{AccountId, Region};
 
 /// The profile that the exports of a development server select. The variable outlives a change to another
@@ -18,55 +26,138 @@ only for trials and tests.
 
 Examples:
   strongroom dev
+  strongroom dev --emulator                    in place of LocalStack, at http://localhost:4566
   strongroom dev --s3                          with an S3 gateway that encrypts
   strongroom dev --apply keys.toml             with the keys that your tests expect
   strongroom dev --dir ~/.strongroom-dev       keeps the keys for the next start")]
 pub struct DevArgs {
+    /// Stand in for AWS in tests: KMS, STS, IAM and S3 by plain HTTP, with any credentials
+    #[arg(long, env = EMULATOR_VARIABLE, value_parser = BoolishValueParser::new())]
+    pub emulator: bool,
     /// Keep everything in this directory [default: a temporary one, removed at the end]
     #[arg(long, value_name = "DIR", env = "STRONGROOM_DEV_DIR")]
     pub dir: Option<PathBuf>,
-    /// Address for callers; port 0 picks a free port
-    #[arg(
-        long,
-        value_name = "IP:PORT",
-        default_value = "127.0.0.1:7400",
-        env = "STRONGROOM_DEV_LISTEN"
-    )]
-    pub listen: SocketAddr,
-    /// Address for metrics and health; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
-    pub monitor: SocketAddr,
-    /// A further host name or IP address for the certificate, such as that of a container. May be repeated
-    #[arg(long, value_name = "HOST", value_delimiter = ',')]
+    /// Address for callers; port 0 picks a free port. An emulator's default port is 4566
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7400", env = "STRONGROOM_DEV_LISTEN", value_parser = AddressParser)]
+    pub listen: Address,
+    /// Address for metrics and health. If the default port is taken, or with port 0, a free one is used
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402", env = "STRONGROOM_DEV_MONITOR", value_parser = AddressParser)]
+    pub monitor: Address,
+    /// A further host name or IP address by which callers reach it, such as that of a container. May be repeated
+    #[arg(long, value_name = "HOST", value_delimiter = ',', env = "STRONGROOM_DEV_HOST")]
     pub host: Vec<String>,
+    /// Copy the CA's certificate to this file, which every user can read
+    #[arg(long, value_name = "FILE", env = "STRONGROOM_DEV_CA_OUT")]
+    pub ca_out: Option<PathBuf>,
     /// Apply this file, as `strongroom apply` does. Here its keys may have a fixed `id` and `material`
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", env = "STRONGROOM_DEV_APPLY")]
     pub apply: Option<PathBuf>,
     /// Create users and roles of that file again that were deleted
-    #[arg(long, requires = "apply")]
+    #[arg(long,  env = "STRONGROOM_DEV_REUSE_NAME", value_parser = BoolishValueParser::new())]
     pub reuse_name: bool,
-    /// Region in ARNs and signatures [default: that of --dir, or local]
-    #[arg(long, value_name = "NAME", value_parser = |text: &str| Region::new(text))]
+    /// Region in ARNs and signatures [default: that of --dir, or local. For an emulator: AWS_REGION, or us-east-1]
+    #[arg(long, value_name = "NAME", env = "STRONGROOM_DEV_REGION", value_parser = region)]
     pub region: Option<Region>,
+    /// Further regions of an emulator, separated by commas, for multi-Region keys
+    #[arg(long, value_name = "NAMES", value_delimiter = ',', env = "STRONGROOM_DEV_REGIONS", value_parser = region)]
+    pub regions: Vec<Region>,
     /// Account in ARNs, twelve digits [default: that of --dir, or 000000000000]
-    #[arg(long, value_name = "ID")]
+    #[arg(long, value_name = "ID", env = "STRONGROOM_DEV_ACCOUNT")]
     pub account: Option<AccountId>,
     /// A fixed id for the access key, such as AKIAIOSFODNN7EXAMPLE [default: a random one]
-    #[arg(long, value_name = "ID", requires = "secret_access_key")]
+    #[arg(
+        long,
+        value_name = "ID",
+        requires = "secret_access_key",
+        env = "STRONGROOM_DEV_ACCESS_KEY_ID"
+    )]
     pub access_key_id: Option<String>,
     /// Its secret: 40 letters, digits, + or /
-    #[arg(long, value_name = "SECRET", requires = "access_key_id")]
+    #[arg(
+        long,
+        value_name = "SECRET",
+        requires = "access_key_id",
+        env = "STRONGROOM_DEV_SECRET_ACCESS_KEY",
+        hide_env_values = true
+    )]
     pub secret_access_key: Option<String>,
     /// Also run an S3 gateway, which keeps its objects in the directory
-    #[arg(long)]
+    #[arg(long, env = "STRONGROOM_DEV_S3", value_parser = BoolishValueParser::new())]
     pub s3: bool,
-    /// Address of the S3 gateway; port 0 picks a free port
-    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480", requires = "s3")]
-    pub s3_listen: SocketAddr,
+    /// Address of the S3 gateway. If the default port is taken, or with port 0, a free one is used
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7480", requires = "s3", env = "STRONGROOM_DEV_S3_LISTEN", value_parser = AddressParser)]
+    pub s3_listen: Address,
     /// Also listen for KMIP clients at this address, such as 127.0.0.1:5696
-    #[arg(long, value_name = "IP:PORT")]
+    #[arg(long, value_name = "IP:PORT", env = "STRONGROOM_DEV_KMIP")]
     pub kmip: Option<SocketAddr>,
     /// Log filter of the node
-    #[arg(long, value_name = "FILTER", default_value = "warn")]
+    #[arg(long, value_name = "FILTER", default_value = "warn", env = "STRONGROOM_DEV_LOG_LEVEL")]
     pub log_level: String,
+}
+
+const EMULATOR_VARIABLE: &str = "STRONGROOM_DEV_EMULATOR";
+
+/// Whether the variable is set, and not to "off". `dev` itself refuses a value that makes no sense.
+pub(crate) fn is_emulator_asked_for() -> bool {
+    let is_on = |value| FalseyValueParser::new().parse(&Command::new(""), None, value).ok();
+    std::env::var_os(EMULATOR_VARIABLE).and_then(is_on) == Some(true)
+}
+
+/// An empty variable counts as none, as Compose passes on one that is not set.
+pub(crate) fn without_empty_variable(flag: Arg) -> Arg {
+    match flag.get_env().and_then(std::env::var_os) {
+        Some(value) if value.is_empty() => flag.env(None),
+        _ => flag,
+    }
+}
+
+fn region(text: &str) -> anyhow::Result<Region> {
+    Ok(Region::new(text.trim())?)
+}
+
+/// Where to listen.
+#[derive(Clone, Copy)]
+pub struct Address {
+    pub ip: IpAddr,
+    /// `None` if the user has named no port.
+    pub port: Option<u16>,
+}
+
+impl Address {
+    pub fn or_port(self, usual: u16) -> SocketAddr {
+        SocketAddr::new(self.ip, self.port.unwrap_or(usual))
+    }
+}
+
+#[derive(Clone)]
+struct AddressParser;
+
+impl TypedValueParser for AddressParser {
+    type Value = Address;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        flag: Option<&Arg>,
+        text: &OsStr,
+    ) -> Result<Address, clap::Error> {
+        let parse = |text: &str| match text.parse() {
+            Ok(ip) => Ok(Address { ip, port: None }),
+            Err(_) => {
+                text.parse().map(|it: SocketAddr| Address { ip: it.ip(), port: Some(it.port()) })
+            }
+        };
+        parse.parse_ref(command, flag, text)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        flag: Option<&Arg>,
+        text: &OsStr,
+        source: ValueSource,
+    ) -> Result<Address, clap::Error> {
+        let Address { ip, port } = self.parse_ref(command, flag, text)?;
+        Ok(Address { ip, port: port.filter(|_| source != ValueSource::DefaultValue) })
+    }
 }

@@ -196,7 +196,11 @@ fn commit_any<'a>(
     effect: Effect,
     decide: &'a Decide<'_>,
 ) -> BoxFuture<'a, Result<AnyResult, Status>> {
-    let entropy = if effect == Effect::Use { CallEntropy::Pooled } else { CallEntropy::Direct };
+    let entropy = match effect {
+        _ if core.config.is_emulated => CallEntropy::Emulated,
+        Effect::Use => CallEntropy::Pooled,
+        _ => CallEntropy::Direct,
+    };
     let decide_next = move |confirmed| {
         let decided = DecisionContext::new(core, caller, confirmed).and_then(|context| {
             let outcome = decide_once(&context, caller, effect, decide, entropy)?;

@@ -39,6 +39,7 @@ pub(crate) fn of(config: &Config) -> Settings {
         log: _,
         traces: _,
         fixed_keys: _,
+        is_emulated: _,
     } = config;
     let mut all = Settings::new();
     add(&mut all, "backup", backup, &BackupConfig::default());

@@ -21,6 +21,7 @@ use tonic::Code;
 use crate::{
     cluster::{ClusterParts, members, peers, reports::Report},
     core::Core,
+    seal::lifecycle::Phase,
 };
 
 /// What an operator does about such a directory.
@@ -60,7 +61,8 @@ pub async fn run(core: Arc<Core>) {
         let count = |group: &BTreeSet<NodeId>| heard.intersection(group).count();
         let end = if groups[0] == BTreeSet::from([core.node]) && core.cluster.raft.is_initialised()
         {
-            Some(started + ALONE)
+            // An emulator's node has never had a peer that could remember it.
+            Some(if core.config.is_emulated { started } else { started + ALONE })
         } else if groups.iter().any(|group| !group.is_empty() && count(group) == group.len()) {
             break;
         } else if groups.iter().any(|group| count(group) > group.len() / 2) {
@@ -92,6 +94,10 @@ pub async fn run(core: Arc<Core>) {
         }
     }
     core.cluster.raft.take_part();
+    if core.config.is_emulated && core.seal.lifecycle.phase() == Phase::Sealed {
+        // Each reset of an emulator waits for this election.
+        core.cluster.raft.campaign().await;
+    }
     watch_lists(&core).await;
 }
 

@@ -20,7 +20,10 @@ pub(super) async fn answer(arrived: Arrived) -> Result<Response<Body>, Status> {
     let fault = |error| aws::fault(&error);
     let name = arrived.parts.uri.path().strip_prefix(KMS).unwrap_or_default();
     let operation = Operation::named(name).map_err(fault)?;
-    let request = operation.read(&arrived.body).map_err(fault)?;
+    let mut request = operation.read(&arrived.body).map_err(fault)?;
+    if arrived.core.config.is_emulated {
+        request.rename_aws_aliases();
+    }
     operation.check(&request).map_err(fault)?;
     let Asked { path, message } = MESSAGES.asked(operation, &request).map_err(fault)?;
     let call = arrived.call_of(path, &message, &signer);

@@ -4,61 +4,58 @@
 //! reason why it must never be used in production.
 
 use std::{
+    fs,
     net::SocketAddr,
-    path::{Path, PathBuf},
+    os::unix::fs::PermissionsExt as _,
+    path::Path,
     sync::{atomic::Ordering, mpsc},
     thread,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use strongroom_client::{
-    Client, Config, Node, Token,
-    proto::{
-        AuditRetention, CreateKeyRequest, CreateTokenRequest, InitRequest, NodeState, Role,
-        SetAuditRetentionRequest, UpdateKeyDescriptionRequest,
-    },
+    Client, Node,
+    proto::{InitRequest, NodeState},
 };
-use strongroom_node::config::{FixedKeys, Sources};
-use zeroize::Zeroizing;
-
 use strongroom_commands::{
     commands::{
         apply,
         dev::DevArgs,
         init::{self, Formed},
     },
-    connect,
     files::{self, Existing, Privacy},
     output::Output,
     progress::waiting,
     settings::Environment,
 };
+use strongroom_node::config::{FixedKeys, Sources};
+use zeroize::Zeroizing;
 
 use crate::monitor::PREPARING;
 
+mod access;
 mod aws;
+mod emulator;
 mod gateway;
 mod greeting;
 mod home;
+mod ports;
+mod seed;
 
 use aws::AwsKey;
 use greeting::{Prepared, show};
 use home::Home;
-
-/// The oldest audit events are deleted beyond this.
-const AUDIT_BYTES: u64 = 64 << 20;
+use ports::Ports;
 
 /// Time for the node to listen, to elect itself, and to unseal.
 const START_MAX: Duration = Duration::from_secs(60);
 /// Between two checks of a pending condition.
-const POLL: Duration = Duration::from_millis(50);
-/// Timeout of each call.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(10);
 
 pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> anyhow::Result<u8> {
-    let file = args.apply.as_deref().map(apply::File::read).transpose()?.unwrap_or_default();
-    let fixed_keys = FixedKeys { keys: file.fixed_keys()?.into(), ..FixedKeys::default() };
+    ensure!(args.emulator || args.regions.is_empty(), "--regions needs --emulator");
+    ensure!(args.apply.is_some() || !args.reuse_name, "--reuse-name needs --apply");
     // Removed when dropped, at the end.
     let temporary = match args.dir {
         Some(_) => None,
@@ -69,17 +66,34 @@ pub(crate) fn run(args: &DevArgs, environment: &Environment, output: Output) -> 
         (None, Some(temporary)) => temporary.path(),
         (None, None) => bail!("no directory"),
     };
-    let home = Home::prepare(folder, args)?;
+    if args.emulator {
+        return emulator::run(args, folder, output);
+    }
+    let links = emulator::links_of_this_node()?;
+    let mut file = args.apply.as_deref().map(apply::File::read).transpose()?.unwrap_or_default();
+    if links.is_some() {
+        file.derive_key_ids();
+    }
+    let fixed_keys = FixedKeys { keys: file.fixed_keys()?.into(), ..FixedKeys::default() };
+    let ports = Ports::choose(args)?;
+    let home = Home::prepare(folder, args, &ports, links.as_deref())?;
+    if let Some(path) = &args.ca_out {
+        files::write(path, &fs::read(home.ca())?, Privacy::Usual, Existing::Replace)
+            .context("--ca-out")?;
+        if path.is_file() {
+            fs::set_permissions(path, fs::Permissions::from_mode(0o644)).context("--ca-out")?;
+        }
+    }
     *fixed_keys.access_key.lock() = aws::fixed_key(args, &home)?;
     home.name_hosts(&args.host)?;
     PREPARING.store(true, Ordering::Relaxed);
-    let server = Server::start(home.node_config(), fixed_keys, args.kmip)?;
+    let server = Server::start(&home, fixed_keys, args.kmip)?;
     // The gateway runs on it until the node has ended.
     let runtime = tokio::runtime::Runtime::new().context("can't start the runtime")?;
     let prepared = runtime.block_on(waiting(
         output,
         "starting the development server",
-        prepare(&home, &server, args, (&file, environment)),
+        prepare(&home, &server, (args, &ports), (&file, environment)),
     ));
     match prepared {
         Ok(prepared) => show(output, &home, &prepared, temporary.is_some())?,
@@ -102,14 +116,11 @@ struct Server {
 }
 
 impl Server {
-    fn start(
-        config: PathBuf,
-        fixed_keys: FixedKeys,
-        kmip: Option<SocketAddr>,
-    ) -> anyhow::Result<Self> {
-        let sources = Sources { file: Some(config), overrides: Vec::new() };
+    fn start(home: &Home, fixed_keys: FixedKeys, kmip: Option<SocketAddr>) -> anyhow::Result<Self> {
+        let sources = Sources { file: Some(home.node_config()), overrides: Vec::new() };
         let mut config = strongroom_node::config::Config {
             fixed_keys: fixed_keys.clone(),
+            is_emulated: home.is_emulated,
             ..strongroom_node::config::Config::load(&sources)?
         };
         config.listen.kmip = kmip;
@@ -143,7 +154,7 @@ impl Server {
 async fn prepare(
     home: &Home,
     server: &Server,
-    args: &DevArgs,
+    (args, ports): (&DevArgs, &Ports),
     (file, environment): (&apply::File, &Environment),
 ) -> anyhow::Result<Prepared> {
     let until = Instant::now() + START_MAX;
@@ -161,32 +172,25 @@ async fn prepare(
         pause(until).await?;
     }
     unseal(home, &client, node, until).await?;
-    let key_id = provision(home, &endpoints.client).await?;
-    let aws = AwsKey::provision(home, &endpoints.client, &server.fixed_keys).await?;
+    let access = access::Access::regain(home, &endpoints.client).await?;
+    let key_id = access.provision().await?;
+    let aws = AwsKey::provision(&access, &server.fixed_keys).await?;
     // An older directory with the second-person rule must still start.
     let console_token =
-        token_with_every_right(home, &endpoints.client, "console").await.unwrap_or_default();
-    let dev_token = token_with_every_right(home, &endpoints.client, "strongroom-dev").await;
+        access.token_with_every_right(&home.own_name("console")).await.unwrap_or_default();
+    let dev_token = access.token_with_every_right("strongroom-dev").await;
     if let Err(error) = &dev_token {
         anstream::eprintln!(
             "warning: the profile `dev` has no token, so `user` is selected: {error:#}"
         );
     }
     home.write_profiles(&endpoints.client, dev_token.is_ok())?;
-    let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
-    apply::Plan::of(
-        file,
-        &home.client(&endpoints.client, Some(token))?,
-        environment,
-        args.reuse_name,
-    )
-    .await?
-    .carry_out()
-    .await?;
-    let s3 = match args.s3.then_some(args.s3_listen) {
-        Some(listen) => Some(gateway::start(home, &endpoints.client, listen).await?),
+    // Before the file, which can turn on the second-person rule.
+    let s3 = match &ports.s3 {
+        Some(port) => Some(gateway::start(&access, port.address).await?),
         None => None,
     };
+    seed::apply(&access, file, environment, args.reuse_name || home.is_emulated).await?;
     Ok(Prepared {
         region: server.region.clone(),
         profile: if dev_token.is_ok() { "dev" } else { "user" },
@@ -197,50 +201,6 @@ async fn prepare(
         console_token,
         s3,
     })
-}
-
-/// A token that may both manage and use keys, which no fixed role does.
-async fn token_with_every_right(
-    home: &Home,
-    address: &str,
-    user: &str,
-) -> anyhow::Result<Zeroizing<String>> {
-    use strongroom_client::proto::{
-        AttachPolicyRequest, PutPolicyRequest, RenewTokenRequest, attach_policy_request::Holder,
-    };
-    // `*` does not include the actions of these services.
-    const POLICY: &str = r#"{
-  "Version": "2012-10-17",
-  "Statement": {"Effect": "Allow", "Action": ["*", "iam:*", "kmip:*", "ssh:*"], "Resource": "*"}
-}"#;
-    let file = home.folder().join(format!("{user}-token.txt"));
-    let name = || user.to_owned();
-    if !file.exists() {
-        let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
-        let client = home.client(address, Some(token))?;
-        client
-            .put_policy(PutPolicyRequest {
-                policy_name: name(),
-                document: POLICY.to_owned(),
-                ..Default::default()
-            })
-            .await?;
-        let request = CreateTokenRequest {
-            principal_name: name(),
-            role: Role::Policy.into(),
-            ttl_seconds: 0,
-            reuse_name: true,
-        };
-        let given = Token::new(&Zeroizing::new(client.create_token(request).await?.token))?;
-        let holder = Some(Holder::Principal(name()));
-        client.attach_policy(AttachPolicyRequest { policy_name: name(), holder }).await?;
-        // A token that another user has created can't approve changes.
-        let token = Token::generate();
-        let request = RenewTokenRequest { new_token: token.expose().to_owned() };
-        home.client(address, Some(given))?.renew_token(request).await?;
-        keep(&file, token.expose())?;
-    }
-    Ok(Zeroizing::new(files::read_secret_text(&file)?.trim().to_owned()))
 }
 
 /// Waits a moment, or fails if time is up.
@@ -261,7 +221,15 @@ async fn unseal(home: &Home, client: &Client, node: &Node, until: Instant) -> an
     }
     let share = files::read_secret_text(&home.share())?;
     if node.seal_status().await?.state() != NodeState::Unsealed {
-        node.submit_share(&share).await?;
+        let advice = || {
+            format!(
+                "after a rekey, put the new shares into {}, one on each line",
+                home.share().display()
+            )
+        };
+        for share in share.lines().filter(|line| !line.trim().is_empty()) {
+            node.submit_share(share).await.with_context(advice)?;
+        }
     }
     loop {
         // A directory of an earlier release gets today's cluster version soon after the unseal.
@@ -282,7 +250,7 @@ async fn form(home: &Home, client: &Client) -> anyhow::Result<()> {
         shares: 1,
         threshold: 1,
         init_token: init_token.to_vec(),
-        administrator_name: "root".to_owned(),
+        administrator_name: home.own_name("root"),
         ..InitRequest::default()
     };
     let Formed { shares, administrator_token, .. } = init::form(client, START_MAX, request).await?;
@@ -294,49 +262,4 @@ async fn form(home: &Home, client: &Client) -> anyhow::Result<()> {
 fn keep(path: &Path, secret: &str) -> anyhow::Result<()> {
     let line = Zeroizing::new(format!("{secret}\n"));
     files::write(path, line.as_bytes(), Privacy::Owner, Existing::Replace)
-}
-
-/// Creates a first key, and a token that may use it.
-async fn provision(home: &Home, address: &str) -> anyhow::Result<String> {
-    // Existing directories have stored this request with its client token, so it must not change.
-    const FIRST_DESCRIPTION: &str = "Made by `strongroom dev`";
-    let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
-    let client = home.client(address, Some(token))?;
-    let request = CreateKeyRequest {
-        description: FIRST_DESCRIPTION.to_owned(),
-        client_token: "strongroom-dev".to_owned(),
-        ..CreateKeyRequest::default()
-    };
-    let retention = AuditRetention { max_bytes: AUDIT_BYTES, ..AuditRetention::default() };
-    client.set_audit_retention(SetAuditRetentionRequest { retention: Some(retention) }).await?;
-    let key = client.create_key(request).await?.key_metadata.context("the server sent no key")?;
-    if !home.user_token().exists() {
-        let request = UpdateKeyDescriptionRequest {
-            key_id: key.key_id.clone(),
-            description: "First key of this development server".to_owned(),
-        };
-        if key.description == FIRST_DESCRIPTION && key.enabled {
-            client.update_key_description(request).await?;
-        }
-
-        let request = CreateTokenRequest {
-            principal_name: "developer".to_owned(),
-            role: Role::User.into(),
-            ttl_seconds: 0,
-            reuse_name: true,
-        };
-        let answer = client.create_token(request).await?;
-        keep(&home.user_token(), &Zeroizing::new(answer.token))?;
-    }
-    Ok(key.key_id)
-}
-
-impl Home {
-    fn client(&self, address: &str, token: Option<Token>) -> anyhow::Result<Client> {
-        let mut config = Config::new([address], connect::read_pem(&self.ca())?)?
-            .with_timeout(TIMEOUT)
-            .with_identity(connect::identity(&self.operator().0, &self.operator().1)?);
-        config.token = token;
-        Ok(Client::new(&config)?)
-    }
 }

@@ -231,3 +231,55 @@ async fn a_context_that_no_grant_can_have_leaves_no_user() {
         $ strongroom user show shop # fails",
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_development_server_starts_again_whatever_tests_did() {
+    let folder = tempfile::tempdir().unwrap();
+    fs::write(folder.path().join("keys.toml"), "[keys.orders]\n[users.shop]\n").unwrap();
+    let flags = format!("--apply keys.toml --s3 --s3-listen 127.0.0.1:0 {FIXED}");
+    for damage in [
+        "key schedule-deletion orders; strongroom key schedule-deletion $KEY",
+        "user delete shop",
+        "access-key delete $AWS_ACCESS_KEY_ID; strongroom policy detach aws-s3 --user aws",
+        "token create --user ann --role administrator --token-out ann.token; \
+         strongroom --token-file ann.token user delete root; strongroom user delete developer",
+        "seal --all",
+        "whoami",
+    ] {
+        let mut terminal = Terminal::open(folder.path(), &flags).await.unwrap();
+        terminal.run(&format!(
+            "$ STRONGROOM_TOKEN=$AWS_ACCESS_KEY_ID.$AWS_SECRET_ACCESS_KEY strongroom data-key --key-id orders
+             $ strongroom --profile user data-key --key-id orders
+             $ strongroom --profile administrator key list
+             $ strongroom policy simulate aws s3:CreateBucket --resource-arn arn:aws:s3:::first
+             allowed
+             $ strongroom {damage}"
+        ));
+        terminal.server.kill().await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_widens_no_rights_and_hides_no_mistake_in_a_policy_file() {
+    let folder = tempfile::tempdir().unwrap();
+    let write_policy = |user: &str| {
+        let names = ["root", user].map(|name| format!("arn:aws:iam::000000000000:{name}"));
+        let policy = serde_json::json!({ "Statement": {
+            "Effect": "Allow", "Principal": { "AWS": names }, "Action": "kms:*", "Resource": "*",
+        }});
+        fs::write(folder.path().join("a.json"), policy.to_string()).unwrap();
+    };
+    fs::write(folder.path().join("keys.toml"), "keys.a.policy = 'a.json'").unwrap();
+    write_policy("user/developer");
+    for line in [
+        "$ strongroom policy detach aws --user aws",
+        "$ STRONGROOM_TOKEN=$AWS_ACCESS_KEY_ID.$AWS_SECRET_ACCESS_KEY strongroom key create # fails",
+    ] {
+        let mut terminal = Terminal::open(folder.path(), "--apply keys.toml").await.unwrap();
+        terminal.run(line);
+        terminal.server.kill().await.unwrap();
+    }
+    write_policy("user/mistyped");
+    let refusal = Terminal::open(folder.path(), "--apply keys.toml").await.err().unwrap();
+    assert!(refusal.contains("mistyped"), "{refusal}");
+}

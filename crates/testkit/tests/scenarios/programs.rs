@@ -108,6 +108,14 @@ impl Programs {
         assert!(failed.is_empty(), "{}", failed.join("\n"));
     }
 
+    /// Runs one that starts its own servers.
+    pub(crate) fn run_alone(&self, program: &str) {
+        let mut python = Command::new("python");
+        python.arg("-B").arg(self.source.join(program)).stdin(Stdio::null());
+        python.env("PATH", &self.path).env("TEST_PROGRAM", server_binary().unwrap());
+        assert!(python.status().unwrap().success(), "{program} failed");
+    }
+
     fn command(&self, program: &str, cluster: &Cluster, client: &AwsClient) -> Command {
         let (interpreter, folder) = match program.ends_with(".mjs") {
             true => {

@@ -140,10 +140,10 @@ pub(super) fn archive(release: &Release, shared: &Path) -> anyhow::Result<()> {
     let config = json!({
         "User": format!("{USER}:{USER}"),
         "Entrypoint": ["strongroom"],
-        "Env": ["PATH=/usr/bin", format!("STRONGROOM_DEV_DIR=/{HOME}/dev"), "STRONGROOM_DEV_LISTEN=0.0.0.0:7400"],
+        "Env": ["PATH=/usr/bin", format!("STRONGROOM_DEV_DIR=/{HOME}/dev"), "STRONGROOM_DEV_LISTEN=0.0.0.0"],
         "WorkingDir": format!("/{HOME}"),
         "Volumes": { format!("/{HOME}"): {} },
-        "ExposedPorts": { "7400/tcp": {} },
+        "ExposedPorts": { "4566/tcp": {}, "7400/tcp": {} },
         "Healthcheck": { "Test": ["CMD", "strongroom", "health"], "Interval": 2 * second, "Timeout": 5 * second, "StartPeriod": 60 * second },
         "Labels": { "org.opencontainers.image.version": version, "org.opencontainers.image.licenses": "Apache-2.0" },
     });

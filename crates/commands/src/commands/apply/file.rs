@@ -38,6 +38,9 @@ pub struct File {
     pub(super) roles: BTreeMap<String, Role>,
     pub(super) providers: BTreeMap<String, Provider>,
     pub(super) cluster: Option<Cluster>,
+    /// The SHA-256 of what it says, with the files that it names.
+    #[serde(skip)]
+    pub digest: String,
 }
 
 /// A table, JSON or PEM in a text, or the path of a file. After [`File::of`] it is the content.
@@ -237,9 +240,21 @@ impl File {
                 Some(lookalike) => anyhow!("{error}\n{lookalike}"),
                 None => error,
             });
-            Self::of(file?, path.parent().unwrap_or(path))
+            let file = Self::of(file?, path.parent().unwrap_or(path))?;
+            anyhow::Ok(Self { digest: file.digest_with(&text), ..file })
         };
         read().with_context(|| format!("in {}", path.display()))
+    }
+
+    fn digest_with(&self, text: &str) -> String {
+        let without_comments = toml::from_str::<Value>(text).map(|it| it.to_string());
+        let mut hash = Sha256::new_with_prefix(without_comments.as_deref().unwrap_or(text));
+        (self.keys.values().flat_map(|key| &key.policy))
+            .chain(self.policies.values())
+            .chain(self.roles.values().map(|role| &role.trust))
+            .chain(self.providers.values().flat_map(|it| it.keys.iter().chain(&it.ca)))
+            .for_each(|document| hash.update(&document.0));
+        HEXLOWER.encode(&hash.finalize())
     }
 
     /// Checks it, and reads the files that it names.
@@ -292,6 +307,25 @@ impl File {
             )),
             None => Ok(()),
         }
+    }
+
+    /// Gives each key without an id one that follows from its name, so that every emulator has the same.
+    pub fn derive_key_ids(&mut self) {
+        for (name, key) in self.keys.iter_mut().filter(|(_, key)| key.id.is_none()) {
+            let digest = Sha256::digest(alias(name));
+            let bytes = std::array::from_fn(|at| digest[at]);
+            let id = if key.multi_region == Some(true) {
+                KeyId::from_random_multi_region(bytes)
+            } else {
+                KeyId::from_random(bytes)
+            };
+            key.id = Some(id.to_string());
+        }
+    }
+
+    /// The alias of each key, with its id if that is fixed.
+    pub fn key_names(&self) -> impl Iterator<Item = (String, Option<&str>)> {
+        self.keys.iter().map(|(name, key)| (alias(name), key.id.as_deref()))
     }
 
     /// What a development server must know before it starts, by the beginning of the client token.

@@ -3,11 +3,8 @@
 use anyhow::{Context as _, ensure};
 use strongroom_admin_workflows::aws_environment::AwsEnvironment;
 use strongroom_client::{
-    Client, Token,
-    proto::{
-        AttachPolicyRequest, CreateAccessKeyRequest, DeleteAccessKeyRequest, PutPolicyRequest,
-        attach_policy_request::Holder,
-    },
+    Token,
+    proto::{CreateAccessKeyRequest, DeleteAccessKeyRequest},
 };
 use strongroom_commands::{
     commands::dev::DevArgs,
@@ -17,10 +14,11 @@ use strongroom_crypto::{AccessKey, AccessKeyId, AccessKeySecret};
 use strongroom_node::config::FixedKeys;
 use zeroize::Zeroizing;
 
-use super::home::Home;
+use super::{
+    access::{Access, provide, still_work},
+    home::Home,
+};
 
-/// The user that has the key, and its policy.
-pub(super) const NAME: &str = "aws";
 const POLICY: &str = r#"{
   "Version": "2012-10-17",
   "Statement": [{"Effect": "Allow", "Action": ["kms:*", "sts:*", "iam:*"], "Resource": "*"}]
@@ -35,29 +33,33 @@ pub(super) struct AwsKey {
 }
 
 impl AwsKey {
-    /// Reads the key of an earlier start, or creates one.
-    pub(super) async fn provision(
-        home: &Home,
-        address: &str,
-        fixed: &FixedKeys,
-    ) -> anyhow::Result<Self> {
-        if !home.aws_credentials().exists() {
-            let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
+    /// Reads the key of an earlier start, or creates one. A deleted key comes back with its id and secret.
+    pub(super) async fn provision(access: &Access<'_>, fixed: &FixedKeys) -> anyhow::Result<Self> {
+        let (home, file) = (access.home, access.home.aws_credentials());
+        let earlier =
+            || Self::read(home).map(|key| Zeroizing::new(format!("{}.{}", key.id, *key.secret)));
+        let works = async || {
+            Ok(still_work(home, &home.client(access.address, Some(Token::new(&earlier()?)?))?)
+                .await)
+        };
+        let create = async {
+            if file.exists() {
+                *fixed.access_key.lock() = Some(AccessKey::parse(&earlier()?)?);
+            }
             let fixed_id = fixed.access_key.lock().as_ref().map(|key| key.id);
-            let text = create(&home.client(address, Some(token))?, fixed_id).await?;
-            files::write(
-                &home.aws_credentials(),
-                text.as_bytes(),
-                Privacy::Owner,
-                Existing::Replace,
-            )?;
-        }
+            let text = create(access, fixed_id).await?;
+            if home.gateway_config().exists() {
+                super::gateway::allow_s3(access).await?;
+            }
+            files::write(&file, text.as_bytes(), Privacy::Owner, Existing::Replace)
+        };
+        provide(&file, works, create).await?;
         // All further access keys are random.
         *fixed.access_key.lock() = None;
         Self::read(home)
     }
 
-    fn read(home: &Home) -> anyhow::Result<Self> {
+    pub(super) fn read(home: &Home) -> anyhow::Result<Self> {
         let file = home.aws_credentials();
         let text = files::read_secret_text(&file)?;
         let value = |name: &str| {
@@ -103,32 +105,24 @@ pub(super) fn fixed_key(args: &DevArgs, home: &Home) -> anyhow::Result<Option<Ac
 
 /// Creates the user and its key; returns them as a file of credentials that AWS tools read.
 async fn create(
-    client: &Client,
+    access: &Access<'_>,
     fixed_id: Option<AccessKeyId>,
 ) -> anyhow::Result<Zeroizing<String>> {
-    let (policy_name, document) = (NAME.to_owned(), POLICY.to_owned());
-    client
-        .put_policy(PutPolicyRequest {
-            policy_name: policy_name.clone(),
-            document,
-            ..Default::default()
-        })
-        .await?;
+    let (client, name) = (&access.administrator, access.home.own_name("aws"));
+    access.put_policy(&name, POLICY).await?;
     // An interrupted start may have left the user, which is the same one.
     let request = strongroom_client::proto::CreateUserRequest {
-        principal_name: NAME.to_owned(),
+        principal_name: name.clone(),
         ..Default::default()
     };
     let _exists = client.create_user(request).await;
-    let holder = Some(Holder::Principal(NAME.to_owned()));
-    client.attach_policy(AttachPolicyRequest { policy_name, holder }).await?;
+    access.attach(&name, &name).await?;
     if let Some(id) = fixed_id {
         // It may also have left the key, whose id can't be used twice.
         let request = DeleteAccessKeyRequest { access_key_id: id.to_string() };
         let _missing = client.delete_access_key(request).await;
     }
-    let key =
-        client.create_access_key(CreateAccessKeyRequest { principal: NAME.to_owned() }).await?;
+    let key = client.create_access_key(CreateAccessKeyRequest { principal: name }).await?;
     let secret = Zeroizing::new(key.secret_access_key);
     let text = format!("[default]\n{ID}{}\n{SECRET}{}\n", key.access_key_id, secret.as_str());
     Ok(Zeroizing::new(text))

@@ -2,22 +2,18 @@
 
 use std::net::SocketAddr;
 
-use anyhow::Context as _;
-use strongroom_client::{
-    Client, Token,
-    proto::{
-        AttachPolicyRequest, CreateTokenRequest, PutPolicyRequest, Role,
-        attach_policy_request::Holder,
-    },
+use super::{
+    access::{Access, is_refused, provide},
+    emulator::S3_DOMAIN,
+    keep,
 };
+use anyhow::Context as _;
+use strongroom_client::proto::{GetUserRequest, Role, WhoAmIRequest};
 use strongroom_commands::files::{self, Existing, Privacy};
 use strongroom_s3::{
     Server,
     config::{Config, Sources},
 };
-use zeroize::Zeroizing;
-
-use super::{aws, home::Home, keep};
 
 const USER: &str = "s3-gateway";
 const TOKEN_FILE: &str = "s3-token.txt";
@@ -28,19 +24,27 @@ const POLICY: &str = r#"{
   "Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]
 }"#;
 
-/// Starts a gateway for the node at `address`, on the current runtime. Returns its endpoint.
-pub(super) async fn start(
-    home: &Home,
-    address: &str,
-    listen: SocketAddr,
-) -> anyhow::Result<String> {
-    let token_file = home.folder().join(TOKEN_FILE);
-    if !token_file.exists() {
-        let token = Token::new(&files::read_secret_text(&home.administrator_token())?)?;
-        keep(&token_file, &give_access(&home.client(address, Some(token))?).await?)?;
-    }
+/// Starts a gateway on the current runtime. Returns its endpoint.
+pub(super) async fn start(access: &Access<'_>, listen: SocketAddr) -> anyhow::Result<String> {
+    let Access { home, address, .. } = access;
+    let (file, user) = (home.folder().join(TOKEN_FILE), home.own_name(USER));
+    let works = async || {
+        let found = access.administrator.get_user(GetUserRequest { principal: user.clone() }).await;
+        let has_policy =
+            found.ok().and_then(|it| it.user).is_some_and(|it| !it.policy_names.is_empty());
+        Ok(has_policy && !is_refused(&access.client_of(&file)?.who_am_i(WhoAmIRequest {}).await))
+    };
+    let create = async {
+        let token = access.token(&user, Role::Policy).await?;
+        access.attach("strongroom/ObjectGateway", &user).await?;
+        allow_s3(access).await?;
+        keep(&file, token.expose())
+    };
+    provide(&file, works, create).await?;
+    let domain =
+        if home.is_emulated { format!("domain = \"{S3_DOMAIN}\"\n") } else { String::new() };
     let text = format!(
-        "[cluster]\nnodes = [\"{address}\"]\nca = \"tls/ca.pem\"\ntoken_file = \"{TOKEN_FILE}\"\n\
+        "{domain}[cluster]\nnodes = [\"{address}\"]\nca = \"tls/ca.pem\"\ntoken_file = \"{TOKEN_FILE}\"\n\
          [listen]\nclient = \"{listen}\"\nmonitor = \"127.0.0.1:0\"\n\
          [tls]\ncertificate = \"tls/node-1.pem\"\nkey = \"tls/node-1-key.pem\"\n\
          [store]\ndirectory = \"s3\"\n"
@@ -48,31 +52,14 @@ pub(super) async fn start(
     files::write(&home.gateway_config(), text.as_bytes(), Privacy::Usual, Existing::Replace)?;
     let config =
         Config::load(&Sources { file: Some(home.gateway_config()), overrides: Vec::new() })?;
+    let config = Config { delays_service_key: home.is_emulated, ..config };
     let server = Server::start(config).await.context("the S3 gateway can't start")?;
     Ok(format!("https://{}", server.address()))
 }
 
-/// Returns the token of the gateway.
-async fn give_access(client: &Client) -> anyhow::Result<Zeroizing<String>> {
-    let request = CreateTokenRequest {
-        principal_name: USER.to_owned(),
-        role: Role::Policy.into(),
-        ttl_seconds: 0,
-        reuse_name: true,
-    };
-    let token = Zeroizing::new(client.create_token(request).await?.token);
-    client
-        .put_policy(PutPolicyRequest {
-            policy_name: POLICY_NAME.to_owned(),
-            document: POLICY.to_owned(),
-            ..Default::default()
-        })
-        .await?;
-    for (user, policy) in [(USER, "strongroom/ObjectGateway"), (aws::NAME, POLICY_NAME)] {
-        let holder = Some(Holder::Principal(user.to_owned()));
-        client
-            .attach_policy(AttachPolicyRequest { policy_name: policy.to_owned(), holder })
-            .await?;
-    }
-    Ok(token)
+/// Lets the user of the printed access key use the gateway.
+pub(super) async fn allow_s3(access: &Access<'_>) -> anyhow::Result<()> {
+    let name = access.home.own_name(POLICY_NAME);
+    access.put_policy(&name, POLICY).await?;
+    access.attach(&name, &access.home.own_name("aws")).await
 }

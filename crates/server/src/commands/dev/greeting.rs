@@ -46,20 +46,25 @@ pub(super) fn show(
         s3_endpoint: Option<&'a str>,
     }
     let Prepared { address, monitor, region, profile, key_id, aws, console_token, s3 } = prepared;
+    let ready = Ready {
+        address,
+        monitor,
+        ca: home.ca(),
+        user_token_file: home.user_token(),
+        administrator_token_file: home.administrator_token(),
+        client_config: home.profiles(),
+        key_id,
+        region,
+        profile,
+        aws_credentials_file: home.aws_credentials(),
+        s3_endpoint: s3.as_deref(),
+    };
+    if home.is_emulated {
+        // The emulator reads one line.
+        return output.say(serde_json::to_string(&ready)?);
+    }
     if output.is_json() {
-        return output.json(&Ready {
-            address,
-            monitor,
-            ca: home.ca(),
-            user_token_file: home.user_token(),
-            administrator_token_file: home.administrator_token(),
-            client_config: home.profiles(),
-            key_id,
-            region,
-            profile,
-            aws_credentials_file: home.aws_credentials(),
-            s3_endpoint: s3.as_deref(),
-        });
+        return output.json(&ready);
     }
     let (red, plain) = (anstyle::AnsiColor::Red.on_default().bold(), anstyle::Reset);
     anstream::eprintln!(
@@ -102,6 +107,6 @@ pub(super) fn show(
     )
 }
 
-fn word(path: &Path) -> String {
+pub(super) fn word(path: &Path) -> String {
     quoted(&path.to_string_lossy())
 }

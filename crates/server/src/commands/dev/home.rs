@@ -2,24 +2,40 @@
 
 use std::{
     fs,
-    net::{SocketAddr, TcpListener},
     path::{Path, PathBuf},
-    time::SystemTime,
+    time::{Duration, SystemTime},
 };
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
-use strongroom_client::{ClusterId, NodeId};
-use strongroom_commands::commands::dev::EXPORTED_PROFILE;
-use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
-
+use strongroom_client::{Client, ClusterId, Config, NodeId, Token};
 use strongroom_commands::{
-    commands::dev::DevArgs,
+    commands::{
+        apply,
+        dev::{DevArgs, EXPORTED_PROFILE},
+    },
+    connect,
     files::{self, Existing, Privacy},
 };
+use strongroom_net::{DevelopmentCa, IssuedFiles, Names, Validity};
+
+use super::{
+    emulator::{Link, node_settings},
+    ports::Ports,
+};
+use crate::emulated;
+
+/// Timeout of each call.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// What the names of an emulator's own users and policies begin with. Tests choose other names.
+pub(super) const OWN_PREFIX: &str = "strongroom-";
 
 /// The directory, and the paths in it.
-pub(crate) struct Home(PathBuf);
+pub(crate) struct Home {
+    path: PathBuf,
+    /// Whether it is that of an emulator's node.
+    pub(super) is_emulated: bool,
+}
 
 /// The addresses of the node, which it reports after its start.
 #[derive(Deserialize)]
@@ -30,18 +46,28 @@ pub(crate) struct Endpoints {
 }
 
 impl Home {
-    /// Creates what is missing in `folder` and writes the node's configuration.
-    ///
-    /// # Errors
-    ///
-    /// When the directory holds something else, or can't be written.
-    pub(crate) fn prepare(folder: &Path, args: &DevArgs) -> anyhow::Result<Self> {
+    /// The directory of an emulator's node, which need not exist.
+    pub(super) fn emulated(path: PathBuf) -> Self {
+        Self { path, is_emulated: true }
+    }
+
+    /// Creates what is missing in `folder` and writes the node's configuration. Only the node of an
+    /// emulator has `links`.
+    pub(super) fn prepare(
+        folder: &Path,
+        args: &DevArgs,
+        ports: &Ports,
+        links: Option<&[Link]>,
+    ) -> anyhow::Result<Self> {
+        if links.is_none() {
+            emulated::require_outside(folder)?;
+        }
         files::private_directory(folder)?;
         let folder = fs::canonicalize(folder)
             .with_context(|| format!("can't open the directory {}", folder.display()))?;
-        let home = Self(folder);
+        let home = Self { path: folder, is_emulated: links.is_some() };
         let ca = home.certificates()?;
-        home.write_node_config(ca.cluster(), args)?;
+        home.write_node_config(ca.cluster(), args, ports, links)?;
         // A file left by an earlier run has the wrong ports.
         match fs::remove_file(home.endpoints_file()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
@@ -53,22 +79,27 @@ impl Home {
 
     /// Loads the CA, or creates it with a node's and an operator's certificate.
     fn certificates(&self) -> anyhow::Result<DevelopmentCa> {
-        let folder = self.0.join("tls");
+        let folder = self.path.join("tls");
         if folder.exists() {
             return Ok(DevelopmentCa::load(&folder)?);
         }
-        if fs::read_dir(&self.0)?.next().is_some() {
+        if fs::read_dir(&self.path)?.next().is_some() {
             bail!(
                 "{} is not empty, and no development server created it: use another directory",
-                self.0.display()
+                self.path.display()
             );
         }
         // All certificates or none: an interrupted start leaves them under another name.
-        let making = tempfile::tempdir_in(&self.0).context("can't make a directory")?;
+        let making = tempfile::tempdir_in(&self.path).context("can't make a directory")?;
         let mut random = [0; 16];
         getrandom::fill(&mut random).context("the system gives no random bytes")?;
         let valid = Validity::days(SystemTime::now(), Validity::CA_DAYS);
-        let ca = DevelopmentCa::create(making.path(), ClusterId::from_random(random), valid)?;
+        let id = if self.is_emulated {
+            emulated::cluster_id(random)
+        } else {
+            ClusterId::from_random(random)
+        };
+        let ca = DevelopmentCa::create(making.path(), id, valid)?;
         ca.issue_node(making.path(), NodeId::new(1)?, &names(&[]), valid)?;
         ca.issue_operator(making.path(), "developer", valid)?;
         fs::rename(making.keep(), &folder).context("can't rename the certificates' directory")?;
@@ -79,7 +110,7 @@ impl Home {
     pub(crate) fn name_hosts(&self, hosts: &[String]) -> anyhow::Result<()> {
         if !hosts.is_empty() {
             let (folder, valid) =
-                (self.0.join("tls"), Validity::days(SystemTime::now(), Validity::CA_DAYS));
+                (self.path.join("tls"), Validity::days(SystemTime::now(), Validity::CA_DAYS));
             DevelopmentCa::load(&folder)?
                 .renew(&IssuedFiles::named(&folder, "node-1"), Some(names(hosts)), valid)
                 .context("--host")?;
@@ -113,13 +144,19 @@ impl Home {
         Ok(format!("{name} = {}\n", toml::Value::from(value)))
     }
 
-    fn write_node_config(&self, cluster: ClusterId, args: &DevArgs) -> anyhow::Result<()> {
-        let DevArgs { listen, monitor, log_level, .. } = args;
+    fn write_node_config(
+        &self,
+        cluster: ClusterId,
+        args: &DevArgs,
+        ports: &Ports,
+        links: Option<&[Link]>,
+    ) -> anyhow::Result<()> {
+        let (listen, peer, monitor) = (ports.client, ports.peer.address, ports.monitor.address);
         let region = args.region.as_ref().map(|region| region.as_str().to_owned());
         let region = self.lasting_setting("region", region, "local")?;
         let account = args.account.as_ref().map(ToString::to_string);
         let account = self.lasting_setting("account", account, "000000000000")?;
-        let peer = free_address()?;
+        let of_emulator = links.map(node_settings).unwrap_or_default();
         let text = format!(
             "data_dir = \"data\"\n\
              [node]\nid = 1\nname = \"dev\"\n\
@@ -128,8 +165,8 @@ impl Home {
              [listen]\nclient = \"{listen}\"\npeer = \"{peer}\"\nmonitor = \"{monitor}\"\n\
              [tls]\n\
              certificate = \"tls/node-1.pem\"\nkey = \"tls/node-1-key.pem\"\nca = \"tls/ca.pem\"\n\
-             [log]\nlevel = {}\n",
-            toml::Value::from(log_level.as_str())
+             [log]\nlevel = {}\n{of_emulator}",
+            toml::Value::from(args.log_level.as_str())
         );
         files::write(&self.node_config(), text.as_bytes(), Privacy::Usual, Existing::Replace)
     }
@@ -151,7 +188,7 @@ impl Home {
         Ok((endpoints.pid == std::process::id()).then_some(endpoints))
     }
 
-    /// Writes profiles `user` (the default one), `administrator` and `dev`.
+    /// Writes the profiles `user`, `administrator` and `dev`.
     pub(crate) fn write_profiles(&self, address: &str, has_dev_token: bool) -> anyhow::Result<()> {
         let profile = |name: &str, token: &str| {
             format!(
@@ -159,8 +196,9 @@ impl Home {
                  token_file = \"{token}\"\n"
             )
         };
+        let default = if self.is_emulated { "dev" } else { "user" };
         let text = format!(
-            "# Profiles of a development server.\ndefault_profile = \"user\"\n{}{}{}{}",
+            "# Profiles of a development server.\ndefault_profile = \"{default}\"\n{}{}{}{}",
             profile("user", "user-token.txt"),
             profile("administrator", "administrator-token.txt"),
             profile("dev", "strongroom-dev-token.txt"),
@@ -172,55 +210,85 @@ impl Home {
         files::write(&self.profiles(), text.as_bytes(), Privacy::Usual, Existing::Replace)
     }
 
+    /// The name of a user or policy that the server creates for itself.
+    pub(super) fn own_name(&self, name: &str) -> String {
+        format!("{}{name}", if self.is_emulated { OWN_PREFIX } else { "" })
+    }
+
+    pub(super) fn client(&self, address: &str, token: Option<Token>) -> anyhow::Result<Client> {
+        let mut config =
+            Config::new([address], connect::read_pem(&self.ca())?)?.with_timeout(TIMEOUT);
+        // Only the ceremonies need it. A test can revoke it, and all other calls would fail with it.
+        if token.is_none() {
+            config =
+                config.with_identity(connect::identity(&self.operator().0, &self.operator().1)?);
+        }
+        config.token = token;
+        Ok(Client::new(&config)?)
+    }
+
+    pub(super) fn client_of(&self, address: &str, token_file: &Path) -> anyhow::Result<Client> {
+        self.client(address, Some(Token::new(&files::read_secret_text(token_file)?)?))
+    }
+
+    /// Whether this is the file that was last applied here.
+    pub(super) fn has_seed(&self, file: &apply::File) -> bool {
+        fs::read_to_string(self.seed_digest()).is_ok_and(|digest| digest == file.digest)
+    }
+
+    pub(super) fn seed_digest(&self) -> PathBuf {
+        self.path.join("applied.sha256")
+    }
+
     pub(crate) fn folder(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     pub(crate) fn node_config(&self) -> PathBuf {
-        self.0.join("node.toml")
+        self.path.join("node.toml")
     }
 
     pub(crate) fn gateway_config(&self) -> PathBuf {
-        self.0.join("s3.toml")
+        self.path.join("s3.toml")
     }
 
     pub(crate) fn profiles(&self) -> PathBuf {
-        self.0.join("client.toml")
+        self.path.join("client.toml")
     }
 
     pub(crate) fn ca(&self) -> PathBuf {
-        self.0.join("tls").join("ca.pem")
+        self.path.join("tls").join("ca.pem")
     }
 
     /// The access key for clients of AWS, as their tools read it.
     pub(crate) fn aws_credentials(&self) -> PathBuf {
-        self.0.join("aws-credentials")
+        self.path.join("aws-credentials")
     }
 
     /// The operator's certificate and key.
     pub(crate) fn operator(&self) -> (PathBuf, PathBuf) {
-        let folder = self.0.join("tls");
+        let folder = self.path.join("tls");
         (folder.join("operator-developer.pem"), folder.join("operator-developer-key.pem"))
     }
 
     pub(crate) fn share(&self) -> PathBuf {
-        self.0.join("share.txt")
+        self.path.join("share.txt")
     }
 
     pub(crate) fn init_token(&self) -> PathBuf {
-        self.0.join("init-token")
+        self.path.join("init-token")
     }
 
     pub(crate) fn administrator_token(&self) -> PathBuf {
-        self.0.join("administrator-token.txt")
+        self.path.join("administrator-token.txt")
     }
 
     pub(crate) fn user_token(&self) -> PathBuf {
-        self.0.join("user-token.txt")
+        self.path.join("user-token.txt")
     }
 
     fn endpoints_file(&self) -> PathBuf {
-        self.0.join("data").join("endpoints.json")
+        self.path.join("data").join("endpoints.json")
     }
 }
 
@@ -237,21 +305,19 @@ fn names(hosts: &[String]) -> Names {
     names
 }
 
-/// A loopback address that was free a moment ago. No other node dials a single node, but its
-/// configuration must have a peer address.
-fn free_address() -> anyhow::Result<SocketAddr> {
-    let listener = TcpListener::bind("127.0.0.1:0").context("no port is free")?;
-    listener.local_addr().context("no port is free")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn prepare(folder: &Path) -> anyhow::Result<Home> {
         use clap::{Args as _, FromArgMatches as _};
-        let defaults = DevArgs::augment_args(clap::Command::new("dev")).get_matches_from(["dev"]);
-        Home::prepare(folder, &DevArgs::from_arg_matches(&defaults)?)
+        let defaults = DevArgs::augment_args(clap::Command::new("dev")).get_matches_from([
+            "dev",
+            "--listen=127.0.0.1:0",
+            "--monitor=127.0.0.1:0",
+        ]);
+        let args = DevArgs::from_arg_matches(&defaults)?;
+        Home::prepare(folder, &args, &Ports::choose(&args)?, None)
     }
 
     #[test]

@@ -1,0 +1,200 @@
+//! The credentials that a development server hands out. Those that a test has ended are replaced at
+//! the next start.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use strongroom_client::{
+    Client, ErrorKind, Token,
+    proto::{
+        AttachPolicyRequest, AuditRetention, CreateKeyRequest, CreateTokenRequest, ListKeysRequest,
+        PutPolicyRequest, RenewTokenRequest, Role, SetAuditRetentionRequest,
+        UpdateKeyDescriptionRequest, WhoAmIRequest, attach_policy_request::Holder,
+    },
+};
+use strongroom_commands::files;
+use zeroize::Zeroizing;
+
+use super::{home::Home, keep};
+
+/// The oldest audit events are deleted beyond this.
+const AUDIT_BYTES: u64 = 64 << 20;
+
+/// A node that serves, with its administrator.
+pub(super) struct Access<'a> {
+    pub(super) home: &'a Home,
+    pub(super) address: &'a str,
+    pub(super) administrator: Client,
+}
+
+/// Whether a call failed because of its caller.
+pub(super) fn is_refused<T>(answer: &Result<T, strongroom_client::Error>) -> bool {
+    answer
+        .as_ref()
+        .is_err_and(|it| matches!(it.kind(), ErrorKind::Denied | ErrorKind::Unauthenticated))
+}
+
+/// Whether credentials that had every right still work. Outside an emulator, people narrow them on
+/// purpose, so it is enough that they are valid.
+pub(super) async fn still_work(home: &Home, client: &Client) -> bool {
+    if home.is_emulated {
+        !is_refused(&client.list_keys(ListKeysRequest { limit: 1, ..<_>::default() }).await)
+    } else {
+        !is_refused(&client.who_am_i(WhoAmIRequest {}).await)
+    }
+}
+
+/// Creates the credentials in `file`, unless they exist and `work`. If they can't be replaced, for
+/// example without a second person, the server starts with a warning.
+pub(super) async fn provide(
+    file: &Path,
+    work: impl AsyncFn() -> anyhow::Result<bool>,
+    create: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<()> {
+    if !file.exists() {
+        return create.await;
+    }
+    if !work().await? {
+        let file = file.display();
+        match create.await {
+            Ok(()) if !work().await? => anstream::eprintln!(
+                "warning: a policy denies the user of {file}: reset the emulator"
+            ),
+            Ok(()) => anstream::eprintln!("note: {file} no longer worked, and was issued again"),
+            Err(error) => anstream::eprintln!("warning: {file} no longer works: {error:#}"),
+        }
+    }
+    Ok(())
+}
+
+impl<'a> Access<'a> {
+    /// If the administrator was deleted or locked out, the share makes a new one.
+    pub(super) async fn regain(home: &'a Home, address: &'a str) -> anyhow::Result<Self> {
+        let file = home.administrator_token();
+        let create = async {
+            let name = home.own_name(&format!("root-{:08x}", getrandom::u32()?));
+            let (client, token) = (home.client(address, None)?, Token::generate());
+            let node = &client.nodes()[0];
+            let id = node.begin_emergency_access(&name, &token).await?.access_id;
+            node.submit_emergency_share(&id, &name, &files::read_secret_text(&home.share())?)
+                .await?;
+            keep(&file, token.expose())
+        };
+        provide(
+            &file,
+            async || Ok(still_work(home, &home.client_of(address, &file)?).await),
+            create,
+        )
+        .await?;
+        Ok(Self { home, address, administrator: home.client_of(address, &file)? })
+    }
+
+    pub(super) fn client_of(&self, token_file: &Path) -> anyhow::Result<Client> {
+        self.home.client_of(self.address, token_file)
+    }
+
+    pub(super) async fn token(&self, user: &str, role: Role) -> anyhow::Result<Token> {
+        token(&self.administrator, user, role).await
+    }
+
+    pub(super) async fn put_policy(&self, name: &str, document: &str) -> anyhow::Result<()> {
+        let (policy_name, document) = (name.to_owned(), document.to_owned());
+        self.administrator
+            .put_policy(PutPolicyRequest { policy_name, document, ..<_>::default() })
+            .await?;
+        Ok(())
+    }
+
+    pub(super) async fn attach(&self, policy: &str, user: &str) -> anyhow::Result<()> {
+        let (policy_name, holder) = (policy.to_owned(), Some(Holder::Principal(user.to_owned())));
+        self.administrator.attach_policy(AttachPolicyRequest { policy_name, holder }).await?;
+        Ok(())
+    }
+
+    /// A token that may both manage and use keys, which no fixed role does.
+    pub(super) async fn token_with_every_right(
+        &self,
+        user: &str,
+    ) -> anyhow::Result<Zeroizing<String>> {
+        // `*` does not include the actions of these services.
+        const POLICY: &str = r#"{
+  "Version": "2012-10-17",
+  "Statement": {"Effect": "Allow", "Action": ["*", "iam:*", "kmip:*", "ssh:*"], "Resource": "*"}
+}"#;
+        let file = self.home.folder().join(format!("{user}-token.txt"));
+        let create = async {
+            self.put_policy(user, POLICY).await?;
+            let given = self.token(user, Role::Policy).await?;
+            self.attach(user, user).await?;
+            // A token that another user has created can't approve changes.
+            let token = Token::generate();
+            let request = RenewTokenRequest { new_token: token.expose().to_owned() };
+            self.home.client(self.address, Some(given))?.renew_token(request).await?;
+            keep(&file, token.expose())
+        };
+        provide(&file, async || Ok(still_work(self.home, &self.client_of(&file)?).await), create)
+            .await?;
+        Ok(Zeroizing::new(files::read_secret_text(&file)?.trim().to_owned()))
+    }
+
+    /// Limits the audit log, and creates a first key and a token that may use it. Returns the key's id,
+    /// which is empty if it was deleted. An emulator has no such key: tests count keys.
+    pub(super) async fn provision(&self) -> anyhow::Result<String> {
+        let retention = Some(AuditRetention { max_bytes: AUDIT_BYTES, ..<_>::default() });
+        if let Err(error) =
+            self.administrator.set_audit_retention(SetAuditRetentionRequest { retention }).await
+        {
+            anstream::eprintln!("warning: the size of the audit log was not limited: {error}");
+        }
+        let file = self.home.user_token();
+        let key_id = if self.home.is_emulated { Ok(String::new()) } else { self.first_key().await };
+        let key_id = match key_id {
+            Err(error) if file.exists() => {
+                anstream::eprintln!("warning: there is no first key: {error:#}");
+                String::new()
+            }
+            key_id => key_id?,
+        };
+        let works =
+            async || Ok(!is_refused(&self.client_of(&file)?.who_am_i(WhoAmIRequest {}).await));
+        let user = self.home.own_name("developer");
+        provide(&file, works, async { keep(&file, self.token(&user, Role::User).await?.expose()) })
+            .await?;
+        Ok(key_id)
+    }
+
+    async fn first_key(&self) -> anyhow::Result<String> {
+        // Existing directories have stored this request with its client token, so it must not change.
+        const FIRST_DESCRIPTION: &str = "Made by `strongroom dev`";
+        let request = CreateKeyRequest {
+            description: FIRST_DESCRIPTION.to_owned(),
+            client_token: "strongroom-dev".to_owned(),
+            ..CreateKeyRequest::default()
+        };
+        let key = self
+            .administrator
+            .create_key(request)
+            .await?
+            .key_metadata
+            .context("the server sent no key")?;
+        if !self.home.user_token().exists() && key.description == FIRST_DESCRIPTION && key.enabled {
+            let request = UpdateKeyDescriptionRequest {
+                key_id: key.key_id.clone(),
+                description: "First key of this development server".to_owned(),
+            };
+            self.administrator.update_key_description(request).await?;
+        }
+        Ok(key.key_id)
+    }
+}
+
+/// A new token of a user, who is created if necessary.
+pub(super) async fn token(administrator: &Client, user: &str, role: Role) -> anyhow::Result<Token> {
+    let request = CreateTokenRequest {
+        principal_name: user.to_owned(),
+        role: role.into(),
+        ttl_seconds: 0,
+        reuse_name: true,
+    };
+    Ok(Token::new(&Zeroizing::new(administrator.create_token(request).await?.token))?)
+}

@@ -1,0 +1,170 @@
+//! `strongroom dev --emulator`: a proxy with plain HTTP in front of ordinary nodes (ADR 0096).
+//!
+//! Each region is a `strongroom dev` in a child process. The proxy signs the requests of strangers
+//! again, with an access key that has every right. The nodes verify that as any other signature.
+
+mod answers;
+mod browsers;
+mod directory;
+mod forms;
+mod nodes;
+mod proxy;
+mod signing;
+mod upstream;
+
+use std::{
+    env,
+    future::IntoFuture as _,
+    net::{Ipv4Addr, SocketAddr},
+    path::Path,
+    sync::Arc,
+};
+
+use anyhow::{Context as _, ensure};
+use axum::serve::ListenerExt as _;
+use strongroom_base::Region;
+use strongroom_commands::{
+    commands::{DONE, dev::DevArgs},
+    files,
+    output::Output,
+};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::{RwLock, mpsc},
+};
+
+pub(super) use self::nodes::{Link, links_of_this_node, node_settings};
+use self::{directory::Directory, nodes::Nodes, proxy::Proxy, upstream::Upstream};
+use super::{greeting::word, ports};
+
+/// That of LocalStack.
+const PORT: u16 = 4566;
+/// Under it, LocalStack's users name buckets as hosts.
+pub(super) const S3_DOMAIN: &str = "s3.localhost.localstack.cloud";
+/// Each is a process.
+const REGIONS_MAX: usize = 16;
+
+pub(super) fn run(args: &DevArgs, folder: &Path, output: Output) -> anyhow::Result<u8> {
+    ensure!(
+        args.s3_listen.port.is_none(),
+        "an emulator serves S3 at --listen: leave out --s3-listen"
+    );
+    tokio::runtime::Runtime::new().context("can't start the runtime")?.block_on(async {
+        let (mut terminate, mut interrupt) =
+            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let address = args.listen.or_port(PORT);
+        // Callers that come early wait in the system's queue.
+        let listener = TcpListener::bind(address).await;
+        let listener =
+            listener.with_context(|| format!("can't listen on {address}: {}", ports::ADVICE))?;
+        let directory = Directory::open(folder)?;
+        let regions = regions(args, &directory)?;
+        let mut nodes = Nodes::new(args, directory, regions)?;
+        let ended = tokio::select! {
+            failed = Box::pin(serve(args, listener, &mut nodes, output)) => failed,
+            _ = terminate.recv() => Ok(()),
+            _ = interrupt.recv() => Ok(()),
+        };
+        nodes.stop().await;
+        ended.map(|()| DONE)
+    })
+}
+
+/// The first one also has IAM, STS and S3.
+fn regions(args: &DevArgs, directory: &Directory) -> anyhow::Result<Vec<String>> {
+    let of_variable = |name| {
+        let value = env::var(name).ok().filter(|value| !value.trim().is_empty())?;
+        Some(Region::new(value.trim()).context(name))
+    };
+    let first = args
+        .region
+        .clone()
+        .map(Ok)
+        .or_else(|| ["AWS_REGION", "AWS_DEFAULT_REGION"].into_iter().find_map(of_variable));
+    let first = first.transpose()?.or_else(|| Region::new(directory.remembered()?.1).ok());
+    let mut regions = vec![first.as_ref().map_or("us-east-1", Region::as_str).to_owned()];
+    for region in args.regions.iter().map(|region| region.as_str().to_owned()) {
+        if !regions.contains(&region) {
+            regions.push(region);
+        }
+    }
+    ensure!(
+        regions.len() <= REGIONS_MAX,
+        "--regions: an emulator has at most {REGIONS_MAX} regions"
+    );
+    Ok(regions)
+}
+
+/// Returns only with an error.
+async fn serve(
+    args: &DevArgs,
+    listener: TcpListener,
+    nodes: &mut Nodes<'_>,
+    output: Output,
+) -> anyhow::Result<()> {
+    let regions = nodes.start().await?;
+    greet(output, listener.local_addr()?, &regions)?;
+    let (resets, mut asked) = mpsc::channel(1);
+    let proxy = Arc::new(Proxy { regions: RwLock::new(regions), hosts: args.host.clone(), resets });
+    let router = axum::Router::new().fallback(proxy::answer).with_state(Arc::clone(&proxy));
+    let listener = listener.tap_io(|tcp| drop(tcp.set_nodelay(true)));
+    tokio::spawn(axum::serve(listener, router).into_future());
+    loop {
+        let respond = tokio::select! {
+            Some(respond) = asked.recv() => respond,
+            error = nodes.ended() => return Err(error),
+        };
+        // Requests wait meanwhile.
+        let mut regions = proxy.regions.write().await;
+        let _client_left = match nodes.seed() {
+            Ok(_) => {
+                *regions = Arc::default();
+                respond.send(nodes.reset().await.map(|started| *regions = started))
+            }
+            Err(error) => respond.send(Err(error.context("nothing was reset"))),
+        };
+    }
+}
+
+fn greet(output: Output, mut address: SocketAddr, regions: &[Upstream]) -> anyhow::Result<()> {
+    let (first, listens) = (&regions[0], address);
+    if address.ip().is_unspecified() {
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let (endpoint, region) = (format!("http://{address}"), &first.region);
+    if output.is_json() {
+        let mut ready = first.ready.clone();
+        ready["endpoint"] = endpoint.as_str().into();
+        ready["s3_endpoint"] = endpoint.into();
+        ready["regions"] = regions.iter().map(|it| it.region.as_str()).collect();
+        return output.json(&ready);
+    }
+    anstream::eprintln!(
+        "*** Emulator: everybody who can reach {listens} can use every key. Only for tests. ***"
+    );
+    for other in &regions[1..] {
+        let (region, profiles) = (&other.region, word(&other.home.profiles()));
+        output.say(format!(
+            "# {region} has its own users and audit log: STRONGROOM_CLIENT_CONFIG={profiles}"
+        ))?;
+    }
+    let user = first.home.own_name("aws");
+    let token = files::read_secret_text(&first.home.folder().join("strongroom-console-token.txt"))?;
+    output.say(format!(
+        "export AWS_ENDPOINT_URL={endpoint}\n\
+         export AWS_ACCESS_KEY_ID=test\n\
+         export AWS_SECRET_ACCESS_KEY=test\n\
+         export AWS_REGION={region}\n\
+         export AWS_DEFAULT_REGION={region}\n\
+         export STRONGROOM_CLIENT_CONFIG={}\n\
+         # console:               https://{}/console/sign-in#token={}\n\
+         # back to the start:     curl -X POST {endpoint}{}\n\
+         # rights that you used:  strongroom policy generate {user}\n\
+         # Ready.",
+        word(&first.home.profiles()),
+        first.node,
+        token.trim(),
+        proxy::RESET,
+    ))
+}

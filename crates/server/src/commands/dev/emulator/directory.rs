@@ -1,0 +1,134 @@
+//! The directory of an emulator.
+//!
+//! | path | content |
+//! |---|---|
+//! | `.strongroom-emulator` | the mark, with the last account and first region. A running emulator holds its lock |
+//! | `<region>` | the directory of that region's node |
+//! | `<region>.seeded` | a copy of it from before the first request, to which a reset returns |
+//! | `.unfinished` | a folder that is being copied or deleted |
+
+use std::{
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context as _, ensure};
+use strongroom_commands::files;
+use strongroom_net::DevelopmentCa;
+
+use crate::{
+    commands::dev::home::Home,
+    emulated::{self, MARK},
+};
+
+pub(super) struct Directory {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl Directory {
+    /// Opens a directory that is empty or marked.
+    pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
+        let (mark, shown) = (path.join(MARK), path.display());
+        let mut entries = fs::read_dir(path).into_iter().flatten();
+        let is_empty = entries.all(|entry| entry.is_ok_and(|it| it.file_name() == "lost+found"));
+        ensure!(
+            is_empty || mark.is_file(),
+            "{shown} is not empty, and no emulator created it: use another directory"
+        );
+        files::private_directory(path)?;
+        let lock = File::options()
+            .create(true)
+            .append(true)
+            .open(mark)
+            .with_context(|| format!("can't write to {shown}"))?;
+        ensure!(
+            lock.try_lock().is_ok(),
+            "another emulator uses {shown}: give each its own --dir, or none"
+        );
+        Ok(Self { path: path.canonicalize()?, _lock: lock })
+    }
+
+    /// The account and the first region of the last start.
+    pub(super) fn remembered(&self) -> Option<(String, String)> {
+        let text = fs::read_to_string(self.path.join(MARK)).ok()?;
+        text.trim().split_once(' ').map(|(account, region)| (account.into(), region.into()))
+    }
+
+    pub(super) fn remember(&self, account: &str, region: &str) -> io::Result<()> {
+        fs::write(self.path.join(MARK), format!("{account} {region}\n"))
+    }
+
+    /// Deletes the data of all regions, also of those that don't run now. Their copies stay.
+    pub(super) fn remove_regions(&self) -> io::Result<()> {
+        for entry in fs::read_dir(&self.path)? {
+            if let Some(name) = entry?.file_name().to_str()
+                && !name.contains('.')
+                && let Ok(home) = self.home(name)
+                && home.ca().exists()
+            {
+                self.remove(&home)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn home(&self, region: &str) -> anyhow::Result<Home> {
+        let path = self.path.join(region);
+        // A first start that was interrupted leaves nothing but temporary files.
+        let mut entries = fs::read_dir(&path).into_iter().flatten().flatten();
+        let is_unused = entries.all(|it| it.file_name().to_string_lossy().starts_with(".tmp"));
+        let ca = DevelopmentCa::load(&path.join("tls"));
+        let is_own = is_unused || ca.is_ok_and(|ca| emulated::is_cluster(ca.cluster()));
+        ensure!(
+            is_own && !path.is_symlink() && !path.is_file(),
+            "no emulator created {}: move it away",
+            path.display()
+        );
+        Ok(Home::emulated(path))
+    }
+
+    pub(super) fn seeded(&self, region: &str) -> anyhow::Result<Home> {
+        self.home(&format!("{region}.seeded"))
+    }
+
+    /// Deletes a folder, wholly or not at all.
+    pub(super) fn remove(&self, home: &Home) -> io::Result<()> {
+        if home.folder().exists() {
+            fs::rename(home.folder(), self.cleared()?)?;
+        }
+        self.cleared().map(drop)
+    }
+
+    /// Replaces a folder by a whole copy of another one.
+    pub(super) fn copy(&self, from: &Home, to: &Home) -> io::Result<()> {
+        self.remove(to)?;
+        let unfinished = self.cleared()?;
+        copy_folder(from.folder(), &unfinished)?;
+        fs::rename(unfinished, to.folder())
+    }
+
+    fn cleared(&self) -> io::Result<PathBuf> {
+        let path = self.path.join(".unfinished");
+        if path.exists() {
+            fs::remove_dir_all(&path)?;
+        }
+        Ok(path)
+    }
+}
+
+fn copy_folder(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    fs::set_permissions(to, from.metadata()?.permissions())?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type()?.is_dir() {
+            copy_folder(&from, &to)?;
+        } else {
+            fs::copy(from, to)?;
+        }
+    }
+    Ok(())
+}

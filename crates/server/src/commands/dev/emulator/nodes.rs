@@ -1,0 +1,202 @@
+//! The processes behind an emulator: one for each region. They end with it, however it ends.
+
+use std::{env, io, net::SocketAddr, process::Stdio, sync::Arc};
+
+use anyhow::{Context as _, anyhow, ensure};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
+use strongroom_commands::commands::{apply, dev::DevArgs};
+use tokio::{
+    io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader},
+    process::{Child, ChildStdin, Command},
+};
+
+use super::{directory::Directory, upstream::Upstream};
+use crate::commands::dev::{
+    home::Home,
+    ports::{self, Port},
+};
+
+/// The name under which an emulator starts its own program.
+const NODE_NAME: &str = "strongroom-emulated";
+/// Variables that could point a node or its gateway at real data.
+const NOT_INHERITED: [&str; 3] = ["STRONGROOM_DEV_", "STRONGROOM_S3_", "STRONGROOM_SERVER_"];
+
+/// Another region, and the address of its node.
+pub(crate) type Link = (String, SocketAddr);
+
+/// `None` unless an emulator has started this process. It sends the links on standard input, and the
+/// process ends when that is closed.
+pub(crate) fn links_of_this_node() -> anyhow::Result<Option<Vec<Link>>> {
+    if env::args_os().next().is_none_or(|name| name != NODE_NAME) {
+        return Ok(None);
+    }
+    let line = io::stdin().lines().next().context("the emulator has ended")??;
+    std::thread::spawn(|| {
+        let _closed = io::copy(&mut io::stdin(), &mut io::sink());
+        strongroom_secmem::exit_now(0)
+    });
+    Ok(Some(serde_json::from_str(&line)?))
+}
+
+/// What such a node has in its configuration, beyond that of any development server.
+pub(crate) fn node_settings(links: &[Link]) -> String {
+    let link = |(name, address): &Link| {
+        format!(
+            "[[regions]]\nname = \"{name}\"\nnodes = [\"{address}\"]\nca = \"../{name}/tls/ca.pem\"\n\
+             token = \"../{name}/strongroom-dev-token.txt\"\n"
+        )
+    };
+    links.iter().map(link).collect()
+}
+
+pub(super) struct Nodes<'a> {
+    args: &'a DevArgs,
+    directory: Directory,
+    account: String,
+    /// The ports stay the same after a reset.
+    regions: Vec<(String, Port)>,
+    monitor: Port,
+    children: Vec<(Child, ChildStdin)>,
+}
+
+impl<'a> Nodes<'a> {
+    pub(super) fn new(
+        args: &'a DevArgs,
+        directory: Directory,
+        regions: Vec<String>,
+    ) -> anyhow::Result<Self> {
+        let regions = regions
+            .into_iter()
+            .map(|region| Ok((region, Port::free()?)))
+            .collect::<anyhow::Result<_>>()?;
+        let monitor = Port::or_free(args.monitor, ports::MONITOR)?;
+        let account = args
+            .account
+            .as_ref()
+            .map(ToString::to_string)
+            .or(directory.remembered().map(|it| it.0));
+        let account = account.unwrap_or_else(|| "000000000000".to_owned());
+        Ok(Self { args, directory, account, regions, monitor, children: Vec::new() })
+    }
+
+    /// The file of `--apply`, as it is now.
+    pub(super) fn seed(&self) -> anyhow::Result<apply::File> {
+        let Some(path) = &self.args.apply else { return Ok(apply::File::default()) };
+        ensure!(
+            path.is_file(),
+            "--apply: {} must be a file, which a reset can read again",
+            path.display()
+        );
+        apply::File::read(path)
+    }
+
+    /// Starts all nodes, and waits until they serve.
+    pub(super) async fn start(&mut self) -> anyhow::Result<Arc<[Upstream]>> {
+        let (mut seed, mut started) = (self.seed()?, Vec::new());
+        for (at, (region, _)) in self.regions.iter().enumerate() {
+            let (home, seeded) = (self.directory.home(region)?, self.directory.seeded(region)?);
+            // Only the first region has a seed.
+            let has_copy = seeded.has_seed(&std::mem::take(&mut seed));
+            let has_served = home.seed_digest().exists();
+            match (has_served, has_copy) {
+                (true, _) => {}
+                (false, true) => self.directory.copy(&seeded, &home)?,
+                (false, false) => self.directory.remove(&home)?,
+            }
+            self.children.push(self.spawn(at, &home).await?);
+            started.push((region, home, (!has_served && !has_copy).then_some(seeded)));
+        }
+        let mut upstreams = Vec::new();
+        for ((child, _), (region, home, copy)) in self.children.iter_mut().zip(started) {
+            let mut lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+            let failed = || format!("the node of {region} did not start: see the emulator's log");
+            let ready = serde_json::from_str(&lines.next_line().await?.with_context(failed)?)?;
+            if let Some(copy) = copy {
+                while_stopped(child, || self.directory.copy(&home, &copy))
+                    .context("can't keep the seeded state")?;
+            }
+            upstreams.push(Upstream::new(region, home, ready)?);
+        }
+        self.directory.remember(&self.account, &self.regions[0].0)?;
+        Ok(upstreams.into())
+    }
+
+    async fn spawn(&self, at: usize, home: &Home) -> anyhow::Result<(Child, ChildStdin)> {
+        let (args, (region, port)) = (self.args, &self.regions[at]);
+        let mut command = Command::new(env::current_exe()?);
+        command.arg0(NODE_NAME).args(["dev", "--output=table"]);
+        for (name, _) in env::vars_os() {
+            let upper = name.to_string_lossy().to_uppercase();
+            if NOT_INHERITED.iter().any(|start| upper.starts_with(start)) {
+                command.env_remove(name);
+            }
+        }
+        let mut set = |name: &str, value: Option<std::ffi::OsString>| {
+            command.envs(value.map(|value| (format!("STRONGROOM_DEV_{name}"), value)));
+        };
+        set("DIR", Some(home.folder().into()));
+        set("LISTEN", Some(port.address.to_string().into()));
+        set("MONITOR", Some("127.0.0.1:0".into()));
+        set("REGION", Some(region.into()));
+        set("ACCOUNT", Some((&self.account).into()));
+        set("ACCESS_KEY_ID", args.access_key_id.as_ref().map(Into::into));
+        set("SECRET_ACCESS_KEY", args.secret_access_key.as_ref().map(Into::into));
+        set("LOG_LEVEL", Some((&args.log_level).into()));
+        if at == 0 {
+            set("MONITOR", Some(self.monitor.address.to_string().into()));
+            set("S3", Some("true".into()));
+            set("S3_LISTEN", Some("127.0.0.1:0".into()));
+            set("APPLY", args.apply.as_ref().map(Into::into));
+            set("CA_OUT", args.ca_out.as_ref().map(Into::into));
+            set("KMIP", args.kmip.map(|it| it.to_string().into()));
+            set("HOST", (!args.host.is_empty()).then(|| args.host.join(",").into()));
+        }
+        // In a group of its own, so that Ctrl-C reaches only the emulator.
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).kill_on_drop(true);
+        let mut child = command.spawn().context("can't start a node")?;
+        let mut input = child.stdin.take().expect("it is piped");
+        let others = self.regions.iter().filter(|(other, _)| other != region);
+        let links: Vec<Link> = others.map(|(name, port)| (name.clone(), port.address)).collect();
+        input.write_all((serde_json::to_string(&links)? + "\n").as_bytes()).await?;
+        Ok((child, input))
+    }
+
+    /// Starts all nodes again, without anything that happened after they were seeded.
+    pub(super) async fn reset(&mut self) -> anyhow::Result<Arc<[Upstream]>> {
+        self.stop().await;
+        self.directory.remove_regions()?;
+        let started = self.start().await;
+        if started.is_err() {
+            self.stop().await;
+        }
+        started
+    }
+
+    /// Kills them. What a node has acknowledged is on its disk.
+    pub(super) async fn stop(&mut self) {
+        for (mut child, _input) in self.children.drain(..) {
+            let _has_ended = child.kill().await;
+        }
+    }
+
+    /// Waits until one of them ends by itself.
+    pub(super) async fn ended(&mut self) -> anyhow::Error {
+        if self.children.is_empty() {
+            return std::future::pending().await;
+        }
+        let ends = self.children.iter_mut().map(|(child, _)| Box::pin(child.wait()));
+        let (_, at, _) = futures::future::select_all(ends).await;
+        anyhow!("the node of {} has ended: see above", self.regions[at].0)
+    }
+}
+
+/// The files of a stopped node are as after a crash, from which a node starts without loss.
+fn while_stopped(child: &Child, work: impl FnOnce() -> io::Result<()>) -> anyhow::Result<()> {
+    let pid =
+        child.id().and_then(|id| Pid::from_raw(id.cast_signed())).context("the node has ended")?;
+    kill_process(pid, Signal::STOP)?;
+    let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+    rustix::io::retry_on_intr(|| waitid(WaitId::Pid(pid), options))?;
+    work()?;
+    Ok(kill_process(pid, Signal::CONT)?)
+}

@@ -1,0 +1,125 @@
+//! Reads whose credentials a request names, and signs it with others.
+
+use std::{
+    borrow::Cow,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use http::{HeaderValue, request::Parts};
+use strongroom_aws::{Request, Signer, s3::Signature};
+
+/// The parameters of a presigned URL, in lower case.
+const OF_SIGNATURE: [&str; 11] = [
+    "awsaccesskeyid",
+    "expires",
+    "signature",
+    "x-amz-algorithm",
+    "x-amz-content-sha256",
+    "x-amz-credential",
+    "x-amz-date",
+    "x-amz-expires",
+    "x-amz-security-token",
+    "x-amz-signature",
+    "x-amz-signedheaders",
+];
+const PAYLOAD: &str = "x-amz-content-sha256";
+
+pub(super) fn header<'a>(parts: &'a Parts, name: &str) -> Option<&'a str> {
+    parts.headers.get(name)?.to_str().ok()
+}
+
+pub(super) fn parameter<'a>(form: &'a [u8], name: &str) -> Option<Cow<'a, str>> {
+    form_urlencoded::parse(form).find(|(known, _)| known == name).map(|(_, value)| value)
+}
+
+pub(super) fn query(parts: &Parts) -> &str {
+    parts.uri.query().unwrap_or_default()
+}
+
+/// What a request says about its signature. Nothing of it is verified.
+pub(super) struct Claim {
+    pub(super) id: String,
+    pub(super) region: String,
+    pub(super) service: String,
+}
+
+impl Claim {
+    /// `None` if the request is not signed.
+    pub(super) fn of(parts: &Parts) -> Option<Self> {
+        let query = query(parts).as_bytes();
+        let credential = match (header(parts, "authorization"), parameter(query, "AWSAccessKeyId"))
+        {
+            (Some(value), _) => value.split_once("Credential=")?.1.split(',').next()?.into(),
+            (None, Some(id)) => format!("{id}//us-east-1/s3/").into(),
+            (None, None) => parameter(query, "X-Amz-Credential")?,
+        };
+        let [id, .., region, service, _] = credential.trim().split('/').collect::<Vec<_>>()[..]
+        else {
+            return None;
+        };
+        Some(Self { id: id.into(), region: region.into(), service: service.into() })
+    }
+
+    /// Replaces the signature. `body` is not needed for S3.
+    pub(super) fn sign_as(
+        &self,
+        signer: Signer<'_>,
+        parts: &mut Parts,
+        body: &[u8],
+    ) -> anyhow::Result<()> {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+        if !parts.headers.contains_key("authorization") {
+            if self.service == "s3"
+                && with_request(parts, body, |it| Signature::read(it, it.path, now).is_err())
+            {
+                // The gateway says what is wrong with this URL, for example that it has expired.
+                return Ok(());
+            }
+            let is_kept = |pair: &&str| {
+                !OF_SIGNATURE.contains(&&*pair.split('=').next().unwrap_or_default().to_lowercase())
+            };
+            let kept: Vec<_> = query(parts).split('&').filter(is_kept).collect();
+            parts.uri = format!("{}?{}", parts.uri.path(), kept.join("&")).parse()?;
+        }
+        if self.service == "s3" {
+            let payload = match header(parts, PAYLOAD).unwrap_or("UNSIGNED-PAYLOAD") {
+                // The gateway then passes over the signatures of the chunks.
+                chunked if chunked.starts_with("STREAMING-") => {
+                    "STREAMING-UNSIGNED-PAYLOAD-TRAILER"
+                }
+                other => other,
+            };
+            parts.headers.insert(PAYLOAD, HeaderValue::from_str(payload)?);
+        }
+        parts.headers.remove("x-amz-security-token");
+        // Tests can freeze the clock of their client.
+        parts.headers.insert("x-amz-date", Signer::date(now).parse()?);
+        let value =
+            with_request(parts, body, |it| signer.authorization(it, &self.region, &self.service));
+        parts.headers.insert("authorization", value.parse()?);
+        Ok(())
+    }
+}
+
+/// Lends the request, with the headers that must be signed.
+fn with_request<T>(parts: &Parts, body: &[u8], work: impl FnOnce(&Request<'_>) -> T) -> T {
+    // As the gateway reads a value: UTF-8, or else Latin-1.
+    let text = |bytes: &[u8]| {
+        String::from_utf8(bytes.to_vec())
+            .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect())
+    };
+    let signed = parts
+        .headers
+        .iter()
+        .filter(|(name, _)| *name == "host" || name.as_str().starts_with("x-amz-"));
+    let texts: Vec<_> =
+        signed.map(|(name, value)| (name.as_str(), text(value.as_bytes()))).collect();
+    let headers: Vec<_> = texts.iter().map(|(name, value)| (*name, value.as_str())).collect();
+    work(&Request {
+        method: parts.method.as_str(),
+        path: parts.uri.path(),
+        query: query(parts),
+        headers: &headers,
+        body_sha256: Signer::hash(body),
+    })
+}

@@ -1,0 +1,78 @@
+//! Applies the file of `--apply`, also over what tests have made of its keys.
+
+use std::fs;
+
+use strongroom_client::proto::{
+    CancelKeyDeletionRequest, DeleteAliasRequest, DescribeKeyRequest, EnableKeyRequest,
+    UpdateAliasRequest,
+};
+use strongroom_commands::{
+    commands::apply::{File, Plan},
+    settings::Environment,
+};
+
+use super::access::Access;
+
+/// A file that this directory has taken before is not at fault if it fails now. The server then
+/// starts with a warning.
+pub(super) async fn apply(
+    access: &Access<'_>,
+    file: &File,
+    environment: &Environment,
+    reuses_names: bool,
+) -> anyhow::Result<()> {
+    let client = &access.administrator;
+    let applied = async {
+        for (alias, id) in file.key_names() {
+            revive(access, alias, id).await?;
+        }
+        Plan::of(file, client, environment, reuses_names).await?.carry_out().await
+    };
+    match applied.await {
+        Ok(()) => Ok(fs::write(access.home.seed_digest(), &file.digest)?),
+        Err(error) if access.home.has_seed(file) => {
+            anstream::eprintln!("warning: the server differs from the file of --apply: {error:#}");
+            Ok(())
+        }
+        Err(error) if access.home.seed_digest().exists() => {
+            let folder = access.home.folder().display();
+            Err(error.context(format!(
+                "--apply does not fit what {folder} has: correct it, or use another --dir"
+            )))
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Undoes what `apply` refuses to undo: a scheduled deletion, and the move of a fixed key's alias.
+async fn revive(access: &Access<'_>, alias: String, id: Option<&str>) -> anyhow::Result<()> {
+    let client = &access.administrator;
+    let describe = async |key_id: &str| {
+        client
+            .describe_key(DescribeKeyRequest { key_id: key_id.to_owned() })
+            .await
+            .ok()?
+            .key_metadata
+    };
+    let Some(key) = describe(id.unwrap_or(&alias)).await else {
+        // A test took the name before the file did. The emulator's key will have another id.
+        if access.home.is_emulated && describe(&alias).await.is_some() {
+            client.delete_alias(DeleteAliasRequest { alias_name: alias }).await?;
+        }
+        return Ok(());
+    };
+    let key_id = || key.key_id.clone();
+    if key.deletion_date_ms != 0 {
+        client.cancel_key_deletion(CancelKeyDeletionRequest { key_id: key_id() }).await?;
+        client.enable_key(EnableKeyRequest { key_id: key_id() }).await?;
+        anstream::eprintln!(
+            "note: the deletion of {alias} was cancelled, because --apply names it"
+        );
+    }
+    if describe(&alias).await.is_some_and(|named| named.key_id != key.key_id) {
+        client
+            .update_alias(UpdateAliasRequest { alias_name: alias, target_key_id: key_id() })
+            .await?;
+    }
+    Ok(())
+}

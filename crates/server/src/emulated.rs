@@ -1,0 +1,50 @@
+//! Keeps the data of emulators and that of real servers apart, in both directions (ADR 0096).
+//!
+//! An emulator marks its directory with a file, and its clusters in their ids. The id is in the
+//! certificates and in the stored data, so that mark is neither lost nor gained by copying files.
+
+use std::path::Path;
+
+use anyhow::{bail, ensure};
+use strongroom_base::ClusterId;
+use strongroom_node::config::Config;
+
+/// The file in the directory of an emulator.
+pub(crate) const MARK: &str = ".strongroom-emulator";
+const ID_START: &[u8] = b"emulat";
+
+pub(crate) fn cluster_id(mut random: [u8; 16]) -> ClusterId {
+    random[..ID_START.len()].copy_from_slice(ID_START);
+    ClusterId::from_random(random)
+}
+
+pub(crate) fn is_cluster(id: ClusterId) -> bool {
+    id.as_bytes().starts_with(ID_START)
+}
+
+/// Refuses a path in the directory of an emulator, where a reset deletes files.
+pub(crate) fn require_outside(path: &Path) -> anyhow::Result<()> {
+    let existing = std::path::absolute(path)?.ancestors().find_map(|it| it.canonicalize().ok());
+    if let Some(marked) = existing.unwrap_or_default().ancestors().find(|it| it.join(MARK).exists())
+    {
+        bail!(
+            "{} belongs to an emulator, and only `strongroom dev --emulator` opens it: use another \
+             directory",
+            marked.display()
+        );
+    }
+    Ok(())
+}
+
+/// Refuses a node that is behind an emulator with a real cluster, or the reverse.
+pub(crate) fn require_apart(config: &Config) -> anyhow::Result<()> {
+    if config.is_emulated {
+        ensure!(is_cluster(config.cluster.id), "no emulator has created this cluster");
+        return Ok(());
+    }
+    ensure!(
+        !is_cluster(config.cluster.id),
+        "this cluster belongs to an emulator, which let everybody use its keys: create a new one"
+    );
+    require_outside(&config.data_dir)
+}
