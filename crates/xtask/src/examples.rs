@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The files in `examples` that users need.
-pub(crate) const FILES: [&str; 10] = [
+pub(crate) const FILES: [&str; 11] = [
     "go/go.mod",
     "go/records.go",
     "node/package.json",
@@ -23,6 +23,7 @@ pub(crate) const FILES: [&str; 10] = [
     "python/requirements.txt",
     "rust/Cargo.toml",
     "rust/src/main.rs",
+    "spark/StrongroomKmsClient.java",
     "terraform/main.tf",
     "terraform/provider.tf",
 ];
@@ -73,6 +74,26 @@ pub(crate) fn check(steps: &mut Steps) {
         steps.step(name, || shell(&root().join("examples/go"), script));
     } else {
         steps.skipped(name, "`cargo xtask test examples` installs Go and the SDK");
+    }
+    check_java(steps);
+}
+
+/// The class needs the libraries of Spark, which are too large to install only for this.
+fn check_java(steps: &mut Steps) {
+    const SCRIPT: &str = "javac -Xlint:all,-path -Werror -proc:none -d classes \
+        -cp \"$(bin/python bin/find_spark_home.py)/jars/*\" StrongroomKmsClient.java";
+    let name = "lints and types of Java";
+    match tools::folder().map(|tools| tools.with_file_name("tmp/engines")) {
+        Ok(spark)
+            if spark.join("made").exists() && crate::prerequisites::works("javac".as_ref()) =>
+        {
+            steps.step(name, || {
+                let file = "StrongroomKmsClient.java";
+                fs::copy(root().join("examples/spark").join(file), spark.join(file))?;
+                shell(&spark, SCRIPT)
+            });
+        }
+        _ => steps.skipped(name, "`cargo xtask test engines` installs Java and Spark"),
     }
 }
 

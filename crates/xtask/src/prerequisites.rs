@@ -92,6 +92,10 @@ pub(crate) fn ensure_libfuzzer() -> anyhow::Result<PathBuf> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Program {
     Chromium,
+    /// What the recipes of `docs/recipes.md` run on.
+    Engines,
+    /// Version 2 of the AWS CLI, Vault, Java and Firefox.
+    MoreClients,
     /// An identity provider, with `SQLite`.
     Glewlwyd,
     Go,
@@ -185,10 +189,50 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         (Program::OpenTofu, tools::OPENTOFU),
     ];
     results.extend(tools.iter().filter(|it| more.contains(&it.0)).map(|it| it.1.ensure()));
+    if more.contains(&Program::Engines) {
+        results.push(ensure_engines());
+    }
+    if more.contains(&Program::MoreClients) {
+        results.push(ensure_more_clients());
+    }
     for error in results.into_iter().filter_map(Result::err) {
         println!("    continuing without it: {error:#}");
     }
     Ok(())
+}
+
+/// For the tests that run pages of the manual.
+const FOR_PAGES: [(&str, &str); 3] =
+    [("curl", "curl"), ("javac", "default-jdk-headless"), ("ps", "procps")];
+
+fn ensure_engines() -> anyhow::Result<()> {
+    ensure_programs(&FOR_PAGES)?;
+    ensure_mmdebstrap()?;
+    ensure_files(&[
+        ("/sbin/mkfs.ext4", "e2fsprogs"),
+        ("/bin/fusermount3", "fuse3"),
+        ("/usr/bin/gocryptfs", "gocryptfs"),
+        ("/usr/bin/systemd-nspawn", "systemd-container"),
+    ])?;
+    tools::conda_environment("mongod", &["mongodb=8.3"]).map(drop)
+}
+
+fn ensure_more_clients() -> anyhow::Result<()> {
+    ensure_programs(&FOR_PAGES)?;
+    ensure_files(&[
+        ("/usr/bin/certutil", "libnss3-tools"),
+        ("/usr/bin/firefox-esr", "firefox-esr"),
+        ("/usr/share/java/slf4j-api.jar", "libslf4j-java"),
+    ])?;
+    tools::conda_environment("awscli-2", &["awscli=2.36"])?;
+    tools::conda_environment("vault", &["vault=2.0.1"]).map(drop)
+}
+
+/// Installs the package of each file that is missing.
+fn ensure_files(files: &[(&str, &str)]) -> anyhow::Result<()> {
+    let missing = files.iter().filter(|(file, _)| !Path::new(file).exists());
+    let packages: Vec<_> = missing.map(|(_, package)| *package).collect();
+    if packages.is_empty() { Ok(()) } else { install(&packages) }
 }
 
 /// Installs the package of each program that is missing.

@@ -123,6 +123,12 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[],
     },
     LongTest { name: "disks", tests: &["disk_faults::", "disk_reserve::", "damage::"], needs: &[] },
+    LongTest { name: "emulator", tests: &["recipes::emulator::"], needs: &[Program::Python] },
+    LongTest {
+        name: "engines",
+        tests: &["recipes::engines::"],
+        needs: &[Program::Cosign, Program::Engines, Program::Python],
+    },
     LongTest {
         name: "examples",
         tests: &["first_steps::examples::"],
@@ -153,6 +159,11 @@ pub(crate) const ALL: &[LongTest] = &[
         needs: &[],
     },
     LongTest { name: "membership", tests: &["membership::", "multi_region::"], needs: &[] },
+    LongTest {
+        name: "more-clients",
+        tests: &["recipes::more_clients::"],
+        needs: &[Program::MoreClients, Program::Python],
+    },
     LongTest { name: "no-failed-calls", tests: &["no_failed_calls::"], needs: &[] },
     LongTest {
         name: "login",
