@@ -1,13 +1,19 @@
-"""The image on a real engine, as docs/containers.md uses it; the bill of materials; the end of the Dockerfile."""
+"""The image on a real engine, as docs/containers.md and docs/from-localstack.md use it; the bill of materials; the end of the Dockerfile."""
 
 import json
+import os
 import re
 from pathlib import Path
 
-from common import DIST, ROOT, TOOLS, blocks, commands, docker, image_of, isolate, python_packages, say, sh, until
+from common import DIST, ROOT, TOOLS, blocks, commands, docker, fails, image_of, isolate, python_packages, say, sh, until
 
-isolate(lambda: python_packages("image-clients", "boto3 'cyclonedx-python-lib[json-validation]'"))
-python = TOOLS / "image-clients/bin/python"
+EMULATOR_PAGE = "from-localstack.md"
+APPLICATION = ROOT / "crates/testkit/tests/emulator/application"
+PACKAGES = "boto3==1.45.11 cryptography==51.0.1 pytest==9.2.0 PyYAML==6.0.5 testcontainers==4.15.0 'cyclonedx-python-lib[json-validation]'"
+
+isolate(lambda: python_packages("image-users", PACKAGES))
+python = TOOLS / "image-users/bin/python"
+os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 
 bill = next(DIST.glob("*.cdx.json"))
 sh(f"{python} -", input=f"""
@@ -33,9 +39,13 @@ assert kms.decrypt(CiphertextBlob=blob.read_bytes())["Plaintext"] == b"stored"
 strict = "docker run --read-only --cap-drop ALL --security-opt no-new-privileges --ulimit memlock=8388608"
 
 
+def wait_until_healthy(name):
+    until(f"{name} is healthy", lambda: sh(f"docker inspect --format '{{{{.State.Health.Status}}}}' {name}").strip() == "healthy")
+
+
 def serves(script):
-    sh(f"{script}\nAWS_EC2_METADATA_DISABLED=true timeout 60 {python} client.py")
-    until("it is healthy", lambda: sh("docker inspect --format '{{.State.Health.Status}}' kms").strip() == "healthy")
+    sh(f"{script}\ntimeout 60 {python} client.py")
+    wait_until_healthy("kms")
     pid = sh("docker inspect --format '{{.State.Pid}}' kms").strip()
     assert re.search(r"^Uid:\s+65532\s", Path(f"/proc/{pid}/status").read_text(), re.M)
     assert "\nstrongroom_secret_memory_locked 1" in sh(f"nsenter --net --target {pid} curl -s 127.0.0.1:7402/metrics")
@@ -58,3 +68,74 @@ for part in "User", "Entrypoint", "Env", "WorkingDir", "Volumes", "ExposedPorts"
     assert ours[part] == own[part], (ours[part], own[part])
 serves(page.replace("docker run", strict).replace(image, "own:1"))
 say("the Dockerfile's image is the same")
+
+
+def printed(kind, words):
+    return re.sub(r"^\$ ", "", next(it for it in blocks(EMULATOR_PAGE, kind) if words in it), flags=re.M)
+
+
+def suite_passes(before=""):
+    said = sh(f"AWS_MAX_ATTEMPTS=1 {before} {python} -m pytest --quiet --tb=short application")
+    assert re.search(r"^\d+ passed", said, re.M) and "skipped" not in said, said
+
+
+def without_the_variable_no_server_starts():
+    for flags in "", "--env STRONGROOM_DEV_EMULATOR=0":
+        fails("set STRONGROOM_DEV_EMULATOR=1", sh, f"docker run --rm {flags} {image}")
+
+
+def the_suite_passes_with_compose():
+    Path("compose.yaml").write_text(printed("yaml", "localstack:"))
+    os.environ["COMPOSE_PROJECT_NAME"] = "shop"
+    sh(printed("console", "compose up"))
+    suite_passes()
+    sh(printed("console", "compose exec"))
+    assert any("kms:Sign" in it["Action"] for it in json.loads(Path("policy.json").read_text())["Statement"])
+    sh("docker load --input " + image_of("curl:1", "/usr/bin/curl"))
+    sh("docker run --rm --network shop_default curl:1 --fail --request POST http://localstack:4566/_localstack/state/reset")
+    fails("no allowed request", sh, printed("console", "compose exec"))
+    sh("docker compose down --volumes")
+
+
+def the_suite_passes_with_the_service_of_the_workflow():
+    """GitHub's runner is not run. Like it, this starts the service without a command, and waits for its health."""
+    to_json = f"{python} -c 'import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))'"
+    job = json.loads(sh(to_json, input=printed("yaml", "jobs:")))["jobs"]["test"]
+    service = job["services"]["aws"]
+    assert service["image"].endswith(f"/{image}")
+    flags = [f"--publish {it}" for it in service["ports"]] + [f"--env {name}={value}" for name, value in service["env"].items()]
+    sh(f"docker run --detach --name aws {' '.join(flags)} {image}")
+    wait_until_healthy("aws")
+    suite_passes(" ".join(f"{name}={value}" for name, value in job["env"].items()))
+    sh("docker rm --force --volumes aws")
+
+
+def a_seeded_emulator_restarts_in_a_read_only_container():
+    Path("seed.toml").write_text(printed("toml", "[keys."))
+    seed = "--volume $PWD/seed.toml:/seed.toml:ro --env STRONGROOM_DEV_APPLY=/seed.toml"
+    sh(f"{strict} --detach --name aws --env STRONGROOM_DEV_EMULATOR=1 {seed} {image}")
+    for _ in range(2):
+        sh("docker start aws")
+        wait_until_healthy("aws")
+        sh("docker exec --env STRONGROOM_CLIENT_CONFIG=dev/us-east-1/client.toml aws strongroom key describe alias/payroll")
+        assert sh("docker stop aws; docker wait aws").split() == ["aws", "0"]
+    sh("docker rm --volumes aws")
+
+
+def the_suite_passes_with_testcontainers():
+    Path("application/conftest.py").write_text(printed("python", "testcontainers"))
+    # The image of its reaper can't be pulled here. The socket is in this test's own /run.
+    suite_passes("TESTCONTAINERS_RYUK_DISABLED=true TESTCONTAINERS_CONNECTION_MODE=docker_host DOCKER_HOST=unix:///run/docker.sock")
+    assert sh("docker ps --all --quiet") == ""
+
+
+sh(f"cp --recursive {APPLICATION} .")
+for step in (
+    without_the_variable_no_server_starts,
+    the_suite_passes_with_compose,
+    the_suite_passes_with_the_service_of_the_workflow,
+    a_seeded_emulator_restarts_in_a_read_only_container,
+    the_suite_passes_with_testcontainers,
+):
+    step()
+    say(step.__name__.replace("_", " "))

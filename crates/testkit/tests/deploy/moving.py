@@ -249,17 +249,16 @@ def from_aws_kms():
 
 
 def from_localstack():
+    """The server with TLS. The long test `emulator` and image.py run the rest of the page."""
     page = "from-localstack.md"
-    serve, use = commands(page)
-    output = blocks(page, "text")[0]
-    Path("keys.toml").write_text(blocks(page, "toml")[0])
-    fresh_server = f"trap 'kill $!; wait' EXIT; rm -rf kms kms.log\n{serve}"
-    prints(fresh_server + use, output)
+    use, *_, serve = commands(page)
+    Path("seed.toml").write_text(blocks(page, "toml")[0])
+    fresh_server = f"trap 'kill $!; wait' EXIT; rm -f kms.log\n{serve}"
+    prints(fresh_server + use.replace("alias/aws/ssm", "alias/orders"), "hello\n")
+    prints("stat --format %a ca.pem", "644\n")
     # The next server decrypts the fixture of the first.
-    prints(fresh_server + use.splitlines()[-1], output)
+    prints(fresh_server + use.splitlines()[-1], "hello\n")
     fails("UnrecognizedClient", sh, fresh_server + "AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test aws kms list-keys")
-    wanted = "00000000-0000-0000-0000-000000000002"
-    assert wanted not in sh(fresh_server + f"aws kms create-key --tags TagKey=_custom_id_,TagValue={wanted} --query KeyMetadata.KeyId")
 
 
 with part("ciphertext"):
