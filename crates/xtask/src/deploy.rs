@@ -32,7 +32,7 @@ const CEPH: Programs = &[
 /// Each is a program in `crates/testkit/tests/deploy`.
 const TESTS: [(&str, Programs, &[Tool]); 14] = [
     ("machines", SYSTEMD, &[tools::AGE]),
-    ("image", DOCKER, &[]),
+    ("image", DOCKER, &[tools::COMPOSE]),
     ("compose", DOCKER, &[tools::COMPOSE]),
     ("chart", PODS, &[tools::KUBERNETES, tools::AGE]),
     ("gitops", PODS, &[tools::KUBERNETES, tools::AGE]),
@@ -118,6 +118,7 @@ mod tests {
             ),
             ("deploy/compose/compose.yaml", format!("strongroom:{version}")),
             ("docs/containers.md", format!("strongroom:{version}")),
+            ("docs/from-localstack.md", format!("strongroom:{version}")),
             ("docs/kubernetes.md", format!("strongroom-{version}.tgz")),
         ] {
             assert!(

@@ -44,6 +44,12 @@ pub(crate) fn check(steps: &mut Steps) {
             "bin/mypy --strict records.py".to_owned(),
         ),
         (
+            "types of the emulator's benchmark",
+            install("mypy", INSTALL_MYPY),
+            "../benches/emulator.py",
+            "bin/mypy --strict emulator.py".to_owned(),
+        ),
+        (
             "lints and types of JavaScript",
             install("eslint", INSTALL_ESLINT),
             "node/records.mjs",

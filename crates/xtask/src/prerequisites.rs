@@ -135,6 +135,7 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         ("openssl", lacks(&["openssl"], &["version"])),
         ("cryptsetup-bin", lacks(&["cryptsetup", "/usr/sbin/cryptsetup"], &version)),
         ("iproute2", lacks(&["ip", "/usr/sbin/ip"], &["-V"])),
+        ("curl", more.contains(&Program::Python) && lacks(&["curl"], &version)),
         ("nftables", lacks(&["nft", "/usr/sbin/nft"], &version)),
         ("libfaketime", FAKETIME_DIRECTORIES.iter().all(|pattern| expand(pattern).is_empty())),
         ("chromium", more.contains(&Program::Chromium) && lacks(&browsers, &version)),

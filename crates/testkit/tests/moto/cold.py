@@ -71,7 +71,7 @@ def command(*words):
     caller = {
         "STRONGROOM_ADDRESS": os.environ["AWS_ENDPOINT_URL_KMS"].removeprefix("https://"),
         "STRONGROOM_CA": os.environ["AWS_CA_BUNDLE"],
-        "STRONGROOM_TOKEN": "{AWS_ACCESS_KEY_ID}:{AWS_SECRET_ACCESS_KEY}".format(**os.environ),
+        "STRONGROOM_TOKEN": "{AWS_ACCESS_KEY_ID}.{AWS_SECRET_ACCESS_KEY}".format(**os.environ),
     }
     line = [*program(in_moto("store")), *words, "--output=json"]
     return json.loads(subprocess.check_output(line, env=os.environ | caller))

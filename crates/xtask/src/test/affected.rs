@@ -144,7 +144,10 @@ mod tests {
 
     #[test]
     fn a_change_puts_its_tests_first() {
-        assert_eq!(affected("crates/s3/src/listing.rs"), ["s3"]);
+        assert_eq!(
+            affected("crates/s3/src/listing.rs"),
+            ["emulator", "engines", "more-clients", "s3"]
+        );
         assert_eq!(affected("docs/proxies.md"), ["proxies"]);
         assert_eq!(affected("crates/testkit/tests/scenarios/partitions.rs"), ["failover"]);
         assert_eq!(affected("crates/s3-other/src/lib.rs"), [""; 0]);
