@@ -122,11 +122,15 @@ mod tests {
         let some = |names: &[&str]| Some(names.iter().map(ToString::to_string).collect::<Vec<_>>());
         assert_eq!(of("Keys/DescribeKey"), None);
         assert_eq!(of("Keys/CreateKey"), some(&["tags 257"]));
-        assert_eq!(of("Crypto/Decrypt"), some(&["encryption_context 65"]));
-        let batch = ["items 257", "items/encryption_context 65"];
+        assert_eq!(of("Crypto/Decrypt"), some(&["encryption_context 65", "dry_run_modifiers 257"]));
+        let batch = ["items 257", "items/encryption_context 65", "items/dry_run_modifiers 257"];
         assert_eq!(of("Crypto/DecryptBatch"), some(&batch));
-        let two = ["source_encryption_context 65", "destination_encryption_context 65"];
-        assert_eq!(of("Crypto/ReEncrypt"), some(&two));
+        let both = [
+            "source_encryption_context 65",
+            "destination_encryption_context 65",
+            "dry_run_modifiers 257",
+        ];
+        assert_eq!(of("Crypto/ReEncrypt"), some(&both));
         let filter = [
             "filter 1",
             "filter/operations 257",

@@ -16,6 +16,7 @@ const MAY_SPELL_NAMES: &[&str] = &[
     "kubernetes/",
     "policy/src/lint/",
     "protocols/src/aws/",
+    "server/src/commands/dev/emulator/proxy.rs",
     "simulation/",
     "testkit/",
     "unsealer/",
