@@ -76,8 +76,12 @@ impl<'a> Access<'a> {
             let (client, token) = (home.client(address, None)?, Token::generate());
             let node = &client.nodes()[0];
             let id = node.begin_emergency_access(&name, &token).await?.access_id;
-            node.submit_emergency_share(&id, &name, &files::read_secret_text(&home.share())?)
-                .await?;
+            let shares = files::read_secret_text(&home.share())?;
+            for share in shares.lines().filter(|line| !line.trim().is_empty()) {
+                if node.submit_emergency_share(&id, &name, share).await?.granted {
+                    break;
+                }
+            }
             keep(&file, token.expose())
         };
         provide(
