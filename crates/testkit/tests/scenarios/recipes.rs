@@ -15,7 +15,7 @@ macro_rules! programs {
 
 programs!(emulator, "emulator": other_sdks suites);
 programs!(engines, "engines": clickhouse cosign gocryptfs mongodb postgresql spark);
-programs!(more_clients, "more-clients": aws_cli_2 firefox_console java_sdk vault_seal);
+programs!(more_clients, "more-clients": aws_cli_2 calling_less firefox_console java_sdk vault_seal);
 
 fn run(folder: &str, program: &str) {
     if !rustix::process::geteuid().is_root() {
