@@ -1,0 +1,62 @@
+/* `seal`, `seal --all`, and the mark that seals no node. */
+
+#define CAN_STORE_MARK (ME.up && ME.marked != ME.mark_stored)
+
+/* Rust: node/src/seal/marks.rs store */
+inline store_mark() { ME.mark_stored = ME.marked }
+
+/* Rust: node/src/seal/marks.rs seal_node */
+inline seal_node() {
+    ME.marked = true;
+    wipe(me);
+    WHEN(DOES(seal_stores_mark), store_mark());
+    kept_sealed = kept_sealed | BIT(me)
+}
+
+/* One at a time. The command's calls of `seal` afterwards may all get lost. */
+#define SEALS_ALL(n) (node[n].order.kind == SEAL_ALL)
+#define CAN_SEAL_ALL (CAN_CALL(ORDER) && !MASK(SEALS_ALL))
+#define HAS_SHARE(n) node[n].has_share
+
+/*
+ * The time is that of the decision. Shares between it and the commit overlap the call.
+ * Rust: node/src/seal/cluster_seal.rs commit
+ * Rust: node/src/seal/marks.rs mark_cluster
+ */
+inline read_clock() {
+    instant++;
+    assert(instant + 4 < NONE);
+    ORDER.value = CLOCK;
+    WHEN(ORDER.kind == SEAL_ALL, sealing = true; early_shares = MASK(HAS_SHARE))
+}
+
+/* Rust: model/src/cluster/custody.rs mark */
+inline mark() {
+    write_seal(SEEN(ORDER));
+    HEAD.released = false; HEAD.marked_at = ORDER.value; HEAD.window = 0
+}
+
+/* Rust: node/src/seal/marks.rs mark_cluster */
+inline mark_cluster() { append(); mark(); needs_shares = true; agreed_window = 0 }
+
+#define SEAL_HOLDS (SAME_KEYRING(SEEN(ORDER)) && GUARD(seal_same_seal, SAME_SEAL(SEEN(ORDER))))
+
+/* The limit of ADR 0068: earlier shares on a node whose clock is ahead can count as later. */
+#define WITHIN_CLOCK_ERROR(n) (node[n].fast && !ME.fast \
+    && node[n].phase == CATCHING_UP && node[n].way == BY_SHARES)
+#define IS_UNSEALED(n) (node[n].phase == UNSEALED)
+
+/* Rust: model/src/cluster/custody.rs seal_cluster */
+inline seal_cluster() {
+    append();
+    HEAD.sealed_at = LATER(ORDER.value, (DOES(seal_time_rises) -> SEEN(ORDER).sealed_at + 1 : 0));
+    WHEN(UNATTENDED(SEEN(ORDER)) && DOES(seal_marks_cluster), mark());
+    WHEN(DOES(seal_writes_keyring), write_keyring(SEEN(ORDER).root));
+
+    needs_shares = true;
+    agreed_window = 0;
+    locked = sealing && !(MASK(WITHIN_CLOCK_ERROR) && DOES(assumes_clock_limit));
+    stopped = (sealing -> MASK(IS_UNSEALED) : 0);
+    REQUIRE(P4, !MASK(USES_KEYS));
+    WITNESS(seal_meets_rekey, node[LEFT].rekey || node[RIGHT].rekey)
+}

@@ -1,0 +1,91 @@
+/* From shares to serving. */
+
+/*
+ * A node that lags takes the shares that it knows.
+ * Rust: api/src/services/seal.rs enter hear_of_seal
+ * Rust: barrier/src/config.rs check
+ */
+#define TAKES(shares) (ME.up && ME.phase == SEALED && shares && shares == MINE.root \
+    && IN(me, MINE.members))
+
+/* Rust: api/src/services/seal.rs take_share */
+inline enter_one_share() { ME.has_share = true }
+
+/*
+ * As many as the node still lacks.
+ * Rust: api/src/services/seal.rs take_share open
+ */
+inline enter_shares(rest) {
+    WITNESS(earlier_share_counts, locked && IN(me, early_shares) && CURRENT);
+    WHEN(rest == HEAD.root, sealing = false; locked = false);
+    kept_sealed = kept_sealed & ~BIT(me);
+    ME.opened_at = CLOCK;
+    begin(ME.applied, BY_SHARES)
+}
+
+#define CAN_CATCH_UP (ME.phase == CATCHING_UP && CURRENT)
+
+/*
+ * Rust: node/src/seal/unseal.rs drive
+ * Rust: node/src/seal/cluster_seal.rs caught_up
+ */
+inline catch_up() {
+    ME.phase = RECORDING;
+    WHEN(DOES(no_clock_once_caught_up), ME.earlier_until = 0)
+}
+
+/* Rust: node/src/seal/unseal.rs custody_after */
+#define LIFTS(way, r) (way == BY_SHARES && DOES(shares_lift_mark) \
+    || way == BY_INIT && GUARD(init_lifts_only_first, !r.first_epoch))
+
+/* A record that is decided on older records is superseded, which changes nothing. */
+#define CAN_PROPOSE_RECORD (ME.phase == RECORDING && RECORD.stage == IDLE && CURRENT \
+    && ME.root == MINE.wrapped_by)
+
+/* Rust: node/src/seal/unseal.rs commit_record */
+inline propose_record() {
+    if
+    :: GUARD(record_unmarked, !IS_MARKED(MINE) || LIFTS(ME.way, MINE)) &&
+            GUARD(record_no_later_mark, MINE.marked_at <= ME.opened_at) ->
+        call(RECORD, ME.way, 0);
+        propose(RECORD)
+    :: else -> wipe(me)
+    fi
+}
+
+/* Rust: model/src/cluster/custody.rs release */
+inline release() {
+    WHEN(!HEAD.released && DOES(release_closes_window), HEAD.window = 0);
+    HEAD.released = true;
+    HEAD.marked_at = 0
+}
+
+/* Rust: node/src/seal/lifecycle.rs verified */
+inline serve() {
+    WITNESS(serves_after_second_init, HEAD.first_epoch == 2);
+    WITNESS(serves_by_init, ME.way == BY_INIT);
+    WITNESS(serves_by_window, ME.way == BY_ITSELF && HEAD.window && !HEAD.unsealer);
+    WITNESS(serves_by_itself_after_rekey, ME.way == BY_ITSELF && REKEYED(HEAD));
+    WITNESS(serves_by_itself_after_seal, ME.way == BY_ITSELF && HEAD.sealed_at);
+    WITNESS(serves_after_rekey_and_seal, REKEYED(HEAD) && HEAD.sealed_at);
+    WITNESS(serves_from_older_backup, base && ME.root == older_shares);
+    ME.phase = UNSEALED; ME.way = 0; ME.opened_at = 0
+}
+
+/* Rust: model/src/cluster/ceremony.rs complete_unseal */
+inline commit_record() {
+    if
+    :: GUARD(record_unchanged, SAME_RECORDS(SEEN(RECORD))) ->
+        REQUIRE(P4, RECORD.kind == BY_SHARES || !needs_shares);
+        needs_shares = false;
+        if
+        :: IS_MARKED(SEEN(RECORD)) && LIFTS(RECORD.kind, SEEN(RECORD)) ->
+            append(); write_seal(SEEN(RECORD)); release()
+        :: else -> WHEN(!HEAD.first_epoch, append())
+        fi;
+        WHEN(!HEAD.first_epoch, HEAD.first_epoch = epoch_of[SEEN(RECORD).root]);
+        WHEN(RECORD.awaited, serve())
+    :: else
+    fi;
+    end_call(RECORD)
+}
