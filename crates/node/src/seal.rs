@@ -40,7 +40,8 @@ pub struct SealParts {
     pub ceremony: Arc<Ceremony>,
     /// The generation of secrets whose unsealing is recorded; 0 for none.
     pub(crate) unseal_recorded: AtomicU64,
-    /// When this node last got its secrets, or the later time of a mark that it knew then; Unix milliseconds.
+    /// When this node got the first of its shares (0 for another way), or the later time of a mark that it
+    /// knew then; Unix milliseconds.
     pub(crate) opened_ms: AtomicU64,
     /// Emergency access that was begun here.
     pub(crate) emergency: EmergencyAccess,

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use strongroom_base::LogIndex;
+use strongroom_base::{LogIndex, UnixMillis};
 use strongroom_model::{Cluster, RowId, RowTable};
 use strongroom_raft::{ApplyObserver, MemberLists};
 use strongroom_state::{Applied, BatchRefusal, Outcome, RefusalCause};
@@ -99,6 +99,9 @@ impl Observer {
 
     /// Decisions take the keyring and the cluster version from the secrets.
     fn renew_secrets(&self) {
+        if let Ok(records) = unseal::records(&self.state) {
+            self.lifecycle.forget_shares_before(UnixMillis(records.cluster.sealed_ms));
+        }
         match unseal::reopen(&self.lifecycle, &self.state) {
             Ok(()) => self.rows.clear(),
             Err(error) => {

@@ -198,7 +198,11 @@ async fn grant(
         && let Ok(last) = Share::parse(last)
     {
         begun.shares.put_back(shares, last.index());
-        core.seal.emergency.0.lock().push(begun);
+        // Under the lock, which a seal takes after it has taken the secrets away.
+        let mut waiting = core.seal.emergency.0.lock();
+        if core.seal.lifecycle.secrets().is_some() {
+            waiting.push(begun);
+        }
     }
     granted
 }
@@ -210,6 +214,11 @@ async fn commit(core: &Core, caller: &Caller, begun: &Begun) -> Result<(), Statu
         core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
         let secrets =
             core.seal.lifecycle.serving().map_err(|phase| errors::sealed(phase.name()))?;
+        // A node that lagged may have taken shares that a rekey had replaced. The guard on the
+        // keyring keeps this epoch until the commit.
+        if secrets.unsealed.config().seal_epoch() != begun.shares.config().seal_epoch() {
+            return Err(errors::emergency_access_not_found());
+        }
         let mut refused = None;
         let decide = |basis: &model::Basis<'_>| {
             let (name, token) = (&begun.name, &begun.token);

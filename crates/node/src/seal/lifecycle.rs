@@ -23,11 +23,14 @@ use parking_lot::Mutex;
 use strongroom_barrier::{
     Keyring, RootKey, SealConfig, Sealed, Share, ShareRefusal, Step, Unsealed,
 };
-use strongroom_base::{Revision, SealEpoch};
+use strongroom_base::{Revision, SealEpoch, UnixMillis};
 use strongroom_model::Cluster;
 use tokio::sync::watch;
 
-use crate::seal::{cluster_seal::ClusterSeals, verify::Verification};
+use crate::{
+    cluster::clock,
+    seal::{cluster_seal::ClusterSeals, verify::Verification},
+};
 
 /// Rekeys that can be about to be complete at once, on different nodes; only one of them will be.
 const EXPECTED_ROOTS_MAX: usize = 4;
@@ -130,6 +133,8 @@ struct Given {
     sealed: Option<Sealed>,
     /// Complete shares that open the keyring at the moment.
     in_use: u8,
+    /// When the first of the shares was entered, by this node's clock.
+    first_share_at: UnixMillis,
     round: ShareRound,
     /// It was sealed on purpose: only shares unseal it.
     is_marked: bool,
@@ -263,11 +268,27 @@ impl Lifecycle {
         let given = &mut *self.given.lock();
         let sealed = given.sealed.get_or_insert_with(|| Sealed::new(config.clone()));
         sealed.reconfigure(config.clone());
+        if sealed.progress().gathered() == 0 && given.in_use == 0 {
+            given.first_share_at = clock::wall_now();
+        }
         let step = sealed.submit_text(share)?;
         if matches!(step, Step::Combine(_)) {
             given.in_use = config.scheme().threshold();
         }
         Ok((step, given.round))
+    }
+
+    /// When the first of the latest shares was entered.
+    pub(super) fn first_share_at(&self) -> UnixMillis {
+        self.given.lock().first_share_at
+    }
+
+    /// The cluster was sealed at this time: wipes incomplete shares if one of them came before.
+    pub(crate) fn forget_shares_before(&self, sealed: UnixMillis) {
+        let mut given = self.given.lock();
+        if given.first_share_at < sealed {
+            given.sealed = None;
+        }
     }
 
     /// Puts the shares of a `Combine` under `config` back, except share `last`: the keyring did not

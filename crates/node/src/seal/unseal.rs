@@ -13,7 +13,7 @@ use std::{
 
 use strongroom_audit::{Fact, FactName};
 use strongroom_barrier as barrier;
-use strongroom_base::{Plant, Revision, planted};
+use strongroom_base::{Plant, Revision, UnixMillis, planted};
 use strongroom_model::{self as model, Cluster, PlainRevisions, SealConfig};
 use strongroom_state::{TablesError, Verdict};
 use strongroom_storage::StateDb;
@@ -205,7 +205,13 @@ pub fn begin(
     (round, way): (ShareRound, Way),
     unsealed: barrier::Unsealed,
 ) -> Result<(), RecordsError> {
-    let opened = records.seal.marked_at().into_iter().fold(clock::wall_now(), Ord::max);
+    // Only shares can be later than a mark that `records` lack. The other ways have caught up before
+    // they asked for the root key, so such a mark is new, however late the answer came.
+    let entered = match way {
+        Way::Shares(_) => core.seal.lifecycle.first_share_at(),
+        Way::Init(_) | Way::Unsealer(_) | Way::Member => UnixMillis(0),
+    };
+    let opened = records.seal.marked_at().into_iter().fold(entered, Ord::max);
     core.seal.opened_ms.store(opened.0, Ordering::Release);
     let (lifecycle, cluster) = (&core.seal.lifecycle, records.cluster);
     if unsealed.keyring().batch_public_key() != cluster.batch_public_key {

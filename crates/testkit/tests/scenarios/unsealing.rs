@@ -6,6 +6,7 @@ mod counterparts;
 mod doctor;
 mod holders;
 mod kills;
+mod races;
 mod unsealers;
 mod windows;
 

@@ -75,14 +75,22 @@ pub fn create(
 ///
 /// If that is not recorded, or if the cluster never had such a backup.
 pub async fn confirm(core: &Core, backup: &ConfirmBackupRequest) -> Result<(), Status> {
+    let is_named = !backup.history_id.is_empty() || backup.index != 0;
+    if is_named {
+        // In another history, the same seal epoch can have other shares.
+        require_in_history(core, backup).await?;
+    }
     let epoch = SealEpoch(backup.seal_epoch);
     if rekeyed(core) == Some(epoch) {
         record(core, |basis| record_first_backup(basis, core.node, epoch)).await?;
     }
-    if backup.history_id.is_empty() && backup.index == 0 {
-        return Ok(());
+    if is_named {
+        record(core, |basis| record_saved(basis, LogIndex(backup.index))).await?;
     }
+    Ok(())
+}
 
+async fn require_in_history(core: &Core, backup: &ConfirmBackupRequest) -> Result<(), Status> {
     let serving = core.seal.lifecycle.serving().map(|secrets| secrets.cluster.history);
     let history = serving.map_err(|phase| errors::sealed(phase.name()))?;
     core.replica.reads.wait(Instant::now() + CATCH_UP).await.map_err(|_| errors::no_quorum())?;
@@ -92,7 +100,7 @@ pub async fn confirm(core: &Core, backup: &ConfirmBackupRequest) -> Result<(), S
             "must be in the present history of this cluster, which history_id must name",
         ));
     }
-    record(core, |basis| record_saved(basis, LogIndex(backup.index))).await
+    Ok(())
 }
 
 async fn record(

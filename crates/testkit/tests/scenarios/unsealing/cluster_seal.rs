@@ -73,3 +73,28 @@ async fn before_an_upgrade_ends_the_command_names_the_members_that_it_cannot_sea
     site.stay_sealed(&NODES).await;
     site.cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_share_from_before_the_seal_does_not_count_also_on_a_node_that_lags() {
+    let site = Site::new("early-share", &[]).await;
+    let shares = site.cluster.ceremony().shares;
+    let late = site.cluster.node(3);
+    for link in [Link::Open, Link::Cut] {
+        late.seal().await.unwrap();
+        late.submit_share(&shares[0]).await.unwrap();
+        site.cluster.set_links(3, link).unwrap();
+        site.serves_without(3).await;
+        site.as_administrator("seal --all", 0, "No member can use a key");
+        if link == Link::Open {
+            site.cluster.caught_up().await.unwrap();
+            assert_eq!(status(late).await.progress, 0);
+        }
+        late.submit_share(&shares[1]).await.unwrap();
+        site.cluster.heal().unwrap();
+        late.wait_seal("sealed").await.unwrap();
+        late.reset_unseal().await.unwrap();
+        site.cluster.unseal_all().await.unwrap();
+        site.serves().await;
+    }
+    site.cluster.finish().await.unwrap();
+}
