@@ -82,6 +82,20 @@ pub(crate) fn check(steps: &mut Steps) {
         steps.skipped(name, "`cargo xtask test examples` installs Go and the SDK");
     }
     check_java(steps);
+    check_seal_model(steps);
+}
+
+/// Its programs import each other, and no package, so they are checked where they are.
+fn check_seal_model(steps: &mut Steps) {
+    let name = "types of the seal model's programs";
+    match install("mypy", INSTALL_MYPY) {
+        Ok(folder) => {
+            let source = root().join("verification/seal");
+            let script = format!("bin/mypy --strict '{}'", source.display());
+            steps.step(name, || shell(&folder, &script));
+        }
+        Err(error) => steps.skipped(name, &format!("{error:#}")),
+    }
 }
 
 /// The class needs the libraries of Spark, which are too large to install only for this.

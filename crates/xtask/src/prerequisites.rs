@@ -110,6 +110,8 @@ pub(crate) enum Program {
     Rclone,
     Rsyslog,
     Sops,
+    /// The model checker.
+    Spin,
     /// Ceph with its gateway, and Garage.
     Stores,
     /// cosign, which signs files.
@@ -163,6 +165,7 @@ pub(crate) fn ensure_for_tests<'a>(more: impl Iterator<Item = &'a Program>) -> a
         ("swtpm", more.contains(&Program::Unsealers) && lacks(&["swtpm"], &version)),
         ("tpm2-tools", more.contains(&Program::Unsealers) && lacks(&["tpm2_pcrextend"], &version)),
         ("systemd", more.contains(&Program::Unsealers) && lacks(&["systemd-creds"], &version)),
+        ("spin", more.contains(&Program::Spin) && lacks(&["spin"], &["-V"])),
         ("rclone", more.contains(&Program::Rclone) && lacks(&["rclone"], &version)),
     ];
     let mut missing: Vec<_> = packages.iter().filter(|it| it.1).map(|it| it.0).collect();

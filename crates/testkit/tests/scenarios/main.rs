@@ -70,6 +70,7 @@ mod releases;
 mod rights;
 mod saved_summaries;
 mod scheduled_work;
+mod seal_model;
 mod sealed_restart;
 mod service_keys;
 mod services;

@@ -49,6 +49,7 @@ pub(crate) const ALL: &[LongTest] = &[
         tests: &[
             "audit_log::accidents::",
             "audit_log::outages::",
+            "audit_log::distance::",
             "audit_log::counterparts::",
             "audit_log::archive::a_restored",
             "audit_log::archive::archived_events",
@@ -178,6 +179,11 @@ pub(crate) const ALL: &[LongTest] = &[
         name: "s3",
         tests: &["objects::kills::", "objects::outages::", "objects::programs::"],
         needs: &[Program::Python, Program::Rclone],
+    },
+    LongTest {
+        name: "seal-model",
+        tests: &["seal_model::"],
+        needs: &[Program::Python, Program::Spin],
     },
     LongTest {
         name: "stores",
