@@ -19,8 +19,20 @@ inline end_call(ended) {
 
 /* Rust: node/src/seal/lifecycle.rs reconfigure */
 inline forget_shares(whose) {
-    node[whose].has_share = false;
+    node[whose].first_share_at = 0;
     early_shares = early_shares & ~BIT(whose)
+}
+
+/* Rust: node/src/seal/lifecycle.rs forget_shares_before */
+inline forget_earlier_shares() {
+    if
+    :: HAS_SHARE(me) && DOES(forgets_earlier_shares) &&
+            GUARD(keeps_later_shares, ME.first_share_at < MINE.sealed_at) ->
+        REQUIRE(P5, ME.first_share_at < instant || FAST_CLOCKS);
+        WITNESS(earlier_share_is_forgotten, locked);
+        forget_shares(me)
+    :: else
+    fi
 }
 
 /*

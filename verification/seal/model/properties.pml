@@ -10,7 +10,7 @@ byte backed_up;       /* root keys that open a backup */
 bool agreed_unsealer; /* named by `init` or by shares, and not removed since */
 byte agreed_window;   /* named by shares, and not closed since */
 bool needs_shares;    /* a mark or a restore is committed, and nothing with shares since */
-bool sealing;         /* `seal --all` is decided, and no node has got its last share since */
+bool sealing;         /* `seal --all` is decided, and no node has got all its shares since */
 bool locked;          /* and it is committed */
 byte early_shares;    /* nodes that have a share from before that */
 byte stopped;         /* nodes that served at that commit, and were not sealed since */

@@ -30,7 +30,7 @@ inline observe() {
     printf("observed %d %d", position / 2, refused);
     for (i : 0 .. 2) {
         printf(" | up=%d linked=%d phase=%d", node[i].up, LINKED(i), node[i].phase);
-        printf(" epoch=%d progress=%d", epoch_of[ITS.root], node[i].has_share);
+        printf(" epoch=%d progress=%d", epoch_of[ITS.root], HAS_SHARE(i));
         printf(" node_marked=%d mark_stored=%d", node[i].marked, node[i].mark_stored);
         printf(" cluster_marked=%d unsealer=%d window=%d", IS_MARKED(ITS), ITS.unsealer, WINDOW(ITS));
         printf(" asks=%d warns=%d", node[i].fetch == WAITING, IS_UNSEALED(i) && WARNS(ITS));

@@ -16,7 +16,10 @@ inline seal_node() {
 /* One at a time. The command's calls of `seal` afterwards may all get lost. */
 #define SEALS_ALL(n) (node[n].order.kind == SEAL_ALL)
 #define CAN_SEAL_ALL (CAN_CALL(ORDER) && !MASK(SEALS_ALL))
-#define HAS_SHARE(n) node[n].has_share
+
+/* The limit of ADR 0068: earlier shares on a node whose clock is ahead can count as later. */
+#define IS_EXCUSED(n) (node[n].fast && !ME.fast && DOES(assumes_clock_limit))
+#define HAS_EARLY_SHARE(n) (HAS_SHARE(n) && !IS_EXCUSED(n))
 
 /*
  * The time is that of the decision. Shares between it and the commit overlap the call.
@@ -27,7 +30,7 @@ inline read_clock() {
     instant++;
     assert(instant + 4 < NONE);
     ORDER.value = CLOCK;
-    WHEN(ORDER.kind == SEAL_ALL, sealing = true; early_shares = MASK(HAS_SHARE))
+    WHEN(ORDER.kind == SEAL_ALL, sealing = true; early_shares = MASK(HAS_EARLY_SHARE))
 }
 
 /* Rust: model/src/cluster/custody.rs mark */
@@ -41,8 +44,7 @@ inline mark_cluster() { append(); mark(); needs_shares = true; agreed_window = 0
 
 #define SEAL_HOLDS (SAME_KEYRING(SEEN(ORDER)) && GUARD(seal_same_seal, SAME_SEAL(SEEN(ORDER))))
 
-/* The limit of ADR 0068: earlier shares on a node whose clock is ahead can count as later. */
-#define WITHIN_CLOCK_ERROR(n) (node[n].fast && !ME.fast \
+#define WITHIN_CLOCK_ERROR(n) (IS_EXCUSED(n) \
     && node[n].phase == CATCHING_UP && node[n].way == BY_SHARES)
 #define IS_UNSEALED(n) (node[n].phase == UNSEALED)
 
@@ -55,7 +57,7 @@ inline seal_cluster() {
 
     needs_shares = true;
     agreed_window = 0;
-    locked = sealing && !(MASK(WITHIN_CLOCK_ERROR) && DOES(assumes_clock_limit));
+    locked = sealing && !MASK(WITHIN_CLOCK_ERROR);
     stopped = (sealing -> MASK(IS_UNSEALED) : 0);
     REQUIRE(P4, !MASK(USES_KEYS));
     WITNESS(seal_meets_rekey, node[LEFT].rekey || node[RIGHT].rekey)

@@ -85,7 +85,7 @@ typedef Node {
     unsigned mark_stored : 1;
     unsigned opened_at : 4;
     unsigned earlier_until : 4;
-    unsigned has_share : 1;        /* some, but too few */
+    unsigned first_share_at : 4;   /* 0 unless it has some shares, but too few */
     unsigned fetch : 2;            /* its request for the root key */
     unsigned fetch_way : 2;
     unsigned fetch_view : 4;
@@ -121,6 +121,7 @@ byte i;                            /* for loops; 0 between steps */
 #define REACHED(n) (node[n].up && !node[n].cut)
 #define LINKED(n) (REACHED(n) && REACHED(0) + REACHED(1) + REACHED(2) >= 2)
 #define HAS_SECRETS(n) (node[n].phase != SEALED)
+#define HAS_SHARE(n) (node[n].first_share_at != 0)
 #define SERVING (ME.phase == UNSEALED)
 
 /* Rust: node/src/replica/read_index.rs wait */

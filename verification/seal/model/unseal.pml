@@ -8,18 +8,22 @@
 #define TAKES(shares) (ME.up && ME.phase == SEALED && shares && shares == MINE.root \
     && IN(me, MINE.members))
 
-/* Rust: api/src/services/seal.rs take_share */
-inline enter_one_share() { ME.has_share = true }
+/*
+ * Rust: api/src/services/seal.rs take_share
+ * Rust: node/src/seal/lifecycle.rs submit
+ */
+inline enter_one_share() { WHEN(!HAS_SHARE(me), ME.first_share_at = CLOCK) }
 
 /*
  * As many as the node still lacks.
  * Rust: api/src/services/seal.rs take_share open
+ * Rust: node/src/seal/lifecycle.rs first_share_at
  */
 inline enter_shares(rest) {
-    WITNESS(earlier_share_counts, locked && IN(me, early_shares) && CURRENT);
-    WHEN(rest == HEAD.root, sealing = false; locked = false);
+    WITNESS(shares_span_seal, locked && IN(me, early_shares));
+    WHEN(rest == HEAD.root && !IN(me, early_shares), sealing = false; locked = false);
     kept_sealed = kept_sealed & ~BIT(me);
-    ME.opened_at = CLOCK;
+    ME.opened_at = (HAS_SHARE(me) && DOES(time_of_first_share) -> ME.first_share_at : CLOCK);
     begin(ME.applied, BY_SHARES)
 }
 
