@@ -83,8 +83,7 @@ inline apply_through(last) {
     i = ME.applied;
     ME.applied = last;
     WHEN(MINE.root != entries[i].root, forget_shares(me));
-    WHEN(MINE.keyring_revision != entries[i].keyring_revision || last > i + 1 ||
-        MINE.sealed_at != entries[i].sealed_at, forget_earlier_shares());
+    WHEN(MINE.sealed_at > entries[i].sealed_at, forget_earlier_shares());
     WHEN(HAS_SECRETS(me), reopen(i));
     WHEN(!IN(me, MINE.members), wipe(me));
     i = 0

@@ -7,7 +7,7 @@ use std::{
 
 use strongroom_audit::{Operation, Reason};
 use strongroom_barrier::{self as barrier, Share, ShareRefusal, Step};
-use strongroom_base::limits;
+use strongroom_base::{UnixMillis, limits};
 use strongroom_model::{self as model, facts};
 use strongroom_wire::AuditedRequest;
 use strongroom_wire::v1;
@@ -162,7 +162,7 @@ impl SealService {
     /// refuses shares that a repeated `init` made invalid. If no quorum reports in time, the seal
     /// that this node knows is used, because shares are also accepted without a quorum.
     async fn hear_of_seal(&self, caller: &Caller) {
-        // A read takes three round trips, and may wait for another one.
+        // A read can take three round trips, and may wait for another one.
         let patience = SEAL_CONFIRMED + 6 * self.core.cluster.reports.longest_round_trip();
         let deadline = caller.deadline().0.min(Instant::now() + patience);
         if let Err(error) = self.core.replica.reads.wait(deadline).await {
@@ -217,6 +217,8 @@ impl SealService {
     ) -> Result<(), Status> {
         let core = &self.core;
         let config = unseal::barrier_config(&records).map_err(|error| errors::internal(&error))?;
+        // The records can show a seal before the observer has heard of it.
+        core.seal.lifecycle.forget_shares_before(UnixMillis(records.cluster.sealed_ms));
         let (step, round) = match core.seal.lifecycle.submit(&config, share) {
             Ok(taken) => taken,
             Err(refusal) => return Err(self.refuse_share(Operation::SubmitShare, &refusal).await),

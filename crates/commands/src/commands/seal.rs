@@ -151,7 +151,7 @@ fn stay_sealed(standings: &[Standing<'_>], all: bool, is_marked: bool) -> bool {
         !it.cluster_marked && (!it.unsealers.is_empty() || it.window_ends_ms != 0)
     };
     let unmarked: Vec<_> = known.iter().filter(|(_, it)| is_open(it) && !it.node_marked).collect();
-    let is_marked = is_marked || known.iter().any(|(_, it)| it.cluster_marked);
+    // One node without the mark is enough: another that shows it may lag.
     let lacks_mark = all && !is_marked && known.iter().any(|(_, it)| is_open(it));
     if !all || lacks_mark {
         for (node, _) in &unmarked {

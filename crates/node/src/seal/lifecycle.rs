@@ -135,6 +135,8 @@ struct Given {
     in_use: u8,
     /// When the first of the shares was entered, by this node's clock.
     first_share_at: UnixMillis,
+    /// The last seal of the cluster that shares were compared with.
+    known_seal: UnixMillis,
     round: ShareRound,
     /// It was sealed on purpose: only shares unseal it.
     is_marked: bool,
@@ -284,8 +286,13 @@ impl Lifecycle {
     }
 
     /// The cluster was sealed at this time: wipes incomplete shares if one of them came before.
-    pub(crate) fn forget_shares_before(&self, sealed: UnixMillis) {
+    /// Each seal does so once: shares that come after that are later, whatever the clocks say.
+    pub fn forget_shares_before(&self, sealed: UnixMillis) {
         let mut given = self.given.lock();
+        if sealed <= given.known_seal {
+            return;
+        }
+        given.known_seal = sealed;
         if given.first_share_at < sealed {
             given.sealed = None;
         }

@@ -212,13 +212,14 @@ pub fn begin(
         Way::Init(_) | Way::Unsealer(_) | Way::Member => UnixMillis(0),
     };
     let opened = records.seal.marked_at().into_iter().fold(entered, Ord::max);
-    core.seal.opened_ms.store(opened.0, Ordering::Release);
     let (lifecycle, cluster) = (&core.seal.lifecycle, records.cluster);
     if unsealed.keyring().batch_public_key() != cluster.batch_public_key {
         return Err(RecordsError::Foreign);
     }
     let cluster_revision = records.revisions.cluster;
     let secrets = |generation| {
+        // Only the unsealing that wins may set these.
+        core.seal.opened_ms.store(opened.0, Ordering::Release);
         lifecycle.cluster_seals.got_root_key(opened);
         Secrets { unsealed, cluster, cluster_revision, generation }
     };

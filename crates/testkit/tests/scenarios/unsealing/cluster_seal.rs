@@ -98,3 +98,26 @@ async fn a_share_from_before_the_seal_does_not_count_also_on_a_node_that_lags() 
     }
     site.cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lifted_mark_that_one_node_still_shows_is_no_success() {
+    let site = Site::new("stale-mark", &["file"]).await;
+    let cluster = &site.cluster;
+    site.agrees("unsealer add file");
+    let operator = cluster.node(1).caller_as(strongroom_testkit::Who::Operator).unwrap();
+    operator.call("Seal/MarkClusterSealed", serde_json::json!({})).await.unwrap();
+    cluster.caught_up().await.unwrap();
+    cluster.set_links(3, Link::Cut).unwrap();
+    site.serves_without(3).await;
+    cluster.node(1).seal().await.unwrap();
+    cluster.unseal(cluster.node(1)).await.unwrap();
+    site.serves_without(3).await;
+    assert!(!status(cluster.node(1)).await.cluster_marked);
+    assert!(status(cluster.node(3)).await.cluster_marked);
+
+    cluster.set_links(1, Link::Cut).unwrap();
+    site.says("seal --all", 1, "could not be committed");
+    cluster.heal().unwrap();
+    site.stay_sealed(&NODES).await;
+    site.cluster.finish().await.unwrap();
+}
