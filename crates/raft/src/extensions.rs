@@ -6,5 +6,6 @@
 pub(crate) mod commit_notices;
 pub(crate) mod fast_failover;
 pub(crate) mod group_commit;
+pub(crate) mod read_rounds;
 pub(crate) mod retention;
 pub(crate) mod snapshot_requests;

@@ -30,6 +30,7 @@ mod fuzz;
 mod guards;
 mod monitor;
 mod node;
+mod overlap;
 pub mod replay;
 mod salvage;
 mod status;
@@ -44,6 +45,7 @@ pub use guards::identity::{LocalIdentity, PeerGuard, PeerMetadata, PeerOrigin, P
 pub use guards::member_list::{MemberListProofs, MemberLists};
 pub use guards::memory::Position;
 pub use node::{MembershipStep, PeerService, Proposed, RaftNode};
+pub use overlap::Overlap;
 pub use salvage::{Remains, remains, salvage};
 pub use status::{Member, MemberStatus, RaftRole, RaftStatus};
 pub use store::apply::ApplyObserver;

@@ -6,8 +6,6 @@ pub(crate) mod start;
 #[cfg(test)]
 mod tests;
 
-pub use change::MembershipStep;
-
 use std::{
     collections::BTreeMap,
     io,
@@ -20,6 +18,7 @@ use std::{
 };
 
 use bytes::Bytes;
+pub use change::MembershipStep;
 use futures::future::BoxFuture;
 use openraft::{
     ChangeMembers, Precondition, RaftMetrics, ReadPolicy, async_runtime::WatchReceiver as _,
@@ -40,6 +39,8 @@ use crate::{
     errors::{ProposeError, RaftError, ReadError, Stopped},
     extensions::{
         group_commit::Proposals,
+        read_rounds,
+        read_rounds::ReadRounds,
         retention::{Retention, Transfers},
         snapshot_requests::Snapshots,
     },
@@ -123,6 +124,7 @@ struct Inner {
     progress: ApplyProgress,
     status: watch::Receiver<RaftStatus>,
     proposals: Proposals,
+    read_rounds: ReadRounds,
     stopping: AtomicBool,
     cancel: CancellationToken,
     tasks: TaskTracker,
@@ -352,8 +354,27 @@ impl RaftNode {
         if self.0.stopping.load(Ordering::Acquire) {
             return Err(ReadError::Stopped);
         }
-        let linearizer = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex).await?;
-        Ok(LogIndex(linearizer.read_log_id().index()))
+        let own_round = async {
+            tokio::time::sleep(read_rounds::DELAY).await;
+            // A leader that has lost its quorum must keep its times of silence.
+            if !self.status().leads_within(self.0.heard_within()) {
+                return None;
+            }
+            self.read_round().await
+        };
+        tokio::select! {
+            biased;
+            linearizer = self.0.raft.get_read_linearizer(ReadPolicy::ReadIndex) => {
+                Ok(LogIndex(linearizer?.read_log_id().index()))
+            }
+            Some(index) = own_round => Ok(index),
+        }
+    }
+
+    /// The part of [`RaftNode::read_index`] that is not openraft's; public for the simulation.
+    #[doc(hidden)]
+    pub async fn read_round(&self) -> Option<LogIndex> {
+        self.0.read_rounds.confirm(&self.0.raft).await
     }
 
     /// Tells a follower at once when `index` is committed: somebody there may wait for it.

@@ -73,7 +73,7 @@ pub struct Admission {
     state: StateDb,
     lifecycle: Arc<Lifecycle>,
     quorum: Quorum,
-    reports: Arc<Reports>,
+    pub(super) reports: Arc<Reports>,
     metrics: Arc<Metrics>,
     signatures: Arc<Signatures>,
     stamps: StampClock,

@@ -2,7 +2,10 @@
 //!
 //! Each attempt brings a guarded transaction. One batch carries all attempts that arrived while the
 //! previous batch was in progress. A single attempt costs one commit, and many attempts share one. A
-//! batch waits only for callers that are about to come back (`returning`). The ledger sends a batch again, byte for byte, until its verdicts are
+//! batch waits only for callers that are about to come back (`returning`). Between distant members,
+//! batches overlap.
+//!
+//! The ledger sends a batch again, byte for byte, until its verdicts are
 //! known or no caller waits for them any more; the replicated state counts it once. If a caller
 //! leaves after it was told that nothing was proposed, the other attempts continue in another
 //! batch.

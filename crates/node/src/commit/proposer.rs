@@ -289,6 +289,11 @@ impl Proposals for Proposer {
     ) -> Resolution {
         self.propose(sequence, batch, Some(signature), wanted, doubt).await
     }
+
+    fn network_time_max(&self) -> Duration {
+        // To the leader, and from there to a quorum.
+        2 * self.admission.reports.longest_round_trip()
+    }
 }
 
 /// Takes a ReadIndex, here or at the leader, then waits until this node has applied it.

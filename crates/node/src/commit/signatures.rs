@@ -25,9 +25,9 @@ use crate::seal::{
     unseal::RecordsError,
 };
 
-/// How many verified batches a node remembers. Each member's ledger has one in progress at a time,
+/// How many verified batches a node remembers. Each member's ledger has a few in progress at a time,
 /// and `apply` meets them in the order of their admission.
-const REMEMBERED: usize = 16;
+const REMEMBERED: usize = 32;
 
 /// Verifies signatures. Remembers those that were just made here or verified for admission. So a
 /// leader verifies each batch once, and no node verifies its own.

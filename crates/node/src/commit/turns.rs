@@ -145,6 +145,11 @@ impl<'a> Patience<'a> {
         Self { lifecycle, generation, deadline }
     }
 
+    /// The time until the deadline.
+    pub fn left(&self) -> std::time::Duration {
+        self.deadline.saturating_duration_since(Instant::now())
+    }
+
     /// Whether the result of the work can no longer be used.
     #[must_use]
     pub fn is_over(&self) -> bool {

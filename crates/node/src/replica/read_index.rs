@@ -1,8 +1,8 @@
 //! Shared ReadIndex (Raft dissertation, section 6.4).
 //!
-//! One confirmation is in progress at a time. All reads that arrived during the previous one share
-//! the next. So many reads cost one round trip to a quorum, and none is answered from a state older
-//! than the read.
+//! All reads that arrived since a confirmation began share the next one. So many reads cost one round
+//! trip to a quorum, and none is answered from a state older than the read. Between distant members,
+//! confirmations overlap.
 
 use std::{
     future::Future,
@@ -10,8 +10,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::Mutex;
 use strongroom_base::{LogIndex, UnixMillis};
+use strongroom_raft::Overlap;
 use tokio::sync::{mpsc, oneshot};
 
 /// A confirmed point in the Raft log.
@@ -57,27 +59,9 @@ pub struct ReadIndex {
 impl ReadIndex {
     /// Starts the task that confirms. It ends when the last handle is gone.
     pub(crate) fn start(confirm: Arc<impl Confirm>) -> Self {
-        let (waiters, mut arrivals) = mpsc::unbounded_channel::<Waiter>();
+        let (waiters, arrivals) = mpsc::unbounded_channel();
         let confirmed = Arc::new(Mutex::new(None));
-        let newest = Arc::clone(&confirmed);
-        tokio::spawn(async move {
-            let mut batch = Vec::new();
-            // Takes all waiting reads, including those whose caller has given up, so that they
-            // don't accumulate.
-            while arrivals.recv_many(&mut batch, usize::MAX).await > 0 {
-                batch.retain(|waiter| !waiter.is_closed());
-                if batch.is_empty() {
-                    continue;
-                }
-                let point = confirm.confirm().await;
-                if point.is_some() {
-                    *newest.lock() = Some(Instant::now());
-                }
-                for waiter in batch.drain(..) {
-                    let _ = waiter.send(point);
-                }
-            }
-        });
+        tokio::spawn(confirm_all(confirm, arrivals, Arc::clone(&confirmed)));
         Self { waiters, confirmed }
     }
 
@@ -107,6 +91,56 @@ impl ReadIndex {
             }
         }
     }
+}
+
+/// Answers reads until the last handle is gone. `confirmed` gets the time of each success.
+async fn confirm_all(
+    confirm: Arc<impl Confirm>,
+    mut arrivals: mpsc::UnboundedReceiver<Waiter>,
+    confirmed: Arc<Mutex<Option<Instant>>>,
+) {
+    let overlap = Overlap::default();
+    let mut in_flight = FuturesUnordered::new();
+    let mut began = Instant::now();
+    loop {
+        let count = in_flight.len();
+        let mut reads = Vec::new();
+        let arrived = async {
+            overlap.until_next(count, began.into()).await;
+            arrivals.recv_many(&mut reads, usize::MAX).await
+        };
+        tokio::select! {
+            biased;
+            Some(took) = in_flight.next() => {
+                if let Some(took) = took {
+                    overlap.note(took);
+                }
+            }
+            arrived = arrived => if arrived == 0 { return },
+        }
+        reads.retain(|waiter| !waiter.is_closed());
+        if !reads.is_empty() {
+            began = Instant::now();
+            in_flight.push(answer(&*confirm, reads, &confirmed));
+        }
+    }
+}
+
+/// One confirmation for reads that have all arrived. Returns how long it took, if it succeeded.
+async fn answer(
+    confirm: &impl Confirm,
+    reads: Vec<Waiter>,
+    confirmed: &Mutex<Option<Instant>>,
+) -> Option<Duration> {
+    let began = Instant::now();
+    let point = confirm.confirm().await;
+    if point.is_some() {
+        *confirmed.lock() = Some(Instant::now());
+    }
+    for waiter in reads {
+        let _ = waiter.send(point);
+    }
+    point.map(|_| began.elapsed())
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@
 //! - `client_write_many` appends its commands together, and returns their results in their order.
 //!   Test: `proposals_of_a_group_share_a_sync_and_each_gets_its_own_result`.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
@@ -22,18 +22,21 @@ use tokio::{
 };
 
 use crate::{
+    Overlap,
     errors::ProposeError,
     node::{Library, Proposed},
     types::{Command, Reply},
 };
 
-/// Proposals that may wait for the group before theirs. Each member has one batch in progress and
+/// Proposals that may wait for the group before theirs. Each member has some batches in progress and
 /// rarely a few more entries.
 const WAITING_MAX: usize = 1024;
 /// Entries of a group.
 const GROUP_MAX: usize = 64;
 /// A group waits for the one before it no longer.
 const PATIENCE: Duration = Duration::from_millis(20);
+/// The same between distant members, where the group before is not about to end.
+const PATIENCE_FAR: Duration = Duration::from_millis(2);
 
 /// A command, and the sender for its result.
 struct Proposal {
@@ -72,13 +75,16 @@ impl GroupCommitter {
     /// Appends one group after the other, until Raft stops.
     pub(crate) async fn run(mut self, raft: Library) {
         let mut group = Vec::new();
+        let overlap = Arc::new(Overlap::default());
         while self.0.recv_many(&mut group, GROUP_MAX).await > 0 {
             group.retain(|proposal| !proposal.answer.is_closed());
             if group.is_empty() {
                 continue;
             }
-            let mut applied = Box::pin(append(raft.clone(), std::mem::take(&mut group)));
-            if tokio::time::timeout(PATIENCE, &mut applied).await.is_err() {
+            let patience = if overlap.spacing().is_some() { PATIENCE_FAR } else { PATIENCE };
+            let mut applied =
+                Box::pin(append(raft.clone(), std::mem::take(&mut group), Arc::clone(&overlap)));
+            if tokio::time::timeout(patience, &mut applied).await.is_err() {
                 tokio::spawn(applied);
             }
         }
@@ -86,7 +92,8 @@ impl GroupCommitter {
 }
 
 /// Appends a group, and sends each proposer the result of its command.
-async fn append(raft: Library, group: Vec<Proposal>) {
+async fn append(raft: Library, group: Vec<Proposal>, overlap: Arc<Overlap>) {
+    let began = Instant::now();
     let (commands, waiting): (Vec<_>, Vec<_>) = group
         .into_iter()
         .map(|Proposal { command, since, answer }| (Command(command), (since, answer)))
@@ -95,9 +102,11 @@ async fn append(raft: Library, group: Vec<Proposal>) {
     let Ok(results) = raft.client_write_many(commands, WriteOption::default()).await else {
         return;
     };
+    let mut is_applied = false;
     let mut results = results.zip(stream::iter(waiting));
     while let Some((result, (since, answer))) = results.next().await {
         let Ok(result) = result else { return };
+        is_applied |= result.is_ok();
         let proposed = result.map(|written| {
             let Reply { outcome, committed } = written.response;
             let commit = committed.unwrap_or_else(Instant::now).saturating_duration_since(since);
@@ -105,6 +114,9 @@ async fn append(raft: Library, group: Vec<Proposal>) {
         });
         // A proposer that no longer waits needs no answer.
         let _gone = answer.send(proposed.map_err(|error| RaftError::APIError(error).into()));
+    }
+    if is_applied {
+        overlap.note(began.elapsed());
     }
 }
 

@@ -21,7 +21,7 @@ use super::{DiskThreads, Inner, Library, OpenRaft, RaftNode};
 use crate::{
     config::RaftConfig,
     errors::RaftError,
-    extensions::{group_commit, retention::Transfers},
+    extensions::{group_commit, read_rounds::ReadRounds, retention::Transfers},
     guards::{
         authority::Authority,
         identity::{LocalIdentity, PeerGuard},
@@ -159,6 +159,7 @@ async fn open(
         .map(Library::from);
     let raft =
         raft.map_err(|error| error.into_fatal().expect("the sizes of channels are constants"))?;
+    let read_rounds = ReadRounds::new(network.clone());
     let Network { pool, memory, transfers, stopping, .. } = network;
     // The guards must know the members before the first call arrives.
     let membership =
@@ -195,6 +196,7 @@ async fn open(
         progress,
         status,
         proposals,
+        read_rounds,
         stopping: AtomicBool::new(false),
         cancel: stopping,
         tasks: TaskTracker::new(),

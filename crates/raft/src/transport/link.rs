@@ -34,8 +34,9 @@ pub(crate) use self::{
 const PING_EVERY: Duration = Duration::from_secs(1);
 /// A follower ends a link on which it hears nothing for this long.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
-/// Batches of one follower that are in progress at a time. It rarely has more than one.
+/// Batches of one follower that are in progress at a time. Its ledger sends fewer.
 const BATCHES_MAX: usize = 16;
+const _: () = assert!(crate::Overlap::IN_FLIGHT_MAX < BATCHES_MAX);
 
 /// Decides about the batch of a member, while this node leads.
 type Admit = dyn Fn(NodeId, ProposeRequest) -> BoxFuture<'static, ProposeResponse> + Send + Sync;

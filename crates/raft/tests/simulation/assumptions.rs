@@ -144,3 +144,24 @@ fn a_follower_whose_disk_hangs_counts_as_silent() {
         assert_eq!(cluster.leader(), Some(1));
     });
 }
+
+#[test]
+fn members_that_follow_another_leader_confirm_no_read() {
+    each_seed(0..2, || {
+        let mut cluster = settled(2);
+        cluster.isolate(1);
+        end_lease_and_campaign(&mut cluster, 2);
+        end_lease_and_campaign(&mut cluster, 3);
+        cluster.run_for(200);
+        assert!(cluster.finish(cluster.write(cluster.leader().unwrap())));
+
+        // Node 1 still believes that it leads. Without openraft's read, only our round can answer.
+        let round = cluster.spawn(1, |raft| async move { raft.read_round().await });
+        cluster.run_for(4 * STEP);
+        cluster.network.lock().cuts.clear();
+        assert_eq!(cluster.finish(round), None);
+        let leader = cluster.leader().unwrap();
+        let round = cluster.spawn(leader, |raft| async move { raft.read_round().await });
+        assert!(cluster.finish(round).is_some());
+    });
+}

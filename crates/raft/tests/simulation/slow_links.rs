@@ -94,3 +94,21 @@ fn leadership_is_handed_to_the_node_that_was_named() {
         assert_eq!(cluster.leader(), Some(successor));
     });
 }
+
+#[test]
+fn a_read_takes_one_round_trip_at_the_leader_whenever_it_arrives() {
+    each_seed(0..2, || {
+        let mut cluster = Cluster::formed(3, FAR);
+        settle(&mut cluster);
+        let leader = cluster.leader().unwrap();
+        for pause in [0, 40, 110, 170, 260] {
+            assert!(cluster.finish(cluster.write(leader)));
+            cluster.run_for(2 * FAR + pause);
+            let began = cluster.now();
+            assert!(cluster.finish(cluster.read(leader)));
+            let took = cluster.now() - began;
+            assert!((FAR / 2..FAR * 13 / 10).contains(&took), "{took} ms");
+        }
+        cluster.history.lock().check();
+    });
+}

@@ -109,3 +109,38 @@ async fn a_read_does_not_wait_for_a_leader_that_was_replaced() {
     cluster.revive(&leader).await.unwrap();
     cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_at_a_distant_leader_does_not_wait_for_the_one_before_it() {
+    const ROUND_TRIP: Duration = Duration::from_millis(300);
+    let cluster = Cluster::builder("overlap").serving().await.unwrap();
+    let tenant = cluster.tenant().await.unwrap();
+    cluster.set_all_links(Link::Distant(ROUND_TRIP)).unwrap();
+    for is_read in [false, true] {
+        let overlaps = || async {
+            let caller = cluster.leader().await?.caller().with_token(&tenant.user);
+            let call_after = async |delay| {
+                tokio::time::sleep(delay).await;
+                if is_read {
+                    caller.access().who_am_i(WhoAmIRequest {}).await?;
+                } else {
+                    caller.data_key(&tenant.key_id, &[]).await?;
+                }
+                anyhow::Ok(())
+            };
+            // One after the other, some of these calls would take 1.75 round trips. A busy machine
+            // only makes them slower, so one quick series proves that they overlap.
+            let series = (0..12).map(async |number| {
+                let delay = ROUND_TRIP * number / 4;
+                let began = Instant::now() + delay;
+                call_after(delay).await.map(|()| began.elapsed())
+            });
+            let slowest = futures::future::try_join_all(series).await?.into_iter().max();
+            anyhow::ensure!(slowest < Some(ROUND_TRIP.mul_f64(1.45)), "{slowest:?}");
+            Ok(())
+        };
+        wait::until("calls overlap", 2 * PATIENCE, overlaps).await.unwrap();
+    }
+    cluster.heal().unwrap();
+    cluster.finish().await.unwrap();
+}

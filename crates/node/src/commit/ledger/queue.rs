@@ -29,8 +29,8 @@ pub(super) struct Waiting {
 struct Inner {
     waiting: VecDeque<Waiting>,
     bytes: usize,
-    /// When the oldest attempt that was taken and has no verdict yet was queued.
-    under_way: Option<Instant>,
+    /// For each batch in flight, when its oldest attempt was queued.
+    under_way: VecDeque<Instant>,
     /// Attempts that found the queue full.
     refused: u64,
 }
@@ -129,15 +129,14 @@ impl Queue {
             guards += waiting.attempt.guards.len();
             taken.push(waiting);
         }
-        inner.under_way = taken.first().map(|oldest| oldest.since);
+        inner.under_way.extend(taken.first().map(|oldest| oldest.since));
         taken
     }
 
-    /// Puts the attempts that were taken last, and surely not proposed, back at the front of the
+    /// Puts attempts that were taken, and surely not proposed, back at the front of the
     /// queue.
     pub(super) fn put_back(&self, taken: Vec<Waiting>) {
         let mut inner = self.inner.lock();
-        inner.under_way = None;
         for waiting in taken.into_iter().rev() {
             waiting.journey.come_back();
             if *self.open.borrow() {
@@ -147,11 +146,12 @@ impl Queue {
                 let _ = waiting.waiter.send(Settled::Sealed);
             }
         }
+        self.arrival.notify_one();
     }
 
-    /// The attempts that were taken last have their verdicts, or will get none.
+    /// The oldest batch in flight has ended.
     pub(super) fn settled(&self) {
-        self.inner.lock().under_way = None;
+        self.inner.lock().under_way.pop_front();
     }
 
     pub(super) fn close(&self) {
@@ -178,7 +178,8 @@ impl Queue {
 
     pub(super) fn stats(&self) -> LedgerStats {
         let inner = self.inner.lock();
-        let oldest = inner.under_way.or(inner.waiting.front().map(|waiting| waiting.since));
+        let oldest =
+            inner.under_way.front().copied().or(inner.waiting.front().map(|waiting| waiting.since));
         LedgerStats {
             queued: inner.waiting.len(),
             queued_bytes: inner.bytes,

@@ -1,4 +1,4 @@
-//! The ledger's task: sends one batch after the other.
+//! The ledger's task: sends batches, one after the other unless the members are far apart.
 
 use std::{
     future::Future,
@@ -6,13 +6,15 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use bytes::Bytes;
+use futures::{StreamExt as _, stream::FuturesOrdered};
 use prometheus::Histogram;
 use strongroom_base::{BootId, NodeId, Plant, planted};
 use strongroom_crypto::BatchSignature;
+use strongroom_raft::Overlap;
 use strongroom_state::BatchOutcome;
 
 use super::{
@@ -74,6 +76,11 @@ pub trait Proposals: Send + Sync + 'static {
         wanted: impl Fn() -> bool + Send + Sync,
         doubt: impl Fn(bool) -> bool + Send + Sync,
     ) -> impl Future<Output = Resolution> + Send;
+
+    /// The most time that a batch can spend on the network.
+    fn network_time_max(&self) -> Duration {
+        Duration::MAX
+    }
 }
 
 /// Runs the ledger until the task is dropped. `sequences` is shared with everything else that
@@ -88,11 +95,33 @@ pub async fn run(
     batch_attempts: Histogram,
 ) {
     let queue = ledger.queue;
-    let mut open = queue.watch();
+    let overlap = Overlap::default();
     let mut returning = Returning::new(Instant::now());
+    // In order: a batch keeps its place until all older ones have ended. So later batches never push
+    // one that is still being sent out of the deduplication window.
+    let mut in_flight = FuturesOrdered::new();
+    let mut began = Instant::now();
     loop {
-        gather(&queue, &mut returning).await;
-        let began = Instant::now();
+        let count = in_flight.len();
+        let next_is_due = async {
+            overlap.until_next(count, began.into()).await;
+            queue.ready(1).await;
+            if count == 0 && overlap.spacing().is_none() {
+                gather(&queue, &mut returning).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            Some(ended) = in_flight.next() => {
+                queue.settled();
+                if let Some(Ended { began, answered, queued }) = ended {
+                    returning.ended(began, answered, queued, Instant::now());
+                }
+                continue;
+            }
+            () = next_is_due => {}
+        }
+        began = Instant::now();
         let mut waiting = queue.take(began);
         if waiting.is_empty() {
             continue;
@@ -100,46 +129,82 @@ pub async fn run(
         let sequence = sequences.next();
         let attempts = waiting.iter_mut().map(|waiting| &mut waiting.attempt);
         let bytes = Bytes::from(batch::encode(node, boot, sequence, attempts));
-        let Some(signature) = authority.sign(&bytes) else {
-            settle_all(waiting, Settled::Sealed);
-            queue.settled();
-            continue;
-        };
-        batch_attempts.observe(waiting.len() as f64);
-        let wanted = || {
-            let now = Instant::now();
-            waiting.iter().any(|w| !w.waiter.is_closed() && w.attempt.deadline > now)
-        };
-        let doubt = |may_be_proposed: bool| {
-            let mut journeys = waiting.iter().map(|waiting| &waiting.journey);
-            if may_be_proposed {
-                return journeys.all(|journey| journey.set_out());
-            }
-            journeys.for_each(|journey| journey.come_back());
-            true
-        };
-        let sent = bytes.clone();
-        let resolution = tokio::select! {
-            resolution = proposals.resolve(sequence, sent, signature, wanted, doubt) => resolution,
-            _ = open.wait_for(|open| !open) => Resolution::Abandoned,
-        };
-        let left = waiting.iter().any(|waiting| waiting.journey.is_taken_back());
-        if left && matches!(resolution, Resolution::Refused) {
-            // A caller that left was told that nothing was proposed. The other attempts continue
-            // without it, in another batch.
-            batch::undo(&bytes, waiting.iter_mut().map(|waiting| &mut waiting.attempt));
-            queue.put_back(waiting);
-            continue;
+        let signature = authority.sign(&bytes);
+        if signature.is_some() {
+            batch_attempts.observe(waiting.len() as f64);
         }
-        queue.settled();
-        returning.ended(began, waiting.len(), queue.len(), Instant::now());
-        deliver(waiting, resolution);
+        let batch = Batch { sequence, bytes, signature, waiting, began };
+        in_flight.push_back(send(batch, &*proposals, &queue, &overlap));
     }
 }
 
-/// Waits until the next batch is to be sent.
+/// A batch, and the callers that wait for it.
+struct Batch {
+    sequence: u64,
+    bytes: Bytes,
+    /// `None`: the node is sealed.
+    signature: Option<BatchSignature>,
+    waiting: Vec<Waiting>,
+    began: Instant,
+}
+
+/// A batch whose callers were answered.
+struct Ended {
+    began: Instant,
+    answered: usize,
+    /// Other attempts, before any of those callers could come back.
+    queued: usize,
+}
+
+/// Proposes a batch, and answers its callers or queues them again.
+async fn send(
+    batch: Batch,
+    proposals: &impl Proposals,
+    queue: &Queue,
+    overlap: &Overlap,
+) -> Option<Ended> {
+    let Batch { sequence, bytes, signature, mut waiting, began } = batch;
+    let Some(signature) = signature else {
+        settle_all(waiting, Settled::Sealed);
+        return None;
+    };
+    let mut open = queue.watch();
+    let wanted = || {
+        let now = Instant::now();
+        waiting.iter().any(|w| !w.waiter.is_closed() && w.attempt.deadline > now)
+    };
+    let doubt = |may_be_proposed: bool| {
+        let mut journeys = waiting.iter().map(|waiting| &waiting.journey);
+        if may_be_proposed {
+            return journeys.all(|journey| journey.set_out());
+        }
+        journeys.for_each(|journey| journey.come_back());
+        true
+    };
+    let sent = bytes.clone();
+    let resolution = tokio::select! {
+        resolution = proposals.resolve(sequence, sent, signature, wanted, doubt) => resolution,
+        _ = open.wait_for(|open| !open) => Resolution::Abandoned,
+    };
+    let left = waiting.iter().any(|waiting| waiting.journey.is_taken_back());
+    if left && matches!(resolution, Resolution::Refused) {
+        // A caller that left was told that nothing was proposed. The other attempts continue
+        // without it, in another batch.
+        batch::undo(&bytes, waiting.iter_mut().map(|waiting| &mut waiting.attempt));
+        queue.put_back(waiting);
+        return None;
+    }
+    if matches!(resolution, Resolution::Applied(_)) {
+        // With a slow disk or busy processors, more batches would only make more work.
+        overlap.note(began.elapsed().min(proposals.network_time_max()));
+    }
+    let ended = Ended { began, answered: waiting.len(), queued: queue.len() };
+    deliver(waiting, resolution);
+    Some(ended)
+}
+
+/// Waits for callers that are about to come back.
 async fn gather(queue: &Queue, returning: &mut Returning) {
-    queue.ready(1).await;
     while let Some((count, end)) = returning.wait(queue.len(), Instant::now()) {
         if tokio::time::timeout_at(end.into(), queue.ready(count)).await.is_err() {
             return;

@@ -1,7 +1,7 @@
 //! Short simulated lives of a ledger, each from its seed: batches are lost, arrive twice, or are
 //! committed while their answer is lost; callers leave; the node is sealed.
 //!
-//! What a caller was told must remain true of the log for ever. The simulation waits for no clock:
+//! What a caller was told must remain true of the log for ever. The simulation has no deadlines:
 //! a caller whose deadline comes does here what it does in [`Ledger::commit`].
 
 use std::{
@@ -21,6 +21,7 @@ use strongroom_audit::{Detail, Kind, Leaf, LeafOutcome, Operation};
 use strongroom_base::{AttemptId, AuditSequence, BootId, LogIndex, NodeId, UnixMillis};
 use strongroom_crypto::BatchSignature;
 use strongroom_fuzz::Random;
+use strongroom_raft::Overlap;
 use strongroom_state::{
     BatchOutcome, MapTables, Outcome, Proposers, Verdict, apply, audit_size, leaf, plain,
 };
@@ -36,6 +37,7 @@ use super::{
 };
 
 const LIVES: u64 = 600;
+const ROUND_TRIP_MS: u64 = 24;
 const SIGNATURE: BatchSignature = [7; 64];
 /// Attempts depend on the revision of one of these.
 const RECORDS: [store::PlainName; 2] = [store::PlainName::Keyring, store::PlainName::SealConfig];
@@ -45,6 +47,19 @@ struct Cluster {
     log: Mutex<Log>,
     random: Mutex<Random>,
     unsealed: AtomicBool,
+    /// Whether each step takes real time, so that batches overlap.
+    is_far: bool,
+}
+
+impl Cluster {
+    /// Lets others run, for `ms` if the cluster is far away.
+    async fn pause(&self, ms: u64) {
+        if self.is_far {
+            tokio::time::sleep(Duration::from_millis(ms)).await;
+        } else {
+            yield_now().await;
+        }
+    }
 }
 
 #[derive(Default)]
@@ -127,7 +142,7 @@ impl Proposals for Cluster {
                 assert!(!may_be_proposed, "taken back, and proposed");
                 return Resolution::Refused;
             }
-            yield_now().await;
+            self.pause(ROUND_TRIP_MS).await;
             let chance = self.random.lock().below(8);
             match chance {
                 // Lost on the way, or there is no leader.
@@ -143,7 +158,7 @@ impl Proposals for Cluster {
             if !wanted() {
                 return if may_be_proposed { Resolution::Abandoned } else { Resolution::Refused };
             }
-            yield_now().await;
+            self.pause(5).await;
         }
     }
 }
@@ -191,9 +206,14 @@ fn start<P: Proposals>(
     tokio::spawn(run(ledger.clone(), node, boot, sequences, authority, proposals, histogram))
 }
 
-fn cluster(seed: u64) -> Arc<Cluster> {
+fn cluster(seed: u64, is_far: bool) -> Arc<Cluster> {
     let unsealed = AtomicBool::new(true);
-    Arc::new(Cluster { log: Mutex::default(), random: Mutex::new(Random::new(seed)), unsealed })
+    Arc::new(Cluster {
+        log: Mutex::default(),
+        random: Mutex::new(Random::new(seed)),
+        unsealed,
+        is_far,
+    })
 }
 
 /// A caller, and what it was told.
@@ -221,8 +241,8 @@ impl Call {
     }
 }
 
-async fn live(seed: u64) {
-    let (cluster, ledger) = (cluster(seed), Ledger::default());
+async fn live(seed: u64, is_far: bool) {
+    let (cluster, ledger) = (cluster(seed, is_far), Ledger::default());
     ledger.open();
     let task = start(&ledger, Arc::clone(&cluster), Arc::clone(&cluster));
     let (mut random, mut calls) = (Random::new(!seed), BTreeMap::new());
@@ -246,17 +266,17 @@ async fn live(seed: u64) {
             }
         }
         for _ in 0..random.below(4) {
-            yield_now().await;
+            cluster.pause(8).await;
         }
         calls.values_mut().for_each(|call| call.look(random.one_in(12)));
     }
     // Every caller that still waits gets an answer in the end, or leaves.
     for _ in 0..200 {
-        yield_now().await;
+        cluster.pause(1).await;
     }
     calls.values_mut().for_each(|call| call.look(true));
     for _ in 0..50 {
-        yield_now().await;
+        cluster.pause(1).await;
     }
     task.abort();
     let recorded = cluster.log.lock().recorded();
@@ -276,8 +296,67 @@ async fn live(seed: u64) {
 #[tokio::test]
 async fn what_a_caller_was_told_is_true_of_the_log_for_ever() {
     for seed in 0..LIVES {
-        live(seed).await;
+        live(seed, false).await;
     }
+}
+
+#[tokio::test]
+async fn that_also_holds_while_batches_overlap() {
+    futures::future::join_all((0..LIVES / 4).map(|seed| live(seed, true))).await;
+}
+
+/// A distant cluster that answers the second batch only when told.
+struct OneHeld {
+    cluster: Arc<Cluster>,
+    go_on: Notify,
+}
+
+impl Proposals for OneHeld {
+    async fn resolve(
+        &self,
+        sequence: u64,
+        batch: Bytes,
+        _: BatchSignature,
+        _: impl Fn() -> bool + Send + Sync,
+        _: impl Fn(bool) -> bool + Send + Sync,
+    ) -> Resolution {
+        self.cluster.pause(ROUND_TRIP_MS).await;
+        if sequence == 2 {
+            self.go_on.notified().await;
+        }
+        Resolution::Applied(self.cluster.log.lock().commit(batch.to_vec()))
+    }
+}
+
+#[tokio::test]
+async fn only_a_few_batches_overtake_one_that_is_held_up() {
+    let ledger = Ledger::default();
+    ledger.open();
+    let proposals = Arc::new(OneHeld { cluster: cluster(0, true), go_on: Notify::new() });
+    let task = start(&ledger, Arc::clone(&proposals.cluster), Arc::clone(&proposals));
+    let commit = |number| {
+        let ledger = ledger.clone();
+        let attempt = attempt(number, Log::default().guard(RECORDS[0]));
+        tokio::spawn(async move {
+            let settled =
+                tokio::time::timeout(Duration::from_secs(30), ledger.commit(attempt)).await;
+            assert!(matches!(settled, Ok(Settled::Verdict { verdict: Verdict::Admitted, .. })));
+        })
+    };
+    commit(1).await.unwrap();
+    let held = commit(2);
+    while ledger.stats().queued > 0 || ledger.stats().oldest.is_zero() {
+        yield_now().await;
+    }
+    for number in (3..).take(Overlap::IN_FLIGHT_MAX - 1) {
+        commit(number).await.unwrap();
+    }
+    let next = commit(100);
+    proposals.cluster.pause(4 * ROUND_TRIP_MS).await;
+    assert_eq!(ledger.stats().queued, 1);
+    proposals.go_on.notify_one();
+    tokio::try_join!(held, next).unwrap();
+    task.abort();
 }
 
 /// Loses the first batch, and continues when told.
@@ -334,7 +413,7 @@ async fn whoever_was_told_that_nothing_was_proposed_is_not_sent_with_the_others(
         (ledger.queue.push(attempt(number, guard.clone()), waiter).unwrap(), verdict)
     };
     let ((leaves, _verdict), (_, stays)) = (push(1), push(2));
-    let task = start(&ledger, cluster(0), Arc::clone(&proposals));
+    let task = start(&ledger, cluster(0, false), Arc::clone(&proposals));
     proposals.lost.notified().await;
     assert!(leaves.take_back(), "nothing was proposed so far");
     proposals.go_on.notify_one();

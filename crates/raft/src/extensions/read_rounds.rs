@@ -1,0 +1,119 @@
+//! Heartbeats of our own that confirm a read between distant members (ADR 0098).
+//!
+//! openraft has one heartbeat in flight to each member, so a read first waits for the answer to an
+//! older one. A round here is ReadIndex as in section 6.4 of the Raft dissertation. Each heartbeat
+//! is a call of its own, so no answer to an earlier message can count.
+//!
+//! It covers only a steady leader. Everything else, and every error, is left to openraft. A round
+//! compares no logs. openraft's heartbeats do, and no round begins unless a majority still accepts those.
+//!
+//! # What this assumes of openraft
+//!
+//! - A member accepts an empty append only if it has given no higher vote.
+//!   Test: `members_that_follow_another_leader_confirm_no_read`.
+//! - An append without a previous entry and without a commit index changes no log.
+//!   Test: `a_read_takes_one_round_trip_at_the_leader_whenever_it_arrives`.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures::{StreamExt as _, stream::FuturesUnordered};
+use openraft::{
+    RaftNetworkFactory as _, RaftNetworkV2 as _, RaftState, ServerState, network::RPCOption,
+};
+use parking_lot::Mutex;
+use strongroom_base::LogIndex;
+use tokio::sync::Semaphore;
+
+use crate::{
+    node::Library,
+    transport::network::Network,
+    types::{AppendRequest, PeerNode, TypeConfig, Vote},
+};
+
+/// A round begins if openraft has not confirmed a read within this time. Near members need none.
+pub(crate) const DELAY: Duration = Duration::from_millis(5);
+/// Heartbeats in flight to one member. They share a connection with those of openraft.
+const IN_FLIGHT_MAX: usize = 48;
+
+/// Sends the rounds of one node.
+pub(crate) struct ReadRounds {
+    network: Network,
+    /// Room for heartbeats, by voter.
+    room: Mutex<BTreeMap<u64, Arc<Semaphore>>>,
+}
+
+/// A leader at one moment after a read has arrived.
+struct SteadyLeader {
+    vote: Vote,
+    committed: LogIndex,
+    other_voters: BTreeMap<u64, PeerNode>,
+}
+
+impl SteadyLeader {
+    /// `None` unless `node` leads, votes, and is not changing the members.
+    fn of(node: u64, state: &RaftState<TypeConfig>) -> Option<Self> {
+        let vote = *state.vote_ref();
+        let leads = state.server_state == ServerState::Leader && vote.leader_id.node_id == node;
+        // Only an entry of its own term shows a leader all that is committed.
+        let committed =
+            state.local_committed().filter(|entry| entry.leader_id == vote.leader_id)?;
+        let members = state.membership_state.effective();
+        let is_settled = members.log_id().is_some_and(|entry| entry.index <= committed.index);
+        let [voters] = members.get_joint_config().as_slice() else { return None };
+        if !(leads && is_settled && voters.contains(&node)) {
+            return None;
+        }
+        let other_voters = voters
+            .iter()
+            .filter(|id| **id != node)
+            .map(|id| Some((*id, members.get_node(id)?.clone())))
+            .collect::<Option<_>>()?;
+        Some(Self { vote, committed: LogIndex(committed.index), other_voters })
+    }
+}
+
+impl ReadRounds {
+    pub(crate) fn new(network: Network) -> Self {
+        Self { network, room: Mutex::default() }
+    }
+
+    /// The commit index, once a majority has shown that no later leader existed before this call.
+    pub(crate) async fn confirm(&self, raft: &Library) -> Option<LogIndex> {
+        let node = self.network.node;
+        let leader =
+            raft.with_raft_state(move |state| SteadyLeader::of(node, state)).await.ok()??;
+        self.room.lock().retain(|id, _| leader.other_voters.contains_key(id));
+        // With the leader itself, these are a majority.
+        let mut missing = leader.other_voters.len().div_ceil(2);
+        // In tasks, so that the slower calls end well. HTTP/2 takes many cancelled ones for an attack.
+        let mut answers: FuturesUnordered<_> = leader
+            .other_voters
+            .into_iter()
+            .map(|(id, member)| tokio::spawn(self.heartbeat(leader.vote, id, member)))
+            .collect();
+        while missing > 0 {
+            missing -= usize::from(answers.next().await?.unwrap_or(false));
+        }
+        Some(leader.committed)
+    }
+
+    /// Whether the member accepts the leader with `vote`.
+    fn heartbeat(
+        &self,
+        vote: Vote,
+        id: u64,
+        member: PeerNode,
+    ) -> impl Future<Output = bool> + use<> {
+        let new_room = || Arc::new(Semaphore::new(IN_FLIGHT_MAX));
+        let room = Arc::clone(self.room.lock().entry(id).or_insert_with(new_room));
+        let mut network = self.network.clone();
+        async move {
+            let Ok(_permit) = room.try_acquire() else { return false };
+            let request =
+                AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+            let mut peer = network.new_heartbeat_client(id, &member).await;
+            let call = peer.append_entries(request, RPCOption::new(network.patience));
+            matches!(network.stopping.run_until_cancelled(call).await, Some(Ok(Ok(_))))
+        }
+    }
+}
