@@ -190,6 +190,16 @@ impl Archive {
         }
     }
 
+    /// How many small files to write or read at a time. A request to a store mostly waits for the
+    /// network, while each one to a directory takes a thread.
+    #[must_use]
+    pub fn concurrency(&self) -> usize {
+        match &self.0 {
+            Place::Directory(_) => 16,
+            Place::Bucket(_) => 128,
+        }
+    }
+
     /// The first `length` bytes of a file, or all of a shorter one.
     ///
     /// # Errors

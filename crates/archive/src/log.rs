@@ -4,10 +4,10 @@
 
 mod verify;
 
-use std::ops::Range;
+use std::{cmp::Reverse, ops::Range};
 
 use bytes::Bytes;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use strongroom_audit::{
     Checkpoint, Hash, VerifierKey,
     segment::{CHECKPOINT, File, Manifest, Record, digest, pieces},
@@ -19,8 +19,6 @@ use strongroom_files::Existing;
 pub use self::verify::Verified;
 use crate::{Archive, ArchiveError};
 
-/// Files that are written or read at a time.
-const TOGETHER: usize = 16;
 /// No file is longer, but that of the bodies, which is read in parts.
 const FILE_BYTES_MAX: usize = 96 << 20;
 
@@ -76,7 +74,7 @@ impl<'a> Log<'a> {
             if file.len() + piece.len() > FILE_BYTES_MAX {
                 return Err(self.changed(path, "it is too long"));
             }
-            file.extend(piece);
+            file.extend_from_slice(&piece);
         }
         Ok(file)
     }
@@ -87,8 +85,8 @@ impl<'a> Log<'a> {
     ///
     /// [`LogError::Changed`] if one exists with other content: it is never replaced.
     pub async fn add(&self, files: Vec<File>) -> Result<(), LogError> {
-        let writes = stream::iter(files).map(|file| self.write(file, Existing::Refuse));
-        writes.buffer_unordered(TOGETHER).try_collect().await
+        let writes = largest_first(files).map(|file| self.write(file, Existing::Refuse));
+        writes.buffer_unordered(self.place.concurrency()).try_collect().await
     }
 
     /// Reads files that the archive should have, and writes those again that are missing. Returns
@@ -99,7 +97,7 @@ impl<'a> Log<'a> {
     /// As of [`Log::add`].
     pub async fn repair(&self, files: Vec<File>) -> Result<usize, LogError> {
         let checks =
-            stream::iter(files).map(|file| async move {
+            largest_first(files).map(|file| async move {
                 match self.read(&file.0, None).await {
                     Ok(stored) if stored == file.1 => Ok(0),
                     Ok(_) => Err(self
@@ -110,7 +108,8 @@ impl<'a> Log<'a> {
                     Err(error) => Err(error),
                 }
             });
-        let missing: Vec<usize> = checks.buffer_unordered(TOGETHER).try_collect().await?;
+        let missing: Vec<usize> =
+            checks.buffer_unordered(self.place.concurrency()).try_collect().await?;
         Ok(missing.into_iter().sum())
     }
 
@@ -217,6 +216,17 @@ impl<'a> Log<'a> {
         Ok(records(&entries, &bodies))
     }
 
+    /// The same for several blocks, which are read together and returned in the order of `places`.
+    pub fn blocks(
+        &self,
+        manifest: &Manifest,
+        places: Vec<usize>,
+    ) -> impl Stream<Item = Result<Vec<Record>, LogError>> {
+        // Each takes two requests.
+        let together = self.place.concurrency() / 2;
+        stream::iter(places).map(move |place| self.block(manifest, place)).buffered(together)
+    }
+
     /// The events after the last whole block of a log of `size` events.
     ///
     /// # Errors
@@ -261,6 +271,12 @@ impl<'a> Log<'a> {
         let hashes = is_whole.then(|| file.as_chunks().0.to_vec());
         hashes.ok_or_else(|| self.changed(&tile.path(), "it has another length"))
     }
+}
+
+/// The bodies of a segment take longest, so the small files go beside them.
+fn largest_first(mut files: Vec<File>) -> impl Stream<Item = File> {
+    files.sort_by_key(|(_, content)| Reverse(content.len()));
+    stream::iter(files)
 }
 
 fn records(entries: &[u8], bodies: &[u8]) -> Vec<Record> {

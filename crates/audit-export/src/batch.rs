@@ -15,8 +15,8 @@ use crate::{Form, Json, Source, cloudtrail, ocsf, time};
 
 /// A file is full with this much, before it is compressed.
 const FILE_BYTES: usize = 8 << 20;
-/// A request is full with this much. Many servers refuse more than a megabyte.
-const REQUEST_BYTES: usize = 512 << 10;
+/// By default, a request is full with this much. Many servers refuse more than a megabyte.
+pub const REQUEST_BYTES: usize = 512 << 10;
 /// Facility "log audit" of RFC 5424, times 8.
 const FACILITY: u8 = 13 * 8;
 

@@ -142,9 +142,10 @@ impl Destination {
         ))))
     }
 
-    /// An empty batch.
+    /// An empty batch. One for a server is full with `request_bytes`, or with less if the server has
+    /// refused that much.
     #[must_use]
-    pub fn batch(&self, form: Form, source: Source) -> Batch {
+    pub fn batch(&self, form: Form, source: Source, request_bytes: usize) -> Batch {
         let is_splunk = |url: &Url| {
             let path = url.path().trim_end_matches('/').trim_end_matches("/1.0");
             path.trim_end_matches("/event").ends_with("/services/collector")
@@ -156,9 +157,10 @@ impl Destination {
             Way::Syslog(..) => Framing::Syslog,
         };
         let mut batch = Batch::new(form, framing, source);
-        if let Way::Http(receiver) = &self.0 {
-            batch.request_bytes = batch.request_bytes.min(receiver.request_bytes());
-        }
+        batch.request_bytes = match &self.0 {
+            Way::Http(receiver) => request_bytes.min(receiver.request_bytes()),
+            _ => request_bytes,
+        };
         batch
     }
 

@@ -20,7 +20,7 @@ use strongroom_wire::{
     v1::Event,
 };
 
-pub use batch::{Batch, Packed};
+pub use batch::{Batch, Packed, REQUEST_BYTES};
 pub use destination::{Destination, DestinationError, Server};
 pub use http::HttpRefusal;
 pub use json::Json;

@@ -213,6 +213,8 @@ fn optional_address<'de, D: serde::Deserializer<'de>>(
 pub struct LimitsConfig {
     /// Below this many free bytes on the data disk, uses are refused.
     pub disk_reserve_bytes: u64,
+    /// Memory in which the database keeps what it has read from its files.
+    pub database_cache_bytes: usize,
     /// Threads of the runtime; 0: one per core.
     pub worker_threads: usize,
     /// A shutdown takes at most this long, milliseconds.
@@ -228,6 +230,7 @@ impl Default for LimitsConfig {
     fn default() -> Self {
         Self {
             disk_reserve_bytes: 256 * 1024 * 1024,
+            database_cache_bytes: strongroom_storage::StateOptions::default().cache_bytes,
             worker_threads: 0,
             shutdown_ms: 10_000,
             rates: Vec::new(),
@@ -274,7 +277,7 @@ impl BackupConfig {
 }
 
 /// Where feeds may send audit events, which they have decrypted.
-#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct FeedsConfig {
     /// They may write to this directory and those below it; without it, to none.
@@ -285,6 +288,20 @@ pub struct FeedsConfig {
     pub hosts: Option<Vec<String>>,
     /// Whether the group of their files may read them.
     pub group_readable: bool,
+    /// A request to a server is full with this many bytes.
+    pub request_bytes: usize,
+}
+
+impl Default for FeedsConfig {
+    fn default() -> Self {
+        Self {
+            directory: None,
+            allow_http: false,
+            hosts: None,
+            group_readable: false,
+            request_bytes: strongroom_audit_export::REQUEST_BYTES,
+        }
+    }
 }
 
 /// The console for browsers.
@@ -468,6 +485,16 @@ impl Config {
         require(self.limits.worker_threads <= 256, "limits.worker_threads", || {
             "must be from 0 (one for each core) to 256".to_owned()
         })?;
+        require(
+            self.limits.database_cache_bytes >= 8 << 20,
+            "limits.database_cache_bytes",
+            || "must be at least 8388608 (8 MiB)".to_owned(),
+        )?;
+        require(
+            (1024..=16 << 20).contains(&self.feeds.request_bytes),
+            "feeds.request_bytes",
+            || "must be from 1024 to 16777216 (16 MiB)".to_owned(),
+        )?;
         Rates::parse(&self.limits.rates).map_err(|problem| invalid("limits.rates", problem))?;
         tracing_subscriber::EnvFilter::try_new(&self.log.level)
             .map(drop)

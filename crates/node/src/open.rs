@@ -103,6 +103,7 @@ fn data_directory(config: &Config) -> anyhow::Result<(Arc<DataDir>, BootId)> {
 /// Opens log and state.
 async fn databases(
     data: Arc<DataDir>,
+    cache_bytes: usize,
     monitoring: &MonitoringParts,
 ) -> anyhow::Result<(RaftLog, StateDb)> {
     let synced = monitoring.metrics.log_sync_seconds.clone();
@@ -114,7 +115,11 @@ async fn databases(
     let options = LogOptions { after_sync: Some(after_sync), ..LogOptions::default() };
     let open = move || {
         let log = RaftLog::open(&data, options, fatal::hook())?;
-        let state = StateDb::open(&data, StateOptions::default(), fatal::hook())?;
+        let state = StateDb::open(
+            &data,
+            StateOptions { cache_bytes, ..StateOptions::default() },
+            fatal::hook(),
+        )?;
         state.check_against(&log)?;
         Ok::<_, StorageError>((log, state))
     };
@@ -205,7 +210,8 @@ pub async fn core(config: Config, certificates: Arc<CertStore>) -> anyhow::Resul
     let backlog = CeremonyBacklog::open(&data)?;
     let metrics = Arc::new(Metrics::new(crate::VERSION));
     let monitoring = MonitoringParts::new(Arc::clone(&metrics));
-    let (log, state) = databases(Arc::clone(&data), &monitoring).await?;
+    let (log, state) =
+        databases(Arc::clone(&data), config.limits.database_cache_bytes, &monitoring).await?;
 
     let lifecycle = lifecycle(&config, &state)?;
     let audit_size = watch::Sender::new(strongroom_state::audit_size(&state.latest())?);

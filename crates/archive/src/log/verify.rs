@@ -10,7 +10,10 @@ use strongroom_audit::{
     tile::{self, HEIGHT, Tile, WIDTH},
 };
 
-use super::{Log, LogError, TOGETHER};
+use super::{Log, LogError};
+
+/// Blocks that are read at a time.
+const TOGETHER: usize = 16;
 
 /// A leader writes the checkpoint last. It has this many seconds for that.
 const CHECKPOINT_SECONDS: u32 = 5;

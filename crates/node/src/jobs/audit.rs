@@ -5,6 +5,7 @@
 
 mod archived;
 mod archiving;
+mod backlog;
 mod event;
 pub mod feeds;
 mod files;
@@ -20,21 +21,20 @@ use std::{
 
 use anyhow::Context as _;
 use strongroom_archive::{Archive, Log};
-use strongroom_audit::VerifierKey;
+use strongroom_audit::{VerifierKey, segment::EVENTS_MAX};
 use strongroom_base::{HistoryId, Plant, planted};
 use strongroom_model::{self as model, Basis, Decision, ReadError};
-use strongroom_state::Verdict;
-use tokio::runtime::{Builder, Runtime};
-
-use self::archiving::Archiver;
+use strongroom_state::{Verdict, window};
 pub use strongroom_storage::StateReader;
+use tokio::runtime::{Builder, Runtime};
 
 pub use self::{
     archived::{Archived, PastError, Tree},
-    event::{render, render_of},
+    event::{open_body, render, render_of},
     reclaim::run as reclaim,
     size::{AuditSample, Window, sample},
 };
+use self::{archiving::Archiver, backlog::Backlog};
 use super::{pace, schedule};
 use crate::{commit::own_acts, core::Core, monitoring::warnings::Kind, seal::lifecycle::Secrets};
 
@@ -68,6 +68,7 @@ fn open_log<'a>(core: &Core, place: &'a Archive, history: HistoryId) -> anyhow::
 /// Archives and prunes while this node leads, for ever.
 pub async fn run(core: Arc<Core>) {
     let (mut archiver, mut pause) = (Archiver::default(), EVERY);
+    let mut backlog = Backlog::default();
     loop {
         tokio::time::sleep(pause).await;
         core.seal.verification.audited().await;
@@ -77,8 +78,15 @@ pub async fn run(core: Arc<Core>) {
             // The keys of the store go, too.
             _ = phases.wait_for(|phase| !phase.has_secrets()) => Ok(Progress::None),
         };
+        let waiting = match stepped {
+            Ok(Progress::Behind { events }) => Some(events),
+            _ => None,
+        };
+        if backlog.has_grown(waiting, Instant::now()) {
+            core.monitoring.warnings.failed(Kind::AuditBacklog);
+        }
         pause = match stepped {
-            Ok(Progress::Behind) => Duration::ZERO,
+            Ok(Progress::Behind { .. }) => Duration::ZERO,
             Ok(Progress::Some) => pace::rest(began.elapsed()).min(EVERY),
             Ok(Progress::None) => EVERY,
             Err(error) => {
@@ -99,8 +107,10 @@ pub async fn run(core: Arc<Core>) {
 enum Progress {
     None,
     Some,
-    /// The limit is still exceeded.
-    Behind,
+    /// So many events exceed the limit, or fill segments that are still to be archived.
+    Behind {
+        events: u64,
+    },
 }
 
 async fn step(core: &Arc<Core>, archiver: &mut Archiver) -> anyhow::Result<Progress> {
@@ -114,11 +124,22 @@ async fn step(core: &Arc<Core>, archiver: &mut Archiver) -> anyhow::Result<Progr
     let discards = plan.pruning().is_some_and(|(_, discards)| discards);
     let end = if discards { due } else { archiver.verified_end() };
     let pruned = pruning::step(core, &plan, end).await?;
-    let is_behind = strongroom_state::window::start(&core.replica.state.latest())? < due;
-    Ok(match (archived || pruned, is_behind) {
+    // All that was just read back goes now, or it would have to be read again.
+    while pruned && !discards && pruning::step(core, &plan, end).await? {}
+
+    let tables = core.replica.state.latest();
+    let mut events = due.saturating_sub(window::start(&tables)?);
+    if archived {
+        let unarchived =
+            strongroom_state::audit_size(&tables)?.saturating_sub(window::unarchived(&tables)?);
+        if unarchived >= EVENTS_MAX {
+            events = events.max(unarchived);
+        }
+    }
+    Ok(match (archived || pruned, events) {
         (false, _) => Progress::None,
-        (true, false) => Progress::Some,
-        (true, true) => Progress::Behind,
+        (true, 0) => Progress::Some,
+        (true, events) => Progress::Behind { events },
     })
 }
 

@@ -47,8 +47,12 @@ macro_rules! kinds {
 kinds! {
     /// Events can't be archived.
     AuditArchive = "audit_archive",
+    /// Events arrive faster than they are archived and pruned.
+    AuditBacklog = "audit_backlog",
     /// A feed fails, or rests.
     AuditFeed = "audit_feed",
+    /// Events arrive faster than a feed takes them.
+    AuditFeedSlow = "audit_feed_slow",
     /// The archive contradicts the audit log.
     AuditForked = "audit_forked",
     /// Pruning fails, or rests.

@@ -3,9 +3,11 @@
 use std::{
     cell::{OnceCell, RefCell},
     collections::{BTreeMap, btree_map::Entry},
+    pin::pin,
     time::{Duration, Instant},
 };
 
+use futures::TryStreamExt as _;
 use strongroom_archive::{Archive, Log, LogError};
 use strongroom_audit::{
     Checkpoint, Frontier, Hash, Nodes, ProofError, consistency_proof, inclusion_proof,
@@ -190,6 +192,39 @@ impl<'a> Archived<'a> {
         place: usize,
     ) -> Result<Vec<Record>, PastError> {
         self.read(segment, async |log| log.block(manifest, place).await)
+    }
+
+    /// The same for several blocks. It returns at least the first, and stops early if one fails or they are large.
+    ///
+    /// # Errors
+    ///
+    /// [`PastError`] of the first block.
+    pub fn blocks(
+        &self,
+        segment: &Segment,
+        manifest: &Manifest,
+        places: impl Iterator<Item = usize>,
+    ) -> Result<Vec<Vec<Record>>, PastError> {
+        const BODIES_BYTES: u64 = 4 << 20;
+        let mut bytes = 0;
+        let places = Vec::from_iter(places.take_while(|place| {
+            let has_room = bytes < BODIES_BYTES;
+            let bodies = &manifest.blocks[*place].range;
+            bytes += bodies.end - bodies.start;
+            has_room
+        }));
+        let mut blocks = Vec::new();
+        let read = self.read(segment, async |log| {
+            let mut stream = pin!(log.blocks(manifest, places));
+            while let Some(block) = stream.try_next().await? {
+                blocks.push(block);
+            }
+            Ok(())
+        });
+        match read {
+            Err(error) if blocks.is_empty() => Err(error),
+            _ => Ok(blocks),
+        }
     }
 }
 

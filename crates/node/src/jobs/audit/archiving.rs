@@ -36,7 +36,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// Fewer events than a segment can have wait this long, unless they are to be pruned. Each segment costs a search
 /// two reads. So do events that don't fill a block.
 const WAIT_MS: u64 = 50 * 60_000;
-/// So many events are read back for one step of pruning.
+/// A step reads back the segments that have so many events.
 const VERIFIED_MAX: u64 = 64 * WIDTH;
 /// A file with the public key, for convenience. Writing it shows early whether the place works.
 const KEY: &str = "key";
@@ -205,7 +205,10 @@ impl Archiver {
         let previous = previous.filter(|it| it.history == plan.history);
         let is_outdated = previous.as_ref().is_some_and(|last| last.events.end == first)
             && published.is_none_or(|checkpoint| checkpoint.size < first);
-        self.verify(core, &place, start..first, due).await?;
+        let before = previous.as_ref().map(|it| it.events.start);
+        // These files count for nothing until a manifest names them. An error of the check comes first.
+        let adding = async { Ok(add_files(core, &log, before, first..end.unwrap_or(first)).await) };
+        let ((), added) = tokio::try_join!(self.verify(core, &place, start..first, due), adding)?;
         if is_outdated {
             let root = reading(core, move |tables| {
                 Ok(Frontier::of(&StoredNodes::new(tables)?, first)?.root())
@@ -219,18 +222,12 @@ impl Archiver {
             let key = key(&*secrets()?, plan.history);
             log.add(vec![(KEY.to_owned(), format!("{key}\n").into())]).await?;
         }
-        let Some(end) = end.filter(|end| *end > first) else {
+        let Some((manifest, tree)) = added? else {
             if has_waited(core, published.map_or(first, |checkpoint| checkpoint.size.max(first)))? {
-                publish_tail(core, &log, previous.map(|it| it.events.start), first).await?;
+                publish_tail(core, &log, before, first).await?;
             }
             return Ok(Written::Nothing);
         };
-        let begun = absent_is_none(log.manifest(first, None).await)?;
-        let previous = begun.as_ref().map_or(previous.map(|it| it.events.start), |it| it.previous);
-        let end = begun.map_or(end, |begun| begun.events().end);
-        let (manifest, files, tree) =
-            reading(core, move |tables| files::segment(tables, previous, first, end)).await?;
-        log.add(files).await?;
         let note = sign(&*secrets()?, |origin| manifest.text(origin));
         log.add(vec![(Manifest::path(first), note.clone().into())]).await?;
         log.publish(sign(&*secrets()?, |origin| tree.text(origin))).await?;
@@ -256,18 +253,38 @@ impl Archiver {
             self.doubted.start = segment.events.end;
         }
 
-        let end = due.min(archived.end).min(archived.start + VERIFIED_MAX);
+        let end = due.min(archived.end);
         let mut next = archived.start;
-        while next < end {
+        while next < end.min(archived.start + VERIFIED_MAX) {
             let segment = segment_with(next)?;
             next = segment.events.end;
             if repair::check(core, place, &segment, end).await? && self.doubted.is_empty() {
                 self.doubted = next..archived.end;
             }
         }
-        self.verified_end = end;
+        self.verified_end = end.min(next);
         Ok(())
     }
+}
+
+/// Writes the files of a segment with the first of `events`, if there are any. Returns what is to be
+/// signed. `previous` is where the segment before it begins.
+async fn add_files(
+    core: &Arc<Core>,
+    log: &Log<'_>,
+    previous: Option<u64>,
+    events: Range<u64>,
+) -> anyhow::Result<Option<(Manifest, Checkpoint)>> {
+    if events.is_empty() {
+        return Ok(None);
+    }
+    let begun = absent_is_none(log.manifest(events.start, None).await)?;
+    let previous = begun.as_ref().map_or(previous, |begun| begun.previous);
+    let end = begun.map_or(events.end, |begun| begun.events().end);
+    let (manifest, files, tree) =
+        reading(core, move |tables| files::segment(tables, previous, events.start, end)).await?;
+    log.add(files).await?;
+    Ok(Some((manifest, tree)))
 }
 
 /// Whether an event has waited long enough for others.

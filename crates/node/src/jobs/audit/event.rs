@@ -2,6 +2,7 @@
 
 use strongroom_audit::{committed_leaf_hash, leaf_digest, segment::Record};
 use strongroom_base::{AuditSequence, HistoryId};
+use strongroom_crypto::SecretBytes;
 use strongroom_model::EventView;
 use strongroom_wire::v1;
 
@@ -17,11 +18,7 @@ pub fn render(core: &Core, stored: &Record) -> v1::Event {
 #[must_use]
 pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1::Event {
     let sequence = AuditSequence(stored.sequence);
-    let opened = core.seal.lifecycle.secrets().and_then(|secrets| {
-        let digest = leaf_digest(&stored.leaf);
-        let history = history.unwrap_or_else(|| secrets.cluster.history_of_record(sequence));
-        secrets.keyring().open_body(history, &digest, &stored.body).ok()
-    });
+    let opened = open_body(core, history, stored);
     let mut event = v1::Event {
         sequence: sequence.0,
         committed_ms: stored.stamp.0,
@@ -69,4 +66,12 @@ pub fn render_of(core: &Core, history: Option<HistoryId>, stored: &Record) -> v1
         event.items = items.collect();
     }
     event
+}
+
+/// Decrypts the body of an event, with `history` as for [`render_of`].
+pub fn open_body(core: &Core, history: Option<HistoryId>, stored: &Record) -> Option<SecretBytes> {
+    let secrets = core.seal.lifecycle.secrets()?;
+    let history = history
+        .unwrap_or_else(|| secrets.cluster.history_of_record(AuditSequence(stored.sequence)));
+    secrets.keyring().open_body(history, &leaf_digest(&stored.leaf), &stored.body).ok()
 }

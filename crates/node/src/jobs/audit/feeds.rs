@@ -16,16 +16,15 @@ use std::{
 use anyhow::{Context as _, anyhow, ensure};
 use strongroom_audit::{segment::Record, tile::WIDTH};
 use strongroom_audit_export::{Batch, Destination, HttpRefusal, Source};
+pub use strongroom_audit_export::{Form, Server};
 use strongroom_base::{Plant, planted};
 use strongroom_model::{self as model, Feed, FeedProgress};
 use strongroom_state::{Order, TablesReader, window};
 use tokio::{runtime::Handle, task::JoinSet};
 
-pub use strongroom_audit_export::{Form, Server};
-
 use self::encryption::FileKey;
 pub use self::place::{FeedError, certificate_expiry, open};
-use super::{Archived, EVERY, PastError, commit, reading, render};
+use super::{Archived, EVERY, PastError, backlog::Backlog, commit, reading, render};
 use crate::{commit::own_acts, core::Core, jobs::schedule, monitoring::warnings::Kind};
 
 /// The longest pause after a failure.
@@ -71,6 +70,7 @@ async fn serve(core: Arc<Core>, feed: Feed) {
     let (destination, every) =
         (open(&core.config.feeds, target), Duration::from_millis(target.every_ms));
     let (mut stored, mut pause, mut key) = (Instant::now(), Duration::ZERO, None);
+    let mut backlog = Backlog::default();
     if planted(Plant::CursorSkips) && progress.next > 0 {
         progress.next = *core.replica.audit_size.borrow();
     }
@@ -81,6 +81,12 @@ async fn serve(core: Arc<Core>, feed: Feed) {
             }
             Err(error) => Err(anyhow!("the destination {error}")),
         };
+        let waiting = core.replica.audit_size.borrow().saturating_sub(progress.next);
+        let is_busy = matches!(delivered, Ok(Sent::Full));
+        if backlog.has_grown(is_busy.then_some(waiting), Instant::now()) {
+            tracing::warn!(feed = target.name, waiting, "a feed can't keep up");
+            core.monitoring.warnings.failed(Kind::AuditFeedSlow);
+        }
         let before = std::mem::take(&mut progress.problem);
         pause = match delivered {
             Ok(Sent::Full) => Duration::ZERO,
@@ -153,7 +159,7 @@ async fn deliver(
         (
             own_acts::decide_on(core, &secrets, model::audit_plan)?,
             secrets.generation,
-            destination.batch(form, source),
+            destination.batch(form, source, core.config.feeds.request_bytes),
         )
     };
     let (reader, runtime) = (Arc::clone(core), Handle::current());
@@ -189,7 +195,10 @@ fn fill(
         let next = events.start;
         let end = events.end.min(next / WIDTH * WIDTH + WIDTH);
         let (records, end) = if next < start {
-            archived(tables, archive, next, start)?
+            // The more events a batch takes, the more blocks are read at a time.
+            let blocks =
+                (4 + added / WIDTH).min(start.min(events.end).div_ceil(WIDTH) - next / WIDTH);
+            archived(tables, archive, next, start, usize::try_from(blocks).unwrap_or(1))?
         } else {
             (window::records(tables, next..end)?, end)
         };
@@ -205,21 +214,28 @@ fn fill(
     Ok((events.start, added))
 }
 
-/// The block with the event `next` and its end, or no events and the end of those that are gone.
+/// Some blocks from the event `next` on and their end, or no events and the end of those that are gone.
 fn archived(
     tables: &impl TablesReader,
     archive: &Archived<'_>,
     next: u64,
     start: u64,
+    count: usize,
 ) -> Result<(Vec<Record>, u64), PastError> {
     let segment = match window::segment(tables, next, Order::Ascending)? {
         Some(segment) if segment.events.start <= next => segment,
         later => return Ok((Vec::new(), later.map_or(start, |it| it.events.start.min(start)))),
     };
     let place = usize::try_from((next - segment.events.start) / WIDTH).expect("below 256");
-    match archive.manifest(&segment).and_then(|manifest| archive.block(&segment, &manifest, place))
-    {
+    let blocks = archive.manifest(&segment).and_then(|manifest| {
+        archive.blocks(&segment, &manifest, (place..manifest.blocks.len()).take(count))
+    });
+    match blocks {
         Err(PastError::Pruned) => Ok((Vec::new(), segment.events.end.min(start))),
-        block => Ok((block?, next / WIDTH * WIDTH + WIDTH)),
+        Err(error) => Err(error),
+        Ok(blocks) => {
+            let end = (next / WIDTH + blocks.len() as u64) * WIDTH;
+            Ok((blocks.into_iter().flatten().collect(), end))
+        }
     }
 }

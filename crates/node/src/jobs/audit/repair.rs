@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use strongroom_archive::{Archive, Log};
 use strongroom_audit::{
     segment::{Manifest, digest},
@@ -18,9 +18,6 @@ use strongroom_state::{
 
 use super::{files, open_log, reading, sign_for};
 use crate::{core::Core, monitoring::warnings::Kind};
-
-/// Blocks that are read at a time.
-const TOGETHER: usize = 8;
 
 /// Makes sure that the archive has the events of `segment` that the nodes have, at least those before
 /// `end`. Returns whether files were missing.
@@ -93,8 +90,7 @@ async fn rest(
     let missing = log.repair(tiles).await?;
 
     let position = |event: u64| usize::try_from((event - segment.events.start) / WIDTH);
-    let blocks = stream::iter(position(start)?..position(end)?)
-        .map(|position| log.block(&manifest, position));
-    blocks.buffer_unordered(TOGETHER).map_ok(drop).try_collect::<()>().await?;
+    let blocks = log.blocks(&manifest, (position(start)?..position(end)?).collect());
+    blocks.map_ok(drop).try_collect::<()>().await?;
     Ok(missing)
 }

@@ -26,6 +26,18 @@ pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
         "see `strongroom audit feed list`",
     ),
     (
+        Kind::AuditFeedSlow,
+        90,
+        "a feed can't keep up with the audit events",
+        "see which in `strongroom audit feed list`. For a server, raise feeds.request_bytes, or use a nearer or faster one",
+    ),
+    (
+        Kind::AuditBacklog,
+        90,
+        "audit events arrive faster than they are archived and pruned, so the disks fill",
+        "use a nearer or faster store, or have applications call less",
+    ),
+    (
         Kind::AuditRetention,
         QUICK,
         "it can't prune audit events, or give their space back",
