@@ -43,6 +43,14 @@ pub trait Calls: Sync {
         &self,
         request: R,
     ) -> impl Future<Output = Result<R::Response, Self::Error>> + Send;
+
+    /// Asks for one page of a search that may be long.
+    fn events_page(
+        &self,
+        request: v1::ListEventsRequest,
+    ) -> impl Future<Output = Result<v1::ListEventsResponse, Self::Error>> + Send {
+        self.call(request)
+    }
 }
 
 /// `None` if the cluster has no such thing.

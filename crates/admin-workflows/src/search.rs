@@ -18,7 +18,7 @@ pub(crate) struct Search<'a, C> {
 impl<'a, C: Calls> Search<'a, C> {
     pub(crate) async fn begin(calls: &'a C) -> Result<Self, C::Error> {
         let newest =
-            calls.call(ListEventsRequest { limit: 1, ..<_>::default() }).await?.events.pop();
+            calls.events_page(ListEventsRequest { limit: 1, ..<_>::default() }).await?.events.pop();
         Ok(Self::until(calls, newest.map_or(0, |event| event.committed_ms + 1)))
     }
 
@@ -36,7 +36,7 @@ impl<'a, C: Calls> Search<'a, C> {
         let mut request =
             ListEventsRequest { filter, limit: 1000, ascending: true, ..<_>::default() };
         loop {
-            let page = self.calls.call(request.clone()).await?;
+            let page = self.calls.events_page(request.clone()).await?;
             if !page.searched_items {
                 return Err(C::refusal(
                     "a node is older than version 0.10.0: upgrade the cluster".to_owned(),

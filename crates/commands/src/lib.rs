@@ -20,6 +20,7 @@ pub mod commands;
 pub mod connect;
 mod context;
 mod empty_values;
+mod event_pages;
 mod expiry;
 mod failure;
 pub mod files;

@@ -35,6 +35,13 @@ impl Calls for Session {
         };
         Ok(on_one(&self.client, send).await?)
     }
+
+    async fn events_page(
+        &self,
+        request: proto::ListEventsRequest,
+    ) -> anyhow::Result<proto::ListEventsResponse> {
+        Ok(crate::event_pages::page(self, request).await?)
+    }
 }
 
 /// The metadata of a key.

@@ -17,6 +17,7 @@ pub(crate) mod key_policies;
 pub(crate) mod listing;
 pub(crate) mod locks;
 pub(crate) mod objects;
+pub(crate) mod owners;
 pub(crate) mod policies;
 pub(crate) mod principals;
 pub(crate) mod reused_names;

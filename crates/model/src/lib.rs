@@ -59,6 +59,7 @@ pub use access::locks::{
 pub use access::objects::{
     ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object,
 };
+pub use access::owners::{access_key_owner, token_owner};
 pub use access::policies::{
     CheckedDocument, PolicyName,
     changes::{CreatedPolicy, NewPolicy, create_policy, delete_policy, put_policy, tag_policy},

@@ -86,6 +86,23 @@ impl Node {
         &self.places.data
     }
 
+    /// Changes a key of its configuration, for its next start.
+    ///
+    /// # Errors
+    ///
+    /// When the file can't be read or written.
+    pub fn set(
+        &self,
+        section: &str,
+        key: &str,
+        value: impl Into<toml::Value>,
+    ) -> anyhow::Result<()> {
+        let mut config: toml::Table = std::fs::read_to_string(&self.places.config)?.parse()?;
+        let section = config.entry(section).or_insert(toml::Table::new().into());
+        section.as_table_mut().context("no section")?.insert(key.to_owned(), value.into());
+        Ok(std::fs::write(&self.places.config, config.to_string())?)
+    }
+
     /// All of the node's files except its data: configuration, logs.
     #[must_use]
     pub fn folder(&self) -> &Path {

@@ -72,6 +72,8 @@ struct Page {
     next: Option<AuditSequence>,
     /// Size of the audit log that was searched.
     size: AuditSequence,
+    /// Events that the following pages have to cover.
+    remaining: u64,
     /// Whether it has passed over events that are gone.
     lacks_events: bool,
     /// Events of which it is not known whether they match.
@@ -187,6 +189,7 @@ impl AuditService {
             unreadable_events: found.unreadable_events,
             lost_histories: found.lost_histories,
             searched_items: true,
+            remaining_events: found.remaining,
         }))
     }
 

@@ -25,6 +25,7 @@ pub(crate) use self::proofs::verify;
 use crate::{
     commands::DONE,
     connect::Session,
+    event_pages,
     output::{Output, Tone, printable},
     progress::waiting,
     settings::Environment,
@@ -280,7 +281,7 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
             page_token,
             ascending: args.ascending,
         };
-        let page = waiting(output, "reading events", session.client.list_events(request)).await?;
+        let page = waiting(output, "reading events", event_pages::page(session, request)).await?;
         let is_by_request = !filter.request_id.is_empty();
         require_filtered(&filter, &page.events)?;
         warn_of_gaps(&page);
@@ -497,6 +498,7 @@ async fn print(tail: &mut EventTail, end: Option<u64>, output: Output) -> anyhow
                 output.say(line(event))?;
             }
         }
+        event_pages::report(output, end.map_or(0, |end| end.saturating_sub(part.next_sequence)));
         if end.is_some_and(|end| part.next_sequence >= end) {
             return Ok(());
         }

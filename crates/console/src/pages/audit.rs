@@ -139,6 +139,8 @@ struct Page {
     rows: Vec<Row>,
     query: Query,
     next: String,
+    /// Older events that were not searched yet.
+    remaining: u64,
     problem: String,
     /// Sequence number from which on new events are shown.
     following: u64,
@@ -201,6 +203,7 @@ async fn search(
         found.unreadable_events += page.unreadable_events;
         found.lost_histories.extend(page.lost_histories);
         found.next_page_token = page.next_page_token;
+        found.remaining_events = page.remaining_events;
         if found.next_page_token.is_empty()
             || found.events.len() >= limit as usize
             || began.elapsed() > SEARCH_MAX
@@ -215,8 +218,17 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
     let (api, query) = (&visitor.api, Query::read(&uri));
     let following = api.ask(NodeStatusRequest {}).await?.audit_size;
     let (rows, next, problem, charts, aliases) = <_>::default();
-    let mut page =
-        Page { frame: Frame::of(&visitor), rows, query, next, problem, following, charts, aliases };
+    let mut page = Page {
+        frame: Frame::of(&visitor),
+        rows,
+        query,
+        next,
+        remaining: 0,
+        problem,
+        following,
+        charts,
+        aliases,
+    };
     if let Err(problem) = page.fill(api).await {
         page.problem = problem.shown()?;
     }
@@ -283,6 +295,7 @@ impl Page {
         } else {
             self.rows = Row::all(api, found.events).await;
             if !found.next_page_token.is_empty() {
+                self.remaining = found.remaining_events;
                 self.next = self.query.pinned(filter.from_ms).link(&found.next_page_token);
             }
         }

@@ -4,6 +4,7 @@ mod accidents;
 mod archive;
 mod callers;
 mod counterparts;
+mod distance;
 mod event_names;
 mod feeds;
 mod outages;

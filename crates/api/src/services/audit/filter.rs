@@ -2,10 +2,15 @@
 
 use std::{collections::BTreeSet, net::IpAddr};
 
+use prost::Message as _;
 use strongroom_audit::{Kind, Leaf, LeafOutcome, Operation};
-use strongroom_base::{CertificateId, HistoryId, RequestId, TokenId, UnixMillis};
-use strongroom_model::{KeyReference, PrincipalReference};
+use strongroom_base::{CertificateId, HistoryId, PrincipalId, RequestId, TokenId, UnixMillis};
+use strongroom_crypto::{AccessKeyId, SecretBytes};
+use strongroom_model::{
+    Basis, KeyReference, PrincipalReference, ReadError, access_key_owner, token_owner,
+};
 use strongroom_node::commit::errors;
+use strongroom_store_proto::store::AuditBody;
 use strongroom_wire::{
     events::{self, SingleOperation},
     v1,
@@ -21,8 +26,8 @@ pub(super) struct Filter {
     pub(super) from: UnixMillis,
     pub(super) to: UnixMillis,
     kind: Option<Kind>,
-    /// As events have it. It is in their encrypted part.
-    request: Option<String>,
+    /// It is in the encrypted part of events, like the following.
+    request: Option<RequestId>,
     address: Option<IpAddr>,
     credential: Option<Credential>,
     context: Vec<(String, String)>,
@@ -32,11 +37,12 @@ pub(super) struct Filter {
     pub(super) lost_history: Option<HistoryId>,
 }
 
-/// The id of a credential, as events have it.
+/// The id of a credential.
+#[derive(Clone, Copy)]
 enum Credential {
-    AccessKey(String),
-    Token(String),
-    Certificate(String),
+    AccessKey(AccessKeyId),
+    Token(TokenId),
+    Certificate(CertificateId),
 }
 
 impl Credential {
@@ -44,11 +50,11 @@ impl Credential {
         if text.is_empty() {
             Ok(None)
         } else if let Ok(id) = text.parse::<TokenId>() {
-            Ok(Some(Self::Token(id.to_string())))
+            Ok(Some(Self::Token(id)))
         } else if let Ok(id) = text.parse::<CertificateId>() {
-            Ok(Some(Self::Certificate(id.to_string())))
-        } else if strongroom_crypto::AccessKeyId::parse(text).is_ok() {
-            Ok(Some(Self::AccessKey(text.to_owned())))
+            Ok(Some(Self::Certificate(id)))
+        } else if let Ok(id) = AccessKeyId::parse(text) {
+            Ok(Some(Self::AccessKey(id)))
         } else {
             Err(errors::invalid_argument(
                 "filter.credential",
@@ -57,18 +63,32 @@ impl Credential {
         }
     }
 
-    fn fit(&self, event: &v1::Event) -> Fit {
+    /// Whether a body shows that its call had another credential.
+    fn is_absent(self, body: &AuditBody) -> bool {
+        let mut logins = body.parameters.iter().filter(|pair| pair.key.starts_with("caller_"));
+        match self {
+            Self::AccessKey(id) => logins.all(|pair| pair.value != id.as_str()),
+            Self::Certificate(id) => {
+                body.certificate_id.map_or(body.certificate_name.is_empty(), |used| used != id.0)
+            }
+            Self::Token(_) if body.token_id.is_empty() => logins.next().is_some(),
+            Self::Token(id) => body.token_id != id.as_bytes(),
+        }
+    }
+
+    fn fit(self, event: &v1::Event) -> Fit {
         // Events before cluster version 16 show only that there was a token or a certificate.
         let (id, lacks_id) = match self {
-            Self::AccessKey(id) => (id, false),
-            Self::Certificate(id) => {
-                (id, event.certificate_id.is_empty() && !event.certificate_name.is_empty())
-            }
+            Self::AccessKey(id) => (id.as_str().to_owned(), false),
+            Self::Certificate(id) => (
+                id.to_string(),
+                event.certificate_id.is_empty() && !event.certificate_name.is_empty(),
+            ),
             Self::Token(id) => {
                 let has_other_login =
                     event.parameters.keys().any(|name| name.starts_with("caller_"));
                 (
-                    id,
+                    id.to_string(),
                     event.token_id.is_empty() && !event.principal_id.is_empty() && !has_other_login,
                 )
             }
@@ -145,7 +165,7 @@ impl Filter {
             address: address.map(|address| address.to_canonical()),
             context: filter.encryption_context.into_iter().collect(),
             without_archive: filter.without_archive,
-            request: request.map(|id| id.to_string()),
+            request,
             key: KeyReference::parse_optional("filter.key_id", &filter.key_id).map_err(refused)?,
             principal,
             operations: operations.collect::<Result<_, _>>()?,
@@ -170,10 +190,39 @@ impl Filter {
         (self.from, self.to) = (UnixMillis(0), UnixMillis(0));
     }
 
+    /// The only principal whose events can have the credential, if that is known.
+    pub(super) fn owner(&self, basis: &Basis<'_>) -> Result<Option<PrincipalId>, ReadError> {
+        match self.credential {
+            Some(Credential::Token(id)) => token_owner(basis, id),
+            Some(Credential::AccessKey(id)) => access_key_owner(basis, id),
+            // A certificate can come with anybody's token, and a thief would do just that.
+            Some(Credential::Certificate(_)) | None => Ok(None),
+        }
+    }
+
+    /// Whether an event surely does not fit, by its decrypted body. Rendering it would cost far more.
+    pub(super) fn rules_out(&self, open: impl FnOnce() -> Option<SecretBytes>) -> bool {
+        let Self { request, address, credential, context, .. } = self;
+        if request.is_none() && address.is_none() && credential.is_none() && context.is_empty() {
+            return false;
+        }
+        let Some(Ok(body)) = open().map(|body| AuditBody::decode(body.expose())) else {
+            return false;
+        };
+        let from = || body.source_address.parse::<IpAddr>().ok().map(|it| it.to_canonical());
+        let has = |(key, value): &(String, String)| {
+            body.context.iter().any(|pair| pair.key == *key && pair.value == *value)
+        };
+        request.is_some_and(|id| body.request_id != id.as_bytes())
+            || address.is_some_and(|address| from() != Some(address))
+            || credential.is_some_and(|credential| credential.is_absent(&body))
+            || (body.items.is_empty() && !context.iter().all(has))
+    }
+
     /// How each operation of an event fits, whose leaf does. Marks the items that don't. `key` is the id that the filter's key has.
     pub(super) fn fit_operations(&self, event: &mut v1::Event, key: Option<&str>) -> Vec<Fit> {
         let from = || event.source_address.parse::<IpAddr>().ok().map(|it| it.to_canonical());
-        let is_same_call = self.request.as_ref().is_none_or(|id| *id == event.request_id)
+        let is_same_call = self.request.is_none_or(|id| id.to_string() == event.request_id)
             && self.address.is_none_or(|address| from() == Some(address));
         let credential =
             self.credential.as_ref().map_or(Fit::Yes, |credential| credential.fit(event));

@@ -1,24 +1,27 @@
-//! Finds events, on this node and in the archive; each page reads a bounded number of them.
+//! Finds events, on this node and in the archive; each page takes a bounded time.
 
+mod archive;
 mod lost;
+mod read_ahead;
 
-use std::{collections::BTreeSet, ops::Range};
+use std::{
+    collections::BTreeSet,
+    ops::Range,
+    time::{Duration, Instant},
+};
 
 use prost::Message as _;
-use strongroom_audit::{
-    Leaf,
-    segment::{Manifest, Record, blocks_with},
-    tile::WIDTH,
-};
+use strongroom_audit::{Leaf, segment::Record};
 use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
 use strongroom_model::{self as model, AuditPlan, Basis, EarlierHistory, KeyScope, ReadError};
 use strongroom_node::{
     commit::turns::Patience,
     core::Core,
-    jobs::audit::{Archived, PastError, render_of},
+    jobs::audit::{Archived, PastError, open_body, render_of},
 };
 use strongroom_state::{Order, TablesError, TablesReader, window};
 
+use self::read_ahead::ReadAhead;
 use super::{Filter, Page, filter::Fit};
 use crate::services::audit::one_key::hide_other_keys;
 
@@ -26,6 +29,11 @@ use crate::services::audit::one_key::hide_other_keys;
 const CHUNK: usize = 256;
 /// The manifest and the index of a segment count as this many leaves.
 const SEGMENT_COST: usize = 16;
+
+/// A page that has examined enough leaves still goes on for this long: each page costs round trips.
+const PAGE_TIME_MIN: Duration = Duration::from_millis(250);
+/// A page ends after this time, or half of what its caller allows, however little it has examined.
+const PAGE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Where a search begins, its direction, and how much it may find.
 #[derive(Clone, Copy)]
@@ -130,6 +138,13 @@ impl Resolved {
             .as_ref()
             .map(|name| model::resolve_principals(basis, name))
             .transpose()?;
+        // A reader of one key must not learn from the course of a search whose credential it is.
+        let owner = if scope == KeyScope::All { filter.owner(basis)? } else { None };
+        let principals = match (principals, owner) {
+            (Some(ids), Some(owner)) if !ids.contains(&owner) => Some(BTreeSet::new()),
+            (_, Some(owner)) => Some([owner].into()),
+            (named, None) => named,
+        };
         let source = match (scope, &filter.key, &principals) {
             (_, _, Some(ids)) if ids.is_empty() => Source::Nothing,
             // Not by the filter again: its alias may have moved since the decision.
@@ -170,12 +185,26 @@ pub(super) fn run(
         events: Vec::new(),
         next: None,
         size,
+        remaining: 0,
         lacks_events: false,
         unreadable_events: 0,
         lost_histories: Vec::new(),
     };
-    let mut walk =
-        Walk { core, reader: &reader, found, filter, search, patience, page, scanned: 0, bytes: 0 };
+    let mut walk = Walk {
+        core,
+        reader: &reader,
+        found,
+        filter,
+        search,
+        patience,
+        page,
+        scanned: 0,
+        bytes: 0,
+        began: Instant::now(),
+        time_max: (patience.left() / 2).min(PAGE_TIME_MAX),
+        has_advanced: false,
+        blocks_read: 0,
+    };
     if let Some(earlier) = found.earlier.iter().find(|it| Some(it.history) == filter.lost_history) {
         return walk.in_lost_history(archive, earlier).map(|()| walk.page);
     }
@@ -192,6 +221,7 @@ pub(super) fn run(
             walk.page.lacks_events = true;
         }
     }
+    walk.note_remaining(&range);
     walk.note_lost_histories(archive, range);
     Ok(walk.page)
 }
@@ -214,17 +244,41 @@ struct Walk<'a, T> {
     page: Page,
     scanned: usize,
     bytes: usize,
+    began: Instant,
+    time_max: Duration,
+    /// Whether the next page would begin later than this one.
+    has_advanced: bool,
+    /// From the archive.
+    blocks_read: usize,
 }
 
 impl<T: TablesReader> Walk<'_, T> {
     /// Whether the page ends before the first event of `rest`, at which the next one then begins.
     fn ends_before(&mut self, rest: &Range<u64>) -> bool {
+        let took = self.began.elapsed();
+        let is_late = (self.scanned >= limits::EVENTS_SCAN_MAX && took >= PAGE_TIME_MIN)
+            || (self.has_advanced && took >= self.time_max);
+        if is_late {
+            self.page.next = Some(first(rest, self.search.order));
+        }
+        is_late || self.is_full_before(rest)
+    }
+
+    /// The same for events that have already come from the archive. The next page would fetch them again.
+    fn is_full_before(&mut self, rest: &Range<u64>) -> bool {
         let ends = self.page.events.len() == self.search.limit
-            || self.scanned >= limits::EVENTS_SCAN_MAX
             || self.bytes >= limits::EVENTS_PAGE_BYTES_MAX
             || (rest.end - rest.start > 1 && self.patience.is_over());
         self.page.next = ends.then(|| first(rest, self.search.order));
         ends
+    }
+
+    /// Counts the events of `range` that are left for later pages.
+    fn note_remaining(&mut self, range: &Range<u64>) {
+        self.page.remaining = self.page.next.map_or(0, |next| match self.search.order {
+            Order::Ascending => range.end.saturating_sub(next.0),
+            Order::Descending => (next.0 + 1).saturating_sub(range.start),
+        });
     }
 
     /// Adds an event if it fits. Only then is `body` asked for its body, unless `record` has it.
@@ -234,6 +288,7 @@ impl<T: TablesReader> Walk<'_, T> {
         body: impl FnOnce() -> Result<Option<Vec<u8>>, TablesError>,
     ) -> Result<(), TablesError> {
         self.scanned += 1;
+        self.has_advanced = true;
         let Ok(leaf) = Leaf::decode(&record.leaf) else {
             self.page.unreadable_events += 1;
             return Ok(());
@@ -249,8 +304,10 @@ impl<T: TablesReader> Walk<'_, T> {
             && self.filter.fits(&leaf);
         if fits {
             record.body = body()?.unwrap_or(record.body);
+            if self.filter.rules_out(|| open_body(self.core, self.filter.lost_history, &record)) {
+                return Ok(());
+            }
             let mut event = render_of(self.core, self.filter.lost_history, &record);
-            self.bytes += event.encoded_len();
             let key = match self.found.source {
                 Source::Key(key) => Some(key.to_string()),
                 _ => None,
@@ -261,6 +318,7 @@ impl<T: TablesReader> Walk<'_, T> {
             let fits = self.filter.fit_operations(&mut event, key.as_deref());
             self.page.unreadable_events += u32::from(fits.contains(&Fit::Unknown));
             if fits.contains(&Fit::Yes) {
+                self.bytes += event.encoded_len();
                 self.page.events.push(event);
             }
         }
@@ -270,6 +328,8 @@ impl<T: TablesReader> Walk<'_, T> {
     /// Searches the window, or the leaves that are kept of pruned events.
     fn on_node(&mut self, mut range: Range<u64>, is_pruned: bool) -> Result<(), TablesError> {
         let (reader, order) = (self.reader, self.search.order);
+        let mut leaves = ReadAhead::new(order);
+        let mut bodies = ReadAhead::new(order);
         while !range.is_empty() {
             let sequences = if is_pruned {
                 window::kept_leaves(reader, range.clone(), order, CHUNK)?
@@ -289,93 +349,22 @@ impl<T: TablesReader> Walk<'_, T> {
                 if self.ends_before(&(sequence..sequence + 1)) {
                     return Ok(());
                 }
-                let Some(stored) = strongroom_state::leaf(reader, at)? else { continue };
+                let stored = if is_pruned {
+                    strongroom_state::leaf(reader, at)?
+                } else {
+                    leaves.take(sequence, |events| read_ahead::leaves(reader, events, order))?
+                };
+                let Some(stored) = stored else { continue };
                 let record =
                     Record { sequence, stamp: stored.stamp, leaf: stored.leaf, body: Vec::new() };
-                self.offer(record, || strongroom_state::body(reader, at))?;
+                self.offer(record, || {
+                    if is_pruned {
+                        return Ok(None);
+                    }
+                    bodies.take(sequence, |events| read_ahead::bodies(reader, events, order))
+                })?;
             }
             pass(&mut range, &(last..last + 1), order);
-        }
-        Ok(())
-    }
-
-    fn in_archive(
-        &mut self,
-        archive: &Archived<'_>,
-        mut range: Range<u64>,
-    ) -> Result<(), PastError> {
-        let order = self.search.order;
-        while !range.is_empty() && !self.ends_before(&range) {
-            let segment = window::segment(self.reader, first(&range, order).0, order)?;
-            let overlaps =
-                |it: &window::Segment| it.events.start < range.end && range.start < it.events.end;
-            self.page.lacks_events |=
-                segment.as_ref().is_none_or(|it| !it.events.contains(&first(&range, order).0));
-            let Some(segment) = segment.filter(overlaps) else { break };
-            match self.in_segment(archive, &segment, &mut range) {
-                Ok(()) if self.page.next.is_some() => break,
-                done @ (Ok(()) | Err(PastError::Pruned)) => {
-                    self.page.lacks_events |= done.is_err();
-                    pass(&mut range, &segment.events, order);
-                }
-                // The next page says what is wrong, if it still is.
-                Err(_) if self.scanned > SEGMENT_COST => {
-                    self.page.next = Some(first(&range, order));
-                    break;
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(())
-    }
-
-    /// Takes what it has searched out of `range`.
-    fn in_segment(
-        &mut self,
-        archive: &Archived<'_>,
-        segment: &window::Segment,
-        range: &mut Range<u64>,
-    ) -> Result<(), PastError> {
-        self.scanned += SEGMENT_COST;
-        self.in_blocks(archive, segment, &archive.manifest(segment)?, range)
-    }
-
-    fn in_blocks(
-        &mut self,
-        archive: &Archived<'_>,
-        segment: &window::Segment,
-        manifest: &Manifest,
-        range: &mut Range<u64>,
-    ) -> Result<(), PastError> {
-        let order = self.search.order;
-        let places: Vec<usize> = match self.found.source.id() {
-            Some(id) => {
-                blocks_with(&archive.index(segment, manifest)?, id).map(usize::from).collect()
-            }
-            None => (0..manifest.blocks.len()).collect(),
-        };
-        for place in in_order(places, order) {
-            let from = segment.events.start + WIDTH * place as u64;
-            let events =
-                from.max(range.start)..(from + WIDTH).min(range.end).min(segment.events.end);
-            let before = place.checked_sub(1).map(|place| manifest.blocks[place].last);
-            let is_later =
-                self.filter.to.0 > 0 && before.is_some_and(|last| last >= self.filter.to);
-            if events.is_empty() || is_later || manifest.blocks[place].last < self.filter.from {
-                continue;
-            }
-            if self.ends_before(&events) {
-                return Ok(());
-            }
-            for record in in_order(archive.block(segment, manifest, place)?, order) {
-                if events.contains(&record.sequence) {
-                    if self.ends_before(&(record.sequence..record.sequence + 1)) {
-                        return Ok(());
-                    }
-                    self.offer(record, || Ok(None))?;
-                }
-            }
-            pass(range, &events, order);
         }
         Ok(())
     }

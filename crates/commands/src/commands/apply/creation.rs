@@ -52,9 +52,15 @@ async fn has_history(client: &Client, key: &KeyMetadata) -> Result<bool, Error> 
         from_ms: key.created_ms,
         ..<_>::default()
     };
-    let request =
+    let mut request =
         ListEventsRequest { filter: Some(filter), limit: 1, ascending: true, ..<_>::default() };
-    Ok(!if_allowed(client.list_events(request).await)?.events.is_empty())
+    loop {
+        let page = if_allowed(client.list_events(request.clone()).await)?;
+        if !page.events.is_empty() || page.next_page_token.is_empty() {
+            return Ok(!page.events.is_empty());
+        }
+        request.page_token = page.next_page_token;
+    }
 }
 
 fn if_allowed<T: Default>(answer: Result<T, Error>) -> Result<T, Error> {

@@ -4,7 +4,7 @@ use serde_json::json;
 use strongroom_admin_workflows::{denials, names::Aliases};
 use strongroom_client::proto::{EventFilter, ListEventsRequest};
 
-use crate::{connect::Session, output::Tone, progress::waiting, times::time_text};
+use crate::{connect::Session, event_pages, output::Tone, progress::waiting, times::time_text};
 
 pub(super) async fn run(
     request_id: Option<String>,
@@ -32,7 +32,7 @@ pub(super) async fn run(
             ascending: false,
         };
         let mut page =
-            waiting(output, "reading events", session.client.list_events(request)).await?;
+            waiting(output, "reading events", event_pages::page(session, request)).await?;
         super::require_filtered(&filter, &page.events)?;
         if let Some(event) = page.events.pop() {
             break denials::refused_part(event);

@@ -26,6 +26,7 @@ use crate::{
         backup::place::{Place, StoreArgs},
     },
     connect::Session,
+    event_pages,
     output::{Output, printable, write_all},
     progress::waiting,
     settings::Environment,
@@ -162,7 +163,7 @@ async fn event_of(session: &Session, request_id: String) -> anyhow::Result<u64> 
         ListEventsRequest { filter: Some(filter.clone()), limit: 1, ..<_>::default() };
     loop {
         let page =
-            waiting(session.output, "searching", session.client.list_events(request.clone()))
+            waiting(session.output, "searching", event_pages::page(session, request.clone()))
                 .await?;
         super::require_filtered(&filter, &page.events)?;
         super::warn_of_gaps(&page);

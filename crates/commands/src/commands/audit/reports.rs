@@ -13,6 +13,7 @@ use strongroom_client::{
 use super::{FilterArgs, TimeArgs, principal, require_filtered};
 use crate::{
     connect::Session,
+    event_pages,
     output::{Tone, right},
     progress::waiting,
     times::time_text,
@@ -81,7 +82,7 @@ pub(super) async fn stats(args: StatsArgs, session: &Session) -> anyhow::Result<
         // From the newest, so that the end is reached although the log grows.
         let request =
             ListEventsRequest { filter: Some(filter.clone()), limit, page_token, ascending: false };
-        let page = waiting(output, "reading events", session.client.list_events(request)).await?;
+        let page = waiting(output, "reading events", event_pages::page(session, request)).await?;
         require_filtered(&filter, &page.events)?;
         super::warn_of_gaps(&page);
         for event in &page.events {

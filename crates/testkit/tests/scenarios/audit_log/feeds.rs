@@ -17,7 +17,7 @@ const SMALL_BYTES: usize = 10_000;
 
 /// Takes JSON lines by HTTP, if the request has its header.
 pub(super) struct Collector {
-    url: String,
+    pub(super) url: String,
     /// Its events, and the status with which it refuses.
     state: Arc<Mutex<(Vec<Value>, Option<u16>)>>,
     _serving: JoinSet<()>,

@@ -6,12 +6,12 @@
 use std::ops::Range;
 
 use strongroom_audit::segment::Record;
-use strongroom_base::UnixMillis;
+use strongroom_base::{HistoryId, UnixMillis};
 use strongroom_model::EarlierHistory;
 use strongroom_node::jobs::audit::{Archived, PastError};
 use strongroom_state::{Order, TablesReader, window::Segment};
 
-use super::{SEGMENT_COST, Walk, in_order};
+use super::{SEGMENT_COST, Walk, first, in_order};
 
 impl<T: TablesReader> Walk<'_, T> {
     /// Names the histories with such events whose restore this page has passed, in `range`.
@@ -57,24 +57,40 @@ impl<T: TablesReader> Walk<'_, T> {
                 self.in_tail(tail.clone(), &rest)?;
                 continue;
             }
-            self.scanned += SEGMENT_COST;
-            let manifest = archive.unrecorded_manifest(history, part.start)?;
-            self.page.lacks_events |= manifest.events().end < part.end;
-            let segment = Segment {
-                events: manifest.events(),
-                history,
-                last: UnixMillis(0),
-                manifest: [0; 32],
-            };
-            self.in_blocks(archive, &segment, &manifest, &mut range)?;
+            match self.in_unrecorded(archive, history, part, &mut range) {
+                Ok(()) => self.has_advanced = true,
+                // The next page says what is wrong, if it still is.
+                Err(_) if self.has_advanced => {
+                    let rest = rest.start.max(range.start)..rest.end.min(range.end);
+                    self.page.next = Some(first(&rest, order));
+                }
+                Err(error) => return Err(error),
+            }
         }
+        self.note_remaining(&(earlier.audit_size..end + tail.len() as u64));
         Ok(())
+    }
+
+    /// Searches the segment that should have the events of `part`.
+    fn in_unrecorded(
+        &mut self,
+        archive: &Archived<'_>,
+        history: HistoryId,
+        part: Range<u64>,
+        range: &mut Range<u64>,
+    ) -> Result<(), PastError> {
+        self.scanned += SEGMENT_COST;
+        let manifest = archive.unrecorded_manifest(history, part.start)?;
+        self.page.lacks_events |= manifest.events().end < part.end;
+        let segment =
+            Segment { events: manifest.events(), history, last: UnixMillis(0), manifest: [0; 32] };
+        self.in_blocks(archive, &segment, &manifest, range)
     }
 
     fn in_tail(&mut self, mut tail: Vec<Record>, range: &Range<u64>) -> Result<(), PastError> {
         tail.retain(|record| range.contains(&record.sequence));
         for record in in_order(tail, self.search.order) {
-            if self.ends_before(&(record.sequence..record.sequence + 1)) {
+            if self.is_full_before(&(record.sequence..record.sequence + 1)) {
                 break;
             }
             self.offer(record, || Ok(None))?;
