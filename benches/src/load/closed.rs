@@ -11,7 +11,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicU8, Ordering},
+        atomic::{AtomicU8, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
@@ -25,6 +25,9 @@ use super::{Caller, Calling, Counted, LEAD_IN, Reading, Slice, Target, micros};
 
 /// Pause after a refusal, so that a server that refuses isn't asked without end.
 const BACKOFF: Duration = Duration::from_millis(5);
+
+/// Each slice picks other keys. With the same ones again, caches would hold them all.
+static NEXT_SEED: AtomicU64 = AtomicU64::new(0);
 
 const WARMING: u8 = 0;
 const COUNTING: u8 = 1;
@@ -56,8 +59,8 @@ pub async fn slice_of(
 ) -> anyhow::Result<Slice> {
     let phase = Arc::new(AtomicU8::new(WARMING));
     let mut callers = JoinSet::new();
-    for (position, caller) in all.enumerate() {
-        let random = StdRng::seed_from_u64(position as u64);
+    for caller in all {
+        let random = StdRng::seed_from_u64(NEXT_SEED.fetch_add(1, Ordering::Relaxed));
         callers.spawn(calls(caller, random, Arc::clone(&phase)));
     }
     tokio::time::sleep(LEAD_IN).await;

@@ -8,8 +8,10 @@
 #![allow(clippy::print_stdout, reason = "prints what it measured")]
 #![allow(clippy::disallowed_methods, reason = "measures time")]
 
+mod audit;
 mod aws;
 mod backing_up;
+mod cache;
 mod client_load;
 mod continuous_backup;
 mod counts;
@@ -81,6 +83,12 @@ enum What {
     Sites(sites::Sites),
     /// Compare PUT and GET through the S3 gateway, with each kind of encryption and without
     Objects(objects::Objects),
+    /// Measure searches of the audit log, and how fast it goes to a distant feed and archive
+    Audit(audit::Audit),
+    /// Compare many keys with a thousand, for several sizes of the database's cache
+    Cache(cache::Cache),
+    /// Compare one call at a time with OpenBao, also with its audit file synced, and with our floor
+    Lone(peers::lone::Lone),
     /// Make ten million audit events under a retention, with an archive and a feed
     Soak(soak::Soak),
     /// Measure what continuous backup costs, how fast it is replayed, and the size of its store
@@ -104,6 +112,9 @@ async fn main() -> anyhow::Result<()> {
         What::Spread(spread) => spread.run().await.map(listed)?,
         What::Backup(backup) => backup.run().await.map(listed)?,
         What::Sites(sites) => sites.run().await.map(listed)?,
+        What::Audit(audit) => audit.run().await.map(listed)?,
+        What::Cache(cache) => cache.run().await.map(listed)?,
+        What::Lone(lone) => lone.run().await.map(listed)?,
         What::Soak(soak) => soak.run().await.map(listed)?,
         What::Objects(objects) => objects.run().await.map(listed)?,
     };

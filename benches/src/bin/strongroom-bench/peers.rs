@@ -6,6 +6,7 @@
 pub(crate) mod alone;
 mod flood;
 mod library;
+pub(crate) mod lone;
 mod openbao;
 mod replay;
 mod requests;
@@ -62,18 +63,24 @@ struct Contestants {
     openbao: OpenBao,
 }
 
-impl Peers {
-    pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
+impl Contestants {
+    async fn start() -> anyhow::Result<Self> {
         let cluster = Cluster::builder("peers")
             .direct_links()
             .set("limits", "worker_threads", 0)
             .serving()
             .await?;
-        let both = Contestants {
+        Ok(Self {
             users: Users::create(&cluster).await?,
             openbao: OpenBao::start(cluster.folder(), cluster.pki()).await?,
             cluster,
-        };
+        })
+    }
+}
+
+impl Peers {
+    pub(crate) async fn run(&self) -> anyhow::Result<Figures> {
+        let both = Contestants::start().await?;
         let mut figures = Figures::default();
         figures.add("version of OpenBao", both.openbao.version.as_str(), "");
         let workloads = if self.only.is_empty() { Workload::value_variants() } else { &self.only };

@@ -1,16 +1,25 @@
 //! Three nodes with the default settings, and the same round trip on all links between them.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use clap::Args;
+use strongroom_benches::{
+    lanes::Lanes,
+    load::{Call, Target, open},
+};
 use strongroom_testkit::{Cluster, Explain as _, Link, Node, Tenant, load::Load};
 use strongroom_wire::v1::DescribeKeyRequest;
 use tokio::time::sleep;
 
-use crate::report::Figures;
+use crate::{report::Figures, stand::servers};
 
 /// Lone calls of each kind.
 const LONE_CALLS: usize = 15;
+/// Calls a second that arrive regardless of answers, and for how long.
+const OPEN_LOAD: (f64, Duration) = (300.0, Duration::from_secs(5));
 const RECOVERY: Duration = Duration::from_secs(60);
 
 #[derive(Args)]
@@ -65,6 +74,8 @@ impl SitesRun<'_> {
         let leader = self.cluster.leader().await?;
         let first_term = leader.status().await?.raft.term;
         sleep(Duration::from_secs(settings.seconds)).await;
+        self.under_load("the leader", &leader).await?;
+        self.under_load("a follower", &self.cluster.follower().await?).await?;
         self.lone_calls("the leader", &leader).await?;
         self.lone_calls("a follower", &*self.cluster.follower().await?).await?;
 
@@ -82,6 +93,25 @@ impl SitesRun<'_> {
             format!("{label}: elections"),
             leader.status().await?.raft.term - first_term,
             "",
+        );
+        Ok(())
+    }
+
+    async fn under_load(&mut self, place: &str, node: &Arc<Node>) -> anyhow::Result<()> {
+        let server = servers(std::slice::from_ref(node))?;
+        let lanes = Lanes::connect(&server, 2, self.cluster.pki(), &self.tenant.user).await?;
+        let keys = [self.tenant.key_id.clone()].into();
+        let target = Target { lanes: &lanes, keys, call: Call::DataKey, servers: &[] };
+        let (rate, length) = OPEN_LOAD;
+        // The node first has to find out that its links have become long.
+        open::slice(&target, rate, 2 * length, 0).await?;
+        let slice = open::slice(&target, rate, length, 1).await?;
+        anyhow::ensure!(slice.refused.is_empty(), "{:?}", slice.refused);
+        self.figures.round(
+            format!("{}: a data key at {place}, under load", self.label),
+            slice.p50_ms(),
+            0,
+            "ms",
         );
         Ok(())
     }

@@ -1,13 +1,16 @@
 //! A cluster with the echo beside it, and connections to both.
 
-use std::{fs, num::NonZero, path::PathBuf, sync::Arc, thread::available_parallelism};
+use std::{
+    fs, num::NonZero, path::PathBuf, sync::Arc, thread::available_parallelism, time::Duration,
+};
 
 use strongroom_benches::{
     lanes::{Lanes, Server},
     limit::EchoProcess,
     load::{Call, Target},
 };
-use strongroom_testkit::{Builder, Cluster, Node, python};
+use strongroom_testkit::{Builder, Cluster, Node, python, wait};
+use strongroom_wire::v1::ListEventsRequest;
 
 /// A cluster whose `nodes` divide the cores of this machine among them, as each would have
 /// all cores of its own.
@@ -82,4 +85,23 @@ pub(crate) fn install(name: &str, requirements: &str) -> anyhow::Result<PathBuf>
     let file = folder.with_extension("txt");
     fs::write(&file, requirements)?;
     Ok(python::environment(&folder, &file)?)
+}
+
+/// Changes a setting of all nodes, and waits until they have restarted and checked their state.
+pub(crate) async fn restart_with(
+    cluster: &Cluster,
+    section: &str,
+    key: &str,
+    value: i64,
+) -> anyhow::Result<()> {
+    for node in cluster.nodes() {
+        node.set(section, key, value)?;
+        cluster.revive(node).await?;
+    }
+    for auditor in cluster.callers(&cluster.tenant().await?.auditor) {
+        let events =
+            || async { Ok(auditor.audit().list_events(ListEventsRequest::default()).await?) };
+        wait::until("the node returns events", Duration::from_secs(900), events).await?;
+    }
+    Ok(())
 }

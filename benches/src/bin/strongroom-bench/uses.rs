@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use strongroom_benches::{
     draw::{Comparison, Kept, draw},
-    load::{Call, closed, quantile_ms},
+    load::{Call, closed, per_second, quantile_ms},
     machine::Tasks,
     rounds::Total,
 };
@@ -45,7 +45,7 @@ impl Uses {
         let processes: Vec<_> = stand.processes().iter().map(u32::to_string).collect();
         println!("nodes: {}", processes.join(","));
         let figures = match self.only_cluster_seconds {
-            Some(seconds) => self.only_cluster(&stand, seconds).await?,
+            Some(seconds) => self.only_cluster(&cluster, &stand, seconds).await?,
             None => self.against_echo(&cluster, &stand).await?,
         };
         cluster.finish().await?;
@@ -104,7 +104,15 @@ impl Uses {
     }
 
     /// Load without echo, with the CPU time of the nodes' threads.
-    async fn only_cluster(&self, stand: &Stand, seconds: u64) -> anyhow::Result<Figures> {
+    async fn only_cluster(
+        &self,
+        cluster: &Cluster,
+        stand: &Stand,
+        seconds: u64,
+    ) -> anyhow::Result<Figures> {
+        let leader = [cluster.leader().await?.pid()?];
+        println!("leader: {}", leader[0]);
+        let leader_before = Tasks::of_all(&leader)?;
         let before = Tasks::of_all(stand.processes())?;
         let length = Duration::from_secs(seconds);
         let target = stand.target(self.call());
@@ -117,6 +125,10 @@ impl Uses {
         }
         figures.round("stolen CPU time", 100.0 * slice.stolen, 1, "%");
         figures.round("CPU time of other processes", 100.0 * slice.foreign, 1, "%");
+        for (name, cpu) in Tasks::of_all(&leader)?.since(&leader_before) {
+            let micros = 1e6 / per_second(slice.answered, cpu);
+            figures.round(format!("leader: CPU time for a call, threads {name}"), micros, 1, "µs");
+        }
         let all = after.since(&before);
         let sum: Duration = all.iter().map(|(_, cpu)| *cpu).sum();
         for (name, cpu) in all {

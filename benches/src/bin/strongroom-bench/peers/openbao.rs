@@ -130,6 +130,19 @@ impl OpenBao {
         text(&token["auth"]["client_token"])
     }
 
+    /// Has the file system sync each write to the audit files in `folder`, or not. OpenBao has no
+    /// setting for that.
+    pub(super) fn sync_audit(folder: &Path, syncs: bool) -> anyhow::Result<()> {
+        let files = (1..=3).map(|id| folder.join(format!("openbao-{id}/audit.log")));
+        let mut chattr = Command::new("chattr");
+        chattr.arg(if syncs { "+S" } else { "-S" }).args(files.filter(|file| file.exists()));
+        ensure!(
+            chattr.status().context("can't run chattr")?.success(),
+            "set TMPDIR to a folder on ext4 or XFS"
+        );
+        Ok(())
+    }
+
     pub(crate) fn processes(&self) -> Vec<u32> {
         self.processes.iter().map(Child::id).collect()
     }
