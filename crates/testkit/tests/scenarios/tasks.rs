@@ -1,4 +1,4 @@
-//! The daily tasks of `docs/tasks.md` on the command line.
+//! The daily tasks of an administrator on the command line.
 
 use std::{fs, future::ready, time::Duration};
 
