@@ -101,6 +101,12 @@ async fn a_backup_of_another_history_does_not_count_for_the_present_shares() {
     // The warning comes from a sample, which must be a later one.
     cluster.node(1).kill().unwrap();
     cluster.node(1).start().await.unwrap();
+    // It refuses the new shares until it has applied the rekey from its log again.
+    let knows = wait::until("the node knows the new shares", PATIENCE, || async {
+        anyhow::ensure!(status(cluster.node(1)).await.seal_epoch == 2);
+        Ok(())
+    });
+    knows.await.unwrap();
     cluster.unseal_all().await.unwrap();
     cluster.node(1).wait_warning("backup_needs_earlier_shares", true).await.unwrap();
     cluster.finish().await.unwrap();
