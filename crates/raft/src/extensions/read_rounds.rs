@@ -80,8 +80,12 @@ impl ReadRounds {
     /// The commit index, once a majority has shown that no later leader existed before this call.
     pub(crate) async fn confirm(&self, raft: &Library) -> Option<LogIndex> {
         let node = self.network.node;
-        let leader =
-            raft.with_raft_state(move |state| SteadyLeader::of(node, state)).await.ok()??;
+        // Not `with_raft_state`, which logs an error if openraft's own read wins meanwhile.
+        let (sender, leader) = tokio::sync::oneshot::channel();
+        let asked =
+            raft.external_request(move |state| drop(sender.send(SteadyLeader::of(node, state))));
+        asked.await.ok()?;
+        let leader = leader.await.ok()??;
         self.room.lock().retain(|id, _| leader.other_voters.contains_key(id));
         // With the leader itself, these are a majority.
         let mut missing = leader.other_voters.len().div_ceil(2);
