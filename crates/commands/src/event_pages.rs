@@ -17,6 +17,7 @@ use crate::{connect::Session, output::Output};
 const REPORT_EVERY: Duration = Duration::from_secs(5);
 /// A page is asked for again during this time, which covers an election and a restart.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// Before that, so that a node that refuses at once is not flooded.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// When this command got its first page, or last reported its progress.

@@ -138,6 +138,7 @@ impl Audit {
         let auditor = node.caller().with_token(&tenant.auditor);
         let wanted = self.events.min(SENT_MAX) - 10_000;
         let pruned = wait::until("the events are pruned", PATIENCE, || async {
+            // Asking more often would take CPU time from the node.
             tokio::time::sleep(Duration::from_millis(200)).await;
             let settings =
                 auditor.audit().get_audit_settings(GetAuditSettingsRequest {}).await?.into_inner();

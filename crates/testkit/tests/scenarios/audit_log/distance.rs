@@ -29,6 +29,7 @@ async fn a_feed_that_falls_behind_is_reported_and_loses_nothing() {
     let load = async {
         loop {
             site.uses(2).await;
+            // Paces the load, so that the feed has little to catch up with afterwards.
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
