@@ -158,7 +158,7 @@ tests:
           - exp_labels: { instance: "a", job: "strongroom", severity: "warning" }
             exp_annotations:
               summary: "Prometheus cannot read the metrics of a"
-              description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
+              description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until holders enter shares."
               runbook_url: "docs/runbook.md#strongroomnodedown"
 
   - name: StrongroomClusterDown
@@ -197,7 +197,7 @@ tests:
           - exp_labels: { instance: "a", job: "strongroom", severity: "warning", state: "unsealed" }
             exp_annotations:
               summary: "a is not unsealed"
-              description: "The node replicates and votes, but refuses key operations until a threshold of operators has entered shares."
+              description: "The node replicates and votes, but refuses key operations until a threshold of holders has entered shares."
               runbook_url: "docs/runbook.md#strongroomnodesealed"
 
   - name: StrongroomNoNodeUnsealed
@@ -212,7 +212,7 @@ tests:
           - exp_labels: { job: "strongroom", severity: "critical" }
             exp_annotations:
               summary: "no node of strongroom is unsealed"
-              description: "No key can be used. A threshold of operators must enter shares on every node."
+              description: "No key can be used. A threshold of holders must enter shares on every node."
               runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
 
   - name: StrongroomNoLeader
@@ -701,7 +701,7 @@ tests:
           - exp_labels: { job: "strongroom", reason: "SHARE_MISTYPED", severity: "warning" }
             exp_annotations:
               summary: "strongroom refused shares: SHARE_MISTYPED"
-              description: "Operators enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
+              description: "Holders enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
               runbook_url: "docs/runbook.md#strongroomsharerefused"
 
   - name: StrongroomFaults

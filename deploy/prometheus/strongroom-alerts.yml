@@ -19,7 +19,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Prometheus cannot read the metrics of {{ $labels.instance }}"
-          description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until operators enter shares."
+          description: "The node is down, or its monitor listener cannot be reached. After a restart, the node is sealed until holders enter shares."
           runbook_url: "docs/runbook.md#strongroomnodedown"
 
       - alert: StrongroomClusterDown
@@ -33,13 +33,13 @@ groups:
           runbook_url: "docs/runbook.md#strongroomclusterdown"
 
       - alert: StrongroomNodeSealed
-        # Longer than your operators need after a restart.
+        # Longer than your holders of shares need after a restart.
         expr: strongroom_seal_state{state="unsealed"} == 0
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not unsealed"
-          description: "The node replicates and votes, but refuses key operations until a threshold of operators has entered shares."
+          description: "The node replicates and votes, but refuses key operations until a threshold of holders has entered shares."
           runbook_url: "docs/runbook.md#strongroomnodesealed"
 
       - alert: StrongroomNoNodeUnsealed
@@ -48,7 +48,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "no node of {{ $labels.job }} is unsealed"
-          description: "No key can be used. A threshold of operators must enter shares on every node."
+          description: "No key can be used. A threshold of holders must enter shares on every node."
           runbook_url: "docs/runbook.md#strongroomnonodeunsealed"
 
       - alert: StrongroomNoLeader
@@ -379,7 +379,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.job }} refused shares: {{ $labels.reason }}"
-          description: "Operators enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
+          description: "Holders enter shares only to unseal a node. If nobody is unsealing one, find out who tried. The audit log has each refused share."
           runbook_url: "docs/runbook.md#strongroomsharerefused"
 
       - alert: StrongroomFaults

@@ -166,8 +166,8 @@ pub const EVENTS_PAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 pub const SEARCHES_MAX: usize = 8;
 /// Default page of audit events (AWS CloudTrail, `LookupEvents`: 50).
 pub const EVENTS_PAGE_DEFAULT: usize = 50;
-/// Audit leaves examined for one page, which limits the cost of a filter that matches few events.
-/// The page then ends early with a token to continue.
+/// Audit leaves after which a page may end early, with a token to continue. This limits the cost
+/// of a filter that matches few events.
 pub const EVENTS_SCAN_MAX: usize = 20_000;
 /// Largest page of tokens and principals.
 pub const TOKENS_PAGE_MAX: usize = 1000;

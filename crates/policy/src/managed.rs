@@ -32,9 +32,9 @@ managed! {
     "Operator", "operator", "Runs the cluster: members, backups, epochs and sealing. No keys.";
     "ObjectGateway", "object-gateway", "Runs an S3 gateway. It gets data keys only for signed requests.";
     "KmipClient", "kmip-client", "Creates, fetches, uses and destroys its own KMIP objects.";
-    "AdministratorRole", "administrator-role", "The rights of a token with the role administrator.";
-    "UserRole", "user-role", "The rights of a token with the role user.";
-    "AuditorRole", "auditor-role", "The rights of a token with the role auditor.";
+    "AdministratorRole", "administrator-role", "The rights of a token with the fixed role administrator.";
+    "UserRole", "user-role", "The rights of a token with the fixed role user.";
+    "AuditorRole", "auditor-role", "The rights of a token with the fixed role auditor.";
 }
 
 impl Managed {
