@@ -93,6 +93,7 @@ pub(crate) async fn run(
 ) -> anyhow::Result<bool> {
     let orders = orders(time, seed, network);
     let (began, commit, start) = (origin::now(), origin::commit(), Instant::now());
+    let profile = origin::profile()?;
     let mut rows = Vec::new();
     for (number, order) in orders.iter().enumerate() {
         println!("\n[{} of {}]", number + 1, orders.len());
@@ -112,7 +113,8 @@ pub(crate) async fn run(
         };
         let (name, nodes) = (order.name.clone(), order.nodes);
         rows.push(Row { name, nodes, time: order.time, seed: order.seed, outcome });
-        let head = Head { began: &began, commit: &commit, lasted: start.elapsed() };
+        let head =
+            Head { began: &began, commit: &commit, profile: &profile, lasted: start.elapsed() };
         write(&origin::checkout().join(FILE), &head, &rows, orders.len())?;
     }
     println!("\nresults: {FILE}");
@@ -167,6 +169,7 @@ impl Ran {
 struct Head<'a> {
     began: &'a str,
     commit: &'a str,
+    profile: &'a str,
     lasted: Duration,
 }
 
@@ -185,7 +188,7 @@ fn table(head: &Head<'_>, rows: &[Row], planned: usize) -> Result<String, fmt::E
          fault or a\ngroup of faults. `README.md` explains the checks. To repeat a run, use \
          `--nemesis`, `--nodes`, `--time`,\n`--seed` and `--network` with the values of its row.\n"
     )?;
-    writeln!(out, "- commit {}, begun {}", head.commit, head.began)?;
+    writeln!(out, "- commit {}, profile `{}`, begun {}", head.commit, head.profile, head.began)?;
     writeln!(
         out,
         "- {} of {planned} runs in {} minutes\n",
@@ -277,7 +280,7 @@ mod tests {
     use super::*;
 
     fn head() -> Head<'static> {
-        Head { began: "then", commit: "c0ffee", lasted: Duration::from_secs(90) }
+        Head { began: "then", commit: "c0ffee", profile: "dev", lasted: Duration::from_secs(90) }
     }
 
     fn row(outcome: Outcome) -> Row {

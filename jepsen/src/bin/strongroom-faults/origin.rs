@@ -36,7 +36,7 @@ pub(crate) fn versions() -> anyhow::Result<BTreeMap<String, String>> {
 }
 
 /// Cargo names the folder of a program after its profile.
-fn profile() -> anyhow::Result<String> {
+pub(crate) fn profile() -> anyhow::Result<String> {
     let program = server_binary()?;
     let folder = program.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
     Ok(if folder == "debug" { "dev".to_owned() } else { folder.into_owned() })
