@@ -127,7 +127,9 @@ impl Aliases {
     pub async fn of<C: Calls>(calls: &C, mut ids: BTreeSet<String>) -> Self {
         ids.remove("");
         let (ids, mut names) = (Vec::from_iter(ids), BTreeMap::new());
-        for ids in ids.chunks(TOGETHER) {
+        // The first call goes alone, in case it is denied.
+        let (first, others) = ids.split_at(ids.len().min(1));
+        for ids in std::iter::once(first).chain(others.chunks(TOGETHER)) {
             let mut asked = Vec::new();
             for id in ids {
                 asked.push(calls.call(ListAliasesRequest { key_id: id.clone(), ..<_>::default() }));

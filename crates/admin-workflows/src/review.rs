@@ -11,6 +11,8 @@ pub struct Grants {
     pub shown: Vec<GrantListEntry>,
     /// Why they are not all.
     pub gap: Option<String>,
+    /// Whether the cluster has refused the search itself.
+    pub is_refused: bool,
 }
 
 /// Searches all keys for grants to `principal`.
@@ -28,7 +30,7 @@ pub async fn grants<C: Calls>(calls: &C, principal: &User) -> Result<Grants, C::
         let page = match calls.call(request).await {
             Err(error) if is_unavailable::<C>(&error) => {
                 let gap = format!("grants can't be listed: {}", C::reason(&error));
-                return Ok(Grants { shown, gap: Some(gap) });
+                return Ok(Grants { shown, gap: Some(gap), is_refused: true });
             }
             page => page?,
         };
@@ -37,7 +39,7 @@ pub async fn grants<C: Calls>(calls: &C, principal: &User) -> Result<Grants, C::
         marker = page.next_marker;
         if marker.is_empty() {
             let gap = (hidden > 0).then(|| format!("grants that you may not see: {hidden}"));
-            return Ok(Grants { shown, gap });
+            return Ok(Grants { shown, gap, is_refused: false });
         }
     }
 }

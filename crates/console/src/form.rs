@@ -55,26 +55,20 @@ impl Form {
 
     /// What may be kept and shown again.
     pub(crate) fn without_secrets(&self) -> Self {
-        let pairs = self.pairs_without(&["credential", "csrf", "secret_access_key", "share"]);
+        let pairs = self.pairs_without(&[
+            "credential",
+            "csrf",
+            "message",
+            "plaintext",
+            "secret_access_key",
+            "share",
+        ]);
         Self(pairs.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
     }
 
     /// The pairs of an encryption context, one on each line.
     pub(crate) fn context(&self, name: &str) -> Result<BTreeMap<String, String>, Problem> {
-        let mut pairs = BTreeMap::new();
-        for line in self.text(name).lines().map(str::trim).filter(|line| !line.is_empty()) {
-            match line.split_once('=') {
-                Some((key, value)) if !key.is_empty() && !pairs.contains_key(key) => {
-                    pairs.insert(key.to_owned(), value.to_owned());
-                }
-                _ => {
-                    return Err(Problem::refused(
-                        "Write the encryption context as key=value, each key on one line.",
-                    ));
-                }
-            }
-        }
-        Ok(pairs)
+        context(self.text(name))
     }
 
     /// Whether a box is ticked.
@@ -93,6 +87,24 @@ impl Form {
         let pairs = pairs.map(|(key, value)| (key.trim().to_owned(), value.trim().to_owned()));
         pairs.filter(|(key, value)| !key.is_empty() || !value.is_empty()).collect()
     }
+}
+
+/// Reads an encryption context with one key=value on each line.
+pub(crate) fn context(text: &str) -> Result<BTreeMap<String, String>, Problem> {
+    let mut pairs = BTreeMap::new();
+    for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
+        match line.split_once('=') {
+            Some((key, value)) if !key.is_empty() && !pairs.contains_key(key) => {
+                pairs.insert(key.to_owned(), value.to_owned());
+            }
+            _ => {
+                return Err(Problem::refused(
+                    "Write the encryption context as key=value, each key on one line.",
+                ));
+            }
+        }
+    }
+    Ok(pairs)
 }
 
 impl FromRequest<App> for Form {

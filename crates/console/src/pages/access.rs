@@ -1,5 +1,7 @@
 //! The lists of users, groups and roles.
 
+mod grants;
+
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
 use strongroom_wire::v1::*;
@@ -20,6 +22,14 @@ struct Page {
     users: Listing<User>,
     groups: Listing<Group>,
     roles: Listing<IamRole>,
+    grants: grants::Grants,
+}
+
+/// The name of the user's team; empty: none.
+pub(crate) fn team(user: &User) -> String {
+    strongroom_policy::Team::of_arn(&user.arn)
+        .map(|team| team.name().to_owned())
+        .unwrap_or_default()
 }
 
 /// Names of the policies that a user, group or role does not have yet.
@@ -38,7 +48,8 @@ pub(crate) async fn page(visitor: Visitor) -> Answer {
             tonic::Status::permission_denied("you may not list users, groups or roles").into()
         );
     }
-    Ok(html(&Page { frame: Frame::of(&visitor), users, groups, roles })?)
+    let grants = grants::Grants::read(&visitor, &users.rows()).await;
+    Ok(html(&Page { frame: Frame::of(&visitor), users, groups, roles, grants })?)
 }
 
 /// Creates a user or a group.

@@ -70,6 +70,12 @@ pub(crate) async fn resume(visitor: Visitor, headers: HeaderMap) -> Answer {
     if form.text("sender") != sender(&visitor.session.csrf) {
         return Ok(Redirect::to("/console/").into_response());
     }
+    // Its text was not kept, because it can be a secret.
+    if form.text("action") == "try" {
+        visitor.warn("You had to sign in again, so nothing was done. Enter it once more.");
+        let tab = format!("{}?tab=try", next_page(form.text("resume")));
+        return Ok(Redirect::to(&tab).into_response());
+    }
     let (path, fields) =
         (next_page(form.text("resume")), form.pairs_without(&["resume", "sender"]));
     Ok(html(&Page { frame: Frame::of(&visitor), path, fields, is_wrong: false, is_resumed: true })?)

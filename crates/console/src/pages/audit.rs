@@ -49,8 +49,19 @@ const EXPORT_MAX: (usize, Duration) = (6 * 1024 * 1024, Duration::from_secs(40))
 const EVENTS: u32 = 50;
 /// Uses that the charts count.
 const COUNTED: u32 = 1000;
+/// Most events that one call returns.
+const PAGE_MAX: u32 = 1000;
 /// Bars of a chart.
 const BARS: usize = 10;
+
+/// The caller of an event.
+pub(super) fn who(event: &Event) -> &str {
+    match (event.principal_name.as_str(), event.principal_id.as_str()) {
+        ("", "") => "–",
+        ("", id) => id,
+        (name, _) => name,
+    }
+}
 
 /// An event in a list.
 pub(crate) struct Row {
@@ -89,11 +100,7 @@ impl Row {
     }
 
     pub(crate) fn who(&self) -> &str {
-        match (self.event.principal_name.as_str(), self.event.principal_id.as_str()) {
-            ("", "") => "–",
-            ("", id) => id,
-            (name, _) => name,
-        }
+        who(&self.event)
     }
 
     pub(crate) fn outcome(&self) -> String {
@@ -184,7 +191,7 @@ impl Chart {
 }
 
 /// Up to `limit` events, newest first. A call returns fewer if few match.
-async fn search(
+pub(super) async fn search(
     api: &Api,
     filter: &EventFilter,
     page: &str,
@@ -196,7 +203,12 @@ async fn search(
         let left = limit - u32::try_from(found.events.len()).unwrap_or(limit);
         let (filter, page_token) = (Some(filter.clone()), found.next_page_token);
         let page = api
-            .ask(ListEventsRequest { filter, limit: left, page_token, ascending: false })
+            .ask(ListEventsRequest {
+                filter,
+                limit: left.min(PAGE_MAX),
+                page_token,
+                ascending: false,
+            })
             .await?;
         found.events.extend(page.events);
         found.lacks_events |= page.lacks_events;

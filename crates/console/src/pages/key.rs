@@ -1,5 +1,8 @@
 //! One key: what it is, and what can be done with it.
 
+mod attempt;
+mod usage;
+
 use askama::Template;
 use axum::{
     extract::Path,
@@ -16,10 +19,14 @@ use strongroom_files::public_key::{PublicKey, to_pem};
 use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
+use self::{
+    attempt::{Attempt, Pair},
+    usage::Usage,
+};
 use crate::{
     form::Form,
     listing::Listing,
-    pages::{Frame, audit::Row, html, trial::Trial},
+    pages::{Choice, Frame, audit::Row, html, trial::Trial},
     problem::{Answer, Problem},
     text,
     visitor::{Posted, Visitor},
@@ -59,7 +66,9 @@ struct Page {
 
 /// The part of the page that is chosen.
 enum Tab {
-    Configuration,
+    /// Without charts for somebody who may not read events.
+    Configuration(Option<Usage>),
+    Try(Pair, Attempt),
     Versions {
         rotation: Option<GetKeyRotationStatusResponse>,
         versions: Listing<KeyRotation>,
@@ -96,6 +105,16 @@ impl Page {
         alias.and_then(|alias| alias.strip_prefix("alias/")).unwrap_or(&self.key.key_id)
     }
 
+    fn has_tab(&self, name: &str) -> bool {
+        self.tabs.iter().any(|(own, _)| *own == name)
+    }
+
+    /// Without the one that signs only digests.
+    fn algorithm_choices(&self, chosen: &str) -> Vec<Choice> {
+        let names = self.algorithms().into_iter().filter(|name| *name != "ED25519_PH_SHA_512");
+        Choice::of(names.map(|name| (name, name)), chosen)
+    }
+
     fn algorithms(&self) -> Vec<&'static str> {
         let key = &self.key;
         let name =
@@ -110,7 +129,8 @@ impl Page {
 
 /// The tabs that a key of this kind has.
 fn tabs(key: &KeyMetadata) -> Vec<(&'static str, &'static str)> {
-    let mut tabs = vec![("configuration", "Configuration")];
+    let mut tabs = vec![("configuration", "Summary")];
+    tabs.extend(Pair::of(key).map(|_| ("try", "Try it")));
     let kind = text::key_type(key.key_spec);
     if kind == "Symmetric" {
         tabs.push(("use", "Use it"));
@@ -138,6 +158,7 @@ pub(crate) async fn page(visitor: Visitor, Path(id): Path<String>, uri: Uri) -> 
 /// What a form led to, if its page shows that.
 enum Told {
     Nothing,
+    Attempt(Attempt),
     DataKey(GenerateDataKeyWithoutPlaintextResponse),
     /// A policy that is not in force.
     Policy(String, Trial),
@@ -163,7 +184,10 @@ async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
     });
     let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
     let tab = content(visitor, &key, name, told).await?;
-    let command = command(name, &key.key_id);
+    let command = match &tab {
+        Tab::Try(pair, _) => format!("strongroom {} --key-id {}", pair.command, key.key_id),
+        _ => command(name, &key.key_id),
+    };
     Ok(html(&Page { frame, key, aliases, tabs, name, tab, command })?)
 }
 
@@ -243,7 +267,12 @@ async fn content(
             let events = api.ask(request).await?.events;
             Tab::Events(Row::all(api, events).await)
         }
-        _ => Tab::Configuration,
+        "try" if let Some(pair) = Pair::of(key) => match told {
+            Told::Attempt(attempt) => Tab::Try(pair, attempt),
+            _ => Tab::Try(pair, Attempt::default()),
+        },
+        _ if visitor.denied.contains(&Operation::ListEvents) => Tab::Configuration(None),
+        _ => Tab::Configuration(Some(Usage::read(api, &key_id).await?)),
     })
 }
 
@@ -311,11 +340,23 @@ pub(crate) async fn act(Path(id): Path<String>, Posted { visitor, form }: Posted
             let made = visitor.report(made, "Here is a new data key, encrypted under this key.");
             return show(&visitor, id, "use", made.map_or(Told::Nothing, Told::DataKey)).await;
         }
+        "try" => return try_key(&visitor, id, &form).await,
         "put-policy" | "check" => return policy(&visitor, id, &form).await,
         "add-grant" if let Some(page) = visitor.ask_again(&form) => return page,
         _ => lists(&visitor, &form, action, key_id).await?,
     };
     Ok(Redirect::to(&format!("/console/keys/{}?tab={tab}", encoded(&id))).into_response())
+}
+
+/// The page can have a plaintext, so the node does not keep it.
+async fn try_key(visitor: &Visitor, id: String, form: &Form) -> Answer {
+    if attempt::needs_recent_sign_in(form)
+        && let Some(page) = visitor.ask_again(form)
+    {
+        return page.map(crate::reload::once);
+    }
+    let attempt = Attempt::run(&visitor.api, &id, form).await?;
+    show(visitor, id, "try", Told::Attempt(attempt)).await.map(crate::reload::once)
 }
 
 /// Checks or simulates a key policy, or puts it in force.

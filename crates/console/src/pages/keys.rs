@@ -3,6 +3,8 @@
 //! Pages follow the order of key ids, so that a page costs the same with a million keys. Sorting by a column needs all
 //! keys that match, up to [`SORTED_MAX`].
 
+mod activity;
+
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect};
 use http::Uri;
@@ -11,6 +13,7 @@ use strongroom_wire::v1::{
     ListKeysRequest, TagFilter,
 };
 
+use self::activity::Fact;
 use crate::{
     form::Form,
     pages::{Choice, Frame, html, key::encoded},
@@ -25,17 +28,19 @@ const SORTED_MAX: u32 = 1000;
 const SIZES: [u32; 4] = [25, 50, 100, 250];
 const SIZE_DEFAULT: u32 = 50;
 /// Columns that can be left out, with their titles.
-const COLUMNS: [(&str, &str); 8] = [
+const COLUMNS: [(&str, &str); 10] = [
     ("type", "Type"),
     ("spec", "Spec"),
     ("usage", "Usage"),
+    ("used", "Last used"),
+    ("rotation", "Rotation"),
     ("created", "Created"),
     ("description", "Description"),
     ("origin", "Origin"),
     ("expires", "Expires"),
     ("regions", "Regions"),
 ];
-const COLUMNS_DEFAULT: [&str; 4] = ["type", "usage", "created", "description"];
+const COLUMNS_DEFAULT: [&str; 5] = ["usage", "used", "rotation", "created", "description"];
 
 #[derive(Template)]
 #[template(path = "keys.html")]
@@ -50,6 +55,8 @@ struct Page {
     problem: String,
     /// Whether more keys match than can be sorted.
     is_cut: bool,
+    /// Whether every last use and rotation could be read.
+    is_whole: bool,
 }
 
 struct Row {
@@ -57,6 +64,8 @@ struct Row {
     alias: String,
     more_aliases: usize,
     details: KeyDetails,
+    last_use: Fact,
+    rotation: Fact,
 }
 
 impl Row {
@@ -65,7 +74,22 @@ impl Row {
         let mut aliases = std::mem::take(&mut details.alias_names).into_iter();
         let alias = aliases.next().unwrap_or_default();
         let alias = alias.strip_prefix("alias/").unwrap_or(&alias).to_owned();
-        Self { id: entry.key_id, alias, more_aliases: aliases.len(), details }
+        Self {
+            id: entry.key_id,
+            alias,
+            more_aliases: aliases.len(),
+            details,
+            last_use: Fact::Unknown,
+            rotation: Fact::Unknown,
+        }
+    }
+
+    fn fact(&self, column: &str) -> Option<Fact> {
+        match column {
+            "used" => Some(self.last_use),
+            "rotation" => Some(self.rotation),
+            _ => None,
+        }
     }
 
     /// What a column shows.
@@ -77,6 +101,8 @@ impl Row {
             "type" => text::key_type(key.key_spec).to_owned(),
             "spec" => text::key_spec(key.key_spec).to_owned(),
             "usage" => text::key_usage(key.key_usage).to_owned(),
+            "used" => self.last_use.as_last_use(),
+            "rotation" => self.rotation.as_rotation(),
             "created" => text::time(key.created_ms),
             "description" => key.description.clone(),
             "origin" => key.origin.clone(),
@@ -118,6 +144,12 @@ impl Query {
             columns: if columns.is_empty() { COLUMNS_DEFAULT.to_vec() } else { columns },
             marker: form.text("marker").to_owned(),
         }
+    }
+
+    fn shows_all(&self) -> bool {
+        [&self.search, &self.state, &self.spec, &self.usage, &self.marker]
+            .iter()
+            .all(|it| it.is_empty())
     }
 
     /// The same query, sorted by a column and from a marker on.
@@ -262,13 +294,15 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
         }
         Err(error) => problem = error.shown()?,
     }
+    let mut is_whole = true;
     let is_cut = is_sorted && !next.is_empty();
     if is_sorted {
         let (column, is_reversed) = match query.sort.strip_prefix('-') {
             Some(column) => (column, true),
             None => (&*query.sort, false),
         };
-        rows.sort_by_cached_key(|row| row.value(column).to_lowercase());
+        is_whole &= activity::fill(&visitor.api, &mut rows, &[column]).await;
+        rows.sort_by_cached_key(|row| (row.fact(column), row.value(column).to_lowercase()));
         if is_reversed {
             rows.reverse();
         }
@@ -282,6 +316,7 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
         };
         rows = rows.into_iter().skip(from).take(size).collect();
     }
+    is_whole &= activity::fill(&visitor.api, &mut rows, &query.columns).await;
     let page = Page {
         next: if next.is_empty() { next } else { query.with(&query.sort, &next) },
         first: if query.marker.is_empty() { String::new() } else { query.with(&query.sort, "") },
@@ -290,6 +325,7 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
         query,
         problem,
         is_cut,
+        is_whole,
     };
     Ok(html(&page)?)
 }

@@ -11,7 +11,7 @@ export const createKeys = async (cluster) => {
   const page = await open();
   await signIn(page, cluster.token);
   await follow(page, "Keys");
-  await follow(page, "Create a key");
+  await follow(page, "Create the first key");
   await page.getByRole("radio", { name: "SYMMETRIC_DEFAULT" }).check();
   await click(page, "Next");
   await check(page);
@@ -101,7 +101,7 @@ export const useKeys = async (cluster) => {
   await sees(page, "at least tenant=a");
   await click(page, "Revoke the grant of ann");
 
-  await follow(page, "Configuration");
+  await follow(page, "Summary");
   await follow(page, "Disable");
   await sees(page, "Recent use");
   await click(page, "Disable the key");
@@ -177,7 +177,7 @@ export const findKeys = async (cluster) => {
   await visit(page, "/console/keys");
   await page.getByRole("link", { name: "Created" }).click();
   await page.locator("th[aria-sort=ascending]", { hasText: "Created" }).waitFor();
-  const created = await page.locator("tbody tr td:nth-child(6)").allTextContents();
+  const created = await page.locator("tbody tr td:nth-child(7)").allTextContents();
   assert.deepEqual(created, created.toSorted());
   await page.context().close();
 };

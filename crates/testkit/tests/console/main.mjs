@@ -5,6 +5,7 @@ import { emergencyAccess, formAndUnseal, replaceShares, sealAndUnseal } from "./
 import { createKeys, useKeys, importMaterial, findKeys, deleteKey } from "./keys.mjs";
 import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange, giveAndRevoke, resumeForm } from "./access.mjs";
 import { changeCluster, loseQuorum } from "./cluster.mjs";
+import { showUse, tryEncryption, trySignatures } from "./use.mjs";
 import { readLog } from "./audit.mjs";
 import { manageObjects } from "./kmip.mjs";
 import { signInWithProvider } from "./provider.mjs";
@@ -13,7 +14,8 @@ import { showTexts, keyboardAlone, withoutScripts } from "./people.mjs";
 const cluster = await formAndUnseal();
 for (const part of [
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
-  giveAndRevoke, resumeForm, manageObjects, changeCluster, signInWithProvider, approveChange,
+  giveAndRevoke, resumeForm, tryEncryption, trySignatures, showUse,
+  manageObjects, changeCluster, signInWithProvider, approveChange,
   readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
 ]) {
   const began = Date.now();

@@ -16,6 +16,9 @@ pub(super) struct Query {
     pub(super) outcome: String,
     pub(super) kind: String,
     pub(super) request: String,
+    pub(super) address: String,
+    /// One key=value on each line.
+    pub(super) context: String,
     when: String,
     pub(super) since: String,
     pub(super) until: String,
@@ -34,6 +37,8 @@ impl Query {
             outcome: text("outcome"),
             kind: text("kind"),
             request: text("request"),
+            address: text("address"),
+            context: text("context"),
             when: text("when"),
             since: text("since"),
             until: text("until"),
@@ -44,6 +49,9 @@ impl Query {
 
     pub(super) fn filter(&self) -> Result<EventFilter, Problem> {
         let (from_ms, to_ms) = self.times(text::now_ms())?;
+        if !self.address.is_empty() && self.address.parse::<std::net::IpAddr>().is_err() {
+            return Err(Problem::refused("Write one IP address, like 10.0.0.7."));
+        }
         Ok(EventFilter {
             key_id: strongroom_admin_workflows::names::key(&self.key),
             principal: self.principal.clone(),
@@ -56,6 +64,8 @@ impl Query {
             outcome: self.outcome.clone(),
             kind: self.kind.clone(),
             request_id: self.request.clone(),
+            source_address: self.address.clone(),
+            encryption_context: crate::form::context(&self.context)?,
             from_ms,
             to_ms,
             ..EventFilter::default()
@@ -139,6 +149,8 @@ impl Query {
             ("outcome", &self.outcome),
             ("kind", &self.kind),
             ("request", &self.request),
+            ("address", &self.address),
+            ("context", &self.context),
             ("when", &self.when),
             ("since", &self.since),
             ("until", &self.until),

@@ -1,0 +1,74 @@
+//! The grants in the list of users. Grants are stored by key, so each user costs a search.
+
+use std::{
+    collections::{BTreeSet, HashMap},
+    time::Duration,
+};
+
+use strongroom_admin_workflows::{names::Aliases, review};
+use strongroom_operations::Operation;
+use strongroom_wire::v1::User;
+use tokio::time::{Instant, timeout_at};
+
+use crate::{pages::review::key_id, visitor::Visitor};
+
+/// For all searches of a page.
+const TIME_MAX: Duration = Duration::from_secs(3);
+/// Keys that are named for one user.
+const NAMED_MAX: usize = 3;
+
+#[derive(Default)]
+pub(super) struct Grants {
+    /// By the id of the user.
+    found: HashMap<String, Keys>,
+    aliases: Aliases,
+    is_refused: bool,
+}
+
+struct Keys {
+    ids: BTreeSet<String>,
+    has_hidden: bool,
+}
+
+impl Grants {
+    pub(super) async fn read(visitor: &Visitor, users: &[&User]) -> Self {
+        if visitor.denied.contains(&Operation::ListPrincipalGrants) {
+            return Self { is_refused: true, ..Self::default() };
+        }
+        let (mut all, mut named) = (Self::default(), BTreeSet::new());
+        let deadline = Instant::now() + TIME_MAX;
+        for user in users {
+            let search = timeout_at(deadline, review::grants(&visitor.api, user));
+            // Each further denial would be an audit event.
+            let Ok(Ok(found @ review::Grants { is_refused: false, .. })) = search.await else {
+                break;
+            };
+            let ids: BTreeSet<_> = found.shown.iter().map(|it| key_id(it).to_owned()).collect();
+            named.extend(ids.iter().take(NAMED_MAX).cloned());
+            all.found
+                .insert(user.principal_id.clone(), Keys { ids, has_hidden: found.gap.is_some() });
+        }
+        all.aliases = Aliases::of(&visitor.api, named).await;
+        all
+    }
+
+    /// Empty only if the user certainly has none.
+    pub(super) fn of(&self, user: &User) -> String {
+        let Some(Keys { ids, has_hidden }) = self.found.get(&user.principal_id) else {
+            return if self.is_refused { "No access" } else { "Unknown: open the user" }.to_owned();
+        };
+        let name = |id: &String| match self.aliases.alias(id) {
+            "" => format!("{id:.8}…"),
+            alias => alias.to_owned(),
+        };
+        let mut parts: Vec<_> = ids.iter().take(NAMED_MAX).map(name).collect();
+        parts.sort_unstable();
+        if ids.len() > NAMED_MAX {
+            parts.push(format!("{} more", ids.len() - NAMED_MAX));
+        }
+        if *has_hidden {
+            parts.push("some that you may not see".to_owned());
+        }
+        parts.join(", ")
+    }
+}

@@ -1,0 +1,202 @@
+//! Trying a key. These are real calls, with the visitor's rights and with audit events.
+
+use data_encoding::BASE64;
+use strongroom_operations::Operation;
+use strongroom_wire::v1::*;
+use zeroize::Zeroizing;
+
+use crate::{api::Api, form::Form, problem::Problem};
+
+/// Two operations, of which the second reads the result of the first.
+pub(super) struct Pair {
+    pub(super) make: Operation,
+    pub(super) read: Operation,
+    /// On the buttons.
+    pub(super) make_label: &'static str,
+    pub(super) read_label: &'static str,
+    /// What the first one returns.
+    pub(super) result: &'static str,
+    /// The command for the first one.
+    pub(super) command: &'static str,
+}
+
+impl Pair {
+    /// `None` for a key whose use needs another party.
+    pub(super) fn of(key: &KeyMetadata) -> Option<Self> {
+        Some(match key.key_usage() {
+            KeyUsage::EncryptDecrypt => Self {
+                make: Operation::Encrypt,
+                read: Operation::Decrypt,
+                make_label: "Encrypt it",
+                read_label: "Decrypt it",
+                result: "Ciphertext",
+                command: "encrypt",
+            },
+            KeyUsage::SignVerify => Self {
+                make: Operation::Sign,
+                read: Operation::Verify,
+                make_label: "Sign it",
+                read_label: "Verify it",
+                result: "Signature",
+                command: "sign",
+            },
+            KeyUsage::GenerateVerifyMac => Self {
+                make: Operation::GenerateMac,
+                read: Operation::VerifyMac,
+                make_label: "Compute its MAC",
+                read_label: "Verify it",
+                result: "MAC",
+                command: "mac",
+            },
+            _ => return None,
+        })
+    }
+
+    pub(super) fn encrypts(&self) -> bool {
+        self.make == Operation::Encrypt
+    }
+}
+
+/// For `attempt.html`.
+#[derive(Default)]
+pub(super) struct Attempt {
+    pub(super) form: Form,
+    /// Ciphertext, signature or MAC, in base64.
+    pub(super) result: String,
+    pub(super) decrypted: Zeroizing<String>,
+    pub(super) success: &'static str,
+    pub(super) problem: String,
+}
+
+fn operation(form: &Form) -> Option<Operation> {
+    Operation::from_name(form.text("operation"))
+}
+
+/// Whether the result would be of use to somebody who has found an open browser.
+pub(super) fn needs_recent_sign_in(form: &Form) -> bool {
+    !matches!(operation(form), Some(Operation::Encrypt | Operation::Verify | Operation::VerifyMac))
+}
+
+impl Attempt {
+    pub(super) async fn run(api: &Api, key_id: &str, form: &Form) -> Result<Self, Problem> {
+        let result = form.text("encoded").to_owned();
+        let mut attempt = Self { form: form.clone(), result, ..Self::default() };
+        let done = match operation(form) {
+            Some(Operation::Encrypt) => attempt.encrypt(api, key_id).await,
+            Some(Operation::Decrypt) => attempt.decrypt(api, key_id).await,
+            Some(operation) => attempt.authenticate(api, key_id, operation).await,
+            None => Err(unknown()),
+        };
+        match done {
+            Ok(success) => attempt.success = success,
+            Err(problem) => attempt.problem = problem.shown()?,
+        }
+        Ok(attempt)
+    }
+
+    async fn encrypt(&mut self, api: &Api, key_id: &str) -> Result<&'static str, Problem> {
+        let request = EncryptRequest {
+            key_id: key_id.to_owned(),
+            plaintext: self.text("plaintext"),
+            encryption_context: self.form.context("context")?,
+            encryption_algorithm: self
+                .algorithm("ENCRYPTION", EncryptionAlgorithm::from_str_name)?,
+            dry_run: false,
+        };
+        self.result = BASE64.encode(&api.ask(request).await?.ciphertext_blob);
+        Ok("The text is encrypted. Its ciphertext is in the second form.")
+    }
+
+    async fn decrypt(&mut self, api: &Api, key_id: &str) -> Result<&'static str, Problem> {
+        let request = DecryptRequest {
+            key_id: key_id.to_owned(),
+            ciphertext_blob: self.decoded()?,
+            encryption_context: self.form.context("context")?,
+            encryption_algorithm: self
+                .algorithm("ENCRYPTION", EncryptionAlgorithm::from_str_name)?,
+            ..<_>::default()
+        };
+        let plaintext = Zeroizing::new(api.ask(request).await?.plaintext);
+        let is_shown = |c: char| !c.is_control() || "\r\n\t".contains(c);
+        let (text, success) = match str::from_utf8(&plaintext) {
+            Ok(text) if text.chars().all(is_shown) => (text.to_owned(), "It is decrypted."),
+            _ => (
+                BASE64.encode(&plaintext),
+                "It is decrypted. It is binary, so you see it in base64.",
+            ),
+        };
+        self.decrypted = Zeroizing::new(text);
+        Ok(success)
+    }
+
+    /// Makes or verifies a signature or a MAC.
+    async fn authenticate(
+        &mut self,
+        api: &Api,
+        key_id: &str,
+        operation: Operation,
+    ) -> Result<&'static str, Problem> {
+        let (key_id, message) = (key_id.to_owned(), self.text("message"));
+        let signing = self.algorithm("SIGNING", SigningAlgorithm::from_str_name);
+        let mac = self.algorithm("MAC", MacAlgorithm::from_str_name);
+        let (message_type, dry_run) = (MessageType::Raw.into(), false);
+        Ok(match operation {
+            Operation::Sign => {
+                let signing_algorithm = signing?;
+                let request =
+                    SignRequest { key_id, message, message_type, signing_algorithm, dry_run };
+                self.result = BASE64.encode(&api.ask(request).await?.signature);
+                "The message is signed. Its signature is in the second form."
+            }
+            Operation::Verify => {
+                let (signature, signing_algorithm) = (self.decoded()?, signing?);
+                api.ask(VerifyRequest {
+                    key_id,
+                    message,
+                    message_type,
+                    signature,
+                    signing_algorithm,
+                    dry_run,
+                })
+                .await?;
+                "The signature is valid."
+            }
+            Operation::GenerateMac => {
+                let request = GenerateMacRequest { key_id, message, mac_algorithm: mac?, dry_run };
+                self.result = BASE64.encode(&api.ask(request).await?.mac);
+                "The MAC is in the second form."
+            }
+            Operation::VerifyMac => {
+                let (mac_algorithm, mac) = (mac?, self.decoded()?);
+                api.ask(VerifyMacRequest { key_id, message, mac_algorithm, mac, dry_run }).await?;
+                "The MAC is valid."
+            }
+            _ => return Err(unknown()),
+        })
+    }
+
+    /// Browsers send every line end as CR LF, whatever was typed.
+    fn text(&self, field: &str) -> Vec<u8> {
+        self.form.text(field).replace("\r\n", "\n").into_bytes()
+    }
+
+    fn decoded(&self) -> Result<Vec<u8>, Problem> {
+        let bytes = strongroom_files::digits::base64(&self.result);
+        bytes.map(|bytes| bytes.to_vec()).ok_or_else(|| {
+            Problem::refused("This is not base64. Commands write it with `--encoding base64`.")
+        })
+    }
+
+    fn algorithm<A: Into<i32>>(
+        &self,
+        kind: &str,
+        named: fn(&str) -> Option<A>,
+    ) -> Result<i32, Problem> {
+        let algorithm = named(&format!("{kind}_ALGORITHM_{}", self.form.text("algorithm")));
+        algorithm.map(Into::into).ok_or_else(|| Problem::refused("There is no such algorithm."))
+    }
+}
+
+fn unknown() -> Problem {
+    Problem::refused("The form has an unknown operation.")
+}

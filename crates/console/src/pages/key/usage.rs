@@ -1,0 +1,260 @@
+//! Charts of the use of a key, from its newest audit events. Nothing is stored for them.
+
+use std::collections::BTreeMap;
+
+use strongroom_admin_workflows::events;
+use strongroom_wire::v1::{Event, EventFilter};
+
+use crate::{api::Api, pages::audit, problem::Problem, text};
+
+/// Most events that are counted.
+const EVENTS_MAX: u32 = 5000;
+/// Fewest and most bars on the axis of time.
+const BARS_MIN: u64 = 12;
+const BARS_MAX: u64 = 40;
+/// Names with a colour of their own. The style sheet has one more colour, for all others.
+const SERIES_MAX: usize = 4;
+/// Of the highest bar.
+const HEIGHT: f64 = 100.0;
+
+const MINUTE: u64 = 60;
+const HOUR: u64 = 60 * MINUTE;
+const DAY: u64 = 24 * HOUR;
+/// The seconds that a bar can stand for, beside whole days.
+const STEPS: [u64; 12] =
+    [1, 2, 5, 15, 30, MINUTE, 2 * MINUTE, 5 * MINUTE, 15 * MINUTE, HOUR, 3 * HOUR, 12 * HOUR];
+
+/// For `usage.html`.
+#[derive(Default)]
+pub(super) struct Usage {
+    /// What the charts cover, or why there are none.
+    pub(super) summary: String,
+    pub(super) charts: Vec<Chart>,
+    /// The times at both ends of the axis.
+    pub(super) ends: [String; 2],
+}
+
+pub(super) struct Chart {
+    pub(super) title: &'static str,
+    /// The filter of the audit log for a name.
+    pub(super) field: &'static str,
+    /// The most frequent first. The empty name stands for all others.
+    pub(super) series: Vec<(String, u64)>,
+    pub(super) bars: Vec<Bar>,
+    pub(super) highest: u64,
+}
+
+pub(super) struct Bar {
+    pub(super) label: String,
+    pub(super) parts: Vec<Part>,
+}
+
+/// What one series adds to a bar.
+pub(super) struct Part {
+    pub(super) series: usize,
+    pub(super) top: f64,
+    pub(super) height: f64,
+}
+
+/// A call that succeeded.
+struct Use<'a> {
+    event: &'a Event,
+    /// Its operations with this key: more than one in a batch.
+    count: u64,
+}
+
+struct Axis {
+    from_ms: u64,
+    step_ms: u64,
+    bars: u64,
+}
+
+impl Usage {
+    /// A failed search only takes the place of the charts.
+    pub(super) async fn read(api: &Api, key_id: &str) -> Result<Self, Problem> {
+        let filter = EventFilter {
+            key_id: key_id.to_owned(),
+            kind: "use".to_owned(),
+            without_archive: true,
+            ..<_>::default()
+        };
+        Ok(match audit::search(api, &filter, "", EVENTS_MAX).await {
+            Ok(found) => Self::of(&found.events, !found.next_page_token.is_empty()),
+            Err(problem) => Self { summary: problem.shown()?, ..Self::default() },
+        })
+    }
+
+    /// `found` has the newest event first.
+    fn of(found: &[Event], has_older: bool) -> Self {
+        let mut uses = Vec::new();
+        let mut refused = 0;
+        // Pruning spares the last use of each version. It would stretch the span over a gap.
+        for event in found.iter().filter(|event| event.complete) {
+            let mut count = 0;
+            // Both sides of a re-encryption can have this key.
+            let is_one = events::is(event, crate::Operation::ReEncrypt);
+            for single in events::operations(event).take(if is_one { 1 } else { usize::MAX }) {
+                if single.reason.is_empty() {
+                    count += single.count;
+                } else {
+                    refused += single.count;
+                }
+            }
+            uses.extend((count > 0).then_some(Use { event, count }));
+        }
+
+        let source = if has_older {
+            format!(
+                "the newest {} of this key; older ones were not read",
+                text::plural(found.len() as u64, "event")
+            )
+        } else {
+            "all events of this key that the nodes still keep".to_owned()
+        };
+        let refusals = match refused {
+            0 => String::new(),
+            count => format!(" Not counted: {}.", text::plural(count, "failed operation")),
+        };
+        let (Some(newest), Some(oldest)) = (uses.first(), uses.last()) else {
+            let summary = match found.iter().find(|it| !it.complete && it.reason.is_empty()) {
+                Some(last) => format!(
+                    "It was last used on {} UTC. The nodes no longer have the details.",
+                    text::time(last.committed_ms)
+                ),
+                None if has_older && found.is_empty() => "The search did not finish.".to_owned(),
+                None => format!("There is no use in {source}.{refusals}"),
+            };
+            return Self { summary, ..Self::default() };
+        };
+        let (from_ms, to_ms) = (oldest.event.committed_ms, newest.event.committed_ms);
+        let axis = Axis::over(from_ms, to_ms);
+        Self {
+            summary: format!(
+                "{} from {} to {} UTC, in {source}. Each bar is {}.{refusals}",
+                text::plural(uses.iter().map(|it| it.count).sum(), "operation"),
+                text::exact_time(from_ms),
+                text::exact_time(to_ms),
+                text::span(axis.step_ms),
+            ),
+            charts: vec![
+                Chart::new("By caller", "principal", &axis, &uses, audit::who),
+                Chart::new("By operation", "operation", &axis, &uses, |event| &event.operation),
+            ],
+            ends: [axis.time(0), axis.time(axis.bars)],
+        }
+    }
+}
+
+impl Axis {
+    fn over(oldest_ms: u64, newest_ms: u64) -> Self {
+        // One bar is spare, because the first begins at a round time.
+        let least = (newest_ms - oldest_ms).div_ceil((BARS_MAX - 1) * 1000);
+        let step = STEPS.into_iter().find(|step| *step >= least);
+        let step_ms = step.unwrap_or(least.next_multiple_of(DAY)) * 1000;
+        let from_ms = oldest_ms - oldest_ms % step_ms;
+        Self { from_ms, step_ms, bars: ((newest_ms - from_ms) / step_ms + 1).max(BARS_MIN) }
+    }
+
+    fn time(&self, bar: u64) -> String {
+        let ms = self.from_ms + bar * self.step_ms;
+        match self.step_ms / 1000 {
+            0..MINUTE => text::exact_time(ms),
+            MINUTE..DAY => text::time(ms),
+            _ => text::date(ms),
+        }
+    }
+}
+
+impl Chart {
+    fn new(
+        title: &'static str,
+        field: &'static str,
+        axis: &Axis,
+        uses: &[Use<'_>],
+        name: fn(&Event) -> &str,
+    ) -> Self {
+        let mut totals = BTreeMap::<String, u64>::new();
+        for it in uses {
+            *totals.entry(name(it.event).to_owned()).or_default() += it.count;
+        }
+        let mut series = Vec::from_iter(totals);
+        series.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        if series.len() > SERIES_MAX + 1 {
+            let others = series.drain(SERIES_MAX..).map(|(_, count)| count).sum();
+            series.push((String::new(), others));
+        }
+
+        let mut counts = vec![[0_u64; SERIES_MAX + 1]; axis.bars as usize];
+        for it in uses {
+            let bar = (it.event.committed_ms - axis.from_ms) / axis.step_ms;
+            let own = series.iter().position(|(known, _)| known == name(it.event));
+            counts[bar as usize][own.unwrap_or(SERIES_MAX)] += it.count;
+        }
+        let highest: u64 = counts.iter().map(|bar| bar.iter().sum()).max().unwrap_or(1);
+        let bars = counts.iter().zip(0..).map(|(bar, at)| Bar::new(&axis.time(at), bar, highest));
+        Self { title, field, series, bars: bars.collect(), highest }
+    }
+}
+
+impl Bar {
+    fn new(time: &str, counts: &[u64], highest: u64) -> Self {
+        let total: u64 = counts.iter().sum();
+        // A bar with anything in it is visible.
+        let scale = (HEIGHT / highest as f64).max(2.0 / total.max(1) as f64);
+        let mut parts = Vec::new();
+        let mut top = HEIGHT;
+        for (series, count) in counts.iter().enumerate().filter(|(_, count)| **count > 0) {
+            let height = *count as f64 * scale;
+            top -= height;
+            parts.push(Part { series, top, height });
+        }
+        Self { label: format!("{time}: {total}"), parts }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use strongroom_wire::v1::EventItem;
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_766_300_000_999;
+
+    fn event(age_ms: u64, caller: &str) -> Event {
+        Event {
+            committed_ms: NOW_MS - age_ms,
+            principal_name: caller.to_owned(),
+            complete: true,
+            ..Event::default()
+        }
+    }
+
+    #[test]
+    fn any_span_fits_the_axis() {
+        for age_ms in (0..40).map(|power| 1 << power).chain([0, 39_000, 39_001]) {
+            let usage = Usage::of(&[event(0, "a"), event(age_ms, "b")], false);
+            let bars = &usage.charts[0].bars;
+            assert!(bars.len() as u64 <= BARS_MAX, "{age_ms}");
+            assert_eq!(bars.iter().flat_map(|bar| &bar.parts).count(), 2, "{age_ms}");
+        }
+    }
+
+    #[test]
+    fn only_successful_items_of_this_key_count_and_rare_callers_are_summed() {
+        let failed = EventItem { reason: "KEY_DISABLED".to_owned(), ..<_>::default() };
+        let foreign = EventItem { unmatched: true, ..<_>::default() };
+        let items = vec![EventItem::default(), EventItem::default(), failed, foreign];
+        let mut found = vec![Event { items, ..event(0, "z") }];
+        found.extend(["a", "b", "c", "d", "e", "f"].map(|name| event(1000, name)));
+        found.push(Event { complete: false, ..event(9_000_000, "pruned") });
+
+        let usage = Usage::of(&found, true);
+        let expected = [("z", 2), ("a", 1), ("b", 1), ("c", 1), ("", 3)];
+        assert_eq!(usage.charts[0].series, expected.map(|(name, count)| (name.to_owned(), count)));
+        assert_eq!(
+            usage.summary,
+            "8 operations from 2025-12-21 06:53:19 to 2025-12-21 06:53:20 UTC, in the newest 8 events \
+             of this key; older ones were not read. Each bar is 1 second. Not counted: 1 failed operation."
+        );
+    }
+}

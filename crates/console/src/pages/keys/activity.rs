@@ -1,0 +1,99 @@
+//! Last use and rotation in the table of keys. Each needs calls for every key, and a right to it.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use strongroom_operations::Operation;
+use strongroom_wire::v1::{GetKeyLastUsageRequest, GetKeyRotationStatusRequest, KeySpec};
+
+use super::Row;
+use crate::{api::Api, text};
+
+/// Keys that are asked about at a time.
+const TOGETHER: usize = 16;
+/// The page then shows what it has.
+const TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A time or a number of days; 0: never. The variants are in the order in which they are sorted.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fact {
+    Known(u64),
+    /// The key is of a kind that is not rotated.
+    Inapplicable,
+    Denied,
+    #[default]
+    Unknown,
+}
+
+impl Fact {
+    pub(super) fn as_last_use(self) -> String {
+        self.text("None known", text::time)
+    }
+
+    pub(super) fn as_rotation(self) -> String {
+        self.text("Off", |days| format!("Every {days} days"))
+    }
+
+    fn text(self, never: &str, known: fn(u64) -> String) -> String {
+        match self {
+            Self::Known(0) => never.to_owned(),
+            Self::Known(number) => known(number),
+            Self::Inapplicable => "–".to_owned(),
+            Self::Denied => "No access".to_owned(),
+            Self::Unknown => "Unknown".to_owned(),
+        }
+    }
+}
+
+/// Fills these columns. Returns false if something stays unknown.
+pub(super) async fn fill(api: &Api, rows: &mut [Row], columns: &[&str]) -> bool {
+    let work = async {
+        for rows in rows.chunks_mut(TOGETHER) {
+            let mut calls = Vec::new();
+            for row in rows {
+                calls.push(fill_one(api, row, columns));
+            }
+            join_all(calls).await;
+        }
+    };
+    let _ = tokio::time::timeout(TIME_MAX, work).await;
+    rows.iter().all(|row| columns.iter().all(|column| row.fact(column) != Some(Fact::Unknown)))
+}
+
+async fn fill_one(api: &Api, row: &mut Row, columns: &[&str]) {
+    const OPERATIONS: &[Operation] = &[Operation::GetKeyLastUsage, Operation::GetKeyRotationStatus];
+    let wants_use = columns.contains(&"used") && row.last_use == Fact::Unknown;
+    let wants_rotation = columns.contains(&"rotation") && row.rotation == Fact::Unknown;
+    if !wants_use && !wants_rotation {
+        return;
+    }
+    // Each denied call would be an audit event.
+    let denied = api.denied(OPERATIONS, &row.id).await;
+
+    if denied.contains(&Operation::GetKeyLastUsage) {
+        row.last_use = Fact::Denied;
+    } else if wants_use {
+        let answer = api.ask(GetKeyLastUsageRequest { key_id: row.id.clone() }).await;
+        row.last_use = fact(answer.map(|it| it.key_last_usage.map_or(0, |it| it.timestamp_ms)));
+    }
+
+    if row.details.key_spec() != KeySpec::SymmetricDefault || row.details.origin == "EXTERNAL" {
+        row.rotation = Fact::Inapplicable;
+    } else if denied.contains(&Operation::GetKeyRotationStatus) {
+        row.rotation = Fact::Denied;
+    } else if wants_rotation {
+        let answer = api.ask(GetKeyRotationStatusRequest { key_id: row.id.clone() }).await;
+        row.rotation =
+            fact(answer.map(|it| {
+                if it.key_rotation_enabled { it.rotation_period_in_days.into() } else { 0 }
+            }));
+    }
+}
+
+fn fact(answer: Result<u64, tonic::Status>) -> Fact {
+    match answer {
+        Ok(number) => Fact::Known(number),
+        Err(status) if status.code() == tonic::Code::PermissionDenied => Fact::Denied,
+        Err(_) => Fact::Unknown,
+    }
+}
