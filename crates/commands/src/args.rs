@@ -7,12 +7,15 @@ use strongroom_files::text;
 
 use crate::{
     commands,
+    help::{self, Extent},
+    lengths,
     output::Format,
     output::Output,
     settings::{self, Environment},
+    synonyms,
 };
 
-/// Self-hosted key management: keys never leave the cluster, and a quorum of operators unseals it
+/// Self-hosted key management: keys never leave the cluster, and its root key is split among people
 #[derive(Parser)]
 #[command(
     name = "strongroom",
@@ -39,7 +42,7 @@ Start with:
                                          then start every other node likewise
   export STRONGROOM_CLIENT_CONFIG=$PWD/pki/client.toml
   strongroom --profile operator init --shares 5 --threshold 3
-  strongroom unseal                      three operators each run this"
+  strongroom unseal                      three holders of shares each run this"
 )]
 pub(crate) struct Cli {
     #[command(flatten)]
@@ -72,11 +75,15 @@ pub struct GlobalArgs {
     #[arg(long, global = true, value_name = "NAME")]
     pub(crate) profile: Option<String>,
     /// Timeout of a call, in seconds [default: 10] [env: STRONGROOM_TIMEOUT]
-    #[arg(long, global = true, value_name = "SECONDS")]
+    #[arg(long, global = true, value_name = "SECONDS", value_parser = lengths::exact_seconds)]
     pub(crate) timeout: Option<f64>,
     /// How results and errors are shown [default: table] [env: STRONGROOM_OUTPUT]
     #[arg(long, short, global = true, value_name = "FORMAT", help_heading = "Output")]
     pub output: Option<Format>,
+
+    /// Short for --output json
+    #[arg(long, global = true, help_heading = "Output")]
+    pub(crate) json: bool,
 }
 
 #[derive(Subcommand)]
@@ -234,7 +241,16 @@ pub(crate) enum Command {
     /// Create the CA of a cluster, and issue certificates
     #[command(subcommand)]
     Tls(commands::tls::TlsCommand),
+    /// Print the version of this program; `status` shows those of the nodes
+    Version,
     /// Print the completion script for a shell
+    #[command(after_help = "\
+It completes commands, flags, profiles and the aliases of keys. For aliases it asks the cluster.
+
+Examples, for the startup file of your shell:
+  source <(strongroom completions bash)
+  source <(strongroom completions zsh)
+  strongroom completions fish | source")]
     Completions {
         /// The shell
         shell: clap_complete::Shell,
@@ -260,8 +276,10 @@ impl Cli {
                 eprintln!("warning: {}", unmeant(number, found));
             }
         }
-        let mut all = command_of(version);
-        let matches = all.try_get_matches_from_mut(arguments())?;
+        let mut arguments = arguments();
+        let extent = Extent::take(&mut arguments);
+        let mut all = finish(program_for(&arguments).version(version), extent);
+        let matches = all.try_get_matches_from_mut(arguments)?;
         let (mut command, mut below) = (&all, &matches);
         let mut path = Vec::new();
         while let Some((name, further)) = below.subcommand() {
@@ -269,7 +287,11 @@ impl Cli {
             (command, below) = (command.find_subcommand(name).unwrap_or(command), further);
         }
         let warnings = crate::empty_values::check(&path.join(" "), command, below)?;
-        let cli = Self::from_arg_matches(&matches)?;
+        let mut cli = Self::from_arg_matches(&matches)?;
+        if cli.global.json && cli.global.output.replace(Format::Json) == Some(Format::Table) {
+            let conflict = clap::error::ErrorKind::ArgumentConflict;
+            return Err(command.clone().error(conflict, "choose either --json or --output table"));
+        }
         // Programs read standard error as one JSON document.
         if !Output::new(settings::format_before_profile(&cli.global, environment)).is_json() {
             warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
@@ -300,18 +322,24 @@ fn unmeant(number: usize, found: char) -> String {
 /// The command line, with the connection options hidden from the help of
 /// commands that make no connection.
 pub(crate) fn command() -> clap::Command {
-    command_of(env!("CARGO_PKG_VERSION"))
+    finish(program_for(&[]), Extent::All)
 }
 
-fn command_of(version: &'static str) -> clap::Command {
-    let mut command = crate::help::add(with_aliases(Cli::command().version(version)));
+/// The commands, in the form that reads these arguments.
+pub(crate) fn program_for(arguments: &[std::ffi::OsString]) -> clap::Command {
+    synonyms::add(with_aliases(Cli::command()), arguments)
+}
+
+/// Adds the help.
+pub(crate) fn finish(program: clap::Command, extent: Extent) -> clap::Command {
+    let mut command = help::add(program, extent);
     command = command.mut_subcommands(|it| match it.get_name() {
         "dev" => it.mut_args(commands::dev::without_empty_variable),
         _ => it,
     });
     // Copies the global options to the subcommands, where they can be hidden.
     command.build();
-    for name in ["server", "front", "dev", "health", "tls", "completions", "man-pages"] {
+    for name in ["server", "front", "dev", "health", "tls", "version", "completions", "man-pages"] {
         command = command.mut_subcommand(name, without_connection);
     }
     command
@@ -337,7 +365,7 @@ fn without_connection(command: clap::Command) -> clap::Command {
     let names: Vec<_> =
         command.get_subcommands().map(|command| command.get_name().to_owned()).collect();
     let hidden = command.mut_args(|argument| {
-        let unused = argument.is_global_set() && argument.get_id() != "output";
+        let unused = argument.is_global_set() && argument.get_help_heading() != Some("Output");
         let hidden = unused || argument.is_hide_set();
         argument.hide(hidden)
     });

@@ -1,7 +1,7 @@
 //! Reads and writes bytes: plaintext and ciphertext, files and pipes.
 
 use std::{
-    io::{self, IsTerminal as _},
+    io::{self, IsTerminal as _, Read as _},
     path::{Path, PathBuf},
 };
 
@@ -13,6 +13,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     files::{self, Privacy, Target},
+    mistakes::{self, Mistake},
     output::{self, Output},
 };
 
@@ -35,6 +36,21 @@ impl Input {
         read_from(&self.input, what, bytes_max)
     }
 
+    /// The same; `mistake` explains input that is too long.
+    pub(crate) fn read_or(
+        &self,
+        what: &str,
+        bytes_max: usize,
+        mistake: Mistake,
+    ) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+        read_explained(&self.input, what, bytes_max, &|_| Some(mistake))
+    }
+
+    /// Like [`Self::read_blob`], and says what the input is if it is too long to be decrypted.
+    pub(crate) fn read_encrypted(&self, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
+        read_blob_explained(&self.input, "ciphertext", bytes_max, &mistakes::instead_of_blob)
+    }
+
     /// Reads a ciphertext of at most `bytes_max` bytes, raw, in base64 or in hexadecimal.
     pub(crate) fn read_blob(&self, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
         read_blob_from(&self.input, "ciphertext", bytes_max)
@@ -47,19 +63,43 @@ pub(crate) fn read_from(
     what: &str,
     bytes_max: usize,
 ) -> anyhow::Result<Zeroizing<Vec<u8>>> {
-    let read = if is_standard(path) {
-        let stdin = io::stdin();
-        if stdin.is_terminal() {
+    read_explained(path, what, bytes_max, &|_| None)
+}
+
+/// Tells from the beginning of some input why it is too long.
+type Explain<'a> = &'a dyn Fn(&[u8]) -> Option<Mistake>;
+
+fn too_long(problem: String, mistake: Option<Mistake>) -> anyhow::Error {
+    let error = anyhow::anyhow!(problem);
+    match mistake {
+        Some(mistake) => error.context(mistake),
+        None => error,
+    }
+}
+
+fn read_explained(
+    path: &Path,
+    what: &str,
+    bytes_max: usize,
+    explain: Explain<'_>,
+) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+    let (source, name): (Box<dyn io::Read>, _) = if is_standard(path) {
+        if io::stdin().is_terminal() {
             eprintln!("Type or paste the {what}, then press Ctrl-D on a line of its own.");
         }
-        files::read_bounded(stdin.lock(), bytes_max)
-            .with_context(|| format!("can't read the {what} from standard input"))
+        (Box::new(io::stdin().lock()), "standard input".to_owned())
     } else {
-        let shown = path.display();
-        files::read_bounded(files::open(path)?, bytes_max)
-            .with_context(|| format!("can't read the {what} from {shown}"))
+        (Box::new(files::open(path)?), path.display().to_string())
     };
-    let bytes = read?;
+    let problem = || format!("can't read the {what} from {name}");
+    let bytes = files::read_bounded(source.take(bytes_max as u64 + 1), bytes_max + 1)
+        .with_context(problem)?;
+    if bytes.len() > bytes_max {
+        return Err(too_long(
+            format!("{}: more than {bytes_max} bytes", problem()),
+            explain(&bytes),
+        ));
+    }
     if bytes.is_empty() {
         let place =
             if is_standard(path) { String::new() } else { format!(" in {}", path.display()) };
@@ -70,8 +110,17 @@ pub(crate) fn read_from(
 
 /// As [`read_from`], for raw, base64 or hexadecimal data.
 pub(crate) fn read_blob_from(path: &Path, what: &str, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
+    read_blob_explained(path, what, bytes_max, &|_| None)
+}
+
+fn read_blob_explained(
+    path: &Path,
+    what: &str,
+    bytes_max: usize,
+    explain: Explain<'_>,
+) -> anyhow::Result<Vec<u8>> {
     // Hexadecimal needs two bytes for one, or four in UTF-16, and lines may end in between.
-    let bytes = read_from(path, what, bytes_max * 5)?;
+    let bytes = read_explained(path, what, bytes_max * 5, explain)?;
     let blob = match decode_blob(&bytes) {
         Some(blob) => blob,
         None => {
@@ -85,7 +134,10 @@ pub(crate) fn read_blob_from(path: &Path, what: &str, bytes_max: usize) -> anyho
         }
     };
     if blob.len() > bytes_max {
-        bail!("the {what} has more than {bytes_max} bytes");
+        return Err(too_long(
+            format!("the {what} has more than {bytes_max} bytes"),
+            explain(&bytes),
+        ));
     }
     Ok(blob)
 }

@@ -106,6 +106,7 @@ pub type RunServer = fn(ServerCommand, &GlobalArgs, &Environment, Output) -> any
 #[expect(clippy::too_many_lines, reason = "a list")]
 pub(crate) fn run(
     cli: Cli,
+    version: &str,
     environment: &Environment,
     run_server: RunServer,
 ) -> anyhow::Result<u8> {
@@ -122,7 +123,8 @@ pub(crate) fn run(
             tls::check_settings(&command, |file| serve(ServerCommand::CheckNode(file)))?;
             tls::run(&command, global, environment, local())
         }
-        Command::Completions { shell } => completions(shell),
+        Command::Completions { shell } => crate::completion::print_script(shell),
+        Command::Version => print_version(version, local()),
         Command::ManPages { dir } => man_pages(&dir),
         Command::Init(args) => {
             with_session(global, environment, |session| init::run(args, session, environment))
@@ -311,10 +313,12 @@ pub(crate) fn run(
     }
 }
 
-fn completions(shell: clap_complete::Shell) -> anyhow::Result<u8> {
-    let mut script = Vec::new();
-    clap_complete::generate(shell, &mut args::command(), "strongroom", &mut script);
-    crate::output::write_all(&script)?;
+fn print_version(version: &str, output: Output) -> anyhow::Result<u8> {
+    if output.is_json() {
+        output
+            .json(&serde_json::json!({ "version": env!("CARGO_PKG_VERSION"), "build": version }))?;
+    }
+    output.say(format!("strongroom {version}"))?;
     Ok(DONE)
 }
 

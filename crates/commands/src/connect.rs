@@ -122,6 +122,9 @@ pub(crate) fn client(settings: &Settings, environment: &Environment) -> anyhow::
 
 fn config(settings: &Settings, environment: &Environment) -> anyhow::Result<Config> {
     let Some(ca) = &settings.ca else {
+        if settings.addresses == [crate::settings::ADDRESS_DEFAULT] && settings.identity.is_none() {
+            return Err(no_cluster(environment));
+        }
         bail!(
             "no CA certificate is given, so no node can be verified. Give the cluster's CA with \
              --ca, STRONGROOM_CA, or `ca` in a profile"
@@ -138,6 +141,23 @@ fn config(settings: &Settings, environment: &Environment) -> anyhow::Result<Conf
         config = config.with_token(token);
     }
     Ok(config)
+}
+
+/// For somebody who has no settings yet.
+fn no_cluster(environment: &Environment) -> anyhow::Error {
+    let profiles = crate::profile::all(environment).into_iter();
+    let names: Vec<_> = profiles.filter(|(_, it)| it.ca.is_some()).map(|(name, _)| name).collect();
+    if !names.is_empty() {
+        return anyhow::anyhow!(
+            "no cluster is chosen: give --profile with one of {}",
+            names.join(", ")
+        );
+    }
+    anyhow::anyhow!(crate::mistakes::Mistake {
+        what: "this shell has no settings for a cluster",
+        next: "for a trial, run `strongroom dev`, and paste the variables that it prints. For an existing \
+               cluster, give --address and --ca, or set STRONGROOM_CLIENT_CONFIG to its client.toml",
+    })
 }
 
 /// The error with the name of the file that it is about.

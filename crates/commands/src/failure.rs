@@ -1,11 +1,19 @@
 //! Errors as users see them: what happened, why, and what to do next.
 
-use std::{collections::BTreeMap, fmt, io, process::ExitCode};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    io::{self, Write as _},
+    process::ExitCode,
+};
 
 use serde::Serialize;
 use strongroom_client::{Code, Error, reason};
 
-use crate::output::{Format, printable};
+use crate::{
+    mistakes::Mistake,
+    output::{Format, printable},
+};
 
 /// Exit code of every failure.
 pub(crate) const FAILED: u8 = 1;
@@ -33,6 +41,9 @@ pub(crate) struct Failure {
     /// The reader of our output closed it: there is nothing to report.
     #[serde(skip)]
     broken_pipe: bool,
+    /// The likely cause, which people read first.
+    #[serde(skip)]
+    mistake: Option<Mistake>,
 }
 
 #[derive(Debug, Serialize)]
@@ -67,9 +78,15 @@ impl From<anyhow::Error> for Failure {
             let cause = cause.downcast_ref::<io::Error>();
             cause.is_some_and(|cause| cause.kind() == io::ErrorKind::BrokenPipe)
         });
-        match error.chain().find_map(|cause| cause.downcast_ref::<Error>()) {
+        let failure = match error.chain().find_map(|cause| cause.downcast_ref::<Error>()) {
             Some(call) => Self { broken_pipe, ..Self::of_call(call, &error) },
             None => Self::local(chain(&error), broken_pipe),
+        };
+        match error.downcast_ref::<Mistake>() {
+            Some(&mistake) => {
+                Self { hint: Some(mistake.next.to_owned()), mistake: Some(mistake), ..failure }
+            }
+            None => failure,
         }
     }
 }
@@ -86,6 +103,7 @@ impl Failure {
             request_id: None,
             address: None,
             others: Vec::new(),
+            mistake: None,
             broken_pipe,
         }
     }
@@ -122,6 +140,7 @@ impl Failure {
             address: call.address().map(ToString::to_string),
             others: others.collect(),
             broken_pipe: false,
+            mistake: None,
         }
     }
 
@@ -131,6 +150,15 @@ impl Failure {
             && let Some(argument) = argument_of(command, field)
         {
             self.message = self.message.replacen(&format!("{field} "), &format!("{argument} "), 1);
+        }
+        if self.reason == "INVALID_CIPHERTEXT"
+            && self.hint.is_none()
+            && let Some(flag) =
+                ["source_context", "context"].iter().find_map(|it| argument_of(command, it))
+        {
+            self.hint = Some(format!(
+                "give the same {flag} pairs as for the encryption, and ask the same cluster"
+            ));
         }
         self
     }
@@ -142,7 +170,10 @@ impl Failure {
         }
         match format {
             Format::Json => eprintln!("{}", self.json()),
-            Format::Table => anstream::eprint!("{}", self.text()),
+            Format::Table => {
+                // There is no other place to report this failure.
+                let _ = anstream::stderr().write_all(self.text().as_bytes());
+            }
         }
         ExitCode::from(FAILED)
     }
@@ -159,10 +190,13 @@ impl Failure {
     fn text(&self) -> String {
         let red = anstyle::AnsiColor::Red.on_default().effects(anstyle::Effects::BOLD);
         let mut text = format!("{red}error{red:#}: ");
-        if !self.reason.is_empty() {
-            text.push_str(&format!("{}: ", printable(&self.reason)));
-        }
-        text.push_str(&format!("{}\n", printable(&self.message)));
+        let (reason, message) = (printable(&self.reason), printable(&self.message));
+        text.push_str(&match self.mistake {
+            Some(mistake) if reason.is_empty() => format!("{mistake}\n"),
+            Some(mistake) => format!("{mistake}\n  reason: {reason}\n"),
+            None if reason.is_empty() => format!("{message}\n"),
+            None => format!("{reason}: {message}\n"),
+        });
         for (name, value) in self.metadata.iter().filter(|(name, _)| *name != "field") {
             text.push_str(&format!("  {}: {}\n", printable(name), printable(value)));
         }
@@ -220,13 +254,13 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("max_session_seconds", "max-session"),
     ("message", "in"),
     ("number_of_bytes", "bytes"),
-    ("pending_window_in_days", "days"),
+    ("pending_window_in_days", "duration"),
     ("plaintext", "in"),
     ("primary_region", "region"),
     ("principal", "user"),
     ("principal_name", "user name"),
     ("replica_region", "region"),
-    ("rotation_period_in_days", "days"),
+    ("rotation_period_in_days", "duration"),
     ("session_name", "session"),
     ("signing_algorithm", "algorithm"),
     ("source_encryption_algorithm", "source-algorithm"),
@@ -237,7 +271,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
     ("transitive_tag_keys", "transitive-tag"),
     ("trust_policy", "trust"),
     ("ttl_seconds", "ttl"),
-    ("valid_hours", "hours"),
+    ("valid_hours", "duration"),
     ("valid_to_ms", "valid-to"),
     ("web_identity_token", "web-identity-token-file"),
     ("wrapping_algorithm", "algorithm"),
@@ -319,7 +353,7 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
         }
         reason::NO_SERVING_NODE => "start or unseal the nodes that the message names",
         "NOT_THROUGH_A_FRONT" => "give the nodes' own addresses with --address",
-        reason::SEALED => "operators unseal each node with `strongroom unseal`",
+        reason::SEALED => "the holders of shares unseal each node with `strongroom unseal`",
         reason::UNINITIALISED => "form the cluster with `strongroom init`",
         reason::OVERLOADED => "try again later, or ask another node",
         reason::NO_QUORUM => {
@@ -341,6 +375,10 @@ fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
         }
         "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => "`strongroom key list WORD` finds keys",
         "KEY_DISABLED" => "an administrator enables it with `strongroom key enable KEY`",
+        "INVALID_KEY_USAGE" => {
+            "`strongroom key show KEY` says what the key is for, and its algorithms"
+        }
+        "INCORRECT_KEY" => "the ciphertext belongs to another key: the alias may have been moved",
         "PRINCIPAL_NOT_FOUND" => "see `strongroom user list` and `strongroom role list`",
         "PRINCIPAL_IN_USE" if error.message().contains("KMIP") => {
             "see `strongroom kmip list --user NAME`"

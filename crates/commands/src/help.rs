@@ -1,12 +1,20 @@
 //! What the help has beside the texts of the commands: headings, examples, and tips for commands that don't exist.
 
-use std::fmt::Write as _;
+pub(crate) mod tips;
 
-use clap::{
-    Command,
-    error::{ContextKind, ErrorKind},
-};
+use std::{ffi::OsString, fmt::Write as _};
 
+use clap::Command;
+
+/// The commands of daily work, which `--help` shows.
+const DAILY: &[(&str, &str)] = &[
+    ("Keys", "key alias apply"),
+    ("Using keys", "encrypt decrypt file data-key sign verify"),
+    ("Access and audit", "login whoami team user policy audit"),
+    ("Cluster", "dev status doctor unseal backup"),
+];
+
+/// All commands.
 const HEADINGS: &[(&str, &str)] = &[
     ("Keys", "key alias apply"),
     ("Encryption", "encrypt decrypt re-encrypt data-key data-key-pair file random"),
@@ -22,17 +30,39 @@ const HEADINGS: &[(&str, &str)] = &[
     ("Shares and unsealing", "init unseal seal share unsealer maintenance rekey emergency-access"),
     ("Servers", "dev server front s3"),
     ("Hosts, databases and Kubernetes", "ssh ssh-agent kmip luks credential k8s-kms"),
-    ("Shell", "completions man-pages"),
+    ("This program", "version completions man-pages"),
 ];
 
 /// For commands whose own text has none: a command on each line, without the program's name.
 const EXAMPLES: &str = include_str!("help/examples.txt");
 
+/// Which commands the help of the program lists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Daily,
+    All,
+}
+
+impl Extent {
+    /// Removes the flag from `help --all`: clap's own command `help` takes none.
+    pub(crate) fn take(arguments: &mut Vec<OsString>) -> Self {
+        let is_help = |word: &OsString| word == "help" || word == "--help" || word == "-h";
+        match arguments.as_slice() {
+            [_, help, flag] if is_help(help) && (flag == "--all" || flag == "-a") => {
+                arguments.pop();
+                Self::All
+            }
+            _ => Self::Daily,
+        }
+    }
+}
+
 /// Puts the commands under headings, and gives each an example.
-pub(crate) fn add(root: Command) -> Command {
+pub(crate) fn add(root: Command, extent: Extent) -> Command {
     let (heading, name) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (title, names) in HEADINGS {
+    let headings = if extent == Extent::All { HEADINGS } else { DAILY };
+    for (title, names) in headings {
         let _ = writeln!(template, "\n{heading}{title}:{heading:#}");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
             let about = command.get_about().map(ToString::to_string).unwrap_or_default();
@@ -42,7 +72,14 @@ pub(crate) fn add(root: Command) -> Command {
                 command.get_name(),
                 wrapped(&about)
             );
+            if extent == Extent::All && command.has_subcommands() {
+                let below: Vec<_> = command.get_subcommands().map(Command::get_name).collect();
+                let _ = writeln!(template, "{:24}({})", "", wrapped(&below.join(", ")));
+            }
         }
+    }
+    if extent == Extent::Daily {
+        template.push_str("\n`strongroom help --all` lists all commands.\n");
     }
     let _ = write!(template, "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");
     root.help_template(template).mut_subcommands(|command| with_examples(command, ""))
@@ -73,28 +110,6 @@ fn with_examples(command: Command, above: &str) -> Command {
             .after_help(format!("{before}{title}\n  strongroom {}", own.join("\n  strongroom "))),
     };
     command.mut_subcommands(|below| with_examples(below, &path))
-}
-
-/// What somebody probably wants who typed a command that does not exist.
-pub(crate) fn meant(error: &clap::Error) -> Option<&'static str> {
-    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
-    let usage =
-        Some(text(ContextKind::Usage)).filter(|_| error.kind() == ErrorKind::InvalidSubcommand)?;
-    let above = usage.split(' ').skip_while(|word| !word.contains("strongroom")).nth(1)?;
-    Some(match (above, text(ContextKind::InvalidSubcommand).as_str()) {
-        ("key", "delete" | "destroy" | "remove" | "rm") => {
-            "a key is deleted after a waiting period: `strongroom key schedule-deletion KEY`. \
-             `strongroom key disable KEY` stops its use, and can be undone"
-        }
-        ("key", "find" | "search" | "ls") => "`strongroom key list WORD` finds keys",
-        ("token", "delete" | "remove") => "`strongroom token revoke ID`",
-        ("access-key", "revoke") => {
-            "`strongroom access-key deactivate ID`, or `strongroom access-key delete ID`"
-        }
-        ("audit", "export" | "search") => "`strongroom audit list --csv`",
-        ("user" | "role" | "group", "describe" | "get") => "the command is called `show`",
-        _ => return None,
-    })
 }
 
 #[cfg(test)]
@@ -133,13 +148,5 @@ mod tests {
             root.try_get_matches_from_mut(words).err().map(|error| format!("{line}: {error}"))
         });
         assert_eq!(wrong.collect::<Vec<_>>(), [""; 0]);
-    }
-
-    #[test]
-    fn who_wants_to_delete_a_key_learns_how() {
-        let error = args::command()
-            .try_get_matches_from(["strongroom", "key", "delete", "orders"])
-            .unwrap_err();
-        assert!(meant(&error).unwrap().contains("schedule-deletion"));
     }
 }

@@ -112,6 +112,24 @@ fn a_flag_that_is_gone_or_changed_and_a_new_one_that_is_required_are_named() {
 }
 
 #[test]
+fn synonyms_are_as_recorded() {
+    fn collect(path: &str, command: &Command, items: &mut Vec<Item>) {
+        let has_key = command.get_arguments().any(|it| it.get_long() == Some("key-id"));
+        let forms: Vec<_> =
+            command.get_all_aliases().chain(has_key.then_some("--key-id")).collect();
+        if !forms.is_empty() {
+            items.push(forms.into_iter().fold(Item::new(path), Item::with));
+        }
+        for below in command.get_subcommands() {
+            collect(&format!("{path} {}", below.get_name()), below, items);
+        }
+    }
+    let mut items = Vec::new();
+    collect("strongroom", &crate::args::program_for(&["--key-id".into()]), &mut items);
+    hold("synonyms", "", items);
+}
+
+#[test]
 fn profiles_are_as_recorded() {
     let complete = serde_json::json!({ "profiles": { "any": {} } });
     let keys = strongroom_compat_check::keys::of::<ProfileFile>(&complete);

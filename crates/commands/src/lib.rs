@@ -10,13 +10,17 @@
 //! `server` and `front` have their own, listed in their help.
 
 #![allow(clippy::disallowed_methods, reason = "a command line: it reads clocks and draws ids")]
-#![allow(clippy::print_stderr, reason = "warnings and prompts of a command line")]
+
+// First, so that all other modules get its macros.
+#[macro_use]
+mod stderr;
 
 mod abstract_socket;
 pub mod args;
 mod boot;
 mod bytes;
 pub mod commands;
+mod completion;
 pub mod connect;
 mod context;
 mod empty_values;
@@ -28,6 +32,8 @@ mod help;
 #[cfg(test)]
 mod interface;
 mod key_socket;
+mod lengths;
+mod mistakes;
 mod names;
 pub mod output;
 mod parts;
@@ -38,6 +44,7 @@ mod public_key;
 mod reference;
 pub mod settings;
 mod shares;
+mod synonyms;
 mod tasks;
 pub mod times;
 mod views;
@@ -49,13 +56,16 @@ use crate::{args::Cli, commands::RunServer, failure::Failure, settings::Environm
 /// Reads the arguments of the process, and runs the command. `--version` prints `version`.
 #[must_use]
 pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
+    if let Some(code) = completion::answer_shell() {
+        return code;
+    }
     let environment = Environment::process();
     let (cli, command) = match Cli::read(version, &environment) {
         Ok(read) => read,
-        Err(error) => return misused(&error),
+        Err(error) => return misused(error),
     };
     let format = settings::format_before_profile(&cli.global, &environment);
-    match commands::run(cli, &environment, run_server) {
+    match commands::run(cli, version, &environment, run_server) {
         Ok(code) => ExitCode::from(code),
         Err(error) => Failure::from(error).of_command(&command).report(format),
     }
@@ -63,10 +73,15 @@ pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
 
 /// Shows help, version or what is wrong with the arguments. Misuse exits with 1, not with clap's 2,
 /// because 2 has another meaning for `status`.
-fn misused(error: &clap::Error) -> ExitCode {
+fn misused(mut error: clap::Error) -> ExitCode {
+    let meant = help::tips::meant(&error);
+    if meant.is_some() {
+        // A similar spelling can be a dangerous guess: `delete-material` for `delete`.
+        error.remove(clap::error::ContextKind::SuggestedSubcommand);
+    }
     // If the terminal is gone, the message can't be shown.
     let _ = error.print();
-    if let Some(meant) = help::meant(error) {
+    if let Some(meant) = meant {
         eprintln!("next: {meant}");
     }
     if error.use_stderr() { ExitCode::from(1) } else { ExitCode::SUCCESS }

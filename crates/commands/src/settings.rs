@@ -22,7 +22,7 @@ const RSA_TIMEOUT_DEFAULT: f64 = (strongroom_base::limits::DEADLINE_RSA_MS / 100
 /// Longest deadline that the service honours.
 const TIMEOUT_MAX: f64 = 60.0;
 /// Default address: a node on this machine.
-const ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
+pub(crate) const ADDRESS_DEFAULT: &str = "127.0.0.1:7400";
 
 /// Variables that hold no path.
 const TEXTS: [&str; 5] = [

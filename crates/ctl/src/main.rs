@@ -5,7 +5,7 @@
 
 use std::{
     alloc::System,
-    io::{IsTerminal as _, stderr},
+    io::{IsTerminal as _, Write as _, stderr},
     process::ExitCode,
 };
 
@@ -33,7 +33,9 @@ fn main() -> ExitCode {
         let what = match command {
             ServerCommand::OpenBackup(..) => "trying shares on a backup",
             ServerCommand::CheckNode(_) => {
-                eprintln!(
+                // A closed pipe must not end the command.
+                let _ = writeln!(
+                    stderr(),
                     "note: this program can't check --set. A node checks its settings when it starts"
                 );
                 return Ok(0);

@@ -1,7 +1,5 @@
 //! The commands that need the code of a server. The crate `commands` has their arguments.
 
-#![allow(clippy::print_stderr, reason = "warnings and advice of a command line")]
-
 mod chart;
 mod descriptors;
 mod dev;

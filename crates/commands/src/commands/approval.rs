@@ -17,6 +17,7 @@ use crate::{
     commands::{DONE, policy::finished},
     connect::Session,
     files::{Existing, Privacy},
+    lengths,
     output::printable,
     parts::Parts,
     progress::{changing, waiting},
@@ -60,13 +61,16 @@ Then the other person runs `strongroom approval complete`, or repeats the refuse
 This command always needs a second person itself: repeat it after somebody else has approved it.
 
 Example:
-  strongroom approval rule on --hours 48")]
+  strongroom approval rule on --duration 48h")]
     Rule {
         /// `on` or `off`
         #[arg(value_enum)]
         rule: Rule,
-        /// How long a change waits before it expires
-        #[arg(long, value_name = "HOURS", default_value_t = 24,
+        /// How long a change waits before it expires, 1h to 7d [default: 24h]
+        #[arg(long, value_name = "SPAN", conflicts_with = "hours",
+              value_parser = lengths::hours(1..=168))]
+        duration: Option<u32>,
+        #[arg(long, hide = true, value_name = "HOURS", default_value_t = 24,
               value_parser = RangedU64ValueParser::<u32>::new().range(1..=168))]
         hours: u32,
     },
@@ -146,7 +150,12 @@ pub(crate) async fn run(command: ApprovalCommand, session: Session) -> anyhow::R
             waiting(output, "rejecting the change", client.reject_change(request)).await?;
             format!("{id} is rejected")
         }
-        ApprovalCommand::Rule { rule, hours } => {
+        ApprovalCommand::Rule { rule, duration, hours } => {
+            anyhow::ensure!(
+                duration.is_none() || matches!(rule, Rule::On),
+                "the rule stays off until you turn it on again: leave out --duration"
+            );
+            let hours = duration.unwrap_or(hours);
             let required = rule == Rule::On;
             let request = SetApprovalRuleRequest { required, valid_hours: hours };
             changing(output, "setting the rule", client.set_approval_rule(request)).await?;

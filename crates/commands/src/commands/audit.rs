@@ -7,6 +7,7 @@ mod proofs;
 mod reports;
 pub(crate) mod retention;
 mod signed;
+mod terminal;
 mod watch;
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -294,10 +295,11 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
             && !page.lacks_events
             && page.unreadable_events == 0
             && page.lost_histories.is_empty();
+        let is_past_request = is_by_request && page.events.is_empty() && !events.is_empty();
         events.extend(page.events);
         page_token = page.next_page_token;
         // The events of a request lie close together, and the rest of the log may be long.
-        if is_by_request && !args.all && !events.is_empty() {
+        if is_past_request && !args.all {
             page_token.clear();
         }
         if page_token.is_empty() || events.len() >= wanted {
@@ -317,6 +319,8 @@ async fn list(args: ListArgs, session: &Session) -> anyhow::Result<()> {
     if args.csv {
         let lines: String = events.iter().map(csv::line).collect();
         crate::output::write_all([csv::HEAD, &lines].concat().as_bytes())?;
+    } else if output.is_terminal() {
+        terminal::show(session, &events).await?;
     } else {
         show(output, &events)?;
     }

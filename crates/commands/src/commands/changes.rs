@@ -24,7 +24,7 @@ stop an application is printed as a comment. The exit code is 3 if changes or va
 Examples:
   strongroom changes --since 2d
   strongroom changes --since 1h --by ann --commands > undo.sh
-  strongroom changes --since 90d --of key/orders")]
+  strongroom changes --since 90d --key-id orders")]
 pub(crate) struct ChangesArgs {
     /// A time like 2026-11-23T18:00:00Z, a day, or a span before now like 2d
     #[arg(long, value_name = "TIME", value_parser = point_in_time)]
@@ -35,6 +35,9 @@ pub(crate) struct ChangesArgs {
     /// Only changes of this object, such as key/orders, user/ann or policy/shop. Teams must give a key
     #[arg(long, value_name = "OBJECT", value_parser = NonEmptyStringValueParser::new())]
     of: Option<String>,
+    /// Only changes of this key: id, alias, or ARN
+    #[arg(long, value_name = "KEY", conflicts_with = "of")]
+    key_id: Option<String>,
     /// Print only the commands that undo the changes
     #[arg(long)]
     commands: bool,
@@ -47,7 +50,7 @@ pub(crate) async fn run(args: ChangesArgs, session: Session) -> anyhow::Result<u
     let request = ListChangesRequest {
         from_ms: args.since.0,
         principal: args.by.unwrap_or_default(),
-        object: args.of.unwrap_or_default(),
+        object: args.key_id.map(|key| format!("key/{key}")).or(args.of).unwrap_or_default(),
         ..<_>::default()
     };
     let history =

@@ -20,7 +20,7 @@ use crate::{
     connect::Session,
     context,
     files::Privacy,
-    names,
+    mistakes, names,
     parts::Parts,
     progress::waiting,
     views::Base64,
@@ -207,7 +207,8 @@ struct Encrypted<'a> {
 pub(crate) async fn encrypt(args: EncryptArgs, session: Session) -> anyhow::Result<u8> {
     let sink = args.sink.open_public()?;
     let encryption_context = context::map(&args.context)?;
-    let mut plaintext = args.input.read("plaintext", limits::PLAINTEXT_BYTES_MAX)?;
+    let mut plaintext =
+        args.input.read_or("plaintext", limits::PLAINTEXT_BYTES_MAX, mistakes::LONG_PLAINTEXT)?;
     let request = EncryptRequest {
         key_id: args.key_id,
         plaintext: std::mem::take(&mut *plaintext),
@@ -256,6 +257,12 @@ pub(crate) struct DecryptArgs {
     dry_run: DryRun,
 }
 
+/// Only the ciphertext of a symmetric key can be told by its beginning.
+fn mistake_in(blob: &[u8], algorithm: Option<EncryptionAlgorithm>) -> Option<mistakes::Mistake> {
+    let is_symmetric = algorithm.is_none_or(|it| it == EncryptionAlgorithm::SymmetricDefault);
+    mistakes::instead_of_blob(blob).filter(|_| is_symmetric)
+}
+
 pub(crate) async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Result<u8> {
     #[derive(Serialize)]
     struct Decrypted<'a> {
@@ -265,15 +272,17 @@ pub(crate) async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Resu
     }
     let sink = args.sink.open_secret()?;
     let request = DecryptRequest {
-        ciphertext_blob: args.input.read_blob(limits::BLOB_BYTES_MAX)?,
+        ciphertext_blob: args.input.read_encrypted(limits::BLOB_BYTES_MAX)?,
         encryption_context: context::map(&args.context)?,
         key_id: args.key_id,
         encryption_algorithm: args.algorithm.unwrap_or_default().into(),
         dry_run: args.dry_run.dry_run,
         dry_run_modifiers: Vec::new(),
     };
+    let mistake = mistake_in(&request.ciphertext_blob, args.algorithm);
     let call = session.client.decrypt(request);
-    let Some(answer) = args.dry_run.answer(session.output, "decrypting", call).await? else {
+    let answer = args.dry_run.answer(session.output, "decrypting", call).await;
+    let Some(answer) = answer.map_err(|error| mistakes::explain(error, mistake))? else {
         return Ok(DONE);
     };
     let plaintext = Zeroizing::new(answer.plaintext);
@@ -297,7 +306,7 @@ Example:
   strongroom re-encrypt --destination-key-id NEW --in old.blob --out new.blob")]
 pub(crate) struct ReEncryptArgs {
     /// Key id, alias, or ARN of the new key
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, visible_alias = "key-id", value_name = "KEY")]
     destination_key_id: String,
     /// Encryption context of the new ciphertext. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::pair)]
@@ -325,7 +334,7 @@ pub(crate) struct ReEncryptArgs {
 pub(crate) async fn re_encrypt(args: ReEncryptArgs, session: Session) -> anyhow::Result<u8> {
     let sink = args.sink.open_public()?;
     let request = ReEncryptRequest {
-        ciphertext_blob: args.input.read_blob(limits::BLOB_BYTES_MAX)?,
+        ciphertext_blob: args.input.read_encrypted(limits::BLOB_BYTES_MAX)?,
         source_encryption_context: context::map(&args.source_context)?,
         source_key_id: args.source_key_id,
         destination_key_id: args.destination_key_id,
@@ -335,8 +344,10 @@ pub(crate) async fn re_encrypt(args: ReEncryptArgs, session: Session) -> anyhow:
         dry_run: args.dry_run.dry_run,
         dry_run_modifiers: Vec::new(),
     };
+    let mistake = mistake_in(&request.ciphertext_blob, args.source_algorithm);
     let call = session.client.re_encrypt(request);
-    let Some(answer) = args.dry_run.answer(session.output, "re-encrypting", call).await? else {
+    let answer = args.dry_run.answer(session.output, "re-encrypting", call).await;
+    let Some(answer) = answer.map_err(|error| mistakes::explain(error, mistake))? else {
         return Ok(DONE);
     };
     if sink.is_json(session.output) {

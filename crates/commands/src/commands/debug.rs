@@ -38,7 +38,7 @@ pub(crate) enum DebugCommand {
         #[arg(value_parser = ["error", "warn", "info", "debug", "trace", "reset"])]
         level: String,
         /// How long, at most 1d [default: 15m]
-        #[arg(long = "for", value_name = "SPAN", value_parser = span_seconds)]
+        #[arg(long = "duration", alias = "for", value_name = "SPAN", value_parser = span_seconds)]
         length: Option<u64>,
     },
 }
@@ -51,7 +51,7 @@ pub(crate) async fn run(command: DebugCommand, session: Session) -> anyhow::Resu
     let request = match command {
         DebugCommand::Bundle { out, force } => return bundle(&session, &out, force.into()).await,
         DebugCommand::LogLevel { level, length } if level == "reset" => {
-            anyhow::ensure!(length.is_none(), "reset has no --for");
+            anyhow::ensure!(length.is_none(), "reset has no --duration");
             SetLogLevelRequest::default()
         }
         DebugCommand::LogLevel { level, length } => {

@@ -50,7 +50,7 @@ Examples:
   strongroom --profile operator init --threshold 2 --share-dir out --token-holder alice \\
       --holder alice=age1… --holder bob=bob.pub --holder carol=carol.pub")]
 pub(crate) struct InitArgs {
-    /// Number of shares, 1 to 255: one for each operator
+    /// Number of shares, 1 to 255: one for each holder
     #[arg(long, value_name = "N", default_value = "5", default_value_if("holder", ArgPredicate::IsPresent, None),
         value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
@@ -246,7 +246,7 @@ async fn confirm(
 pub(crate) fn check_threshold(shares: u32, threshold: u32) -> anyhow::Result<()> {
     match (shares, threshold) {
         (1, 1) => Ok(()),
-        (_, 1) => bail!("with a threshold of 1, one operator can unseal alone: use at least 2"),
+        (_, 1) => bail!("with a threshold of 1, one holder can unseal alone: use at least 2"),
         (n, k) if k > n => bail!("the threshold ({k}) is higher than the number of shares ({n})"),
         _ => Ok(()),
     }

@@ -49,7 +49,7 @@ You can end the command while it waits, and run it again.
 Example:
   strongroom --profile operator rekey begin --shares 5 --threshold 3 --share-dir /mnt/ceremony --address kms-1:7400")]
 pub(crate) struct BeginArgs {
-    /// Number of new shares, 1 to 255: one for each operator
+    /// Number of new shares, 1 to 255: one for each holder
     #[arg(long, value_name = "N", required_unless_present = "holder", value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
     /// Have the node encrypt a new share for this public key of age, or a file with it. Once for each share

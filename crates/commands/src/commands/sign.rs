@@ -67,7 +67,10 @@ pub(crate) async fn sign(args: SignArgs, session: Session) -> anyhow::Result<u8>
     let output = session.output;
     let request = SignRequest {
         key_id: args.signing.key_id,
-        message: args.input.read("message", limits::PLAINTEXT_BYTES_MAX)?.to_vec(),
+        message: args
+            .input
+            .read_or("message", limits::PLAINTEXT_BYTES_MAX, crate::mistakes::LONG_MESSAGE)?
+            .to_vec(),
         message_type: args.signing.message_type.into(),
         signing_algorithm: args.signing.algorithm.into(),
         dry_run: args.dry_run.dry_run,
@@ -118,7 +121,10 @@ pub(crate) async fn verify(args: VerifyArgs, session: Session) -> anyhow::Result
     let request = VerifyRequest {
         key_id: args.signing.key_id,
         signature: read_blob_from(&args.signature, "signature", limits::BLOB_BYTES_MAX)?,
-        message: args.input.read("message", limits::PLAINTEXT_BYTES_MAX)?.to_vec(),
+        message: args
+            .input
+            .read_or("message", limits::PLAINTEXT_BYTES_MAX, crate::mistakes::LONG_MESSAGE)?
+            .to_vec(),
         message_type: args.signing.message_type.into(),
         signing_algorithm: args.signing.algorithm.into(),
         dry_run: args.dry_run.dry_run,
@@ -174,7 +180,10 @@ pub(crate) async fn mac(args: MacArgs, session: Session) -> anyhow::Result<u8> {
     let output = session.output;
     let request = GenerateMacRequest {
         key_id: args.authentication.key_id,
-        message: args.input.read("message", limits::PLAINTEXT_BYTES_MAX)?.to_vec(),
+        message: args
+            .input
+            .read_or("message", limits::PLAINTEXT_BYTES_MAX, crate::mistakes::LONG_MAC_MESSAGE)?
+            .to_vec(),
         mac_algorithm: args.authentication.algorithm.into(),
         dry_run: args.dry_run.dry_run,
     };
@@ -226,7 +235,10 @@ pub(crate) async fn verify_mac(args: VerifyMacArgs, session: Session) -> anyhow:
     let request = VerifyMacRequest {
         key_id: args.authentication.key_id,
         mac: read_blob_from(&args.mac, "MAC", limits::BLOB_BYTES_MAX)?,
-        message: args.input.read("message", limits::PLAINTEXT_BYTES_MAX)?.to_vec(),
+        message: args
+            .input
+            .read_or("message", limits::PLAINTEXT_BYTES_MAX, crate::mistakes::LONG_MAC_MESSAGE)?
+            .to_vec(),
         mac_algorithm: args.authentication.algorithm.into(),
         dry_run: args.dry_run.dry_run,
     };

@@ -43,7 +43,7 @@ for each principal (docs/ssh.md).
 
 Examples:
   strongroom ssh sign --key-id ssh-ca --principal deploy --in id_ed25519.pub
-  strongroom ssh sign --key-id host-ca --host --principal db-1 --ttl 30d --in ssh_host_ed25519_key.pub")]
+  strongroom ssh sign --key-id host-ca --host --principal db-1 --duration 30d --in ssh_host_ed25519_key.pub")]
 pub(crate) struct SignArgs {
     /// The CA: key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
@@ -58,7 +58,7 @@ pub(crate) struct SignArgs {
     #[arg(long)]
     host: bool,
     /// How long it is valid, such as 10m or 30d
-    #[arg(long, value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
+    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
     ttl: u64,
     /// What the user may do, such as permit-pty; `none` for nothing. May be repeated [default: as ssh-keygen]
     #[arg(long = "extension", value_name = "NAME", value_delimiter = ',', conflicts_with = "host")]
@@ -122,7 +122,7 @@ fn read_key_file(path: &Path) -> anyhow::Result<zeroize::Zeroizing<String>> {
 async fn sign(args: SignArgs, session: &Session) -> anyhow::Result<()> {
     let (output, path) = (session.output, &args.public_key);
     let public_key = key_file::public_key(path)?;
-    ensure!(args.ttl > 0, "--ttl must be at least a second");
+    ensure!(args.ttl > 0, "--duration must be at least a second");
     let (out, existing) = match args.out {
         Some(out) => (out, args.force.into()),
         None => {

@@ -67,7 +67,7 @@ pub(crate) struct CreateArgs {
     #[arg(long)]
     adopt_keys: bool,
     /// How long the lead's token is valid
-    #[arg(long, value_name = "SPAN", default_value = "90d", value_parser = span_seconds)]
+    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", default_value = "90d", value_parser = span_seconds)]
     ttl: u64,
     /// Write the lead's token to this file, instead of showing it
     #[arg(long, value_name = "FILE")]

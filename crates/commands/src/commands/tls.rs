@@ -20,6 +20,7 @@ use crate::{
     args::GlobalArgs,
     commands::DONE,
     files::{self, Existing, Privacy},
+    lengths::Lifetime,
     output::{Output, shell_word},
     settings::{Environment, Settings},
 };
@@ -90,9 +91,8 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "PORT", default_value_t = config::PORT,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: u16,
-    /// Days that the certificates of nodes, operator and client are valid
-    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
 }
 
 /// Where the keys are, as their ARNs say. `backup verify` shows it for a backup.
@@ -158,9 +158,8 @@ pub(crate) struct NodeArgs {
     place: PlaceArgs,
     #[arg(long, help = RENEW, conflicts_with = "join")]
     renew: bool,
-    /// Days that the certificate is valid
-    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
 }
 
 #[derive(Args)]
@@ -176,9 +175,8 @@ pub(crate) struct FrontArgs {
     addresses: Vec<String>,
     #[arg(long, help = RENEW)]
     renew: bool,
-    /// Days that the certificate is valid
-    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
 }
 
 #[derive(Args)]
@@ -192,9 +190,8 @@ pub(crate) struct PersonArgs {
     name: Option<String>,
     #[arg(long, help = RENEW)]
     renew: bool,
-    /// Days that the certificate is valid
-    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS)]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
 }
 
 pub(crate) fn run(
@@ -208,7 +205,10 @@ pub(crate) fn run(
         TlsCommand::Node(args) => node(args, output)?,
         TlsCommand::Front(args) => {
             let role = Role::Front(args.name.clone());
-            show(output, &serving(&args.dir, role, &args.addresses, args.days, args.renew)?)?;
+            show(
+                output,
+                &serving(&args.dir, role, &args.addresses, args.lifetime.days(), args.renew)?,
+            )?;
         }
         TlsCommand::Client(args) => {
             show(output, &person(args, Role::Client, "client", global, environment)?)?;
@@ -248,7 +248,7 @@ fn node(args: &NodeArgs, output: Output) -> anyhow::Result<()> {
         }
         hosts => hosts,
     };
-    show(output, &serving(&args.dir, Role::Node(id), hosts, args.days, args.renew)?)?;
+    show(output, &serving(&args.dir, Role::Node(id), hosts, args.lifetime.days(), args.renew)?)?;
     if !args.join.is_empty() {
         let host = hosts.first().map(|host| bare(host).to_owned());
         let node = Node { id, name: format!("node-{id}"), host };
@@ -304,7 +304,7 @@ fn person(
     global: &GlobalArgs,
     environment: &Environment,
 ) -> anyhow::Result<IssuedFiles> {
-    let (ca, valid) = (DevelopmentCa::load(&args.dir)?, validity(args.days)?);
+    let (ca, valid) = (DevelopmentCa::load(&args.dir)?, validity(args.lifetime.days())?);
     let name = args.name.as_deref().unwrap_or(first);
     let identity = PeerIdentity { cluster: ca.cluster(), role: role(name.to_owned()) };
     let own = IssuedFiles::of(&args.dir, &identity);
@@ -358,7 +358,7 @@ fn init(args: &InitArgs) -> anyhow::Result<Made> {
     let settings = args.place.settings(args.write_config, "--write-config")?;
     let nodes = nodes(args.nodes, &args.names, &args.addresses)?;
     let ca = ca::prepare(&args.dir, args.ca_dir.as_deref(), args.cluster_id)?;
-    let valid = validity(args.days)?;
+    let valid = validity(args.lifetime.days())?;
     let mut written = vec![args.dir.join("ca.pem"), args.dir.join("ca-key.pem")];
     for node in &nodes {
         let names = host_names(&Vec::from_iter(node.host.clone()));
@@ -455,7 +455,7 @@ pub(crate) fn host_names(hosts: &[String]) -> Names {
 
 fn validity(days: u32) -> anyhow::Result<Validity> {
     if !(1..=Validity::CA_DAYS).contains(&days) {
-        bail!("--days must be from 1 to {}", Validity::CA_DAYS);
+        bail!("a certificate can be valid for 1 to {} days", Validity::CA_DAYS);
     }
     Ok(Validity::days(SystemTime::now(), days))
 }
@@ -597,7 +597,7 @@ mod tests {
             addresses: vec![],
             write_config: true,
             port: config::PORT,
-            days: 30,
+            lifetime: Lifetime { duration: None, days: 30 },
         };
         assert_eq!(init(&args).unwrap().cluster, ClusterId::from_random([7; 16]));
         let ca = fs::read(folder.path().join("ca.pem")).unwrap();

@@ -54,7 +54,7 @@ pub(crate) struct RenewArgs {
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  strongroom token create --user orders --role policy --ttl 90d --token-out orders.token
+  strongroom token create --user orders --role policy --duration 90d --token-out orders.token
   strongroom token create --user ann --role auditor")]
 pub(crate) struct CreateArgs {
     /// Name of the user; a new name creates one
@@ -64,7 +64,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "ROLE")]
     role: RoleArg,
     /// How long the token is valid, for example 12h or 90d [default: forever]
-    #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
+    #[arg(long = "duration", alias = "ttl", value_name = "SPAN", value_parser = span_seconds)]
     ttl: Option<u64>,
     /// Write the token to a file of mode 0600 instead of showing it
     #[arg(long, value_name = "FILE")]

@@ -29,7 +29,7 @@ const CHECKS_UNNEEDED_SHARES: u32 = 11;
 
 #[derive(Args)]
 #[command(after_help = "\
-Each operator runs this once, on any machine, with the addresses of all nodes. The command asks for
+Each holder runs this once, on any machine, with the addresses of all nodes. The command asks for
 the share and does not show it. You can't give the share as an argument.
 
 Examples:
@@ -44,7 +44,7 @@ pub(crate) struct UnsealArgs {
     #[arg(long, conflicts_with_all = ["share_file", "identity"])]
     reset: bool,
     /// Seconds to wait for nodes that have all their shares and are verifying their state
-    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = crate::lengths::seconds)]
     wait: u64,
 }
 

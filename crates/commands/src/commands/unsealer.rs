@@ -61,10 +61,10 @@ This needs an operator certificate. It is for the members that are unsealed now.
 down, shares are needed. Within the window, a thief of a member's disk who reaches the others can get the root key.
 
 Example:
-  strongroom --profile operator maintenance open --for 2h")]
+  strongroom --profile operator maintenance open --duration 2h")]
     Open {
         /// How long it is open, at most 1d
-        #[arg(long = "for", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
+        #[arg(long = "duration", alias = "for", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
         length: u64,
         /// A member that was away for longer needs shares [default: 15m]
         #[arg(long, value_name = "SPAN", value_parser = span_seconds)]

@@ -93,7 +93,7 @@ fn show(
     match written {
         Some(path) => {
             output.say(format!("The backup is complete: {}", path.display()))?;
-            eprintln!(
+            anstream::eprintln!(
                 "Next:\n  1. Make sure that no member of the old cluster will be started again.\n  2. Move the \
                  data directory of this node away. In its configuration, delete `cluster.join` and \
                  `cluster.members`, put this at the end, and start it:\n       [[cluster.members]]\n       id = {}\n       \
@@ -104,7 +104,9 @@ fn show(
                 shell_word(&path)
             );
         }
-        None => eprintln!("Nothing was changed. --write FILE creates a backup for a new cluster."),
+        None => anstream::eprintln!(
+            "Nothing was changed. --write FILE creates a backup for a new cluster."
+        ),
     }
     Ok(())
 }

@@ -106,7 +106,7 @@ async fn rewrap(
     let done = waiting(session.output, "wrapping data keys anew", work).await?;
     let text = format!("Wrapped anew: {}. Needed nothing: {}.", done.rewrapped, done.unchanged);
     report(session.output, &done, &text)?;
-    done.failures.iter().for_each(|failure| eprintln!("{}", printable(failure)));
+    done.failures.iter().for_each(|failure| anstream::eprintln!("{}", printable(failure)));
     ensure!(
         done.failures.is_empty(),
         "some objects keep their old wrapped keys: remove the cause and repeat the command"

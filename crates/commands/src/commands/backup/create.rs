@@ -27,7 +27,7 @@ use crate::{
 #[command(after_help = "\
 The first node that answers streams its state. It may be sealed: with an operator certificate
 (--cert, --key) this needs no unsealed node. Everything secret in a backup is encrypted. To open it,
-the operators' shares of its time are needed, so keep the shares, too.
+the shares of its time are needed, so keep the shares, too.
 
 In a directory and in an object store, the backup gets a name with the time, unless DEST ends with
 .srb. There, it is read back before the command succeeds, and never replaces another one.

@@ -59,7 +59,7 @@ pub(crate) struct RestoreArgs {
     #[command(subcommand)]
     step: Option<Step>,
     /// Id or ARN of the key, or id of the KMIP object
-    #[arg(value_name = "KEY-ID", required = true, value_parser = key_id)]
+    #[arg(value_name = "KEY_ID", required = true, value_parser = key_id)]
     wanted: Option<KeyId>,
     /// Directory or s3://BUCKET/PREFIX, or one backup
     #[arg(long, value_name = "PLACE", required = true)]

@@ -11,6 +11,7 @@ use strongroom_client::{
 use tokio::io::AsyncReadExt as _;
 
 use super::streams::Reader;
+use crate::mistakes;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -26,11 +27,13 @@ impl FileFormat {
     /// envelope, whose reader then refuses them.
     pub(super) async fn detect(mut reader: Reader) -> anyhow::Result<(Self, Reader)> {
         let mut beginning = Vec::new();
-        (&mut reader).take(4).read_to_end(&mut beginning).await.context("can't read the stream")?;
-        if data_encoding::BASE64.decode(&beginning).is_ok_and(|bytes| esdk::is_message(&bytes)) {
-            bail!(
-                "this is a message of the AWS Encryption SDK in base64: pipe it through `base64 -d`"
-            );
+        (&mut reader)
+            .take(mistakes::BEGINNING_BYTES as u64)
+            .read_to_end(&mut beginning)
+            .await
+            .context("can't read the stream")?;
+        if let Some(mistake) = mistakes::instead_of_file(&beginning) {
+            bail!(mistake);
         }
         let format = if esdk::is_message(&beginning) { Self::AwsEsdk } else { Self::Strongroom };
         Ok((format, Box::new(Cursor::new(beginning).chain(reader))))

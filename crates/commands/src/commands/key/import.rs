@@ -40,7 +40,7 @@ same material.
 
 Examples:
   strongroom key import KEY material.bin
-  strongroom key import KEY private.pem --expires-in 90d
+  strongroom key import KEY private.pem --duration 90d
   strongroom key import KEY --wrapped wrapped.bin --import-token import-token.bin")]
     Import(ImportArgs),
     /// Get a wrapping key and an import token, to wrap material offline
@@ -92,7 +92,7 @@ pub(crate) struct ImportArgs {
     #[arg(long, value_name = "TIME", value_parser = future_time, conflicts_with = "expires_in")]
     valid_to: Option<u64>,
     /// How long until the material expires, for example 90d; at most 365d
-    #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
+    #[arg(long = "duration", alias = "expires-in", value_name = "SPAN", value_parser = span_seconds)]
     expires_in: Option<u64>,
     /// Import new material for the next rotation of the key
     #[arg(long)]

@@ -15,7 +15,7 @@ use strongroom_client::{
 
 use crate::{
     connect::Session,
-    names,
+    lengths, names,
     output::{Output, Tone, printable, right},
     progress::{changing, waiting},
     times::time_text,
@@ -30,12 +30,15 @@ When the key is deleted, everything that was encrypted under it is lost forever.
 that this command prints, you can keep the key with `strongroom key cancel-deletion`.
 
 Example:
-  strongroom key schedule-deletion orders --days 14")]
+  strongroom key schedule-deletion orders --duration 14d")]
     ScheduleDeletion {
         /// Key id, alias, or ARN
         key_id: String,
-        /// Days to wait, 7 to 30
-        #[arg(long, value_name = "N", default_value_t = limits::DELETION_DAYS_MAX,
+        /// How long to wait, 7d to 30d [default: 30d]
+        #[arg(long, value_name = "SPAN", conflicts_with = "days",
+            value_parser = lengths::days(limits::DELETION_DAYS_MIN..=limits::DELETION_DAYS_MAX))]
+        duration: Option<u32>,
+        #[arg(long, hide = true, value_name = "N", default_value_t = limits::DELETION_DAYS_MAX,
             value_parser = clap::value_parser!(u32)
                 .range(i64::from(limits::DELETION_DAYS_MIN)..=i64::from(limits::DELETION_DAYS_MAX)))]
         days: u32,
@@ -59,8 +62,11 @@ Example:
     EnableRotation {
         /// Key id, alias, or ARN
         key_id: String,
-        /// Days between rotations, 90 to 2,560
-        #[arg(long, value_name = "N", default_value_t = limits::ROTATION_DAYS_DEFAULT,
+        /// Time between two rotations, 90d to 2560d [default: 365d]
+        #[arg(long, value_name = "SPAN", conflicts_with = "days",
+            value_parser = lengths::days(limits::ROTATION_DAYS_MIN..=limits::ROTATION_DAYS_MAX))]
+        duration: Option<u32>,
+        #[arg(long, hide = true, value_name = "N", default_value_t = limits::ROTATION_DAYS_DEFAULT,
             value_parser = clap::value_parser!(u32)
                 .range(i64::from(limits::ROTATION_DAYS_MIN)..=i64::from(limits::ROTATION_DAYS_MAX)))]
         days: u32,
@@ -104,7 +110,8 @@ pub(crate) struct RotationsArgs {
 pub(crate) async fn run(command: LifeCommand, session: &Session) -> anyhow::Result<()> {
     let Session { client, output, .. } = session;
     match command {
-        LifeCommand::ScheduleDeletion { key_id, days } => {
+        LifeCommand::ScheduleDeletion { key_id, duration, days } => {
+            let days = duration.unwrap_or(days);
             let request = ScheduleKeyDeletionRequest { key_id, pending_window_in_days: days };
             let call = client.schedule_key_deletion(request);
             show_deletion(*output, &waiting(*output, "scheduling the deletion", call).await?)
@@ -133,7 +140,8 @@ pub(crate) async fn run(command: LifeCommand, session: &Session) -> anyhow::Resu
             };
             told(*output, &answer.key_id, text)
         }
-        LifeCommand::EnableRotation { key_id, days } => {
+        LifeCommand::EnableRotation { key_id, duration, days } => {
+            let days = duration.unwrap_or(days);
             let rotation_period_in_days = days;
             let request =
                 EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days };

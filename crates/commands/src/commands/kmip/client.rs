@@ -13,13 +13,14 @@ use strongroom_client::proto::{
     AttachPolicyRequest, CreateUserRequest, ListAccessKeysRequest, ListCertificatesRequest,
     ListKmipObjectsRequest, SetCertificateLoginRequest, User, attach_policy_request::Holder,
 };
-use strongroom_net::{DevelopmentCa, IssuedFiles, PeerIdentity, Role, Validity};
+use strongroom_net::{DevelopmentCa, IssuedFiles, PeerIdentity, Role};
 
 use self::issuance::Issuance;
 use crate::{
     commands::certificate,
     connect::{Session, read_pem},
     files::{self, Existing, Privacy},
+    lengths::Lifetime,
 };
 
 const POLICY: &str = "strongroom/KmipClient";
@@ -54,9 +55,8 @@ pub(crate) struct ClientArgs {
     /// HOST:PORT at which the client reaches KMIP [default: the first host of --address, port 5696]
     #[arg(long, value_name = "HOST:PORT")]
     endpoint: Option<strongroom_client::Address>,
-    /// Days that the certificate is valid
-    #[arg(long, value_name = "DAYS", default_value_t = Validity::LEAF_DAYS, value_parser = clap::value_parser!(u32).range(1..=36_500))]
-    days: u32,
+    #[command(flatten)]
+    lifetime: Lifetime,
     /// Only give an existing client a new certificate, and replace the files
     #[arg(long)]
     renew: bool,

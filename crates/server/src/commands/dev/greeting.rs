@@ -102,7 +102,7 @@ pub(super) fn show(
          #   echo hello | strongroom encrypt --key-id $KEY > hello.blob\n\
          #   strongroom decrypt --in hello.blob\n\
          #   strongroom key create --alias orders\n\
-         #   strongroom audit list\n\
+         #   strongroom audit list --key-id $KEY\n\
          # Ctrl-C ends the server.",
     )
 }

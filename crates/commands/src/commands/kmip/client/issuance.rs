@@ -98,7 +98,7 @@ impl Issuance<'_> {
     }
 
     fn validity(&self) -> Validity {
-        Validity::days(SystemTime::now(), self.args.days)
+        Validity::days(SystemTime::now(), self.args.lifetime.days())
     }
 
     async fn is_revoked(&self, id: CertificateId) -> anyhow::Result<bool> {

@@ -1,0 +1,131 @@
+//! Events for a person: one line each, no wider than the terminal, with the aliases of keys.
+
+use std::collections::BTreeSet;
+
+use strongroom_admin_workflows::{events, names::Aliases};
+use strongroom_client::proto::Event;
+use unicode_width::UnicodeWidthStr as _;
+
+use super::{detail, outcome, outcome_tone, principal};
+use crate::{
+    connect::Session,
+    output::{Tone, printable},
+    progress::waiting,
+    times::{time_text, unix_ms},
+};
+
+const TITLES: [&str; 7] = ["EVENT", "TIME UTC", "OPERATION", "OUTCOME", "WHO", "KEY", "DETAIL"];
+const OPERATION: usize = 2;
+const OUTCOME: usize = 3;
+const DETAIL: usize = 6;
+/// Between two columns.
+const GAP: usize = 2;
+/// A narrower column says nothing.
+const COLUMN_MIN: usize = 6;
+/// Of a terminal that does not tell its size.
+const WIDTH_DEFAULT: usize = 80;
+
+type Row = [String; TITLES.len()];
+
+pub(super) async fn show(session: &Session, events: &[Event]) -> anyhow::Result<()> {
+    let output = session.output;
+    let keys = events.iter().flat_map(keys).map(str::to_owned).collect();
+    let aliases = waiting(output, "asking for aliases", Aliases::of(session, keys)).await;
+    let rows = rows(events, &aliases);
+    let width = output.table(TITLES).width().filter(|width| *width > 0);
+    let widths = widths(&rows, width.map_or(WIDTH_DEFAULT, usize::from));
+
+    let titles: Row = std::array::from_fn(|at| cut(TITLES[at], widths[at]));
+    let mut table = output.table(titles.each_ref().map(String::as_str));
+    for (row, event) in rows.iter().zip(events) {
+        table.add_row(row.iter().enumerate().map(|(at, text)| {
+            let tone = match at {
+                OUTCOME => outcome_tone(event),
+                DETAIL => Tone::Faint,
+                _ => Tone::Plain,
+            };
+            output.cell(cut(text, widths[at]), tone)
+        }));
+    }
+    if widths[DETAIL] == 0
+        && let Some(column) = table.column_mut(DETAIL)
+    {
+        column.set_constraint(comfy_table::ColumnConstraint::Hidden);
+    }
+    output.show(&table)?;
+    if rows.iter().any(|row| row.iter().zip(widths).any(|(text, width)| text.width() > width)) {
+        eprintln!("Cut to fit: --json shows everything.");
+    }
+    Ok(())
+}
+
+/// Those that the search has matched: a batch or `ReEncrypt` can have several.
+fn keys(event: &Event) -> BTreeSet<&str> {
+    events::operations(event).map(|single| single.key_id).filter(|id| !id.is_empty()).collect()
+}
+
+fn rows(events: &[Event], aliases: &Aliases) -> Vec<Row> {
+    let day = |ms: u64| ms / 86_400_000;
+    let are_of_today = events.iter().all(|event| day(event.committed_ms) == day(unix_ms()));
+    let row = |event: &Event| {
+        let time = time_text(event.committed_ms).replace('T', " ").replace('Z', "");
+        let clock = time.rsplit(' ').next().unwrap_or_default();
+        let name = |id| match aliases.alias(id) {
+            "" => id,
+            alias => alias,
+        };
+        let names: Vec<_> = keys(event).into_iter().map(name).collect();
+        [
+            event.sequence.to_string().as_str(),
+            if are_of_today { clock } else { &time },
+            &event.operation,
+            outcome(event),
+            principal(event),
+            &names.join(","),
+            &detail(event),
+        ]
+        .map(printable)
+    };
+    events.iter().map(row).collect()
+}
+
+/// The widest name gives way first; number and time only on a tiny screen. Details get the rest.
+fn widths(rows: &[Row], total: usize) -> [usize; TITLES.len()] {
+    let mut widths: [usize; TITLES.len()] = std::array::from_fn(|at| {
+        rows.iter().map(|row| row[at].width()).fold(TITLES[at].len(), usize::max)
+    });
+    // Colours can keep the gap after the last column from being trimmed.
+    let used = |widths: &[usize]| widths[..DETAIL].iter().map(|it| it + GAP).sum::<usize>();
+    for (first, least) in [(OPERATION, COLUMN_MIN), (0, 1)] {
+        while used(&widths) > total
+            && let Some(widest) = widths[first..DETAIL].iter_mut().max().filter(|it| **it > least)
+        {
+            *widest -= 1;
+        }
+    }
+    let rest = total.saturating_sub(used(&widths) + GAP);
+    widths[DETAIL] = if rest < COLUMN_MIN { 0 } else { rest };
+    widths
+}
+
+fn cut(text: &str, width: usize) -> String {
+    if text.width() <= width {
+        return text.to_owned();
+    }
+    let beginnings = text.char_indices().map(|(at, _)| &text[..at]);
+    let longest = beginnings.take_while(|beginning| beginning.width() < width).last();
+    longest.map(|beginning| format!("{beginning}…")).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wide_characters_count_twice() {
+        assert_eq!(
+            [6, 5, 4, 1, 0].map(|width| cut("鍵鍵鍵", width)),
+            ["鍵鍵鍵", "鍵鍵…", "鍵…", "…", ""]
+        );
+    }
+}

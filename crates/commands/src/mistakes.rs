@@ -1,0 +1,99 @@
+//! Input that went to the wrong command: what it is, and which command reads it.
+
+use std::fmt;
+
+use strongroom_client::{Error, esdk};
+
+/// Bytes that are enough to tell the formats apart, also in base64.
+pub(crate) const BEGINNING_BYTES: usize = 24;
+
+/// Context of an error: its likely cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Mistake {
+    pub(crate) what: &'static str,
+    pub(crate) next: &'static str,
+}
+
+impl fmt::Display for Mistake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.what)
+    }
+}
+
+pub(crate) const LONG_PLAINTEXT: Mistake = Mistake {
+    what: "`encrypt` takes at most 4,096 bytes",
+    next: "`strongroom file encrypt` takes data of any size",
+};
+pub(crate) const LONG_MESSAGE: Mistake = Mistake {
+    what: "a message has at most 4,096 bytes",
+    next: "give its digest instead: `strongroom sign --help` has an example",
+};
+pub(crate) const LONG_MAC_MESSAGE: Mistake = Mistake {
+    next: "use its digest as the message, as from `openssl dgst -sha256 -binary FILE`",
+    ..LONG_MESSAGE
+};
+const FILE: Mistake = Mistake {
+    what: "this is an encrypted file, from `file encrypt` or the AWS Encryption SDK",
+    next: "read it with `strongroom file decrypt`",
+};
+const FILE_IN_BASE64: Mistake = Mistake {
+    what: "this is an encrypted file in base64",
+    next: "pipe it through `base64 -d` into `strongroom file decrypt`",
+};
+const BLOB: Mistake = Mistake {
+    what: "this is a ciphertext from `encrypt` or `data-key`, not from `file encrypt`",
+    next: "read it with `strongroom decrypt`",
+};
+const WHOLE_OUTPUT: Mistake = Mistake {
+    what: "this is the whole output of a command, not a ciphertext",
+    next: "give only the value of its ciphertext",
+};
+const BACKUP: Mistake =
+    Mistake { what: "this is a backup of a cluster", next: "see `strongroom backup --help`" };
+const VAULT: Mistake = Mistake {
+    what: "this is a ciphertext of Vault or OpenBao",
+    next: "decrypt it there, and encrypt it again here",
+};
+const UNKNOWN: Mistake = Mistake {
+    what: "the input does not begin like a ciphertext of a symmetric key of Strongroom",
+    next: "check that it is the right file. One of an RSA key needs its key and its algorithm: see --help",
+};
+
+fn of_raw(bytes: &[u8]) -> Option<Mistake> {
+    let holds = |word: &str| String::from_utf8_lossy(bytes).to_lowercase().contains(word);
+    Some(match bytes {
+        [0x71, 1, ..] => BLOB,
+        _ if bytes.starts_with(b"\x81SRENV") || esdk::is_message(bytes) => FILE,
+        _ if bytes.starts_with(b"strongroom backup ") => BACKUP,
+        _ if bytes.starts_with(b"vault:v") => VAULT,
+        _ if bytes.starts_with(b"key id:") || holds("\"ciphertext") => WHOLE_OUTPUT,
+        _ => return None,
+    })
+}
+
+fn recognise(bytes: &[u8]) -> Option<Mistake> {
+    let beginning = bytes.get(..BEGINNING_BYTES).unwrap_or(bytes);
+    of_raw(beginning).or_else(|| {
+        let found = of_raw(&data_encoding::BASE64.decode(beginning).ok()?)?;
+        Some(if found == FILE { FILE_IN_BASE64 } else { found })
+    })
+}
+
+/// For a command that reads an encrypted file.
+pub(crate) fn instead_of_file(beginning: &[u8]) -> Option<Mistake> {
+    recognise(beginning).filter(|found| *found != FILE)
+}
+
+/// For a command that reads the ciphertext of a symmetric key.
+pub(crate) fn instead_of_blob(bytes: &[u8]) -> Option<Mistake> {
+    Some(recognise(bytes).unwrap_or(UNKNOWN)).filter(|found| *found != BLOB)
+}
+
+/// Explains the refusal of a ciphertext. Only the cluster refuses: one of RSA can begin with any bytes.
+pub(crate) fn explain(error: anyhow::Error, mistake: Option<Mistake>) -> anyhow::Error {
+    let reason = error.downcast_ref().map(Error::reason);
+    match mistake {
+        Some(mistake) if reason == Some("INVALID_CIPHERTEXT") => error.context(mistake),
+        _ => error,
+    }
+}

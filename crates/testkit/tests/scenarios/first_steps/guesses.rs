@@ -1,0 +1,129 @@
+//! What people type without having read the manual, and what they see on a terminal.
+
+use super::Terminal;
+
+async fn run(transcript: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let mut terminal = Terminal::open(folder.path(), "").await.unwrap();
+    terminal.run("$ strongroom key create --alias orders");
+    terminal.run(transcript);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_same_flags_work_for_every_command() {
+    run(r#"$ strongroom key delete orders # fails
+        schedule-deletion
+        $ (strongroom key delete orders 2>&1 || true) | grep delete-material # fails
+        $ strongroom key enable-rotation --key-id orders --duration 100 # fails
+        from 90d to 2560d
+        $ strongroom key enable-rotation --key-id orders --duration 100d --days 90 # fails
+        $ strongroom key enable-rotation --key-id orders --duration 100d
+        every 100 days
+        $ strongroom --json changes --since 1h --key-id orders
+        EnableKeyRotation
+        $ strongroom --json key list --output table # fails
+        choose either
+        $ strongroom keys ls --json --timeout 30s
+        "keys"
+        $ strongroom key schedule-deletion --key-id=orders --duration 2w --json
+        "pending_window_in_days": 14
+        $ strongroom tls init --dir pki --nodes 1 --duration 3d
+        $ openssl x509 -in pki/node-1.pem -checkend 172800
+        $ openssl x509 -in pki/node-1.pem -checkend 345600 # fails
+        $ strongroom approval rule off --duration 1h # fails
+        stays off
+        $ strongroom audit watch --duration 1m # fails
+        this command takes --every
+        $ test "$(strongroom version)" = "$(strongroom --version)""#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn input_for_another_command_is_sent_there() {
+    run(r#"$ for size in 10 9000 100000; do head -c $size /dev/zero | strongroom file encrypt --key-id orders > $size; done
+        $ strongroom decrypt --in 10 # fails
+        error: this is an encrypted file
+        next:…file decrypt
+        $ strongroom decrypt --in 10 --json # fails
+        "reason": "INVALID_CIPHERTEXT"
+        $ strongroom decrypt --in 9000 # fails
+        next:…file decrypt
+        $ strongroom re-encrypt --key-id orders < 100000 # fails
+        next:…file decrypt
+        $ echo a | strongroom file encrypt --key-id orders --format aws-esdk | strongroom decrypt # fails
+        next:…file decrypt
+        $ base64 10 | strongroom file decrypt # fails
+        base64 -d
+        $ strongroom encrypt --key-id orders --in 9000 # fails
+        next:…file encrypt
+        $ strongroom encrypt --key-id orders hello # fails
+        next:…standard input
+        $ echo a | strongroom encrypt --key-id orders --context a=b > blob
+        $ strongroom file decrypt --in blob # fails
+        `strongroom decrypt`
+        $ strongroom decrypt --in blob # fails
+        the same --context
+        $ strongroom data-key --key-id orders --json | strongroom decrypt # fails
+        the whole output
+        $ echo 'a letter!' | strongroom decrypt # fails
+        the right file
+        $ unset STRONGROOM_CLIENT_CONFIG; strongroom key list # fails
+        `strongroom dev`"#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn events_fit_a_terminal_and_stay_whole_in_a_pipe() {
+    run(r#"$ strongroom data-key --key-id orders --without-plaintext --context long=$(printf %0300d 7)
+        $ for width in 40 80 200; do NO_COLOR=1 script -qec "stty cols $width rows 50; strongroom audit list" /dev/null > $width; test $(LC_ALL=C.UTF-8 wc -L < $width) -le $width; done
+        $ cat 80
+        GenerateData…success…orders
+        $ strongroom audit list
+        SEQUENCE…TIME…OPERATION…OUTCOME…PRINCIPAL…KEY…DETAIL
+        00007]
+        $ echo '{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"strongroom:ListEvents","Resource":"*"}}' > events.json
+        $ strongroom policy put events events.json
+        $ strongroom token create --user reader --role policy --duration 1h --token-out reader
+        $ strongroom policy attach events --user reader
+        $ script -qec "strongroom --token-file reader audit list" /dev/null
+        GenerateData"#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_closed_pipe_causes_no_panic() {
+    // After `wait`, nobody reads the pipe. A panic has the exit code 101.
+    run(r#"$ exec 3> >(true); wait $!; strongroom audit list --limit 1 2>&3
+        $ exec 3> >(true); wait $!; strongroom key enable orders 2>&3
+        $ exec 3> >(true); wait $!; for it in 'audit list' 'key show none --json' 'key delete'; do strongroom $it >&3 2>&3 || echo -n "$? "; done
+        1 1 1"#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bash_completes_aliases_and_profiles() {
+    run(r#"$ strongroom completions bash > tab.sh
+        $ echo 'tab() { COMP_WORDS=(strongroom "$@"); COMP_CWORD=$#; _clap_complete_strongroom strongroom "${!#}"; echo "[${COMPREPLY[*]}]"; }' >> tab.sh
+        $ . tab.sh
+        $ tab key show or
+        [orders]
+        $ tab key disable --key-id alias/o
+        [alias/orders]
+        $ tab --profile adm
+        [administrator]
+        $ tab emerg
+        [emergency-access]
+        $ tab decrypt --in ta
+        [tab.sh]
+        $ test "$(tab --address 127.0.0.1 : 1 encrypt --key-id or 2>&1)" = '[]'"#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_readme_ends_with_the_events_of_its_reader() {
+    let mut blocks = include_str!("../../../../../README.md").split("```");
+    let block = blocks.find(|block| block.contains("$ strongroom audit list")).unwrap();
+    let last = block.lines().last().unwrap();
+    let block = block.strip_prefix("console\n").unwrap();
+    run(&format!("{block}Decrypt\nCreateKey\n{last} | grep CreateToken # fails")).await;
+}
