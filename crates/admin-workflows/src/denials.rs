@@ -103,7 +103,9 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
 /// For the cases in which a grant would not help, or would undo a limit that somebody set.
 fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
     let first = cause.split(';').next().unwrap_or_default();
-    Some(if first.contains("denied by statement") && first.contains(" of team.") {
+    Some(if lacks_key(event) && !first.contains("denied: the role ") {
+        "The request names no key that exists. Check the alias or id for a typing error before you change any right."
+    } else if first.contains("denied by statement") && first.contains(" of team.") {
         "The request goes beyond the caller's team. Check that a new key has the tag `team`, and that \
          names begin with the team's name. Otherwise somebody outside the team has to send it, or an \
          administrator shares the key by `strongroom team share`."
@@ -139,10 +141,14 @@ fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
     })
 }
 
-async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant> {
-    // Not `ReEncrypt`: it has two keys and two contexts.
-    let operation = events::operation(event)?.single();
-    let can_be_granted = matches!(
+/// The event of a use has its key whenever the request's name for it could be resolved.
+fn lacks_key(event: &Event) -> bool {
+    event.key_id.is_empty() && events::operation(event).is_some_and(can_be_granted)
+}
+
+/// Not `ReEncrypt`: it has two keys and two contexts.
+fn can_be_granted(operation: Op) -> bool {
+    matches!(
         operation,
         Op::Decapsulate
             | Op::Decrypt
@@ -159,8 +165,12 @@ async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant>
             | Op::Sign
             | Op::Verify
             | Op::VerifyMac
-    );
-    if !can_be_granted {
+    )
+}
+
+async fn narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<NarrowGrant> {
+    let operation = events::operation(event)?.single();
+    if !can_be_granted(operation) {
         return None;
     }
     let context = &event.encryption_context;

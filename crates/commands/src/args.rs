@@ -249,7 +249,7 @@ It completes commands, flags, profiles and the aliases of keys. For aliases it a
 
 Examples, for the startup file of your shell:
   source <(strongroom completions bash)
-  source <(strongroom completions zsh)
+  autoload -Uz compinit && compinit && source <(strongroom completions zsh)
   strongroom completions fish | source")]
     Completions {
         /// The shell

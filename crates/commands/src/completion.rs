@@ -27,6 +27,15 @@ const VARIABLE: &str = "STRONGROOM_COMPLETE";
 /// The shell hangs meanwhile.
 const PATIENCE: Duration = Duration::from_secs(2);
 
+/// The library's script would escape `~` and `$` in a path. And zsh loads the file of a package at
+/// the first Tab, which wants an answer, too.
+const ZSH_END: &str = r"function _NAME() {
+    if [[ $PREFIX == [~\$]* ]]; then _files; else _clap_dynamic_completer_NAME; fi
+}
+compdef _NAME NAME
+[[ $funcstack[1] != _NAME ]] || _NAME
+";
+
 pub(crate) fn print_script(shell: Shell) -> anyhow::Result<u8> {
     let is_ctl =
         env::args_os().next().is_some_and(|it| it.as_encoded_bytes().ends_with(b"strongroomctl"));
@@ -36,9 +45,7 @@ pub(crate) fn print_script(shell: Shell) -> anyhow::Result<u8> {
     let mut script = Vec::new();
     completer.write_registration(VARIABLE, name, name, name, &mut script)?;
     if shell == Shell::Zsh {
-        // zsh loads the file of a package at the first Tab, which wants an answer, too.
-        let first = format!("[[ $funcstack[1] != _{name} ]] || _clap_dynamic_completer_{name}\n");
-        script.extend(first.bytes());
+        script.extend(ZSH_END.replace("NAME", name).bytes());
     }
     crate::output::write_all(&script)?;
     Ok(DONE)

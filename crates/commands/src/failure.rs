@@ -1,5 +1,7 @@
 //! Errors as users see them: what happened, why, and what to do next.
 
+mod hints;
+
 use std::{
     collections::BTreeMap,
     fmt,
@@ -8,8 +10,9 @@ use std::{
 };
 
 use serde::Serialize;
-use strongroom_client::{Code, Error, reason};
+use strongroom_client::{Code, Error};
 
+use self::hints::{hint, with_ids};
 use crate::{
     mistakes::Mistake,
     output::{Format, printable},
@@ -157,7 +160,8 @@ impl Failure {
                 ["source_context", "context"].iter().find_map(|it| argument_of(command, it))
         {
             self.hint = Some(format!(
-                "give the same {flag} pairs as for the encryption, and ask the same cluster"
+                "give the same {flag} pairs as for the encryption. If they are right, this may be another \
+                 cluster, or one restored from an older backup"
             ));
         }
         self
@@ -323,110 +327,6 @@ impl std::fmt::Display for MissingAlias {
             "the key was created, but still needs `strongroom alias create {alias_name} {key_id}`"
         )
     }
-}
-
-/// Puts the ids of the error into a hint.
-fn with_ids(hint: &str, error: &Error) -> String {
-    let request = error.request_id().map(|id| id.to_string());
-    let change = error.metadata().get("change_id").map_or("ID", String::as_str);
-    hint.replace("{request}", request.as_deref().unwrap_or("ID"))
-        .replace("{change}", &printable(change))
-}
-
-/// What to do next.
-fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
-    Some(match error.reason() {
-        reason::UNREACHABLE => {
-            "check that the server is running and that --address is its client address; see \
-             `strongroom status`"
-        }
-        reason::UNTRUSTED_SERVER if error.message().contains("is a front") => return None,
-        reason::UNTRUSTED_SERVER if error.message().contains("expired on") => {
-            "renew the node's certificate; it uses new files within seconds"
-        }
-        reason::UNTRUSTED_SERVER => {
-            "--ca must be the CA of the cluster, and --cert a certificate of the same cluster"
-        }
-        reason::CERTIFICATE_REFUSED => {
-            "get a new certificate from the cluster's CA; if that is the one of `tls init`, use the same \
-             profile with `strongroom tls operator --renew --dir DIR-OF-THE-CA`"
-        }
-        reason::NO_SERVING_NODE => "start or unseal the nodes that the message names",
-        "NOT_THROUGH_A_FRONT" => "give the nodes' own addresses with --address",
-        reason::SEALED => "the holders of shares unseal each node with `strongroom unseal`",
-        reason::UNINITIALISED => "form the cluster with `strongroom init`",
-        reason::OVERLOADED => "try again later, or ask another node",
-        reason::NO_QUORUM => {
-            "a majority of the nodes must run and reach one another: see `strongroom status`"
-        }
-        reason::OUTCOME_UNKNOWN | reason::DEADLINE_EXCEEDED | reason::ANSWER_LOST => {
-            "the call may have taken effect: check before you retry it"
-        }
-        "MALFORMED_POLICY" if error.message().contains("will not allow you to update") => {
-            "let the policy allow kms:PutKeyPolicy to you or to the account (`strongroom whoami` shows your \
-             ARN), or use --bypass-lockout-check"
-        }
-        "APPROVAL_REQUIRED" => {
-            "after somebody else has run `strongroom approval approve {change}`, repeat your command. \
-             Outside a team, `strongroom approval complete {change}` does the same"
-        }
-        "INVITATION_INVALID" => {
-            "an administrator creates another one with `strongroom cluster add ID --invitation FILE`"
-        }
-        "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => "`strongroom key list WORD` finds keys",
-        "KEY_DISABLED" => "an administrator enables it with `strongroom key enable KEY`",
-        "INVALID_KEY_USAGE" => {
-            "`strongroom key show KEY` says what the key is for, and its algorithms"
-        }
-        "INCORRECT_KEY" => "the ciphertext belongs to another key: the alias may have been moved",
-        "PRINCIPAL_NOT_FOUND" => "see `strongroom user list` and `strongroom role list`",
-        "PRINCIPAL_IN_USE" if error.message().contains("KMIP") => {
-            "see `strongroom kmip list --user NAME`"
-        }
-        "PRINCIPAL_IN_USE" => {
-            "find them with `user show`, `role show` and `access-key list`. Remove them with \
-             `policy detach`, `policy inline delete`, `group remove` and `access-key delete`"
-        }
-        "POLICY_NOT_FOUND" if error.message().contains("no such version") => {
-            "see `strongroom policy versions NAME`"
-        }
-        "POLICY_NOT_FOUND" => "see `strongroom policy list`",
-        "GROUP_NOT_FOUND" => "see `strongroom group list`",
-        "CHANGE_NOT_FOUND" => "see `strongroom approval list`",
-        "ALIAS_EXISTS" => "choose another name, or move the alias with `strongroom alias update`",
-        "ROLE_NOT_ATTACHED" => "give the user this role first: `strongroom role attach USER ROLE`",
-        "SHARED_CREDENTIALS" => {
-            "get a token that only you have seen: `strongroom token renew --token-out FILE`"
-        }
-        reason::CONTENTION => "other calls changed the same data at the same time: try again",
-        _ => match error.code() {
-            Code::Unauthenticated if had_no_token => {
-                "give a token with --token-file, STRONGROOM_TOKEN, or `token_file` in a profile, \
-                 or run `strongroom login`"
-            }
-            Code::Unauthenticated => {
-                "give a valid token with --token-file or STRONGROOM_TOKEN; yours may be revoked or \
-                 expired. If you signed in, run `strongroom login` again"
-            }
-            Code::PermissionDenied if is_beyond_team(error.message()) => {
-                "with your team's name for TEAM: keys need --tag team=TEAM, aliases are TEAM/..., and names TEAM-...; \
-                 audit commands need --key-id. An administrator sees the cause with \
-                 `strongroom audit explain {request}`"
-            }
-            Code::PermissionDenied => {
-                "`strongroom whoami` shows the role of your token, and --profile or --token-file chooses another. \
-                 An administrator sees the cause with \
-                 `strongroom audit explain {request}`"
-            }
-            _ => return None,
-        },
-    })
-}
-
-/// Whether a denial is for a member of a team, and can come from its boundary.
-fn is_beyond_team(message: &str) -> bool {
-    let caller = message.split(" is not authorized").next().unwrap_or_default();
-    caller.contains(":user/teams/") && message.contains("explicit deny")
 }
 
 #[cfg(test)]

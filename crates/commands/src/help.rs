@@ -8,9 +8,9 @@ use clap::Command;
 
 /// The commands of daily work, which `--help` shows.
 const DAILY: &[(&str, &str)] = &[
-    ("Keys", "key alias apply"),
+    ("Keys", "key apply"),
     ("Using keys", "encrypt decrypt file data-key sign verify"),
-    ("Access and audit", "login whoami team user policy audit"),
+    ("Access and audit", "login whoami team user policy audit lock-out"),
     ("Cluster", "dev status doctor unseal backup"),
 ];
 

@@ -111,6 +111,7 @@ const OFFERED_FOR_KEY: &[Operation] = &[
     Operation::GetKeyPolicy,
     Operation::GetParametersForImport,
     Operation::GetPublicKey,
+    Operation::ListEvents,
     Operation::ListGrants,
     Operation::ListKeyRotations,
     Operation::ListResourceTags,

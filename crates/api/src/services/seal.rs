@@ -188,7 +188,7 @@ impl SealService {
             form::require_new(&self.core)?;
             return Err(errors::precondition(
                 "UNINITIALISED",
-                "the cluster is not initialised: run `strongroom init` first",
+                "the cluster is not initialised: run `strongroom init` first, or restore a backup",
             ));
         }
         match malformed {

@@ -119,7 +119,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
     };
     let request = CreateGrantRequest {
         key_id: args.key_id,
-        grantee_principal: args.grantee,
+        grantee_principal: args.grantee.clone(),
         retiring_principal: args.retiring_principal,
         operations: args.operation,
         constraints: Some(constraints),
@@ -133,7 +133,22 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
         let (grant_id, grant_token) = (&answer.grant_id, &answer.grant_token);
         return output.json(&Created { grant_id, grant_token });
     }
+    note_other_team(session, &args.grantee).await;
     output.say(format!("grant id: {}", answer.grant_id))
+}
+
+/// A lead can't look at the grantee, so this goes by its name.
+async fn note_other_team(session: &Session, grantee: &str) {
+    let name = grantee.rsplit('/').next().unwrap_or_default();
+    if let Some(other) = strongroom_policy::Team::of_name(name)
+        && let Ok(caller) = session.client.who_am_i(<_>::default()).await
+        && !caller.team.is_empty()
+        && caller.team != other.name()
+    {
+        eprintln!(
+            "note: for a member of another team, a grant works only after an administrator's `strongroom team share`"
+        );
+    }
 }
 
 async fn list(args: ListArgs, session: &Session) -> anyhow::Result<Vec<GrantListEntry>> {

@@ -377,6 +377,9 @@ fn show_list(output: Output, users: &[proto::User]) -> anyhow::Result<()> {
 pub(super) fn show_all(output: Output, users: &[proto::User]) -> anyhow::Result<()> {
     let mut table = output.table(["USER", "ROLES", "POLICIES", "GROUPS"]);
     for user in users {
+        if user.locked {
+            eprintln!("note: {} is locked out", crate::output::printable(&user.principal_name));
+        }
         table.add_row([
             output.cell(&user.principal_name, Tone::Plain),
             output.cell(roles(user), Tone::Plain),

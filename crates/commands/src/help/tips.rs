@@ -33,6 +33,9 @@ fn for_command(group: &str, word: &str) -> Option<&'static str> {
             "a key is deleted after a waiting period: `strongroom key schedule-deletion KEY`. \
              `strongroom key disable KEY` stops its use, and can be undone"
         }
+        ("key", "undelete" | "undo" | "recover") => {
+            "`strongroom key cancel-deletion KEY`, or after the waiting period `strongroom key restore`"
+        }
         ("kmip", "delete" | "destroy" | "remove" | "rm") => {
             "an object is deleted after a waiting period: `strongroom kmip schedule-deletion`"
         }
@@ -59,6 +62,18 @@ fn for_argument(command: &Command, word: &str) -> Option<String> {
         let is_span = |it: &&Arg| it.get_value_names().is_some_and(|names| names[0] == "SPAN");
         let flags: Vec<_> = command.get_arguments().filter(is_span).map(Arg::to_string).collect();
         return (!flags.is_empty()).then(|| format!("this command takes {}", flags.join(" and ")));
+    }
+    if command.get_arguments().any(|it| it.get_long() == Some("spec"))
+        && command.get_name() == "create"
+    {
+        if word.starts_with("--rotat") {
+            return Some(
+                "create the key, and then run `strongroom key enable-rotation`".to_owned(),
+            );
+        }
+        if word == "--name" || !word.starts_with('-') {
+            return Some("give the key its name with --alias NAME".to_owned());
+        }
     }
     let reads_data = command.get_arguments().any(|it| it.get_long() == Some("in"));
     let is_data = !word.starts_with('-') || ["--file", "--message", "--plaintext"].contains(&word);

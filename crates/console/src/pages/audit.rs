@@ -149,6 +149,8 @@ struct Page {
     /// Older events that were not searched yet.
     remaining: u64,
     problem: String,
+    /// No search was made, so an empty list would be a false answer.
+    has_failed: bool,
     /// Sequence number from which on new events are shown.
     following: u64,
     charts: Vec<Chart>,
@@ -236,13 +238,20 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
         query,
         next,
         remaining: 0,
+        has_failed: false,
         problem,
         following,
         charts,
         aliases,
     };
     if let Err(problem) = page.fill(api).await {
+        page.has_failed = true;
+        let lacks_key = problem.is_denied() && page.query.key.is_empty();
         page.problem = problem.shown()?;
+        if lacks_key && !visitor.session.who.team.is_empty() {
+            "In a team, a lead reads the events of one key at a time: enter it below."
+                .clone_into(&mut page.problem);
+        }
     }
     Ok(html(&page)?)
 }

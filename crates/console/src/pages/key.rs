@@ -183,7 +183,7 @@ async fn show(visitor: &Visitor, id: String, tab: &str, told: Told) -> Answer {
             || NEEDED.iter().all(|(own, operation)| own != name || frame.may(*operation))
     });
     let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
-    let tab = content(visitor, &key, name, told).await?;
+    let tab = content(visitor, &frame, &key, name, told).await?;
     let command = match &tab {
         Tab::Try(pair, _) => format!("strongroom {} --key-id {}", pair.command, key.key_id),
         _ => command(name, &key.key_id),
@@ -208,6 +208,7 @@ fn command(tab: &str, id: &str) -> String {
 
 async fn content(
     visitor: &Visitor,
+    frame: &Frame,
     key: &KeyMetadata,
     tab: &str,
     told: Told,
@@ -271,7 +272,7 @@ async fn content(
             Told::Attempt(attempt) => Tab::Try(pair, attempt),
             _ => Tab::Try(pair, Attempt::default()),
         },
-        _ if visitor.denied.contains(&Operation::ListEvents) => Tab::Configuration(None),
+        _ if !frame.may(Operation::ListEvents) => Tab::Configuration(None),
         _ => Tab::Configuration(Some(Usage::read(api, &key_id).await?)),
     })
 }

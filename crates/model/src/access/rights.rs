@@ -270,6 +270,11 @@ pub fn never_allowed(
     let mut never = Vec::new();
     for operation in operations {
         let mut reading = Reading::by(basis, caller);
+        if *operation == Operation::ListEvents && key.is_some() {
+            let scope = crate::KeyScope::new(basis, caller, *operation, key)?;
+            never.extend(scope.is_err().then_some(*operation));
+            continue;
+        }
         if may_have_in_part(&mut reading, caller, *operation)? {
             continue;
         }

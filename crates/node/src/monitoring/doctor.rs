@@ -104,7 +104,7 @@ fn tolerance(voters: usize, serving: usize, is_starved: bool) -> Finding {
     let advice = if serving < voters && is_starved {
         MORE_CPU
     } else if serving < voters {
-        "start and unseal the others"
+        "start and unseal the others. If their disks are lost, see docs/disaster-recovery.md"
     } else {
         "run three or five nodes that do not fail together"
     };
@@ -180,7 +180,8 @@ fn of_members(core: &Core, members: &[MemberView]) -> Vec<Finding> {
             "seal",
             "the cluster is not initialised",
             false,
-            "run `strongroom init`",
+            "with an operator's certificate, run `strongroom init`. To replace a lost cluster, run \
+             `strongroom backup restore PLACE` instead",
         )];
     }
     let heard = members.iter().filter(|it| it.phase.is_some());

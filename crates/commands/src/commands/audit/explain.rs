@@ -14,6 +14,11 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     let output = session.output;
     let (request_id, principal) = (request_id.unwrap_or_default(), user.unwrap_or_default());
+    anyhow::ensure!(
+        request_id.parse::<u64>().is_err(),
+        "give the request id from the error, or from `audit list --json`, not the number of an event. \
+         `audit explain --user NAME` finds the latest denial of a user"
+    );
     let kind = if request_id.is_empty() { "denial" } else { "" }.to_owned();
     let filter = EventFilter {
         kind,
@@ -41,7 +46,7 @@ pub(super) async fn run(
         anyhow::ensure!(
             !page_token.is_empty(),
             "the audit log has no such refusal: the request may have been allowed. Requests with \
-             invalid credentials are not recorded"
+             invalid credentials or malformed arguments are not recorded"
         );
     };
     let denial = denials::explain(session, &event).await.unwrap_or_else(|| denials::Denial {

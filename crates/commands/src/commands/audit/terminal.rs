@@ -82,11 +82,19 @@ fn rows(events: &[Event], aliases: &Aliases) -> Vec<Row> {
             outcome(event),
             principal(event),
             &names.join(","),
-            &detail(event),
+            &context_first(event),
         ]
         .map(printable)
     };
     events.iter().map(row).collect()
+}
+
+/// Only the beginning of the details may fit, and the context tells most.
+fn context_first(event: &Event) -> String {
+    let mut rest = event.clone();
+    let context = std::mem::take(&mut rest.encryption_context);
+    let pairs = context.iter().map(|(key, value)| format!("{key}={value} "));
+    pairs.chain([detail(&rest)]).collect::<String>().trim_end().to_owned()
 }
 
 /// The widest name gives way first; number and time only on a tiny screen. Details get the rest.

@@ -89,7 +89,8 @@ enum Step {
 fn key_id(text: &str) -> Result<KeyId, &'static str> {
     let text = text.trim();
     text.rsplit_once(":key/").map_or(text, |(_, id)| id).parse().map_err(|_| {
-        "give an id, not an alias. `strongroom audit list --operation DeleteKey` shows those of deleted keys"
+        "give an id, not an alias. `strongroom audit list --operation DeleteKey` shows those of deleted keys. \
+         A key that is not deleted yet only needs `strongroom key cancel-deletion`"
     })
 }
 

@@ -163,7 +163,8 @@ pub(super) async fn restore(
     show(session.output, &restored)?;
     eprintln!(
         "\nEvery node is sealed. Any {} of the {} shares of seal epoch {} unseal it.\n\
-         Next: strongroom unseal",
+         Next: strongroom unseal\n\
+         Then repeat later revocations, and schedule backups again: see docs/disaster-recovery.md",
         restored.threshold, restored.shares, restored.seal_epoch
     );
     Ok(())

@@ -123,7 +123,13 @@ pub(crate) async fn run(command: LifeCommand, session: &Session) -> anyhow::Resu
             let request = DescribeKeyRequest { key_id: answer.key_id.clone() };
             let key = waiting(*output, "asking for the key", client.describe_key(request)).await;
             let state = key.ok().and_then(|answer| answer.key_metadata).map(|key| key.key_state);
-            super::done(*output, &answer.key_id, state.map_or("Disabled", names::key_state))
+            let state = state.map_or("Disabled", names::key_state);
+            if state == "Disabled" && !output.is_json() {
+                eprintln!(
+                    "The deletion is cancelled. To use the key again, run `strongroom key enable`."
+                );
+            }
+            super::done(*output, &answer.key_id, state)
         }
         LifeCommand::LastUsage { key_id } => {
             let call = client.get_key_last_usage(GetKeyLastUsageRequest { key_id });
@@ -184,7 +190,7 @@ fn show_deletion(
     }
     if let Some(usage) = &answer.key_last_usage {
         eprintln!(
-            "The key was last used at {} ({}). If it is still needed, cancel the deletion.",
+            "The key was last used at {} ({}). If it is still needed, run `strongroom key cancel-deletion`.",
             time_text(usage.timestamp_ms),
             printable(&usage.operation)
         );

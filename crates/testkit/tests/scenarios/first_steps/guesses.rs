@@ -127,3 +127,39 @@ async fn the_readme_ends_with_the_events_of_its_reader() {
     let block = block.strip_prefix("console\n").unwrap();
     run(&format!("{block}Decrypt\nCreateKey\n{last} | grep CreateToken # fails")).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_leads_to_the_next_command() {
+    run(r#"$ strongroom key create signing # fails
+        next:…--alias
+        $ strongroom key create --usage SIGN_VERIFY # fails
+        next:…--spec
+        $ strongroom key allow orders --user app --token-out app
+        $ strongroom --token-file app data-key --key-id ordrs # fails
+        $ strongroom audit explain --user app
+        no key that exists
+        $ strongroom key schedule-deletion orders
+        $ strongroom key enable orders # fails
+        next:…cancel-deletion
+        $ strongroom key cancel-deletion orders
+        key enable
+        $ for team in bank shop; do strongroom team create $team --token-out $team; done
+        $ export STRONGROOM_TOKEN_FILE=shop
+        $ strongroom key create --alias shop/orders # fails
+        next:…--tag team=shop
+        $ strongroom key create --alias shop/orders --tag team=shop
+        $ strongroom grant create shop/orders --user bank-lead --operation Encrypt
+        note:…team share
+        $ strongroom audit list # fails
+        next:…--key-id
+        $ strongroom user create ann # fails
+        next:…shop-
+        $ strongroom user create shop-ann
+        $ strongroom token create --user shop-ann --role policy --duration 30d --token-out ann
+        $ strongroom --token-file ann data-key --key-id shop/orders 2> error # fails
+        $ $(sed -n 's/^next.*`\(.*\)KEY`$/\1/p' error) shop/orders
+        no identity-based policy
+        $ strongroom policy attach strongroom/KeyUser --user shop-ann
+        $ strongroom --token-file ann data-key --key-id shop/orders"#)
+    .await;
+}

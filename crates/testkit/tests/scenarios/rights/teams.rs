@@ -220,7 +220,7 @@ async fn mistakes_with_teams_are_named_before_they_do_harm() {
     let site = Site::new("teams-mistakes").await;
     let shop = Team::create(&site, "shop").await;
     let lead = Shell::new(&site.cluster, &shop.token);
-    lead.says("key create", 1, "--tag team=TEAM");
+    lead.says("key create", 1, "--tag team=shop");
     lead.says("alias create shop/second shop/first", 0, "");
 
     let shell = Shell::new(&site.cluster, &site.token);
