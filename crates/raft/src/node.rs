@@ -220,7 +220,7 @@ impl RaftNode {
         self.0.raft.runtime_config().elect(true);
     }
 
-    /// Campaigns without waiting for an election timeout. For the only member of a cluster.
+    /// Campaigns without waiting for an election timeout. For a member that has no rival.
     pub async fn campaign(&self) {
         let _stopped = self.0.raft.trigger().elect(false).await;
     }

@@ -13,7 +13,7 @@ use std::{
 };
 
 use strongroom_base::NodeId;
-use strongroom_raft::{Member, RaftRole};
+use strongroom_raft::{Member, RaftNode, RaftRole};
 use strongroom_wire::peer;
 use tonic::{Code, Status};
 
@@ -22,6 +22,7 @@ use crate::{
     commit::errors,
     config::MemberConfig,
     core::Core,
+    replica::recall,
 };
 
 /// Between two checks of a cluster that is being formed.
@@ -115,8 +116,23 @@ async fn form_here(core: &Core, absent: bool) -> Result<(), Status> {
         // Another `init` may just have formed it, or this node waits for its peers: the next check
         // shows which.
         tracing::info!(%error, "this attempt did not form the cluster");
+    } else {
+        repeat_unanswered_campaign(&core.cluster.raft).await;
     }
     Ok(())
+}
+
+/// Members that have just started give no vote yet, and the election timeout may be longer than `init`
+/// waits. Nobody else campaigns, because only this node has a log.
+async fn repeat_unanswered_campaign(raft: &RaftNode) {
+    let elected = async {
+        while raft.status().leader.is_none() {
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    };
+    if tokio::time::timeout(recall::GRACE * 2, elected).await.is_err() {
+        raft.campaign().await;
+    }
 }
 
 /// Every configured member, with the data directory that it reports.

@@ -33,7 +33,7 @@ const EVERY: Duration = Duration::from_millis(100);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Once a majority has answered, the others have this much time left. A distant member needs three
 /// round trips, because its connection is new.
-const GRACE: Duration = Duration::from_millis(1500);
+pub(crate) const GRACE: Duration = Duration::from_millis(1500);
 /// The only member waits this long for calls of others.
 const ALONE: Duration = Duration::from_millis(1500);
 /// Between two log lines that say that a majority is missing.

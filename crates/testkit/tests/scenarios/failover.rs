@@ -55,3 +55,18 @@ async fn followers_whose_links_break_in_turn_do_not_depose_the_leader() {
     }
     cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn init_needs_no_election_timeout_if_members_have_only_just_started() {
+    let builder = patient("early-init").set("raft", "election_min_ms", 30_000);
+    let cluster = builder.prepare().await.unwrap();
+    // These two wait a moment for each other, and give no vote meanwhile.
+    cluster.set_pairs([(2, 3), (3, 2)], Link::Cut).unwrap();
+    for id in [2, 3, 1] {
+        cluster.node(id).start().await.unwrap();
+    }
+    cluster.init().await.unwrap();
+    cluster.heal().unwrap();
+    cluster.unseal_all().await.unwrap();
+    cluster.finish().await.unwrap();
+}
