@@ -1,4 +1,4 @@
-//! Linters and type checkers for the examples that are not in Rust.
+//! Linters and type checkers for the examples and tests that are not in Rust.
 
 use std::{
     fs,
@@ -31,7 +31,7 @@ pub(crate) const FILES: [&str; 11] = [
 const INSTALL_MYPY: &str = "python3 -m venv . && bin/pip install --quiet \
     mypy==2.5.0 'boto3-stubs[kms]==1.43.119' cryptography==51.0.1";
 const INSTALL_ESLINT: &str = "npm install --silent --ignore-scripts --no-audit --prefix . \
-    eslint@9 @eslint/js@9 typescript@5.9 @types/node@20 @aws-sdk/client-kms@3.1184.0";
+    eslint@9 @eslint/js@9 globals@14 typescript@5.9 @types/node@20 @aws-sdk/client-kms@3.1184.0";
 const ESLINT_CONFIG: &str = "import js from '@eslint/js'; export default [js.configs.recommended];";
 
 /// Adds a step for each language. One whose tools can't be installed is skipped.
@@ -83,6 +83,27 @@ pub(crate) fn check(steps: &mut Steps) {
     }
     check_java(steps);
     check_seal_model(steps);
+    check_javascript_tests(steps);
+}
+
+/// They run in Node.js, and send some of their functions to a browser.
+fn check_javascript_tests(steps: &mut Steps) {
+    const CONFIG: &str = "import js from '@eslint/js'; import globals from 'globals'; \
+        const languageOptions = { globals: { ...globals.node, ...globals.browser } }; \
+        export default [js.configs.recommended, { languageOptions }];";
+    let name = "lints of the tests in JavaScript";
+    match install("eslint", INSTALL_ESLINT) {
+        Ok(folder) => {
+            steps.step(name, || {
+                let config = folder.join("tests.config.mjs");
+                fs::write(&config, CONFIG)?;
+                let mut eslint = Command::new(folder.join("node_modules/.bin/eslint"));
+                eslint.arg("--config").arg(config).current_dir(root().join("crates/testkit/tests"));
+                steps::run(eslint)
+            });
+        }
+        Err(error) => steps.skipped(name, &format!("{error:#}")),
+    }
 }
 
 /// Its programs import each other, and no package, so they are checked where they are.
