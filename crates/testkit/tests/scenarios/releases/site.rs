@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use prost::Message as _;
 use strongroom_testkit::{
     Caller, Clock, Cluster, Explain as _, Node, StatusExt as _, Who, evidence,
-    fixture::{As, Call, Fixture, Printed, Reader, Shell, unpack, uses},
+    fixture::{As, Call, Fixture, Reader, Shell, unpack, uses},
     wait,
 };
 use strongroom_wire::v1::{
@@ -184,8 +184,7 @@ impl Site {
         let refusal = revoked.access().who_am_i(WhoAmIRequest {}).await.unwrap_err();
         assert_eq!(refusal.reason(), "UNAUTHENTICATED");
         self.opens_the_envelope();
-        self.wait_for_warnings().await;
-        self.prints_as_it_did();
+        self.prints_as_it_did().await;
     }
 
     /// The whole audit log, whose root is the one that nodes report.
@@ -206,28 +205,18 @@ impl Site {
         assert!(text == Fixture::envelope_text(), "another text");
     }
 
-    /// Waits until `status` has a warning, if it had one then. A node looks for their causes only
-    /// every five seconds, and can't see all of them while it is sealed.
-    async fn wait_for_warnings(&self) {
-        let warns = |it: &Printed| it.output.pointer("/nodes/0/status/warnings/0").is_some();
-        if !self.fixture.printed.iter().any(|(_, then)| warns(then)) {
-            return;
-        }
-        let shell = Shell::new(&self.cluster, self.fixture.token(As::Administrator));
-        let shown = wait::until("`status` has a warning", PATIENCE, || async {
-            let now = shell.print(&["status"])?;
-            anyhow::ensure!(warns(&now), "{}", now.output);
-            Ok(())
-        });
-        shown.await.unwrap();
-    }
-
     /// Scripts from that time find the fields that they read.
-    fn prints_as_it_did(&self) {
+    async fn prints_as_it_did(&self) {
         for (role, then) in &self.fixture.printed {
             let arguments: Vec<&str> = then.arguments.iter().map(String::as_str).collect();
             let shell = Shell::new(&self.cluster, self.fixture.token(*role));
-            then.compare(&shell.print(&arguments).unwrap().output).unwrap();
+            let compare = || async { then.compare(&shell.print(&arguments)?.output) };
+            if then.output.pointer("/nodes/0/status").is_some() {
+                // After the unseal, background jobs find the warnings and count what is in no backup.
+                wait::until("the status has all its fields", PATIENCE, compare).await.unwrap();
+            } else {
+                compare().await.unwrap();
+            }
         }
     }
 
