@@ -45,7 +45,7 @@ pub struct Judgement {
 }
 
 /// How a run ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Result {
     /// Enough happened, and every checker is content.
     Passed,

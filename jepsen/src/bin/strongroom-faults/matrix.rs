@@ -1,6 +1,8 @@
 //! The full matrix: all workloads under each single fault, and under some groups of faults.
 //! After each run, `RESULTS.md` is written again.
 
+mod progress;
+
 use std::{
     fmt::{self, Write as _},
     fs,
@@ -9,6 +11,7 @@ use std::{
 };
 
 use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
 use strongroom_jepsen::{
     gate::{Coverage, Ends, Installs},
     run::Result as Ending,
@@ -16,6 +19,7 @@ use strongroom_jepsen::{
     verdict::Verdict,
 };
 
+use self::progress::{Progress, Turn};
 use crate::{
     catalogue,
     machines::Failing,
@@ -50,14 +54,18 @@ const SLOW: [(Fault, u64); 2] = [
 const OF_FIVE: [Fault; 3] = [Fault::Split, Fault::Ring, Fault::Bridge];
 
 /// A row: a run and its outcome.
+#[derive(Serialize, Deserialize)]
 struct Row {
     name: String,
     nodes: u64,
     time: Duration,
     seed: u64,
+    /// From the start of its cluster to its report.
+    lasted: Duration,
     outcome: Outcome,
 }
 
+#[derive(Serialize, Deserialize)]
 enum Outcome {
     Ran(Box<Ran>),
     /// Why the run is not possible on this machine.
@@ -72,6 +80,7 @@ impl Outcome {
     }
 }
 
+#[derive(Serialize, Deserialize)]
 struct Ran {
     ending: Ending,
     network: String,
@@ -81,6 +90,8 @@ struct Ran {
 }
 
 /// Runs the full matrix. True if every run passed. One that is not possible on this machine did not.
+///
+/// Runs that have ended with the same arguments and programs are not repeated, also if they failed.
 ///
 /// # Errors
 ///
@@ -92,13 +103,36 @@ pub(crate) async fn run(
     out: &Path,
 ) -> anyhow::Result<bool> {
     let orders = orders(time, seed, network);
-    let (began, commit, start) = (origin::now(), origin::commit(), Instant::now());
-    let profile = origin::profile()?;
-    let mut rows = Vec::new();
-    for (number, order) in orders.iter().enumerate() {
-        println!("\n[{} of {}]", number + 1, orders.len());
+    let name = format!("matrix-{seed}-{}-{}-{}", time.as_secs(), network.name(), origin::built()?);
+    let head = Head { began: origin::now(), commit: origin::commit(), profile: origin::profile()? };
+    let (progress, head) = Progress::open(&out.join(name), orders.len(), head)?;
+    println!("to continue this matrix after a stop, add --seed {seed}");
+
+    // Another process may have some of the runs. The second round waits for those.
+    for turn in [Turn::IfFree, Turn::Wait] {
+        for (number, order) in orders.iter().enumerate() {
+            let Some(claim) = progress.claim(number, turn).await? else { continue };
+            println!("\n[{} of {}]", number + 1, orders.len());
+            claim.save(&Row::run(order, out).await)?;
+            write(&origin::checkout().join(FILE), &head, &progress.rows()?, orders.len())?;
+        }
+    }
+    let rows: Vec<Row> = progress.rows()?;
+    write(&origin::checkout().join(FILE), &head, &rows, orders.len())?;
+    let passed = rows.iter().filter(|row| row.outcome.has_passed()).count();
+    println!("\n{passed} of {} runs passed; results: {FILE}", orders.len());
+    let skipped = rows.iter().filter(|row| matches!(row.outcome, Outcome::Skipped(_))).count();
+    if skipped > 0 {
+        println!("{skipped} of {} runs were skipped, so the matrix has not passed", rows.len());
+    }
+    Ok(passed == orders.len())
+}
+
+impl Row {
+    async fn run(order: &Order, out: &Path) -> Self {
+        let start = Instant::now();
         let missing = Failing::by(&order.faults).missing();
-        let outcome = match missing.or_else(|| network.missing(&order.faults)) {
+        let outcome = match missing.or_else(|| order.network.missing(&order.faults)) {
             Some(why) => {
                 println!("{}: skipped, {why}", order.name);
                 Outcome::Skipped(why)
@@ -111,18 +145,9 @@ pub(crate) async fn run(
                 }
             },
         };
-        let (name, nodes) = (order.name.clone(), order.nodes);
-        rows.push(Row { name, nodes, time: order.time, seed: order.seed, outcome });
-        let head =
-            Head { began: &began, commit: &commit, profile: &profile, lasted: start.elapsed() };
-        write(&origin::checkout().join(FILE), &head, &rows, orders.len())?;
+        let Order { nodes, time, seed, .. } = *order;
+        Self { name: order.name.clone(), nodes, time, seed, lasted: start.elapsed(), outcome }
     }
-    println!("\nresults: {FILE}");
-    let skipped = rows.iter().filter(|row| matches!(row.outcome, Outcome::Skipped(_))).count();
-    if skipped > 0 {
-        println!("{skipped} of {} runs were skipped, so the matrix has not passed", rows.len());
-    }
-    Ok(rows.iter().all(|row| row.outcome.has_passed()))
 }
 
 /// The runs, in order.
@@ -166,20 +191,20 @@ impl Ran {
 }
 
 /// Facts about all rows.
-struct Head<'a> {
-    began: &'a str,
-    commit: &'a str,
-    profile: &'a str,
-    lasted: Duration,
+#[derive(Serialize, Deserialize)]
+struct Head {
+    began: String,
+    commit: String,
+    profile: String,
 }
 
 /// Writes the file again.
-fn write(path: &Path, head: &Head<'_>, rows: &[Row], planned: usize) -> anyhow::Result<()> {
+fn write(path: &Path, head: &Head, rows: &[Row], planned: usize) -> anyhow::Result<()> {
     let text = table(head, rows, planned)?;
     fs::write(path, text).with_context(|| format!("can't write {}", path.display()))
 }
 
-fn table(head: &Head<'_>, rows: &[Row], planned: usize) -> Result<String, fmt::Error> {
+fn table(head: &Head, rows: &[Row], planned: usize) -> Result<String, fmt::Error> {
     let mut out = String::new();
     writeln!(out, "# Results of the full fault matrix\n")?;
     writeln!(
@@ -189,12 +214,9 @@ fn table(head: &Head<'_>, rows: &[Row], planned: usize) -> Result<String, fmt::E
          `--nemesis`, `--nodes`, `--time`,\n`--seed` and `--network` with the values of its row.\n"
     )?;
     writeln!(out, "- commit {}, profile `{}`, begun {}", head.commit, head.profile, head.began)?;
-    writeln!(
-        out,
-        "- {} of {planned} runs in {} minutes\n",
-        rows.len(),
-        head.lasted.as_secs().div_ceil(60)
-    )?;
+    let lasted: Duration = rows.iter().map(|row| row.lasted).sum();
+    let minutes = lasted.as_secs().div_ceil(60);
+    writeln!(out, "- {} of {planned} runs, whose times add up to {minutes} minutes\n", rows.len())?;
     writeln!(
         out,
         "| faults | nodes | seconds | seed | result | network | ok | refused | unknown | \
@@ -202,7 +224,7 @@ fn table(head: &Head<'_>, rows: &[Row], planned: usize) -> Result<String, fmt::E
     )?;
     writeln!(out, "|---|---|---|---|---|---|---|---|---|---|---|---|")?;
     let mut all = (Ends::default(), 0, 0);
-    for Row { name, nodes, time, seed, outcome } in rows {
+    for Row { name, nodes, time, seed, outcome, .. } in rows {
         write!(out, "| {name} | {nodes} | {} | {seed} | ", time.as_secs())?;
         match outcome {
             Outcome::Skipped(why) => writeln!(out, "skipped: {} | | | | | | | |", cell(why))?,
@@ -279,13 +301,13 @@ fn cell(text: &str) -> String {
 mod tests {
     use super::*;
 
-    fn head() -> Head<'static> {
-        Head { began: "then", commit: "c0ffee", profile: "dev", lasted: Duration::from_secs(90) }
+    fn head() -> Head {
+        Head { began: "then".to_owned(), commit: "c0ffee".to_owned(), profile: "dev".to_owned() }
     }
 
     fn row(outcome: Outcome) -> Row {
         let (name, time) = ("kill".to_owned(), Duration::from_secs(60));
-        Row { name, nodes: 3, time, seed: 7, outcome }
+        Row { name, nodes: 3, time, seed: 7, lasted: time * 2, outcome }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Origin of a run: commit, versions, time.
 
-use std::{collections::BTreeMap, path::Path, process::Command};
+use std::{collections::BTreeMap, env, fs, path::Path, process::Command};
 
 use jiff::Timestamp;
 use strongroom_testkit::server_binary;
@@ -27,7 +27,7 @@ pub(crate) fn commit() -> String {
 /// Versions of the server and the system.
 pub(crate) fn versions() -> anyhow::Result<BTreeMap<String, String>> {
     let program = Command::new(server_binary()?).arg("--version").output()?;
-    let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     Ok(BTreeMap::from([
         ("program".to_owned(), String::from_utf8_lossy(&program.stdout).trim().to_owned()),
         ("linux".to_owned(), kernel.trim().to_owned()),
@@ -40,6 +40,13 @@ pub(crate) fn profile() -> anyhow::Result<String> {
     let program = server_binary()?;
     let folder = program.parent().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
     Ok(if folder == "debug" { "dev".to_owned() } else { folder.into_owned() })
+}
+
+/// When the server or this program was last built, in seconds since 1970.
+pub(crate) fn built() -> anyhow::Result<i64> {
+    let server = fs::metadata(server_binary()?)?.modified()?;
+    let driver = fs::metadata(env::current_exe()?)?.modified()?;
+    Ok(Timestamp::try_from(server.max(driver))?.as_second())
 }
 
 /// Current time in seconds, RFC 3339.

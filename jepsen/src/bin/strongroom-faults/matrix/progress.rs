@@ -1,0 +1,125 @@
+//! Keeps the result of each run of a matrix in a file, so that the matrix can be stopped and
+//! continued, or shared between processes.
+//!
+//! A process holds the lock of a run while it carries the run out. The lock ends with the process.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use anyhow::Context as _;
+use serde::{Serialize, de::DeserializeOwned};
+
+/// Interval between attempts to get a lock.
+const LOOK: Duration = Duration::from_millis(200);
+
+/// The folder of one matrix.
+pub(super) struct Progress {
+    folder: PathBuf,
+    runs: usize,
+}
+
+/// What to do about a run that another process is carrying out.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Turn {
+    /// Leave it to that process.
+    IfFree,
+    /// Wait, and take it over if that process ends without a result.
+    Wait,
+}
+
+/// The right to carry out one run.
+pub(super) struct Claim {
+    result: PathBuf,
+    _lock: File,
+}
+
+impl Progress {
+    /// Opens or creates the folder. Also returns the `head` that it was created with.
+    pub(super) fn open<Head: Serialize + DeserializeOwned>(
+        folder: &Path,
+        runs: usize,
+        head: Head,
+    ) -> anyhow::Result<(Self, Head)> {
+        fs::create_dir_all(folder).with_context(|| format!("can't create {}", folder.display()))?;
+        let lock = File::create(folder.join("head.lock"))?;
+        lock.lock()?;
+        let path = folder.join("head.json");
+        let head = read(&path)?.unwrap_or(head);
+        write(&path, &head)?;
+        Ok((Self { folder: folder.to_owned(), runs }, head))
+    }
+
+    /// `None` if the run has a result, or is left to another process.
+    pub(super) async fn claim(&self, number: usize, turn: Turn) -> anyhow::Result<Option<Claim>> {
+        let result = self.result(number);
+        let lock = File::create(result.with_extension("lock"))?;
+        loop {
+            match lock.try_lock() {
+                Ok(()) => return Ok((!result.exists()).then_some(Claim { result, _lock: lock })),
+                Err(TryLockError::WouldBlock) if turn == Turn::IfFree => return Ok(None),
+                Err(TryLockError::WouldBlock) => tokio::time::sleep(LOOK).await,
+                Err(TryLockError::Error(error)) => return Err(error.into()),
+            }
+        }
+    }
+
+    /// The results so far, in the order of their runs.
+    pub(super) fn rows<Row: DeserializeOwned>(&self) -> anyhow::Result<Vec<Row>> {
+        (0..self.runs).filter_map(|number| read(&self.result(number)).transpose()).collect()
+    }
+
+    fn result(&self, number: usize) -> PathBuf {
+        self.folder.join(format!("{}.json", number + 1))
+    }
+}
+
+impl Claim {
+    pub(super) fn save(self, row: &impl Serialize) -> anyhow::Result<()> {
+        write(&self.result, row)
+    }
+}
+
+fn read<T: DeserializeOwned>(path: &Path) -> anyhow::Result<Option<T>> {
+    let context = || format!("can't read {}", path.display());
+    match fs::read(path) {
+        Ok(bytes) => serde_json::from_slice(&bytes).with_context(context),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(context),
+    }
+}
+
+/// Readers see the whole file, or none.
+fn write(path: &Path, value: &impl Serialize) -> anyhow::Result<()> {
+    let new = path.with_extension("new");
+    let written = fs::write(&new, serde_json::to_vec(value)?).and_then(|()| fs::rename(&new, path));
+    written.with_context(|| format!("can't write {}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_run_is_repeated_only_if_it_was_stopped() {
+        let folder = tempfile::tempdir().unwrap();
+        let (first, _) = Progress::open(folder.path(), 3, 1).unwrap();
+        let (second, head) = Progress::open(folder.path(), 3, 2).unwrap();
+        assert_eq!(head, 1);
+
+        first.claim(2, Turn::IfFree).await.unwrap().unwrap().save(&"failed").unwrap();
+        assert!(second.claim(2, Turn::Wait).await.unwrap().is_none());
+
+        let running = first.claim(0, Turn::IfFree).await.unwrap().unwrap();
+        assert!(second.claim(0, Turn::IfFree).await.unwrap().is_none());
+        assert!(second.claim(0, Turn::Wait).now_or_never().is_none());
+        drop(running);
+        second.claim(0, Turn::Wait).await.unwrap().unwrap().save(&"passed").unwrap();
+        assert_eq!(first.rows::<String>().unwrap(), ["passed", "failed"]);
+    }
+}
