@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, anyhow, bail};
 use parking_lot::Mutex;
 use rustix::process::Signal;
 use strongroom_base::NodeId;
@@ -145,7 +145,8 @@ impl Node {
             self.learn(endpoints);
             Ok(Ok(()))
         })
-        .await?
+        .await
+        .map_err(|late| anyhow!("{late}; its last lines:\n{}", self.last_lines(20)))?
         .or_else(|status| {
             bail!(
                 "node {} did not start: {}; its last lines:\n{}",
