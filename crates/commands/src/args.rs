@@ -277,8 +277,9 @@ impl Cli {
             }
         }
         let mut arguments = arguments();
-        let extent = Extent::take(&mut arguments);
-        let mut all = finish(program_for(&arguments).version(version), extent);
+        let program = program_for(&arguments).version(version);
+        let extent = Extent::take(&mut arguments, &program);
+        let mut all = finish(program, extent);
         let matches = all.try_get_matches_from_mut(arguments)?;
         let (mut command, mut below) = (&all, &matches);
         let mut path = Vec::new();

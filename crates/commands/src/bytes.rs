@@ -48,7 +48,7 @@ impl Input {
 
     /// Like [`Self::read_blob`], and says what the input is if it is too long to be decrypted.
     pub(crate) fn read_encrypted(&self, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
-        read_blob_explained(&self.input, "ciphertext", bytes_max, &mistakes::instead_of_blob)
+        read_blob_explained(&self.input, "ciphertext", bytes_max, &mistakes::instead_of_ciphertext)
     }
 
     /// Reads a ciphertext of at most `bytes_max` bytes, raw, in base64 or in hexadecimal.

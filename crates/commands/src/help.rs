@@ -45,10 +45,14 @@ pub(crate) enum Extent {
 
 impl Extent {
     /// Removes the flag from `help --all`: clap's own command `help` takes none.
-    pub(crate) fn take(arguments: &mut Vec<OsString>) -> Self {
+    pub(crate) fn take(arguments: &mut Vec<OsString>, program: &Command) -> Self {
         let is_help = |word: &OsString| word == "help" || word == "--help" || word == "-h";
+        let is_all = |word: &OsString| word == "--all" || word == "-a";
+        // After a command, both words are its own: `audit list --user help --all`.
+        let has_command =
+            |words: &[OsString]| words.iter().any(|word| program.find_subcommand(word).is_some());
         match arguments.as_slice() {
-            [_, help, flag] if is_help(help) && (flag == "--all" || flag == "-a") => {
+            [_, before @ .., help, all] if is_help(help) && is_all(all) && !has_command(before) => {
                 arguments.pop();
                 Self::All
             }

@@ -89,11 +89,16 @@ pub(crate) fn instead_of_blob(bytes: &[u8]) -> Option<Mistake> {
     Some(recognise(bytes).unwrap_or(UNKNOWN)).filter(|found| *found != BLOB)
 }
 
+/// For input that is too long for the ciphertext of any key.
+pub(crate) fn instead_of_ciphertext(bytes: &[u8]) -> Option<Mistake> {
+    recognise(bytes).filter(|found| *found != BLOB)
+}
+
 /// Explains the refusal of a ciphertext. Only the cluster refuses: one of RSA can begin with any bytes.
 pub(crate) fn explain(error: anyhow::Error, mistake: Option<Mistake>) -> anyhow::Error {
-    let reason = error.downcast_ref().map(Error::reason);
-    match mistake {
-        Some(mistake) if reason == Some("INVALID_CIPHERTEXT") => error.context(mistake),
+    match (mistake, error.downcast_ref().map(Error::reason)) {
+        // The second is for an RSA key that was given without its algorithm.
+        (Some(mistake), Some("INVALID_CIPHERTEXT" | "INCORRECT_KEY")) => error.context(mistake),
         _ => error,
     }
 }

@@ -34,6 +34,10 @@ async fn the_same_flags_work_for_every_command() {
         stays off
         $ strongroom audit watch --duration 1m # fails
         this command takes --every
+        $ strongroom --timeout 5s help --all
+        emergency-access
+        $ strongroom audit list --limit 1 --user help --all # fails
+        --all
         $ test "$(strongroom version)" = "$(strongroom --version)""#)
     .await;
 }
@@ -67,6 +71,13 @@ async fn input_for_another_command_is_sent_there() {
         the whole output
         $ echo 'a letter!' | strongroom decrypt # fails
         the right file
+        $ head -c 100000 /dev/zero | strongroom decrypt # fails
+        more than…bytes
+        $ strongroom key create --alias pair --spec RSA_2048 --usage ENCRYPT_DECRYPT
+        $ head -c 256 /dev/zero | strongroom decrypt --key-id pair # fails
+        next:…its algorithm
+        $ strongroom decrypt --key-id pair --in blob --context a=b # fails
+        belongs to another key
         $ unset STRONGROOM_CLIENT_CONFIG; strongroom key list # fails
         `strongroom dev`"#)
     .await;
