@@ -154,6 +154,8 @@ struct Page {
     /// Sequence number from which on new events are shown.
     following: u64,
     charts: Vec<Chart>,
+    /// The search for the charts ran out of time, so they lack events.
+    is_cut_short: bool,
     /// Of the keys in the charts.
     aliases: Aliases,
 }
@@ -242,6 +244,7 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> Answer {
         problem,
         following,
         charts,
+        is_cut_short: false,
         aliases,
     };
     if let Err(problem) = page.fill(api).await {
@@ -291,6 +294,8 @@ impl Page {
                 .clone_into(&mut self.problem);
         }
         if self.query.charts {
+            self.is_cut_short =
+                !found.next_page_token.is_empty() && found.events.len() < COUNTED as usize;
             let rows: Vec<_> =
                 found.events.into_iter().map(|event| Row { event, alias: String::new() }).collect();
             let keys = Chart::new(

@@ -111,10 +111,7 @@ impl Usage {
         } else {
             "all events of this key that the nodes still keep".to_owned()
         };
-        let refusals = match refused {
-            0 => String::new(),
-            count => format!(" Not counted: {}.", text::plural(count, "failed operation")),
-        };
+        let left_out = not_counted(refused, found);
         let (Some(newest), Some(oldest)) = (uses.first(), uses.last()) else {
             let summary = match found.iter().find(|it| !it.complete && it.reason.is_empty()) {
                 Some(last) => format!(
@@ -122,7 +119,7 @@ impl Usage {
                     text::time(last.committed_ms)
                 ),
                 None if has_older && found.is_empty() => "The search did not finish.".to_owned(),
-                None => format!("There is no use in {source}.{refusals}"),
+                None => format!("There is no use in {source}.{left_out}"),
             };
             return Self { summary, ..Self::default() };
         };
@@ -130,7 +127,7 @@ impl Usage {
         let axis = Axis::over(from_ms, to_ms);
         Self {
             summary: format!(
-                "{} from {} to {} UTC, in {source}. Each bar is {}.{refusals}",
+                "{} from {} to {} UTC, in {source}. Each bar is {}.{left_out}",
                 text::plural(uses.iter().map(|it| it.count).sum(), "operation"),
                 text::exact_time(from_ms),
                 text::exact_time(to_ms),
@@ -143,6 +140,15 @@ impl Usage {
             ends: [axis.time(0), axis.time(axis.bars)],
         }
     }
+}
+
+/// A sentence about what the charts leave out, if anything.
+fn not_counted(refused: u64, found: &[Event]) -> String {
+    let unreadable = found.iter().filter(|event| !event.complete).count() as u64;
+    let kinds = [(refused, "failed operation"), (unreadable, "pruned or unreadable event")];
+    let present = kinds.into_iter().filter(|(count, _)| *count > 0);
+    let parts: Vec<_> = present.map(|(count, what)| text::plural(count, what)).collect();
+    if parts.is_empty() { String::new() } else { format!(" Not counted: {}.", parts.join(" and ")) }
 }
 
 impl Axis {
@@ -254,7 +260,8 @@ mod tests {
         assert_eq!(
             usage.summary,
             "8 operations from 2025-12-21 06:53:19 to 2025-12-21 06:53:20 UTC, in the newest 8 events \
-             of this key; older ones were not read. Each bar is 1 second. Not counted: 1 failed operation."
+             of this key; older ones were not read. Each bar is 1 second. Not counted: 1 failed operation \
+             and 1 pruned or unreadable event."
         );
     }
 }
