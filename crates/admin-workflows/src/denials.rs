@@ -103,7 +103,7 @@ pub async fn explain<C: Calls>(calls: &C, event: &Event) -> Option<Denial> {
 /// For the cases in which a grant would not help, or would undo a limit that somebody set.
 fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
     let first = cause.split(';').next().unwrap_or_default();
-    Some(if lacks_key(event) && !first.contains("denied: the role ") {
+    Some(if lacks_key(event, cause) && !first.contains("denied: the role ") {
         "The request names no key that exists. Check the alias or id for a typing error before you change any right."
     } else if first.contains("denied by statement") && first.contains(" of team.") {
         "The request goes beyond the caller's team. Check that a new key has the tag `team`, and that \
@@ -141,9 +141,10 @@ fn remedy_without_grant(event: &Event, cause: &str) -> Option<&'static str> {
     })
 }
 
-/// The event of a use has its key whenever the request's name for it could be resolved.
-fn lacks_key(event: &Event) -> bool {
-    event.key_id.is_empty() && events::operation(event).is_some_and(can_be_granted)
+/// Nodes before 0.11.0 don't say so in the cause. Their event of a use has no key if an alias is unknown.
+fn lacks_key(event: &Event, cause: &str) -> bool {
+    cause.ends_with("; the key does not exist")
+        || (event.key_id.is_empty() && events::operation(event).is_some_and(can_be_granted))
 }
 
 /// Not `ReEncrypt`: it has two keys and two contexts.

@@ -67,6 +67,8 @@ pub enum Refusal {
         /// Which statement denies it, or what is missing. Only for the audit log: the caller may not know the
         /// documents.
         cause: Box<str>,
+        /// The request names a key that does not exist. This, too, is only for the audit log.
+        lacks_key: bool,
     },
     /// No such key in this account and region.
     #[error("the key does not exist")]
@@ -484,6 +486,14 @@ impl Refusal {
     #[must_use]
     pub const fn is_denial(&self) -> bool {
         matches!(self, Self::AccessDenied { .. } | Self::NotAuthorised { .. })
+    }
+
+    /// The same denial, of a request whose key does not exist.
+    pub(crate) fn for_missing_key(mut self) -> Self {
+        if let Self::NotAuthorised { lacks_key, .. } = &mut self {
+            *lacks_key = true;
+        }
+        self
     }
 
     /// Why a right is lacking, for those who manage access; `None` if it is no denial.

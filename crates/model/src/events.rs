@@ -255,7 +255,11 @@ impl EventDraft {
 
     /// With the cause of a refusal, if that is a denial.
     pub(crate) fn caused_by(self, refusal: &Refusal) -> Self {
-        let Some(cause) = refusal.cause() else { return self };
+        let Some(mut cause) = refusal.cause() else { return self };
+        if matches!(refusal, Refusal::NotAuthorised { lacks_key: true, .. }) {
+            // `audit explain` looks for these words.
+            cause += "; the key does not exist";
+        }
         self.parameter(DENIAL_CAUSE, &cause[..cause.floor_char_boundary(DENIAL_CAUSE_BYTES_MAX)])
     }
 

@@ -222,6 +222,7 @@ pub fn set_iam_permissions(
             operation: OPERATION,
             message: message.into(),
             cause: format!("denied: the role {} can't do it", caller.role).into(),
+            lacks_key: false,
         };
         return Ok(reading.refuse(event, refusal));
     }

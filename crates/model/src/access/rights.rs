@@ -237,7 +237,7 @@ pub(crate) fn permitted_key(
         return Ok(Err(missing));
     }
     let allowed = permit(reading, caller, ask, target)?;
-    Ok(Err(allowed.err().unwrap_or(missing)))
+    Ok(Err(allowed.err().map_or(missing, Refusal::for_missing_key)))
 }
 
 /// Whether a caller may do something, with a key if it is about one. Only a denial is an error: whether

@@ -376,10 +376,11 @@ pub fn assume_role(
     let ask = Ask { details: &details, ..operation.into() };
     let permitted = match permit_assumption(&mut reading, caller, ask, (&arn, found.as_ref()))? {
         Ok(permitted) => permitted,
-        Err(Refusal::NotAuthorised { operation, message, cause }) => {
+        Err(Refusal::NotAuthorised { operation, message, cause, lacks_key }) => {
             // The message must not tell whether the role exists, or its path.
             let message = message.replace(&arn, &arn_of(basis, &request.role, None)).into();
-            return Ok(reading.refuse(event, Refusal::NotAuthorised { operation, message, cause }));
+            let refusal = Refusal::NotAuthorised { operation, message, cause, lacks_key };
+            return Ok(reading.refuse(event, refusal));
         }
         Err(refusal) => return Ok(reading.refuse(event, refusal)),
     };

@@ -307,7 +307,7 @@ fn usable_for_blob(
         let allowed = permit(reading, caller, ask, Target::Missing(&missing))?;
         let is_named = expected.is_some();
         let refusal = if is_named { Refusal::KeyNotFound } else { Refusal::InvalidCiphertext };
-        return Ok(Err(allowed.err().unwrap_or(refusal)));
+        return Ok(Err(allowed.err().map_or(refusal, Refusal::for_missing_key)));
     };
     let allowed = permit(reading, caller, ask, Target::Key(&key))?;
     if let Err(refusal) = allowed.and_then(|()| may(reading, &key, ask)) {

@@ -71,6 +71,7 @@ pub(super) async fn assume_role(
             message: format!("not authorized to perform sts:AssumeRoleWithWebIdentity{warning}")
                 .into(),
             cause: "".into(),
+            lacks_key: false,
         }),
         _ => status,
     })?;

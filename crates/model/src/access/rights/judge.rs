@@ -193,7 +193,8 @@ impl Denied {
         }
         let (operation, message, cause) = (ask.operation, message.into(), cause.into());
         let always_counts = is_explicit || need != Need::AllowIfStrict;
-        Some(Self { refusal: Refusal::NotAuthorised { operation, message, cause }, always_counts })
+        let refusal = Refusal::NotAuthorised { operation, message, cause, lacks_key: false };
+        Some(Self { refusal, always_counts })
     }
 }
 

@@ -90,6 +90,7 @@ impl Applicant {
             operation,
             message: "".into(),
             cause: format!("denied: {cause}").into(),
+            lacks_key: false,
         };
         Ok(Reading::by_itself(basis).refuse::<()>(event, refusal).decision)
     }

@@ -67,7 +67,8 @@ pub fn get_session_token(
     let (Login::AccessKey(access_key), None) = (&caller.login, caller.expires) else {
         let message = "only the access key of a user can begin such a session: neither a session nor a token can";
         let (message, cause) = (message.into(), format!("denied: {message}").into());
-        let refusal = Refusal::NotAuthorised { operation: OPERATION, message, cause };
+        let refusal =
+            Refusal::NotAuthorised { operation: OPERATION, message, cause, lacks_key: false };
         return Ok(reading.refuse(event, refusal));
     };
     if let Err(refusal) =

@@ -149,6 +149,17 @@ async fn a_refusal_leads_to_the_next_command() {
         $ strongroom --token-file app data-key --key-id ordrs # fails
         $ strongroom audit explain --user app
         no key that exists
+        $ echo a | strongroom encrypt --key-id orders > blob
+        $ strongroom --token-file app decrypt --key-id ordrs --in blob 2> error # fails
+        $ grep exist error # fails
+        $ strongroom audit explain --user app
+        no key that exists
+        $ strongroom --token-file app key disable 11111111-2222-4333-8444-555555555555 # fails
+        $ strongroom audit explain --user app
+        no key that exists
+        $ strongroom --token-file app key disable orders # fails
+        $ strongroom audit explain --user app
+        Attach a policy
         $ strongroom key schedule-deletion orders
         $ strongroom key enable orders # fails
         next:…cancel-deletion
