@@ -28,8 +28,10 @@ use crate::{
     wait,
 };
 
-/// Longest duration of a start, including RocksDB's recovery.
-const START: Duration = Duration::from_secs(30);
+/// Longest duration of a start. After a kill, a node first applies the entries since its last snapshot
+/// again. In the profile `dev`, 10,000 of them take 6 s of CPU time, and beside other tests a node may
+/// get a tenth of a core.
+const START: Duration = Duration::from_secs(120);
 /// Longest wait for a seal state; this includes comparing the state with a quorum.
 const SEAL: Duration = Duration::from_secs(30);
 /// Dialling, the handshake included.

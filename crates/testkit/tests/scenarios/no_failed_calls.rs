@@ -135,8 +135,10 @@ async fn befall(cluster: &Cluster, callers: &Callers, node: &Arc<Node>) {
     node.pause().unwrap();
     tokio::time::sleep(PAUSE).await;
     callers.progress(50).await;
+    // Callers keep writing, so the nodes may never be at the same index.
+    let missed = cluster.running().iter().find(|other| other.id != node.id).unwrap().status().await;
     node.resume().unwrap();
-    cluster.caught_up().await.unwrap_or_default();
+    cluster.applied_everywhere(missed.unwrap().applied()).await.unwrap();
     callers.progress(50).await;
 
     node.seal().await.unwrap();
