@@ -13,7 +13,7 @@ use std::{
 use anyhow::Context as _;
 use serde::{Serialize, de::DeserializeOwned};
 
-/// Interval between attempts to get a lock.
+/// Interval between attempts to get a lock. A blocking wait would keep Ctrl-C from ending the program.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// The folder of one matrix.
