@@ -89,6 +89,7 @@ pub async fn investigate<C: Calls>(calls: &C, suspicion: &Suspicion) -> Result<R
         .map(|it| it.attempt_id.clone())
         .collect();
 
+    case.search.note_restores(suspicion.since_ms).await?;
     case.find_sign_ins().await?;
     let mut timeline = None;
     let changes = loop {

@@ -51,6 +51,35 @@ impl<'a, C: Calls> Search<'a, C> {
         }
     }
 
+    /// Notes each restore that can have lost events of the time after `since_ms`.
+    pub(crate) async fn note_restores(&mut self, since_ms: u64) -> Result<(), C::Error> {
+        let filter = EventFilter {
+            operations: vec![Op::RestoreBackup.name().to_owned()],
+            without_archive: true,
+            ..<_>::default()
+        };
+        // What is pruned from before that time is no gap, so this is a search of its own.
+        let mut restores = Vec::new();
+        let visit = |event: &Event| restores.push((event.sequence, event.committed_ms));
+        Self::until(self.calls, self.to_ms).each(filter, visit).await?;
+
+        // The event of a restore has the time of the backup. What is lost lies between it and the next event.
+        let mut last_before = None;
+        if restores.iter().any(|(_, time_ms)| *time_ms < since_ms) {
+            let filter = Some(EventFilter { to_ms: since_ms, ..<_>::default() });
+            let request = ListEventsRequest { filter, limit: 1, ..<_>::default() };
+            last_before = self.calls.events_page(request).await?.events.pop().map(|it| it.sequence);
+        }
+        for (sequence, time_ms) in restores {
+            if time_ms >= since_ms || last_before == Some(sequence) {
+                self.gaps.insert(format!(
+                    "the cluster was restored at event {sequence}: calls that are newer than its backup can be missing"
+                ));
+            }
+        }
+        Ok(())
+    }
+
     fn note_gaps(&mut self, page: &ListEventsResponse) {
         if page.lacks_events {
             self.gaps

@@ -190,6 +190,10 @@ impl Filter {
         (self.from, self.to) = (UnixMillis(0), UnixMillis(0));
     }
 
+    pub(super) fn wants_only(&self, operation: Operation) -> bool {
+        self.operations.iter().eq([&operation.name()])
+    }
+
     /// The only principal whose events can have the credential, if that is known.
     pub(super) fn owner(&self, basis: &Basis<'_>) -> Result<Option<PrincipalId>, ReadError> {
         match self.credential {

@@ -11,7 +11,7 @@ use std::{
 };
 
 use prost::Message as _;
-use strongroom_audit::{Leaf, segment::Record};
+use strongroom_audit::{Leaf, Operation, segment::Record};
 use strongroom_base::{AuditSequence, KeyId, PrincipalId, UnixMillis, limits};
 use strongroom_model::{self as model, AuditPlan, Basis, EarlierHistory, KeyScope, ReadError};
 use strongroom_node::{
@@ -50,6 +50,8 @@ enum Source {
     Key(KeyId),
     /// All who had a name.
     Principals(BTreeSet<PrincipalId>),
+    /// The first event of each history that began with a restore, in ascending order.
+    Restores(Vec<AuditSequence>),
     Nothing,
 }
 
@@ -60,7 +62,7 @@ impl Source {
             Self::Principals(ids) => {
                 ids.first().filter(|_| ids.len() == 1).map(PrincipalId::as_bytes)
             }
-            Self::All | Self::Nothing => None,
+            Self::All | Self::Restores(_) | Self::Nothing => None,
         }
     }
 
@@ -68,7 +70,7 @@ impl Source {
         match self {
             Self::Key(key) => leaf.key == Some(*key) || leaf.further_keys.contains(key),
             Self::Principals(ids) => leaf.principal.is_some_and(|id| ids.contains(&id)),
-            Self::All => true,
+            Self::All | Self::Restores(_) => true,
             Self::Nothing => false,
         }
     }
@@ -94,6 +96,9 @@ impl Source {
                     )?);
                 }
                 Ok(in_order(all.into_iter().collect(), order).into_iter().take(CHUNK).collect())
+            }
+            Self::Restores(all) => {
+                Ok(in_order(all.iter().copied().filter(|it| range.contains(it)).collect(), order))
             }
             Self::All => {
                 let chunk = CHUNK as u64;
@@ -153,6 +158,9 @@ impl Resolved {
                 model::resolve_key(basis, key)?.map_or(Source::Nothing, Source::Key)
             }
             (_, None, Some(ids)) => Source::Principals(ids.clone()),
+            (_, None, None) if filter.wants_only(Operation::RestoreBackup) => Source::Restores(
+                basis.cluster.earlier.iter().map(|it| AuditSequence(it.audit_size)).collect(),
+            ),
             (_, None, None) => Source::All,
         };
         Ok(Self {

@@ -162,7 +162,10 @@ fn show(output: Output, report: &Report) -> anyhow::Result<()> {
             .say("\nOpen changes. Weigh each command after a #, or accept the change by its id:")?;
         open_lines(report).try_for_each(|line| output.say(line))?;
     }
-    output.say(if report.clean {
+    output.say(if report.clean && !report.key_uses.is_empty() {
+        "\nNo command is left to run.\nThe report is clean.\n\
+         The results of the key operations above stay exposed: see docs/incident-response.md, step 5."
+    } else if report.clean {
         "\nNo command is left to run.\nThe report is clean."
     } else if report.commands.is_empty() {
         "\nThe report is not clean: a person must settle the rest."

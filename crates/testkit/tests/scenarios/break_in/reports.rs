@@ -3,6 +3,7 @@
 use strongroom_testkit::Front;
 
 use super::*;
+use crate::backups::{backup, restore};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trust_policy_that_was_put_back_leads_to_the_token_of_whom_it_let_in() {
@@ -177,5 +178,30 @@ async fn what_others_did_by_an_undone_change_keeps_it_open_and_no_command_lifts_
         0,
         "thief is locked out",
     );
+    site.cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_report_on_a_time_that_a_restore_has_lost_is_incomplete() {
+    let site = Site::new(Cluster::builder("robbed").nodes(1)).await;
+    let before_backup = jiff::Timestamp::now();
+    let thief = site.new_token("thief", "user");
+    let saved = backup(&site.root()).await.unwrap();
+    let after_backup = jiff::Timestamp::now();
+    site.caller(&thief).data_key(&site.tenant.key_id, &[]).await.unwrap();
+
+    let Site { cluster: old, tenant } = site;
+    old.kill_all().unwrap();
+    let cluster = Cluster::builder("restored").nodes(1).succeeding(&old).start().await.unwrap();
+    restore(&cluster.node(1).caller_as(Who::Operator).unwrap(), &saved, false).await.unwrap();
+    cluster.remember(old.ceremony());
+    cluster.unseal_all().await.unwrap();
+    old.discard();
+
+    let site = Site { cluster, tenant };
+    let report = |since| format!("audit exposure --user thief --since {since}");
+    site.shell().says(&report(before_backup), 3, "the cluster was restored");
+    site.shell().says(&report(after_backup), 3, "the cluster was restored");
+    site.shell().says(&report(jiff::Timestamp::now()), 0, "");
     site.cluster.finish().await.unwrap();
 }
