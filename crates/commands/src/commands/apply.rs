@@ -109,17 +109,23 @@ pub(crate) async fn run(
     };
     let acts = !args.dry_run && !args.check;
     let documents = std::mem::take(&mut plan.documents);
+    let mut notes = std::mem::take(&mut plan.beyond_file);
     let result = plan.tell_and(session.output, acts).await.map(|()| code);
     if !super::policy::takes_notes(&session, &result) {
         return result;
     }
 
-    // Before the changes, the file's own keys and users would be reported as missing.
-    let notes = if acts && !documents.is_empty() {
-        unmatched::of_documents(&session, &documents, unmatched::SEARCH_TIME).await
-    } else {
-        unmatched::by_form(&documents, strongroom_policy::ArnScope::UNKNOWN)
-    };
+    if !acts {
+        // When a document is stored, the cluster gives this advice.
+        for (subject, document) in &documents {
+            let advice = strongroom_policy::lint(document);
+            notes.extend(advice.iter().map(|advice| format!("{subject}{advice}")));
+        }
+        // Before the changes, the file's own keys and users would be reported as missing.
+        notes.extend(unmatched::by_form(&documents, strongroom_policy::ArnScope::UNKNOWN));
+    } else if !documents.is_empty() {
+        notes.extend(unmatched::of_documents(&session, &documents, unmatched::SEARCH_TIME).await);
+    }
     notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
     result
 }
@@ -155,6 +161,8 @@ pub struct Plan<'a> {
     team_policies: tokio::sync::OnceCell<Vec<proto::Policy>>,
     /// Users and roles that have left the file, and stay because something outside it names them.
     kept_for_others: Vec<String>,
+    /// Notes about access that the file seems to control, but does not.
+    beyond_file: Vec<String>,
     /// The new and changed documents, each with the beginning of notes about it.
     documents: Vec<(String, Document)>,
 }
@@ -190,6 +198,7 @@ impl<'a> Plan<'a> {
             team: team::of_file(file, client).await.context("nothing was changed")?,
             documents: Vec::new(),
             kept_for_others: Vec::new(),
+            beyond_file: Vec::new(),
             team_policies: <_>::default(),
         };
         let compared = async {

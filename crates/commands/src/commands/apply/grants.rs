@@ -120,6 +120,14 @@ impl Plan<'_> {
                 (KeyMetadata { key_spec, key_usage: usage.into(), ..<_>::default() }, Vec::new())
             }
         };
+        let by_hand = existing.iter().filter(|grant| !grant.name.starts_with("apply:")).count();
+        if by_hand > 0 {
+            self.beyond_file.push(format!(
+                "{} also has grants that no file has made ({by_hand}). They stay, and are no drift: \
+                 see `strongroom grant list {}`",
+                self.subject, metadata.key_id
+            ));
+        }
         for (short_name, grant) in &key.grants {
             let subject = || format!("grant {short_name}");
             grant.check(&metadata).with_context(subject)?;

@@ -115,7 +115,7 @@ impl Plan<'_> {
             .and_then(|it| it.user);
         self.check_team(name, present.as_ref().map(|user| &user.arn)).await?;
         let planned = self.changes.len();
-        let tags = self.mark(present.as_ref().map(|user| &user.tags))?;
+        let tags = self.mark_principal(present.as_ref())?;
         let present = present.unwrap_or_else(|| {
             let is_marked = !tags.is_empty();
             let request = CreateUserRequest {
@@ -245,7 +245,7 @@ impl Plan<'_> {
             )?
             .and_then(|it| it.role);
         let tags =
-            self.mark(present.as_ref().and_then(|role| Some(&role.principal.as_ref()?.tags)))?;
+            self.mark_principal(present.as_ref().and_then(|role| role.principal.as_ref()))?;
         self.check_team(
             name,
             present.as_ref().and_then(|role| Some(&role.principal.as_ref()?.arn)),

@@ -85,6 +85,18 @@ impl<'a> Plan<'a> {
         Ok(Vec::new())
     }
 
+    /// The same for a user or role. One without a mark keeps its access when it leaves the file.
+    pub(super) fn mark_principal(&mut self, present: Option<&User>) -> anyhow::Result<Vec<Tag>> {
+        let tags = present.map(|principal| &principal.tags);
+        if self.file.owner.is_some() && tags.is_some_and(|tags| owner_in(tags).is_none()) {
+            self.beyond_file.push(format!(
+                "{} was not created under this owner, so --prune will never delete it",
+                self.subject
+            ));
+        }
+        self.mark(tags)
+    }
+
     pub(super) async fn prune(&mut self, session: &'a Session) -> anyhow::Result<()> {
         let users = user::all(session, "", "").await?.into_iter();
         let mut principals: Vec<_> = users.map(|user| Principal::new(user, None)).collect();
