@@ -52,7 +52,7 @@ pub(crate) async fn prepare(session: &Session, path: &Path) -> anyhow::Result<Ta
     });
     if waiting(session.output, "asking for the CA", found).await?.certificate.is_empty() {
         bail!(
-            "the cluster has no CA: give it one with `strongroom cluster ca adopt`, or issue the \
+            "the cluster has no CA: give it one with `strongroom cluster ca adopt DIR`, or issue the \
              node's certificate with your own CA"
         );
     }

@@ -136,7 +136,7 @@ fn for_team(message: &str) -> &'static str {
             "a lead creates keys with --tag team={team}, and aliases that begin with {team}/"
         }
         "strongroom:ListChanges" | "strongroom:ListEvents" | "strongroom:TailEvents" => {
-            "a lead reads this for one key of the team at a time: give --key-id"
+            "a lead reads this for one key at a time: --key-id must name a key of the team {team}"
         }
         action if action.starts_with("kms:") => {
             "a missing right, a wrong context and a mistyped key all look like this. For a key of your \

@@ -154,3 +154,22 @@ async fn a_file_that_the_node_may_not_open_is_no_reason_to_replace_it() {
     cluster.revive(node).await.unwrap();
     cluster.finish().await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn doctor_has_a_node_that_lost_its_data_replaced() {
+    let cluster = Cluster::builder("emptied").fixed_ports().serving().await.unwrap();
+    let (lost, tenant) = (cluster.node(2), cluster.tenant().await.unwrap());
+    let shell = Shell::new(&cluster, &tenant.administrator);
+    shell.says("cluster ca adopt pki", 0, "");
+    lost.kill().unwrap();
+    fs::remove_dir_all(lost.data_dir()).unwrap();
+    lost.start().await.unwrap();
+
+    let [first, second] = [cluster.node(1), lost].map(|node| node.client_address().unwrap());
+    let doctor = format!("doctor --address {first},{second}");
+    let said = shell.says(&doctor, 2, "the cluster is not initialised");
+    assert!(!said.contains("run `strongroom init`"), "{said}");
+    let advice = printed(&said, "replace");
+    shell.says(advice.split('`').next().unwrap(), 0, "strongroom join");
+    cluster.discard();
+}

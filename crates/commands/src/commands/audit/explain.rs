@@ -44,6 +44,11 @@ pub(super) async fn run(
         }
         page_token = page.next_page_token;
         anyhow::ensure!(
+            !page_token.is_empty() || filter.key_id.is_empty(),
+            "the audit log has no such refusal for this key: give the key of the refused request \
+             with --key-id. Requests with invalid credentials or malformed arguments are not recorded"
+        );
+        anyhow::ensure!(
             !page_token.is_empty(),
             "the audit log has no such refusal: the request may have been allowed. Requests with \
              invalid credentials or malformed arguments are not recorded"

@@ -8,12 +8,12 @@ use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
 use strongroom_admin_workflows::Calls as _;
 use strongroom_archive::BucketUrl;
-use strongroom_client::Client;
 use strongroom_client::proto::{
     BackupSchedule, BackupScheduleUpdate, ChangedSetting, GetBackupScheduleRequest,
     GetBackupScheduleResponse, ObjectStore, RemoveBackupScheduleRequest, SetBackupScheduleRequest,
     SetBackupScheduleResponse,
 };
+use strongroom_client::{Client, ErrorKind};
 
 use super::{place::StoreArgs, preview::warn};
 use crate::{
@@ -261,9 +261,12 @@ async fn replace(
         keep_log_hours: args.log.keep_log,
     };
     if args.every.is_none() || args.keep.is_none() {
-        let present = get(&session.client, <_>::default())
-            .await
-            .context("can't read the present schedule: give --every and --keep")?;
+        let present = match get(&session.client, <_>::default()).await {
+            Err(error) if error.kind() == ErrorKind::Denied => {
+                Err(error).context("can't read the present schedule: give --every and --keep")?
+            }
+            response => response?,
+        };
         if let Some(present) = present.schedule {
             schedule.every_hours = args.every.unwrap_or(present.every_hours);
             schedule.keep = args.keep.unwrap_or(present.keep);

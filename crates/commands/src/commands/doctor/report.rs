@@ -36,7 +36,8 @@ impl Report {
             match answer {
                 Ok(answer) => findings.extend(named(answer)),
                 Err(error) => {
-                    let advice = "start or upgrade the node, or correct --address and --ca. A busy node needs a longer --timeout";
+                    let advice = "start or upgrade the node, or correct --address and --ca; take the address of a removed node \
+                                  out of your settings. A busy node needs a longer --timeout. If it is lost, see docs/disaster-recovery.md";
                     findings.push((
                         node.address().to_string(),
                         of_nodes(error.message().to_owned(), advice),
@@ -58,6 +59,7 @@ impl Report {
                 nodes.push(other);
             }
         }
+        advise_empty_nodes(&nodes, &mut findings);
         nodes.sort_by_key(|node| node.node_id);
         nodes.dedup_by_key(|node| node.node_id);
         let members = nodes.iter().map(|node| node.members as usize).max().unwrap_or(0);
@@ -103,6 +105,25 @@ impl Report {
             all["ready_for_production"] = self.is_ready_for_production().into();
         }
         all
+    }
+}
+
+/// An empty node advises `init`, because it does not know that the others have a cluster.
+fn advise_empty_nodes(nodes: &[&DiagnoseResponse], findings: &mut [(String, Finding)]) {
+    let is_empty = |finding: &Finding| finding.message == "the cluster is not initialised";
+    let (empty, others): (Vec<_>, Vec<&DiagnoseResponse>) =
+        nodes.iter().partition(|node| node.findings.iter().any(is_empty));
+    if others.is_empty() {
+        return;
+    }
+    for (name, finding) in findings.iter_mut().filter(|(_, finding)| is_empty(finding)) {
+        if let Some(node) = empty.iter().find(|node| node.node_name == *name) {
+            finding.advice = format!(
+                "other nodes have a cluster, so don't run `init`. If this node has lost its data, run \
+                 `strongroom cluster replace {} --invitation FILE`. For a new node, see docs/members.md",
+                node.node_id
+            );
+        }
     }
 }
 

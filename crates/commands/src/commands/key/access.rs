@@ -61,10 +61,10 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
     {
         // A failed command must not leave an existing user with more rights.
         anyhow::bail!(
-            "{0} already exists, so nothing was changed. Repeat this without --env-out. For new \
-             settings, then run `strongroom access-key create {0} --env-out {1}`",
+            "{0} already exists, so nothing was changed. Repeat this without --env-out. Its access \
+             keys stay valid; for a further one, run `strongroom access-key create {0} --env-out {1}`",
             args.user,
-            quoted(&file.to_string_lossy())
+            if file.exists() { "NEW-FILE".into() } else { quoted(&file.to_string_lossy()) }
         );
     }
     let team = args.team.checked(session, Some(args.user.trim_start_matches("role/"))).await?;

@@ -185,3 +185,41 @@ async fn a_refusal_leads_to_the_next_command() {
         $ strongroom --token-file ann data-key --key-id shop/orders"#)
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn apply_names_the_access_that_its_file_does_not_control() {
+    run(r#"$ printf 'owner = "shop"\n[users.app]\n[keys.orders.grants.app]\nuser = "app"\noperations = ["Encrypt"]\n' > file.toml
+        $ strongroom apply file.toml
+        $ strongroom apply --check file.toml 2>&1 | grep note # fails
+        $ strongroom grant create orders --user app --operation Decrypt
+        $ strongroom apply --check file.toml 2> notes
+        Nothing to change
+        $ $(sed -n 's/^note.*no drift.*`\(.*\)`$/\1/p' notes)
+        Decrypt
+        $ strongroom user create dora && echo '[users.dora]' >> file.toml
+        $ strongroom apply file.toml
+        note: user dora…never delete
+        $ echo '{"Statement": {"Effect": "Allow", "Action": "kms:Encrpyt", "Resource": "*"}}' > typo.json
+        $ printf '[policies]\ntypo = "typo.json"\n' >> file.toml
+        $ strongroom apply --dry-run file.toml
+        note:…kms:Encrpyt"#)
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_claims_no_more_than_was_searched() {
+    run(r#"$ strongroom key create --alias other
+        $ strongroom key allow orders --user app --token-out app
+        $ strongroom --token-file app data-key --key-id other # fails
+        $ strongroom audit explain --user app --key-id orders # fails
+        no such refusal for this key
+        $ strongroom --token-file app data-key --key-id orders
+        $ strongroom lock-out app
+        $ strongroom audit exposure --user app --since 1h
+        stay exposed
+        $ strongroom key allow orders --user shop --env-out shop.env
+        $ strongroom key allow orders --user shop --env-out shop.env 2> error # fails
+        $ $(sed -n 's/^error.*`\(.*\)`$/\1/p' error)
+        $ test -s NEW-FILE"#)
+    .await;
+}
