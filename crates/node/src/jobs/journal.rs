@@ -112,19 +112,25 @@ fn present(core: &Core) -> UnixMillis {
 }
 
 /// The next rows from `from` on and below `to`. It moves `from` past them.
-fn page(
+///
+/// A page can have tens of megabytes, so it is not read on a thread that serves calls.
+async fn page(
     core: &Core,
     table: RowTable,
     from: &mut Vec<u8>,
     to: Option<&[u8]>,
 ) -> anyhow::Result<Vec<(Vec<u8>, StoredRow)>> {
-    let rows = strongroom_state::rows_between(
-        &core.replica.state.latest(),
-        table.number(),
-        from,
-        to,
-        PAGE,
-    )?;
+    let (state, start, end) = (core.replica.state.clone(), from.clone(), to.map(<[u8]>::to_vec));
+    let rows = tokio::task::spawn_blocking(move || {
+        strongroom_state::rows_between(
+            &state.latest(),
+            table.number(),
+            &start,
+            end.as_deref(),
+            PAGE,
+        )
+    })
+    .await??;
     if let Some((last, _)) = rows.last() {
         *from = [last, &[0][..]].concat();
     }
@@ -142,7 +148,7 @@ impl Measurement {
         let mut whole = Usage::default();
         let mut from = Vec::new();
         loop {
-            let rows = page(core, RowTable::Journal, &mut from, known.as_deref())?;
+            let rows = page(core, RowTable::Journal, &mut from, known.as_deref()).await?;
             for (id, row) in &rows {
                 let Some(entry) = EntryId::parse(id) else { continue };
                 let bytes = (id.len() + row.value.len()) as u64;
@@ -158,7 +164,6 @@ impl Measurement {
             if rows.len() < PAGE {
                 break;
             }
-            tokio::task::yield_now().await;
         }
         if known.is_none() {
             *core.jobs.journal.usage.lock() = whole;
@@ -189,7 +194,7 @@ async fn prune(core: &Core) -> anyhow::Result<()> {
     for table in [RowTable::EndedCredentials, RowTable::Journal] {
         let mut from = Vec::new();
         while let Some(secrets) = schedule::working(core) {
-            let rows = page(core, table, &mut from, None)?;
+            let rows = page(core, table, &mut from, None).await?;
             if rows.is_empty() {
                 break;
             }
