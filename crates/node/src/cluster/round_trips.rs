@@ -23,6 +23,10 @@ impl RoundTrips {
         self.0.front().copied().unwrap_or_default()
     }
 
+    pub(crate) fn longest(&self) -> Duration {
+        self.0.iter().max().copied().unwrap_or_default()
+    }
+
     /// The shortest: the others may have waited for a new connection, or for a busy thread.
     pub(crate) fn shortest(&self) -> Duration {
         self.0.iter().min().copied().unwrap_or_default()

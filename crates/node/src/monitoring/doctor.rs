@@ -174,6 +174,17 @@ fn round_trips(core: &Core) -> Option<Finding> {
     (!times.is_empty()).then(|| finding("round trips", times.join(", "), true, ""))
 }
 
+/// How far clocks and cluster time differ, beyond what slow answers explain.
+fn clock_offset_ms(core: &Core, members: &[MemberView]) -> u64 {
+    let report = |member: &MemberView| core.cluster.reports.of(member.node);
+    let heard = members.iter().filter(|it| it.phase.is_some()).filter_map(report);
+    let offset = heard.map(|it| it.least_clock_offset_ms()).max().unwrap_or(0);
+    // A member's clock seems to be behind by the time that its answer took.
+    let delays = members.iter().filter_map(report).map(|it| it.round_trips.longest());
+    let delay_ms = u64::try_from(delays.max().unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+    offset.max(core.cluster.ahead.ms().saturating_sub(delay_ms))
+}
+
 fn of_members(core: &Core, members: &[MemberView]) -> Vec<Finding> {
     if core.seal.lifecycle.phase() == Phase::Uninitialised {
         return vec![finding(
@@ -184,12 +195,7 @@ fn of_members(core: &Core, members: &[MemberView]) -> Vec<Finding> {
              `strongroom backup restore PLACE` instead",
         )];
     }
-    let heard = members.iter().filter(|it| it.phase.is_some());
-    let offset = heard
-        .filter_map(|it| Some(core.cluster.reports.of(it.node)?.least_clock_offset_ms()))
-        .max()
-        .unwrap_or(0)
-        .max(core.cluster.ahead.ms());
+    let offset = clock_offset_ms(core, members);
     let silent: Vec<_> = members
         .iter()
         .filter(|it| it.phase.is_none())
