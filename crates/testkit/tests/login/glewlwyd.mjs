@@ -127,6 +127,8 @@ await runTests({
 
     // This is the link of "Is it you?". The provider must ask for the password again.
     await page.goto(`${node}/console/sign-in/provider?again=on`);
+    // glewlwyd shows its form before it has fetched who is signed in.
+    await page.waitForLoadState("networkidle");
     await confirmPassword(page);
     await requestDeletion(page);
     await assertDeletes(page);
