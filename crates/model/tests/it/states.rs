@@ -213,16 +213,17 @@ fn operations_lead_to_the_state_that_the_table_names() {
     assert!(led > 8, "{led}");
 }
 
-/// The tables of the page, as they must be.
+/// The table of the page, as it must be. Operations with the same rules share a row.
 fn tables() -> String {
     let mut text = String::from("| operation |");
     KeyState::ALL.iter().for_each(|state| write!(text, " `{}` |", state.name()).unwrap());
     text.push_str("\n|---|---|---|---|---|---|\n");
+    let mut rows: Vec<(String, String)> = Vec::new();
     for operation in Operation::ALL {
         let Some(rules) = state_rules(*operation) else { continue };
-        write!(text, "| `{operation}` |").unwrap();
+        let mut cells = String::new();
         for (state, rule) in KeyState::ALL.into_iter().zip(rules) {
-            text.push_str(match (rule, state_after(*operation, state)) {
+            cells.push_str(match (rule, state_after(*operation, state)) {
                 (StateRule::Allowed, Some(KeyState::Enabled)) => " → `Enabled` |",
                 (StateRule::Allowed, Some(KeyState::Disabled)) => " → `Disabled` |",
                 (StateRule::Allowed, Some(KeyState::PendingImport)) => " → `PendingImport` |",
@@ -232,7 +233,13 @@ fn tables() -> String {
                 (StateRule::Invalid, _) => " `KEY_STATE_INVALID` |",
             });
         }
-        text.push('\n');
+        match rows.iter_mut().find(|(_, other)| *other == cells) {
+            Some((names, _)) => write!(names, ", `{operation}`").unwrap(),
+            None => rows.push((format!("`{operation}`"), cells)),
+        }
+    }
+    for (names, cells) in rows {
+        writeln!(text, "| {names} |{cells}").unwrap();
     }
     text
 }

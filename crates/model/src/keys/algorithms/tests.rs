@@ -11,11 +11,17 @@ use super::*;
 
 const PAGE: &str = include_str!("../../../../../docs/algorithms.md");
 
-/// The rows of the page's table that begins with this head.
-fn table(head: &str) -> Vec<&'static str> {
-    let rows = PAGE.lines().skip_while(|line| *line != head).skip(2);
-    let rows: Vec<_> = rows.take_while(|line| line.starts_with('|')).collect();
+/// The rows of the page's table that begins with this head, sorted. A row with several names in its
+/// first cell counts as a row for each.
+fn table(head: &str) -> Vec<String> {
+    let lines = PAGE.lines().skip_while(|line| *line != head).skip(2);
+    let mut rows = Vec::new();
+    for line in lines.map_while(|line| line.strip_prefix("| ")) {
+        let (names, rest) = line.split_once(" |").unwrap();
+        rows.extend(names.split(", ").map(|name| format!("| {name} |{rest}")));
+    }
     assert!(!rows.is_empty(), "docs/algorithms.md has no table {head}");
+    rows.sort();
     rows
 }
 
@@ -52,7 +58,8 @@ fn the_documentation_lists_every_key_and_what_it_can_do() {
             format!("| `{}` | `{}` | {operations} | {algorithms} |", spec.name(), usage.name())
         },
     );
-    let rows: Vec<_> = rows.collect();
+    let mut rows: Vec<_> = rows.collect();
+    rows.sort();
     let documented = table("| spec | usage | operations | algorithms |");
     assert_eq!(documented, rows, "docs/algorithms.md should have:\n{}", rows.join("\n"));
 }
@@ -71,9 +78,10 @@ fn the_documentation_lists_the_lengths_of_messages() {
         }
         rows.push('\n');
     }
-    let documented =
-        table("| algorithm | `RAW` | `DIGEST` | `EXTERNAL_MU` | `PRE_HASH` |").join("\n");
-    assert_eq!(documented, rows.trim_end(), "docs/algorithms.md should have:\n{rows}");
+    let mut sorted: Vec<_> = rows.lines().collect();
+    sorted.sort_unstable();
+    let documented = table("| algorithm | `RAW` | `DIGEST` | `EXTERNAL_MU` | `PRE_HASH` |");
+    assert_eq!(documented, sorted, "docs/algorithms.md should have:\n{rows}");
 }
 
 #[test]
