@@ -26,7 +26,8 @@ const USES: u32 = 10;
 struct Page {
     frame: Frame,
     key: KeyMetadata,
-    last: Option<KeyLastUsage>,
+    /// The last use, if there is one, or why it could not be read.
+    last: Result<Option<KeyLastUsage>, String>,
     uses: Vec<Row>,
     problem: String,
     /// Alias and id.
@@ -38,8 +39,11 @@ async fn show(visitor: &Visitor, id: String, problem: String) -> Answer {
     let api = &visitor.api;
     let key = api.ask(DescribeKeyRequest { key_id: id }).await?.key_metadata.unwrap_or_default();
     let key_id = key.key_id.clone();
+    let last = match api.ask(GetKeyLastUsageRequest { key_id: key_id.clone() }).await {
+        Ok(answer) => Ok(answer.key_last_usage.filter(|last| last.timestamp_ms > 0)),
+        Err(status) => Err(Problem::from(status).text()),
+    };
     // Not everyone who may delete a key may read the audit log.
-    let last = api.ask(GetKeyLastUsageRequest { key_id: key_id.clone() }).await;
     let filter =
         EventFilter { key_id, kind: "use".to_owned(), without_archive: true, ..Default::default() };
     let request = ListEventsRequest { filter: Some(filter), limit: USES, ..Default::default() };
@@ -48,7 +52,7 @@ async fn show(visitor: &Visitor, id: String, problem: String) -> Answer {
         frame: Frame::of(visitor),
         label: Aliases::of(api, [key.key_id.clone()].into()).await.label(&key.key_id),
         only_disables: visitor.path.ends_with("/disable"),
-        last: last.ok().and_then(|last| last.key_last_usage).filter(|last| last.timestamp_ms > 0),
+        last,
         uses: Row::all(api, uses).await,
         key,
         problem,

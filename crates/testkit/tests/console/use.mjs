@@ -37,6 +37,12 @@ export const tryEncryption = async ({ token, user }) => {
   await follow(page, "Keys");
   assert((await cells(page, id)).includes("No access"));
   assert.equal(denials(), before);
+
+  // A use that one may not see must not look like no use.
+  for (const step of ["disable", "delete"]) {
+    await visit(page, `/console/keys/${id}/${step}`);
+    await sees(page, "The key may be in use.");
+  }
   await page.context().close();
 };
 
@@ -69,6 +75,8 @@ export const showUse = async ({ token, user }) => {
   await sees(page, "There is no use");
   await follow(page, "Try the key");
   await sees(page, "You lack kms:Encrypt");
+  await visit(page, `/console/keys/${id}/delete`);
+  await sees(page, "No use of the key is known.");
   await visit(page, "/console/keys");
   assert.deepEqual((await cells(page, id)).slice(4, 6), ["None known", "Off"]);
 
