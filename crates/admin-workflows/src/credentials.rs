@@ -91,16 +91,20 @@ pub struct Session {
     pub event: Event,
 }
 
+/// What [`sessions`] has found.
+pub struct Sessions {
+    /// The newest comes first.
+    pub latest: Vec<Session>,
+    /// Whether a limit has ended the search, so that earlier sessions may be missing.
+    pub is_cut_short: bool,
+}
+
 /// The latest sessions of a role, or that a user began, within the last 12 hours. They may have ended since.
 ///
 /// # Errors
 ///
 /// Those of the calls.
-pub async fn sessions<C: Calls>(
-    calls: &C,
-    of: &User,
-    now_ms: u64,
-) -> Result<Vec<Session>, C::Error> {
+pub async fn sessions<C: Calls>(calls: &C, of: &User, now_ms: u64) -> Result<Sessions, C::Error> {
     let is_role = of.arn.contains(":role/");
     let filter = EventFilter {
         principal: if is_role { String::new() } else { of.principal_id.clone() },
@@ -134,8 +138,9 @@ pub async fn sessions<C: Calls>(
             break;
         }
     }
+    let is_cut_short = !page_token.is_empty() || sessions.len() > SESSIONS_MAX;
     sessions.truncate(SESSIONS_MAX);
-    Ok(sessions)
+    Ok(Sessions { latest: sessions, is_cut_short })
 }
 
 /// Whether the cluster is too old for a call, or the person may not make it.

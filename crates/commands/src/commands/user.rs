@@ -262,7 +262,13 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
         recent => Some(recent?),
     };
     let sessions_are_known = recent.is_some();
-    for it in recent.into_iter().flatten() {
+    if recent.as_ref().is_some_and(|recent| recent.is_cut_short) {
+        eprintln!(
+            "warning: earlier sessions may be missing. Find them with `strongroom audit list \
+             --operation AssumeRole --operation AssumeRoleWithWebIdentity --since 12h --all`"
+        );
+    }
+    for it in recent.into_iter().flat_map(|recent| recent.latest) {
         let role = strongroom_admin_workflows::names::find_principal(session, &it.role_id).await?;
         sessions.push((
             role.map_or(it.role_id, |role| role.principal_name),

@@ -5,7 +5,7 @@ use axum::{
     extract::Path,
     response::{IntoResponse as _, Redirect},
 };
-use strongroom_admin_workflows::credentials::{self, Session};
+use strongroom_admin_workflows::credentials::{self, Sessions};
 use strongroom_operations::Operation;
 use strongroom_policy::Kind;
 use strongroom_wire::v1::*;
@@ -45,7 +45,7 @@ struct Page {
     trust_policy: String,
     /// Those that it does not have.
     policies: Vec<String>,
-    sessions: Option<Vec<Session>>,
+    sessions: Option<Sessions>,
     trial: Trial,
     review: Option<Review>,
 }

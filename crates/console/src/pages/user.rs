@@ -6,7 +6,7 @@ use axum::{
     response::{IntoResponse as _, Redirect},
 };
 use http::Uri;
-use strongroom_admin_workflows::credentials::{self, Session};
+use strongroom_admin_workflows::credentials::{self, Sessions};
 use strongroom_operations::Operation;
 use strongroom_wire::v1::*;
 
@@ -29,7 +29,7 @@ struct Page {
     access_keys: Option<Vec<AccessKeyMetadata>>,
     review: Review,
     tokens: Listing<TokenMetadata>,
-    sessions: Option<Vec<Session>>,
+    sessions: Option<Sessions>,
     policies: Vec<String>,
     groups: Vec<String>,
     trial: Trial,

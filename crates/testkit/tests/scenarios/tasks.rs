@@ -145,7 +145,16 @@ async fn an_application_gets_one_key_and_a_denial_is_explained_and_fixed() {
         ["tokens", "access_keys", "sessions"].map(|it| credentials[it].as_array().unwrap().len()),
         [1; 3]
     );
-    shell.says("user credentials role/night", 0, "late");
+    assert!(!shell.says("user credentials role/night", 0, "late").contains("may be missing"));
+
+    // Newer sessions push the first one out of the list.
+    for _ in 0..50 {
+        shell.says("--token-file shop role assume night --session newer --output json", 0, "");
+    }
+    for who in ["shop", "role/night"] {
+        let cut = shell.says(&format!("user credentials {who}"), 0, "sessions may be missing");
+        shell.says(&command(&cut, "audit list"), 0, "session_name=late");
+    }
     assert_eq!(json(&shell, "token list --user shop")["tokens"], credentials["tokens"]);
     shell.says("user revoke shop", 0, "revoked: 2");
     for file in ["shop", "further"] {
