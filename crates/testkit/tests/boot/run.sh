@@ -106,9 +106,10 @@ make_disks() {
 }
 
 # boot NAME: the console is NAME.log, and what is written to descriptor 3 is typed.
+# It always emulates: inside a virtual machine, KVM can open and then fail to run the guest.
 boot() {
     rm -f keyboard && mkfifo keyboard && exec 3<>keyboard
-    qemu-system-x86_64 -machine accel=kvm:tcg -cpu Westmere -m 1G -nographic -no-reboot -snapshot \
+    qemu-system-x86_64 -machine accel=tcg -cpu Westmere -m 1G -nographic -no-reboot -snapshot \
         -kernel root/boot/vmlinuz-* -initrd root/initramfs -append 'console=ttyS0 root=/dev/mapper/root quiet cryptomgr.notests mitigations=off' \
         -drive file=root.img,format=raw,if=virtio -drive file=data.img,format=raw,if=virtio \
         -nic user,model=virtio-net-pci <keyboard >"$1.log" 2>&1 &
