@@ -159,7 +159,7 @@ const SELDOM: u32 = 1_000_000;
 /// The run that shows a bug, and the name of the checker that must catch it.
 fn proof(plant: Plant) -> (Course, &'static str) {
     match plant {
-        Plant::AcknowledgedBeforeSync | Plant::RecordLostWithLeader => (Course::Kills, "audit"),
+        Plant::AcknowledgedBeforeSync => (Course::Kills, "audit"),
         Plant::AppliedIndexApart | Plant::RandomInApply => (Course::Kills, "state hashes"),
         Plant::VoteNotPersisted => (Course::Kills, "terms"),
         Plant::UnsealedAfterSeal => (Course::Kills, "seal"),
@@ -168,7 +168,9 @@ fn proof(plant: Plant) -> (Course, &'static str) {
             (Course::Links, "revoke")
         }
         Plant::RightsNotCompared => (Course::Rights, "revoke"),
-        Plant::ReleasedBeforeCommit => (Course::Links, "audit"),
+        // A kill loses a batch only if one is on its way at that moment. A leader that is cut off
+        // loses all that it is sent until the next election.
+        Plant::ReleasedBeforeCommit | Plant::RecordLostWithLeader => (Course::Links, "audit"),
         Plant::StaleKeyringAccepted => (Course::Rotations, "rotation"),
         Plant::SnapshotWithoutTable => (Course::Latecomer, "audit"),
         Plant::DeletedByOneClock => (Course::Clocks, "deletion"),
