@@ -320,6 +320,9 @@ pub(crate) fn spoil(
     match spoilt {
         0 => transaction.decided_at = u64::MAX,
         1 => transaction.reads.reverse(),
+        // Without writes it would be well-formed, and could store a body under a dropped epoch.
+        // Every real decision guards the keyring against that.
+        2 if transaction.writes.is_empty() => {}
         2 => {
             // Without any guards; its writes need some.
             transaction.reads.clear();

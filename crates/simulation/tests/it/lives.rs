@@ -38,6 +38,12 @@ fn no_life_breaks_a_law_and_all_that_may_happen_does() {
 }
 
 #[test]
+fn a_spoilt_record_that_arrives_after_its_epoch_was_dropped_breaks_no_law() {
+    const SEED: u64 = 1_886_384_471_826_978;
+    assert_eq!(search(SEED..SEED + 1, None).err().map(|broken| broken.said), None);
+}
+
+#[test]
 fn every_planted_fault_is_caught() {
     for planted in Planted::ALL {
         assert!(search(0..LIVES, Some(planted)).is_err(), "{planted:?} goes unnoticed");
