@@ -164,6 +164,23 @@ async fn an_application_gets_one_key_and_a_denial_is_explained_and_fixed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_file_with_another_context_than_the_expected_one_is_not_decrypted() {
+    let cluster = Cluster::builder("tasks-context").nodes(1).serving().await.unwrap();
+    let token = cluster.ceremony().administrator_token;
+    let shell = Shell::new(&cluster, &token);
+    create_key(&shell, "--alias orders");
+    shell.says("key allow orders --user shop --token-out shop", 0, "");
+    fs::write(cluster.folder().join("order"), "two pears").unwrap();
+    let file = |line, code, text| shell.says(&format!("--token-file shop file {line}"), code, text);
+
+    file("encrypt --key-id orders --context table=orders --in order --out order.sre", 0, "");
+    file("decrypt --context table=other --in order.sre --out nothing", 1, "expected pairs");
+    assert!(!cluster.folder().join("nothing").exists());
+    file("decrypt --context table=orders --in order.sre", 0, "two pears");
+    cluster.finish().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn everybody_who_can_use_a_key_is_listed_with_each_way_and_nobody_else() {
     let cluster = Cluster::builder("tasks-users").nodes(1).serving().await.unwrap();
     let token = cluster.ceremony().administrator_token;
