@@ -135,6 +135,11 @@ async fn an_idle_cluster_downloads_less_than_2_gb_a_month() {
     let place_bytes: usize = store.names().iter().map(|it| store.object(it).unwrap().len()).sum();
     assert!(place_bytes > 2_400_000, "{place_bytes}");
 
+    // The backup is read after its upload, and again by the leader's first inspection. That is done
+    // once, so it must not count as a rate.
+    let backup_bytes = store.object(&named(&store, ".srb")[0]).unwrap().len() as u64;
+    until("the first inspection", async || store.sent_bytes() >= 2 * backup_bytes).await;
+
     let (bytes, requests) = (store.sent_bytes(), store.requests());
     // This measures a rate, so there is no state to wait for.
     tokio::time::sleep(Duration::from_secs(WATCHED_SECONDS)).await;
