@@ -86,7 +86,25 @@ pub(crate) fn add(root: Command, extent: Extent) -> Command {
         template.push_str("\n`strongroom help --all` lists all commands.\n");
     }
     let _ = write!(template, "\n{heading}Options:{heading:#}\n{{options}}{{after-help}}");
-    root.help_template(template).mut_subcommands(|command| with_examples(command, ""))
+    root.help_template(template)
+        .mut_subcommands(with_joined_paragraphs)
+        .mut_subcommands(|command| with_examples(command, ""))
+}
+
+/// Removes the source's line breaks from paragraphs, because clap wraps them to the terminal's width.
+/// Indented lines, such as examples, stay as they are.
+fn with_joined_paragraphs(mut command: Command) -> Command {
+    if let Some(text) = command.get_after_help().map(ToString::to_string) {
+        let lines: Vec<_> = text.lines().collect();
+        let paragraphs = lines.chunk_by(|line, next| is_prose(line) && is_prose(next));
+        let paragraphs: Vec<_> = paragraphs.map(|lines| lines.join(" ")).collect();
+        command = command.after_help(paragraphs.join("\n"));
+    }
+    command.mut_subcommands(with_joined_paragraphs)
+}
+
+fn is_prose(line: &str) -> bool {
+    !line.is_empty() && !line.starts_with(' ')
 }
 
 fn wrapped(about: &str) -> String {
@@ -141,6 +159,25 @@ mod tests {
         let lacks = !command.has_subcommands()
             && !text.is_some_and(|text| text.to_string().contains("Example"));
         below.chain(lacks.then(|| path.to_owned())).collect()
+    }
+
+    /// The lines of paragraphs that end although the next word would fit.
+    fn broken_early(command: &Command, width: usize) -> Vec<String> {
+        let help = command.clone().term_width(width).render_help().to_string();
+        let pairs = help.lines().zip(help.lines().skip(1));
+        let own = pairs.filter(|(line, next)| {
+            let word = next.split(' ').next().unwrap_or_default();
+            is_prose(line) && is_prose(next) && format!("{line} {word}").chars().count() <= width
+        });
+        let below = command.get_subcommands().flat_map(|it| broken_early(it, width));
+        own.map(|(line, _)| line.to_owned()).chain(below).collect()
+    }
+
+    #[test]
+    fn paragraphs_fill_the_width_of_the_terminal() {
+        for command in args::command().get_subcommands() {
+            assert_eq!(broken_early(command, 80), [""; 0]);
+        }
     }
 
     #[test]

@@ -91,7 +91,7 @@ pub(crate) enum ArchiveCommand {
 #[derive(Args)]
 #[command(after_help = "\
 The unsealed leader writes the archive, and every node reads it. The cluster keeps the keys of the object
-store, encrypted like its other data. Give it keys that can read and write below this prefix.
+store, encrypted like its other data. Give it keys that can read, write and list below this prefix.
 
 Nodes use a directory only if their configuration allows it (audit.directory), and a store without TLS only
 with audit.allow_http.

@@ -26,6 +26,9 @@ use crate::{
 };
 
 #[derive(Args)]
+#[command(
+    after_help = "With shares, this machine has the root key meanwhile: trust it like a node."
+)]
 pub(crate) struct VerifyArgs {
     /// A place: a directory or s3://BUCKET/PREFIX. Or one backup: a file or s3://BUCKET/PREFIX/NAME; - is standard input
     #[arg(value_name = "BACKUP")]
