@@ -12,7 +12,7 @@ IMAGE = "registry.test:5000/owner/strongroom"
 PUBLISH = f"RELEASE_IMAGE={IMAGE.replace('owner', 'Owner')} RELEASE_KEY=cosign.key $STRONGROOM_XTASK publish {DIST}"
 VERIFY = f"cd downloads\n{blocks('building.md', 'sh')[0]}"
 os.environ |= {"IMAGE": IMAGE, "COSIGN_PASSWORD": "test", "SSL_CERT_FILE": os.path.abspath("registry.pem")}
-os.environ["PATH"] += f":{TOOLS}/cosign/bin"
+os.environ["PATH"] += f":{TOOLS}/publishing/bin"
 
 sh("""echo 127.0.0.1 registry.test >>hosts; cosign generate-key-pair
     openssl req -x509 -newkey rsa:2048 -nodes -keyout registry.key -out registry.pem -subj /CN=registry -addext subjectAltName=DNS:registry.test""")
