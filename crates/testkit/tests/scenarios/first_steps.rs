@@ -71,7 +71,8 @@ impl<'a> Terminal<'a> {
                 .output()
                 .unwrap();
             output = String::from_utf8_lossy(&done.stdout).into_owned();
-            assert_eq!(done.status.success(), !command.ends_with("# fails"), "{command}: {output}");
+            let (status, must_succeed) = (done.status, !command.ends_with("# fails"));
+            assert_eq!(status.success(), must_succeed, "{command}: {status}: {output}");
             if command.starts_with(". ") || command.starts_with("export ") {
                 self.exports.extend([command, "\n"]);
             }

@@ -103,10 +103,14 @@ async fn events_fit_a_terminal_and_stay_whole_in_a_pipe() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_closed_pipe_causes_no_panic() {
-    // After `wait`, nobody reads the pipe. A panic has the exit code 101.
-    run(r#"$ exec 3> >(true); wait $!; strongroom audit list --limit 1 2>&3
-        $ exec 3> >(true); wait $!; strongroom key enable orders 2>&3
-        $ exec 3> >(true); wait $!; for it in 'audit list' 'key show none --json' 'key delete'; do strongroom $it >&3 2>&3 || echo -n "$? "; done
+    // Descriptor 3 writes to a pipe whose only reader, 4, is closed. A panic has the exit code 101.
+    // Not `>(true); wait $!`: in bash 5.2, that `wait` sometimes fails.
+    run(r#"$ mkfifo pipe; echo 'exec 4<> pipe 3> pipe 4<&-' > closed.sh
+        $ . ./closed.sh
+        $ echo a >&3 # fails
+        $ strongroom audit list --limit 1 2>&3
+        $ strongroom key enable orders 2>&3
+        $ for it in 'audit list' 'key show none --json' 'key delete'; do strongroom $it >&3 2>&3 || echo -n "$? "; done
         1 1 1"#)
     .await;
 }
