@@ -9,7 +9,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, stream};
 use strongroom_archive::{Archive, ArchiveError, Entry, Head, Segments, name};
-use strongroom_backup::Header;
+use strongroom_backup::{Header, RestoredFrom};
 
 use super::{
     branches::{self, Backup, Branch},
@@ -159,6 +159,18 @@ impl Catalog {
         histories.map(|branches| (branches[0].history.as_str(), branches)).collect()
     }
 
+    /// The history that came last of those that were restored from this one, or from its successors.
+    pub(super) fn latest_successor<'a>(&'a self, history: &'a str) -> Option<&'a str> {
+        let histories = self.histories();
+        let parent = |id: &&str| Some(origin(histories.get(id)?)?.history.as_str());
+        // Headers are not trusted, and may make a circle.
+        let descends = |id: &&str| {
+            std::iter::successors(parent(id), parent).take(histories.len()).any(|it| it == history)
+        };
+        let successors = histories.keys().copied().filter(|id| *id != history && descends(id));
+        successors.max_by_key(|id| newest_backup(histories[id]).map(Backup::created_ms))
+    }
+
     /// The branches of the history with this id, or with this branch, or of the only one.
     pub(super) fn history(
         &self,
@@ -172,7 +184,9 @@ impl Catalog {
                 None => bail!("there is no backup in this place"),
             }
         }
-        let all = histories.values().map(|it| describe_history(it)).collect::<Vec<_>>().join("; ");
+        let mut all = Vec::from_iter(histories.values().copied());
+        all.sort_by_key(|it| Reverse(newest_backup(it).map(Backup::created_ms)));
+        let all = Vec::from_iter(all.into_iter().map(describe_history)).join("; ");
         if let Some(id) = id {
             let found = histories.get(&*id.trim().to_ascii_lowercase());
             return found
@@ -186,22 +200,36 @@ impl Catalog {
         match Vec::from_iter(meant)[..] {
             [only] => Ok(histories[only]),
             [] => bail!("the place has no such branch: see `strongroom backup list`"),
-            _ => bail!("the place has several histories. Name one with --history: {all}"),
+            _ => bail!(
+                "the place has several histories. Name one with --history. The newest first: {all}"
+            ),
         }
     }
 }
 
+fn newest_backup(history: &[Branch]) -> Option<&Backup> {
+    history.iter().flat_map(|it| &it.backups).max_by_key(|it| it.created_ms())
+}
+
+/// Where the history began, if that was a restore. Its headers say so, and are not verified.
+fn origin(history: &[Branch]) -> Option<&RestoredFrom> {
+    newest_backup(history)?.header.restored_from.as_ref()
+}
+
 pub(super) fn describe_history(branches: &[Branch]) -> String {
     let id = &branches[0].history;
-    match branches.iter().flat_map(|it| &it.backups).max_by_key(|it| it.created_ms()) {
-        Some(newest) => format!(
-            "{id} (cluster {}, newest backup {} of {})",
-            newest.header.cluster,
-            newest.entry.name,
-            time_text(newest.created_ms())
-        ),
-        None => format!("{id} (a log without a backup)"),
-    }
+    let Some(newest) = newest_backup(branches) else {
+        return format!("{id} (a log without a backup)");
+    };
+    let restored = origin(branches)
+        .map(|from| format!(", restored from {} at log index {}", from.history, from.index));
+    format!(
+        "{id} (cluster {}, newest backup {} of {}{})",
+        newest.header.cluster,
+        newest.entry.name,
+        time_text(newest.created_ms()),
+        restored.unwrap_or_default()
+    )
 }
 
 pub(super) fn folder_of(file: &Path) -> Archive {

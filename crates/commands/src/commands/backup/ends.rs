@@ -305,6 +305,13 @@ pub(super) async fn replay(
             describe_history(it)
         )
     }));
+    replayed.warnings.extend(catalog.latest_successor(&branch.history).map(|later| {
+        format!(
+            "this history is out of date: the cluster was restored from it, and went on. Its later keys \
+             are missing here, and credentials that it revoked work again. To keep those changes, \
+             use --history {later}"
+        )
+    }));
     replayed.warnings.iter().for_each(|warning| super::preview::warn(warning));
     Ok(replayed)
 }

@@ -40,6 +40,19 @@ async fn keys_revocations_and_events_after_the_last_backup_come_back() {
     site.cluster.node(1).wait_warning("backup_log", false).await.unwrap();
     assert!(site.drill("PLACE").unwrap_err().to_string().contains("--history"));
     site.says("backup verify PLACE", 0, "--history");
+
+    // The earlier history lacks later revocations, so nobody may choose it by accident.
+    let choices = site.drill("PLACE").unwrap_err().to_string();
+    let history = |line: &str| line.split(' ').next().unwrap().to_owned();
+    let (_, listed) = choices.split_once("newest first: ").unwrap();
+    let (later, earlier) = listed.split_once("; ").unwrap();
+    let (later, earlier) = (history(later), history(earlier));
+    assert!(choices.contains(&format!("restored from {earlier} at log index")), "{choices}");
+    let drill = |id| format!("backup drill PLACE --history {id} {}", share_flags(&site.cluster));
+    site.says(&drill(&earlier), 0, "this history is out of date");
+    site.says(&drill(&earlier), 0, &format!("use --history {later}"));
+    let warnings = site.says(&drill(&later), 0, "another history is not used");
+    assert!(!warnings.contains("out of date"), "{warnings}");
     site.cluster.finish().await.unwrap();
 }
 
