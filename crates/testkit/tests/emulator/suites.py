@@ -46,7 +46,9 @@ def the_fixture_runs_beside_another_emulator_and_resets_its_own():
     Path("conftest.py").write_text(printed("python", "subprocess"))
     Path("test_page.py").write_text(printed("python", "create_access_key") + COUNTS_KEYS)
     with emulator():
-        suite_passes("STRONGROOM_DEV_APPLY=seed.toml pytest", TESTS + 3)
+        # As in a terminal that was used for another server before.
+        left_over = "AWS_ENDPOINT_URL_KMS=https://127.0.0.1:1"
+        suite_passes(f"{left_over} STRONGROOM_DEV_APPLY=seed.toml pytest", TESTS + 3)
         assert boto3.Session().client("kms").list_keys()["Keys"] == []
     assert "strongroom" not in sh("cat /proc/[0-9]*/comm", check=False)
     fails("the emulator did not start", sh, "STRONGROOM_DEV_APPLY=missing.toml pytest --exitfirst")
