@@ -417,7 +417,7 @@ fn states(core: &Core) -> [(Kind, bool, &'static str); 15] {
             // Not by the sample: the holders look right after the last share.
             backups.saved.is_some_and(|saved| saved < crate::jobs::backup::rekeyed(core)),
             "no backup opens with the present shares: keep the earlier shares and backups, and run \
-             `strongroom backup create` unless a schedule does it",
+             `strongroom backup create FILE` unless a schedule does it",
         ),
         (
             Kind::BackupsNotDeleted,

@@ -105,7 +105,9 @@ fn show(
             );
         }
         None => anstream::eprintln!(
-            "Nothing was changed. --write FILE creates a backup for a new cluster."
+            "Nothing was changed. --write FILE creates a backup of these entries, for a new cluster. \
+             With continuous backup, restore from its place instead: this node may lack keys. \
+             See docs/disaster-recovery.md"
         ),
     }
     Ok(())

@@ -117,7 +117,11 @@ fn advise_empty_nodes(nodes: &[&DiagnoseResponse], findings: &mut [(String, Find
         return;
     }
     for (name, finding) in findings.iter_mut().filter(|(_, finding)| is_empty(finding)) {
-        if let Some(node) = empty.iter().find(|node| node.node_name == *name) {
+        let Some(node) = empty.iter().find(|node| node.node_name == *name) else { continue };
+        if let Some(removed) = node.findings.iter().find(|it| it.check == "removed") {
+            // It was replaced already.
+            finding.advice.clone_from(&removed.advice);
+        } else {
             finding.advice = format!(
                 "other nodes have a cluster, so don't run `init`. If this node has lost its data, run \
                  `strongroom cluster replace {} --invitation FILE`. For a new node, see docs/members.md",
@@ -187,4 +191,27 @@ pub(super) fn risk_json(risk: &Risk) -> Value {
         "accepted_by": risk.accepted_by,
         "accepted_ms": risk.accepted_ms,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_node_that_was_replaced_is_not_replaced_again() {
+        let finding = |check: &str, message: &str, advice: &str| Finding {
+            check: check.to_owned(),
+            message: message.to_owned(),
+            advice: advice.to_owned(),
+        };
+        let seal = finding("seal", "the cluster is not initialised", "run `strongroom init`");
+        let replaced = DiagnoseResponse {
+            node_name: "node-2".to_owned(),
+            findings: vec![finding("removed", "this node was removed", "stop it"), seal.clone()],
+            ..<_>::default()
+        };
+        let mut findings = [("node-2".to_owned(), seal)];
+        advise_empty_nodes(&[&DiagnoseResponse::default(), &replaced], &mut findings);
+        assert_eq!(findings[0].1.advice, "stop it");
+    }
 }
