@@ -78,6 +78,21 @@ pub struct Allowed {
     pub access_key: Option<CreateAccessKeyResponse>,
 }
 
+/// Why [`allow`] has not finished.
+pub struct NotAllowed<E> {
+    /// The first error.
+    pub cause: E,
+    /// If the user was created: the ids of the changes for its grant and its access key that wait
+    /// for a second person.
+    pub waiting: Vec<String>,
+}
+
+impl<E> From<E> for NotAllowed<E> {
+    fn from(cause: E) -> Self {
+        Self { cause, waiting: Vec::new() }
+    }
+}
+
 /// Lets a user or role do these operations with the key. A new name becomes a user with an access key. An existing user
 /// gets no credentials: they would carry all its other rights. The name of a deleted user needs `reuses_name`.
 /// A new user is a member of `team`.
@@ -93,9 +108,12 @@ pub async fn allow<C: Calls>(
     constraints: Option<GrantConstraints>,
     reuses_name: bool,
     team: Option<&Team>,
-) -> Result<Allowed, C::Error> {
+) -> Result<Allowed, NotAllowed<C::Error>> {
+    let refuse = |why: &str| Err(C::refusal(why.to_owned()).into());
     if key.key_usage() == KeyUsage::SignSshCertificates {
-        return Err(C::refusal("only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md".to_owned()));
+        return refuse(
+            "only a policy can allow certificates of SSH, and says for which principals: see docs/ssh.md",
+        );
     }
     // A mistake must not leave a user behind.
     let known = self::operations(key);
@@ -104,17 +122,13 @@ pub async fn allow<C: Calls>(
     };
     let operations = operations.iter().map(spelt).collect::<Option<Vec<_>>>();
     let Some(operations) = operations.filter(|it| !it.is_empty()) else {
-        return Err(C::refusal(format!("choose operations of this key: {}", known.join(", "))));
+        return refuse(&format!("choose operations of this key: {}", known.join(", ")));
     };
     if constraints.is_some() && key.key_spec() != KeySpec::SymmetricDefault {
-        return Err(C::refusal(
-            "only a symmetric encryption key has an encryption context".to_owned(),
-        ));
+        return refuse("only a symmetric encryption key has an encryption context");
     }
     if key.key_manager == "AWS" {
-        return Err(C::refusal(
-            "this key is managed by a service, and can't be given to others".to_owned(),
-        ));
+        return refuse("this key is managed by a service, and can't be given to others");
     }
     let mut user = find_or_free(calls, name, reuses_name).await?;
     let is_new = user.is_none() && !name.starts_with("role/");
@@ -130,7 +144,7 @@ pub async fn allow<C: Calls>(
     }
     let user = user.ok_or_else(|| C::refusal(format!("there is no {name}")))?;
     if let Some(team) = team.filter(|team| Team::of_arn(&user.arn).as_ref() != Some(team)) {
-        return Err(C::refusal(format!("{name} exists outside the team {}", team.name())));
+        return refuse(&format!("{name} exists outside the team {}", team.name()));
     }
     let grant = CreateGrantRequest {
         key_id: key.key_id.clone(),
@@ -145,7 +159,11 @@ pub async fn allow<C: Calls>(
     let goes_on = granted.as_ref().err().is_none_or(|it| C::reason(it) == "APPROVAL_REQUIRED");
     let request = CreateAccessKeyRequest { principal: user.principal_id.clone() };
     let access_key = if is_new && goes_on { Some(calls.call(request).await) } else { None };
-    let grant_id = granted?.grant_id;
-    let access_key = access_key.transpose()?;
+    let errors = [granted.as_ref().err(), access_key.as_ref().and_then(|it| it.as_ref().err())];
+    let changes = errors.into_iter().flatten().filter_map(|it| C::metadata(it, "change_id"));
+    let waiting: Vec<_> = changes.filter(|_| is_new).map(str::to_owned).collect();
+    let unfinished = |cause| NotAllowed { cause, waiting: waiting.clone() };
+    let grant_id = granted.map_err(unfinished)?.grant_id;
+    let access_key = access_key.transpose().map_err(unfinished)?;
     Ok(Allowed { grant_id, access_key, effect: grant_effect(calls, &user, &grant).await })
 }

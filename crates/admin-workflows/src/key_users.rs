@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
+use strongroom_base::PrincipalId;
 use strongroom_operations::{Kind, Operation};
 
 use crate::{Calls, application, found, names, v1::*};
@@ -170,9 +171,10 @@ async fn others<C: Calls>(calls: &C, key: &KeyMetadata) -> Result<Vec<KeyUser>, 
     loop {
         let request = ListGrantsRequest { key_id: key.key_id.clone(), marker, ..<_>::default() };
         let page = calls.call(request).await?;
-        for mut grant in
-            page.grants.into_iter().filter(|it| !it.grantee_principal.contains(":iam::"))
-        {
+        // Users and roles were simulated. One that was deleted appears by its id, and can use nothing.
+        let is_principal =
+            |name: &str| name.contains(":iam::") || name.parse::<PrincipalId>().is_ok();
+        for mut grant in page.grants.into_iter().filter(|it| !is_principal(&it.grantee_principal)) {
             grant.operations.retain(|it| is_use(it));
             if !grant.operations.is_empty() {
                 let ways = named.entry(names::principal(&grant.grantee_principal)).or_default();

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 use serde_json::{Value, json};
-use strongroom_policy::limits::MANAGED_CHARS_MAX;
+use strongroom_policy::{MISSING_ALIAS_SID_PART, limits::MANAGED_CHARS_MAX};
 
 use self::usage::{Ground, Target, Usage};
 use crate::{
@@ -124,7 +124,7 @@ impl Writer<'_> {
             let end = match target {
                 Target::NewKeys => "OnNewKeys",
                 Target::KeyInCreation => "WhileCreatingAKey",
-                Target::MissingAlias => "ToLearnThatAnAliasIsMissing",
+                Target::MissingAlias => MISSING_ALIAS_SID_PART,
                 _ => "",
             };
             let sid = format!("{start}{end}");

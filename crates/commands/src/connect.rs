@@ -122,7 +122,7 @@ pub(crate) fn client(settings: &Settings, environment: &Environment) -> anyhow::
 
 fn config(settings: &Settings, environment: &Environment) -> anyhow::Result<Config> {
     let Some(ca) = &settings.ca else {
-        if settings.addresses == [crate::settings::ADDRESS_DEFAULT] && settings.identity.is_none() {
+        if !settings.is_address_given && settings.identity.is_none() {
             return Err(no_cluster(environment));
         }
         bail!(
@@ -203,6 +203,7 @@ mod tests {
         let settings = Settings {
             rsa_timeout: std::time::Duration::from_secs(1),
             addresses: Vec::new(),
+            is_address_given: false,
             ca: Some("ca.pem".into()),
             identity: Some(("own.pem".into(), "key.pem".into())),
             token: TokenSource::None,

@@ -118,19 +118,24 @@ impl Failure {
             .take_while(|cause| !cause.is::<Error>())
             .map(ToString::to_string)
             .collect();
+        let unfinished = error.downcast_ref::<Unfinished>();
+        // The cluster's advice to repeat is about one call, not about the whole command.
+        let said = match unfinished {
+            Some(_) => call.message().trim_end_matches("; then repeat the same call"),
+            None => call.message(),
+        };
         let message = match context.as_slice() {
-            [] => call.message().to_owned(),
-            context => format!("{}: {}", context.join(": "), call.message()),
+            [] => said.to_owned(),
+            context => format!("{}: {said}", context.join(": ")),
         };
         let others = call.others().iter().map(|other| Other {
             address: other.address.to_string(),
             reason: other.reason.clone(),
             message: other.message.clone(),
         });
-        let hint = if error.is::<MissingAlias>() {
-            Some(MissingAlias::hint(call))
-        } else {
-            hint(call, error.is::<NoToken>())
+        let hint = match unfinished {
+            Some(unfinished) => Some(unfinished.next.as_str()),
+            None => hint(call, error.is::<NoToken>()),
         };
         Self {
             reason: call.reason().to_owned(),
@@ -282,7 +287,7 @@ const ARGUMENTS: &[(&str, &str)] = &[
 ];
 
 /// `--operation` for `filter.operations`.
-fn argument_of(command: &clap::Command, field: &str) -> Option<String> {
+pub(crate) fn argument_of(command: &clap::Command, field: &str) -> Option<String> {
     let field = field.rsplit('.').next()?;
     let others =
         ARGUMENTS.iter().filter(|(name, _)| *name == field).flat_map(|(_, it)| it.split(' '));
@@ -300,32 +305,18 @@ fn argument_of(command: &clap::Command, field: &str) -> Option<String> {
     ))
 }
 
-/// Context of an error: a key was created, but not its alias.
+/// Context of an error: a command has made some of its calls, so repeating it won't do.
 #[derive(Debug)]
-pub(crate) struct MissingAlias {
-    pub(crate) alias_name: String,
-    pub(crate) key_id: String,
+pub(crate) struct Unfinished {
+    /// What has happened, and what is missing.
+    pub(crate) state: String,
+    /// How to finish.
+    pub(crate) next: String,
 }
 
-impl MissingAlias {
-    fn hint(error: &Error) -> &'static str {
-        if error.reason() == "APPROVAL_REQUIRED" {
-            "after somebody else has run `strongroom approval approve {change}`, create the alias. \
-             Repeating `key create` would make another key"
-        } else {
-            "give the key an alias that you may use, or schedule its deletion. \
-             Repeating `key create` would make another key"
-        }
-    }
-}
-
-impl std::fmt::Display for MissingAlias {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { alias_name, key_id } = self;
-        write!(
-            f,
-            "the key was created, but still needs `strongroom alias create {alias_name} {key_id}`"
-        )
+impl fmt::Display for Unfinished {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.state)
     }
 }
 

@@ -74,11 +74,7 @@ pub fn main(version: &'static str, run_server: RunServer) -> ExitCode {
 /// Shows help, version or what is wrong with the arguments. Misuse exits with 1, not with clap's 2,
 /// because 2 has another meaning for `status`.
 fn misused(mut error: clap::Error) -> ExitCode {
-    let meant = help::tips::meant(&error);
-    if meant.is_some() {
-        // A similar spelling can be a dangerous guess: `delete-material` for `delete`.
-        error.remove(clap::error::ContextKind::SuggestedSubcommand);
-    }
+    let meant = help::tips::improve(&mut error);
     // If the terminal is gone, the message can't be shown.
     let _ = error.print();
     if let Some(meant) = meant {

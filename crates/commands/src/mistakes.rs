@@ -32,6 +32,10 @@ pub(crate) const LONG_MAC_MESSAGE: Mistake = Mistake {
     next: "use its digest as the message, as from `openssl dgst -sha256 -binary FILE`",
     ..LONG_MESSAGE
 };
+pub(crate) const OTHER_CONTEXT: Mistake = Mistake {
+    what: "the file's encryption context does not contain the expected pairs",
+    next: "`strongroom file inspect` shows its context. If --context is right, this is another file",
+};
 const FILE: Mistake = Mistake {
     what: "this is an encrypted file, from `file encrypt` or the AWS Encryption SDK",
     next: "read it with `strongroom file decrypt`",

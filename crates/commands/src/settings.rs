@@ -123,6 +123,8 @@ pub(crate) enum TokenSource {
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) addresses: Vec<String>,
+    /// False if `addresses` is the default.
+    pub(crate) is_address_given: bool,
     pub(crate) ca: Option<PathBuf>,
     /// Certificate and key.
     pub(crate) identity: Option<(PathBuf, PathBuf)>,
@@ -162,8 +164,7 @@ impl Settings {
     ) -> anyhow::Result<Self> {
         let addresses = Some(given_addresses(global, environment))
             .filter(|list| !list.is_empty())
-            .or(Some(profile.address).filter(|list| !list.is_empty()))
-            .unwrap_or_else(|| vec![ADDRESS_DEFAULT.to_owned()]);
+            .or(Some(profile.address).filter(|list| !list.is_empty()));
         let path = |flag: &Option<PathBuf>, variable: &str, profile: Option<PathBuf>| match flag {
             Some(path) => anyhow::Ok(Some(path.clone())),
             None => Ok(environment.file(variable)?.or(profile)),
@@ -179,7 +180,8 @@ impl Settings {
             ),
         };
         Ok(Self {
-            addresses,
+            is_address_given: addresses.is_some(),
+            addresses: addresses.unwrap_or_else(|| vec![ADDRESS_DEFAULT.to_owned()]),
             ca: path(&global.ca, "STRONGROOM_CA", profile.ca)?,
             identity,
             token: token_source(global, environment, profile.token_file)?,

@@ -118,9 +118,9 @@ pub use explain::{Decision, Denial, Grounds, Layer, Place};
 pub use grant::{Constraint, Grant, GrantError, Pairs};
 pub use keys::{Key, Type};
 pub use lint::{
-    Advice, ArnScope, Concern, Gap, Inventory, InventoryItem, Never, Probe, ValueChecks,
-    changed_by_iam_permissions, changed_by_strict_permissions, changed_by_upgrade, check_values,
-    conditions_on_name, denies_for_other_keys, lint, refusal,
+    Advice, ArnScope, Concern, Gap, Inventory, InventoryItem, MISSING_ALIAS_SID_PART, Never, Probe,
+    ValueChecks, changed_by_iam_permissions, changed_by_strict_permissions, changed_by_upgrade,
+    check_values, conditions_on_name, denies_for_other_keys, lint, refusal,
 };
 pub use lockout::{LockedOut, keeps_control};
 pub use managed::{MANAGED, Managed, default_key_policy};

@@ -31,13 +31,17 @@ use crate::{
     text::Text,
 };
 
+/// Part of the `Sid` of an `Allow` that names aliases on purpose: a request for an alias that does
+/// not exist has that alias as its resource.
+pub const MISSING_ALIAS_SID_PART: &str = "ToLearnThatAnAliasIsMissing";
+
 /// What is probably wrong with a document, in the order of its statements. After [`ADVICE_MAX`]
 /// pieces of advice, only those about the document as a whole follow.
 #[must_use]
 pub fn lint(document: &Document) -> Vec<Advice> {
     let (mut all, mut effective, mut everything) = (Vec::new(), false, false);
     for (index, statement) in document.statements.iter().enumerate() {
-        let never = reach::never(statement);
+        let never = reach::never(statement).filter(|never| !is_intended(statement, never));
         effective |= never.is_none();
         everything |= never.is_none() && allows_all(statement) && !document.kind.is_of_resource();
         let concerns = of_actions(statement)
@@ -136,6 +140,13 @@ fn of_allow(document: &Document, statement: &Statement) -> Vec<Concern> {
         concerns.push(Concern::Public);
     }
     concerns
+}
+
+/// The lint takes a resource of the wrong kind for a mistake, unless the `Sid` says otherwise.
+fn is_intended(statement: &Statement, never: &Never) -> bool {
+    matches!(never, Never::Resource(_))
+        && statement.effect == Effect::Allow
+        && statement.sid.as_ref().is_some_and(|sid| sid.contains(MISSING_ALIAS_SID_PART))
 }
 
 fn allows_all(statement: &Statement) -> bool {

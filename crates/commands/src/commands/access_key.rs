@@ -111,7 +111,7 @@ async fn create(args: CreateArgs, session: &Session) -> anyhow::Result<()> {
 #[derive(Serialize)]
 pub(super) struct View {
     access_key_id: String,
-    active: bool,
+    pub(super) active: bool,
     created_ms: u64,
     last_used_ms: u64,
 }

@@ -24,7 +24,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::{
-    envelope::{Context, Decryption, Encrypted, Encryption},
+    envelope::{Context, Decryption, Encrypted, Encryption, EnvelopeError},
     esdk,
 };
 
@@ -182,7 +182,10 @@ async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Result<u8> {
             FileFormat::Strongroom => {
                 let how = Decryption::new().with_context(expected);
                 let how = args.key_id.iter().fold(how, Decryption::with_key_id);
-                let done = how.run(&session.client, &mut reader, &mut writer).await?;
+                let done = match how.run(&session.client, &mut reader, &mut writer).await {
+                    Err(EnvelopeError::UnexpectedContext) => bail!(crate::mistakes::OTHER_CONTEXT),
+                    done => done?,
+                };
                 (done.key_id, done.context, done.plaintext_bytes)
             }
             FileFormat::AwsEsdk => {

@@ -294,10 +294,8 @@ async fn create(mut args: CreateArgs, session: &Session) -> anyhow::Result<()> {
                 alias_name: alias_name.clone(),
                 target_key_id: id.clone(),
             };
-            client.create_alias(request).await.with_context(|| crate::failure::MissingAlias {
-                alias_name: alias_name.clone(),
-                key_id: id.clone(),
-            })?;
+            let created = client.create_alias(request).await;
+            created.map_err(|error| without_alias(error, &alias_name, id))?;
         }
         warn_of_prefix(session, &alias_name).await;
         let entry = AliasListEntry { alias_name, target_key_id: id.clone(), ..<_>::default() };
@@ -468,6 +466,22 @@ fn restoration_lines(restoration: &proto::KeyRestoration) -> Vec<(&'static str, 
 }
 
 /// Who manages a key, in words.
+/// The error of a command that has created a key, but not its alias.
+fn without_alias(error: strongroom_client::Error, alias: &str, key_id: &str) -> anyhow::Error {
+    let next = match error.reason() {
+        "APPROVAL_REQUIRED" => {
+            "after somebody else has run `strongroom approval approve {change}`, create the alias"
+        }
+        _ => "give the key an alias that you may use, or schedule its deletion",
+    };
+    anyhow::Error::new(error).context(crate::failure::Unfinished {
+        state: format!(
+            "the key was created, but still needs `strongroom alias create {alias} {key_id}`"
+        ),
+        next: format!("{next}. Repeating `key create` would make another key"),
+    })
+}
+
 fn managed_by(key_manager: &str) -> &'static str {
     if key_manager == "AWS" { "the cluster, for a service" } else { "administrators" }
 }

@@ -288,6 +288,11 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
             "user": user.principal_name,
         }));
     }
+    let may_have_any = tokens.iter().any(|token| token.valid)
+        || keys.iter().any(|key| key.active)
+        || user.certificate_login
+        || !sessions.is_empty()
+        || !sessions_are_known;
     super::token::show_list(output, &tokens)?;
     output.say("")?;
     super::access_key::show_list(output, keys)?;
@@ -304,7 +309,9 @@ async fn credentials(session: &Session, name: &str) -> anyhow::Result<()> {
     if user.certificate_login {
         output.say("\nA client certificate with the user's name is accepted, too.")?;
     }
-    eprintln!("\n`strongroom user revoke {}` revokes them all.", user.principal_name);
+    if may_have_any {
+        eprintln!("\n`strongroom user revoke {}` revokes them all.", user.principal_name);
+    }
     Ok(())
 }
 

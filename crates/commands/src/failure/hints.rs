@@ -1,6 +1,7 @@
 //! What to do after a call has failed.
 
 use strongroom_client::{Code, Error, reason};
+use strongroom_policy::{Action, Resource};
 
 use crate::output::printable;
 
@@ -73,6 +74,10 @@ pub(super) fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
         "CHANGE_NOT_FOUND" => "see `strongroom approval list`",
         "ALIAS_EXISTS" => "choose another name, or move the alias with `strongroom alias update`",
         "ROLE_NOT_ATTACHED" => "give the user this role first: `strongroom role attach USER ROLE`",
+        "LAST_ADMINISTRATOR" if error.message().contains("another administrator") => {
+            "if you are the only one, run `strongroom token create --user NEW-NAME --role administrator \
+             --token-out NEW-FILE`, and repeat this with that token"
+        }
         "SHARED_CREDENTIALS" => {
             "get a token that only you have seen: `strongroom token renew --token-out FILE`"
         }
@@ -102,7 +107,9 @@ pub(super) fn hint(error: &Error, had_no_token: bool) -> Option<&'static str> {
 fn about_key(error: &Error) -> Option<&'static str> {
     let field = error.metadata().get("field").map(String::as_str);
     Some(match error.reason() {
-        "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => "`strongroom key list WORD` finds keys",
+        "KEY_NOT_FOUND" | "ALIAS_NOT_FOUND" => {
+            "`strongroom key list` shows the keys and their aliases"
+        }
         "KEY_DISABLED" => "an administrator enables it with `strongroom key enable KEY`",
         "KEY_STATE_INVALID" if error.message().contains("PendingDeletion") => {
             "to keep the key, run `strongroom key cancel-deletion KEY`, and then `strongroom key enable KEY`"
@@ -138,6 +145,10 @@ fn for_team(message: &str) -> &'static str {
         "strongroom:ListChanges" | "strongroom:ListEvents" | "strongroom:TailEvents" => {
             "a lead reads this for one key at a time: --key-id must name a key of the team {team}"
         }
+        action if is_without_key(action) => {
+            "your lead can allow this by a policy, such as strongroom/KeyUser. An administrator sees \
+             the cause with `strongroom audit explain {request}`"
+        }
         action if action.starts_with("kms:") => {
             "a missing right, a wrong context and a mistyped key all look like this. For a key of your \
              team, its lead sees the cause with `strongroom audit explain {request} --key-id KEY`"
@@ -148,4 +159,10 @@ fn for_team(message: &str) -> &'static str {
              who sees the cause with `strongroom audit explain {request}`"
         }
     }
+}
+
+/// Such as `kms:ListKeys`: no search by key finds its denial.
+fn is_without_key(action: &str) -> bool {
+    let is_of_account = |it: Action| it.resource() == Resource::Any;
+    action.starts_with("kms:") && Action::from_name(action).is_some_and(is_of_account)
 }

@@ -2,14 +2,38 @@
 
 use clap::{
     Arg, Command,
-    error::{ContextKind, ErrorKind},
+    error::{ContextKind, ContextValue, ErrorKind},
 };
 
 /// Flags that people try for a length of time.
 const LENGTHS: [&str; 7] =
     ["--days", "--duration", "--every", "--expires-in", "--for", "--hours", "--ttl"];
 
-pub(crate) fn meant(error: &clap::Error) -> Option<String> {
+/// Replaces clap's guesses where we know better, and returns what to do next.
+pub(crate) fn improve(error: &mut clap::Error) -> Option<String> {
+    let meant = meant(error);
+    let text = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let (word, guess) = (text(ContextKind::InvalidArg), text(ContextKind::SuggestedArg));
+    // `--key` is the private key of a certificate, and no short form of `--key-id` or the like.
+    if meant.is_some() || (guess == "--key" && word.starts_with("--key-")) {
+        // A similar spelling can be a dangerous guess: `delete-material` for `delete`.
+        error.remove(ContextKind::SuggestedSubcommand);
+        if error.remove(ContextKind::SuggestedArg).is_some() {
+            // The usage has the guess in it.
+            error.remove(ContextKind::Usage);
+        }
+    }
+    if error.kind() == ErrorKind::UnknownArgument && word.starts_with("--") {
+        // Clap advises to pass the flag as a value. A search for it would succeed, and find nothing.
+        let is_about_values = |tips: &ContextValue| tips.to_string().contains("as a value");
+        if error.get(ContextKind::Suggested).is_some_and(is_about_values) {
+            error.remove(ContextKind::Suggested);
+        }
+    }
+    meant
+}
+
+fn meant(error: &clap::Error) -> Option<String> {
     let text = |kind| error.get(kind).map(ToString::to_string);
     let usage = text(ContextKind::Usage)?;
     let program = crate::args::command();
@@ -20,11 +44,46 @@ pub(crate) fn meant(error: &clap::Error) -> Option<String> {
     }
     match error.kind() {
         ErrorKind::InvalidSubcommand => {
-            for_command(command.get_name(), &text(ContextKind::InvalidSubcommand)?).map(Into::into)
+            let word = text(ContextKind::InvalidSubcommand)?;
+            let known = for_command(command.get_name(), &word).map(Into::into);
+            known.or_else(|| for_aws_command(command, &word))
         }
-        ErrorKind::UnknownArgument => for_argument(command, &text(ContextKind::InvalidArg)?),
+        ErrorKind::UnknownArgument => {
+            let word = text(ContextKind::InvalidArg)?;
+            for_argument(command, &word).or_else(|| for_aws_flag(command, &word))
+        }
         _ => None,
     }
+}
+
+/// The AWS CLI has the noun inside a command's name: `schedule-key-deletion`, `put-key-policy`.
+fn for_aws_command(program: &Command, name: &str) -> Option<String> {
+    let (verb, rest) = name.split_once('-').filter(|_| program.get_name() == "strongroom")?;
+    let (group, object) = match program.find_subcommand(rest) {
+        Some(group) => (group, ""),
+        None => {
+            let (noun, object) = rest.split_once('-')?;
+            (program.find_subcommand(noun)?, object)
+        }
+    };
+    let mut path = vec![group.get_name()];
+    if let Some(subgroup) = group.find_subcommand(object) {
+        path.extend([subgroup.get_name(), subgroup.find_subcommand(verb)?.get_name()]);
+    } else {
+        let action = if object.is_empty() { verb.to_owned() } else { format!("{verb}-{object}") };
+        let Some(command) = group.find_subcommand(&action) else {
+            return for_command(group.get_name(), &action).map(Into::into);
+        };
+        path.push(command.get_name());
+    }
+    Some(format!("`strongroom {}`", path.join(" ")))
+}
+
+/// The AWS CLI names its flags after the fields of the request.
+fn for_aws_flag(command: &Command, word: &str) -> Option<String> {
+    let field = word.strip_prefix("--")?.replace('-', "_");
+    let argument = crate::failure::argument_of(command, &field)?;
+    Some(format!("this command takes {argument}"))
 }
 
 fn for_command(group: &str, word: &str) -> Option<&'static str> {
@@ -63,9 +122,14 @@ fn for_argument(command: &Command, word: &str) -> Option<String> {
         let flags: Vec<_> = command.get_arguments().filter(is_span).map(Arg::to_string).collect();
         return (!flags.is_empty()).then(|| format!("this command takes {}", flags.join(" and ")));
     }
-    if command.get_arguments().any(|it| it.get_long() == Some("spec"))
-        && command.get_name() == "create"
-    {
+    let has_flag = |name| command.get_arguments().any(|it| it.get_long() == Some(name));
+    if word == "--format" {
+        return Some("choose the format of results with --output, or give --json".to_owned());
+    }
+    if matches!(word, "--follow" | "-f") && has_flag("request-id") {
+        return Some("`strongroom audit tail --follow` prints events as they come".to_owned());
+    }
+    if has_flag("spec") && command.get_name() == "create" {
         if word.starts_with("--rotat") {
             return Some(
                 "create the key, and then run `strongroom key enable-rotation`".to_owned(),
@@ -75,7 +139,7 @@ fn for_argument(command: &Command, word: &str) -> Option<String> {
             return Some("give the key its name with --alias NAME".to_owned());
         }
     }
-    let reads_data = command.get_arguments().any(|it| it.get_long() == Some("in"));
+    let reads_data = has_flag("in");
     let is_data = !word.starts_with('-') || ["--file", "--message", "--plaintext"].contains(&word);
     (reads_data && is_data)
         .then(|| "the data comes from --in FILE, or from standard input".to_owned())

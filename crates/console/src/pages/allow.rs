@@ -80,7 +80,8 @@ pub(crate) async fn act(Posted { visitor, form }: Posted) -> Answer {
         let key = key(&visitor, &form).await?;
         Ok::<_, Problem>((
             application::allow(&visitor.api, &key, name, &chosen(&form, &key), None, false, None)
-                .await?,
+                .await
+                .map_err(|failed| failed.cause)?,
             key,
         ))
     };

@@ -1,5 +1,6 @@
 //! What a newcomer does: `strongroom dev`, and a shell with nothing but the variables that it prints.
 
+mod advice;
 mod examples;
 mod guesses;
 

@@ -56,7 +56,13 @@ pub(super) async fn run(
     };
     let denial = denials::explain(session, &event).await.unwrap_or_else(|| denials::Denial {
         cause: event.reason.clone(),
-        remedy: "No policy denied it. docs/errors.md explains this reason.",
+        remedy: match event.reason.as_str() {
+            "INVALID_CIPHERTEXT" => {
+                "No policy denied it. Compare the encryption context with that of the encryption. \
+                 If they are equal, the ciphertext is damaged or belongs to another cluster."
+            }
+            _ => "No policy denied it. docs/errors.md explains this reason.",
+        },
         grant: None,
     });
     let fix = denial.grant.as_ref().map(denials::NarrowGrant::command);

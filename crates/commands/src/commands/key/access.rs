@@ -5,7 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use strongroom_admin_workflows::{
-    application, key_users, names::find_principal, results::GrantEffect, shell::quoted,
+    application::{self, NotAllowed},
+    key_users::{self, KeyUser},
+    names::find_principal,
+    results::GrantEffect,
+    shell::quoted,
 };
 use strongroom_client::proto::GrantConstraints;
 use strongroom_policy::limits::{GRANT_PAIRS_MAX, GRANT_VALUE_CHARS_MAX};
@@ -17,7 +21,8 @@ use crate::{
     },
     connect::Session,
     context,
-    output::{Tone, printable},
+    failure::Unfinished,
+    output::{Output, Tone, printable, shell_word},
     progress::waiting,
     tasks,
 };
@@ -77,7 +82,11 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
     );
     let constraints = (!pairs.is_empty())
         .then(|| GrantConstraints { encryption_context_subset: pairs, ..<_>::default() });
-    let wants_file = args.token_out.is_some() || args.env_out.is_some();
+    let file_flag = match (&args.env_out, &args.token_out) {
+        (Some(file), _) => Some(("--env-out", shell_word(file))),
+        (_, Some(file)) => Some(("--token-out", shell_word(file))),
+        _ => None,
+    };
     let files = KeyFiles { token_file: args.token_out, env_file: args.env_out, xks_file: None };
     let delivery = files.prepare(args.force.into(), session).await?;
     let key = tasks::key(session, &args.key_id).await?;
@@ -98,7 +107,8 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
             team,
         ),
     )
-    .await?;
+    .await
+    .map_err(|failed| with_next_steps(failed, &args.user, file_flag.as_ref()))?;
     warn_of_prefix(session, &args.user).await;
     let verb = match &allowed.effect {
         GrantEffect::Allows => "can use",
@@ -113,7 +123,7 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
     output.say(format!("{told}\ngrant id:       {}", allowed.grant_id))?;
     match allowed.access_key {
         Some(made) => delivery.deliver(made, output),
-        None if wants_file => anyhow::bail!(
+        None if file_flag.is_some() => anyhow::bail!(
             "the grant is in force, but the file was not written: {0} existed before. \
              `strongroom access-key create {0}` creates further credentials",
             args.user
@@ -121,6 +131,30 @@ pub(super) async fn allow(args: AllowArgs, session: &Session) -> anyhow::Result<
         None if output.is_json() => output.json(&json!({ "grant_id": allowed.grant_id })),
         None => output.say("It existed before, and keeps its credentials and its other rights."),
     }
+}
+
+/// A repeated command finds the user, and makes no access key for it. So that takes a command of its own.
+fn with_next_steps(
+    failed: NotAllowed<anyhow::Error>,
+    user: &str,
+    file_flag: Option<&(&str, String)>,
+) -> anyhow::Error {
+    if failed.waiting.is_empty() {
+        return failed.cause;
+    }
+    let approve = |id: &String| format!("`strongroom approval approve {}`", printable(id));
+    let approvals = Vec::from_iter(failed.waiting.iter().map(approve)).join(" and ");
+    let (without, target) = match file_flag {
+        Some((flag, file)) => (format!(" without {flag}"), format!(" {flag} {file}")),
+        None => (String::new(), String::new()),
+    };
+    failed.cause.context(Unfinished {
+        state: format!("{user} was created, but can't use the key yet"),
+        next: format!(
+            "after somebody else has run {approvals}, repeat your command{without}. \
+             Then get the credentials with `strongroom access-key create {user}{target}`"
+        ),
+    })
 }
 
 pub(super) async fn users(key_id: &str, session: &Session) -> anyhow::Result<()> {
@@ -139,22 +173,51 @@ pub(super) async fn users(key_id: &str, session: &Session) -> anyhow::Result<()>
     if output.is_json() {
         return output.json(&json!({ "key_id": key.key_id, "users": users }));
     }
-    let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
-    for user in &users {
-        let assumed = Vec::from_iter(user.assumed_by.iter().map(String::as_str)).join(", ");
-        let assumed = (!assumed.is_empty())
-            .then(|| (format!("the role can be assumed by {assumed}"), String::new()));
-        for (way, operations) in
-            user.ways.iter().map(|(way, it)| (way.clone(), it.join(", "))).chain(assumed)
-        {
-            table.add_row([
-                output.cell(&user.name, Tone::Plain),
-                output.cell(way, Tone::Plain),
-                output.cell(operations, Tone::Faint),
-            ]);
+    if output.is_terminal() {
+        show_blocks(output, &users)?;
+    } else {
+        let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
+        for user in &users {
+            for (way, operations) in ways(user) {
+                table.add_row(
+                    [&user.name, &way, &operations.join(", ")]
+                        .map(|it| output.cell(it, Tone::Plain)),
+                );
+            }
+        }
+        output.show(&table)?;
+    }
+    eprintln!("Users keep these rights while they are locked out or have no credentials.");
+    eprintln!("Administrators can't use keys, but can give this right to anybody.");
+    Ok(())
+}
+
+/// Each way with its operations, and for a role who can assume it.
+fn ways(user: &KeyUser) -> impl Iterator<Item = (String, Vec<String>)> {
+    let assumed = Vec::from_iter(user.assumed_by.iter().map(String::as_str)).join(", ");
+    let assumed = (!assumed.is_empty())
+        .then(|| (format!("the role can be assumed by {assumed}"), Vec::new()));
+    user.ways.clone().into_iter().chain(assumed)
+}
+
+/// A row of the table can have 300 characters, so a person gets a block for each user.
+fn show_blocks(output: Output, users: &[KeyUser]) -> anyhow::Result<()> {
+    const OPERATIONS_WIDTH: usize = 72;
+    for user in users {
+        output.say(printable(&user.name))?;
+        for (way, operations) in ways(user) {
+            output.say(format!("  {}", printable(&way)))?;
+            let mut lines: Vec<String> = Vec::new();
+            for operation in operations {
+                match lines.last_mut() {
+                    Some(line) if line.len() + operation.len() < OPERATIONS_WIDTH => {
+                        *line = format!("{line}, {operation}");
+                    }
+                    _ => lines.push(operation),
+                }
+            }
+            lines.iter().try_for_each(|line| output.say(format!("    {}", printable(line))))?;
         }
     }
-    output.show(&table)?;
-    eprintln!("Administrators can't use keys, but can give this right to anybody.");
     Ok(())
 }

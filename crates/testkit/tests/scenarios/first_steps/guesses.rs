@@ -2,7 +2,7 @@
 
 use super::Terminal;
 
-async fn run(transcript: &str) {
+pub(super) async fn run(transcript: &str) {
     let folder = tempfile::tempdir().unwrap();
     let mut terminal = Terminal::open(folder.path(), "").await.unwrap();
     terminal.run("$ strongroom key create --alias orders");
