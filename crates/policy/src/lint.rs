@@ -41,7 +41,10 @@ pub const MISSING_ALIAS_SID_PART: &str = "ToLearnThatAnAliasIsMissing";
 pub fn lint(document: &Document) -> Vec<Advice> {
     let (mut all, mut effective, mut everything) = (Vec::new(), false, false);
     for (index, statement) in document.statements.iter().enumerate() {
-        let never = reach::never(statement).filter(|never| !is_intended(statement, never));
+        let is_intended = |never: &Never| {
+            matches!(never, Never::Resource(_)) && is_for_missing_aliases(statement)
+        };
+        let never = reach::never(statement).filter(|never| !is_intended(never));
         effective |= never.is_none();
         everything |= never.is_none() && allows_all(statement) && !document.kind.is_of_resource();
         let concerns = of_actions(statement)
@@ -142,10 +145,9 @@ fn of_allow(document: &Document, statement: &Statement) -> Vec<Concern> {
     concerns
 }
 
-/// The lint takes a resource of the wrong kind for a mistake, unless the `Sid` says otherwise.
-fn is_intended(statement: &Statement, never: &Never) -> bool {
-    matches!(never, Never::Resource(_))
-        && statement.effect == Effect::Allow
+/// Whether its `Sid` says that the statement is meant to match no key.
+fn is_for_missing_aliases(statement: &Statement) -> bool {
+    statement.effect == Effect::Allow
         && statement.sid.as_ref().is_some_and(|sid| sid.contains(MISSING_ALIAS_SID_PART))
 }
 

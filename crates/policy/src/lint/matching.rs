@@ -58,6 +58,7 @@ pub fn check_values(document: &Document, scope: ArnScope<'_>) -> ValueChecks {
         // Statements about other services of AWS have no effect anyway.
         if statement.actions.is_empty()
             || crate::team::is_standard(document, statement)
+            || super::is_for_missing_aliases(statement)
             || checks.impossible.len() >= ADVICE_MAX
         {
             continue;

@@ -139,7 +139,8 @@ async fn a_generated_policy_gets_no_advice() {
         $ strongroom policy generate app > policy.json
         $ grep 'alias/\*' policy.json
         $ strongroom policy put least policy.json 2> notes
-        $ grep 'never applies' notes # fails
+        $ grep note notes # fails
+        $ strongroom policy lint --pedantic policy.json
         $ sed 's/ToLearnThatAnAliasIsMissing/Mine/' policy.json > mine.json
         $ strongroom policy put mine mine.json
         never applies"#)
