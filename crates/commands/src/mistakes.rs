@@ -32,9 +32,13 @@ pub(crate) const LONG_MAC_MESSAGE: Mistake = Mistake {
     next: "use its digest as the message, as from `openssl dgst -sha256 -binary FILE`",
     ..LONG_MESSAGE
 };
-pub(crate) const OTHER_CONTEXT: Mistake = Mistake {
-    what: "the file's encryption context does not contain the expected pairs",
+pub(crate) const OTHER_ENVELOPE_CONTEXT: Mistake = Mistake {
+    what: "the envelope's encryption context does not contain the expected pairs",
     next: "`strongroom file inspect` shows its context. If --context is right, this is another file",
+};
+pub(crate) const OTHER_MESSAGE_CONTEXT: Mistake = Mistake {
+    what: "the message's encryption context does not contain the expected pairs",
+    ..OTHER_ENVELOPE_CONTEXT
 };
 const FILE: Mistake = Mistake {
     what: "this is an encrypted file, from `file encrypt` or the AWS Encryption SDK",

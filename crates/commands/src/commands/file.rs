@@ -183,7 +183,9 @@ async fn decrypt(args: DecryptArgs, session: Session) -> anyhow::Result<u8> {
                 let how = Decryption::new().with_context(expected);
                 let how = args.key_id.iter().fold(how, Decryption::with_key_id);
                 let done = match how.run(&session.client, &mut reader, &mut writer).await {
-                    Err(EnvelopeError::UnexpectedContext) => bail!(crate::mistakes::OTHER_CONTEXT),
+                    Err(EnvelopeError::UnexpectedContext) => {
+                        bail!(crate::mistakes::OTHER_ENVELOPE_CONTEXT)
+                    }
                     done => done?,
                 };
                 (done.key_id, done.context, done.plaintext_bytes)

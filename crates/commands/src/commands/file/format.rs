@@ -46,7 +46,7 @@ pub(super) fn told(error: MessageError) -> anyhow::Error {
         MessageError::Uncommitted => {
             anyhow!("{error}. If you trust its writer, use --allow-uncommitted")
         }
-        MessageError::UnexpectedContext => anyhow!(mistakes::OTHER_CONTEXT),
+        MessageError::UnexpectedContext => anyhow!(mistakes::OTHER_MESSAGE_CONTEXT),
         MessageError::LongFrame { bytes } => {
             anyhow!("{error}. If you have that much, use --max-frame-bytes {bytes}")
         }
