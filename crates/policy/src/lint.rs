@@ -24,6 +24,7 @@ use crate::{
     condition::{Condition, Expected},
     document::{Document, Effect, Kind, Statement},
     error::nearest,
+    glob::MANY,
     keys::Key,
     limits::ADVICE_MAX,
     operator::Quantifier,
@@ -145,10 +146,15 @@ fn of_allow(document: &Document, statement: &Statement) -> Vec<Concern> {
     concerns
 }
 
-/// Whether its `Sid` says that the statement is meant to match no key.
+/// Whether the statement is meant to match no key: its `Sid` says so, and it names only `alias/*`.
 fn is_for_missing_aliases(statement: &Statement) -> bool {
+    let is_any_alias = |text: &Text| {
+        text.any_value().strip_suffix(&[MANY]).is_some_and(|start| start.ends_with(b":alias/"))
+    };
+    let resources = statement.resources.as_ref();
     statement.effect == Effect::Allow
         && statement.sid.as_ref().is_some_and(|sid| sid.contains(MISSING_ALIAS_SID_PART))
+        && resources.is_some_and(|it| !it.except && it.list.iter().all(is_any_alias))
 }
 
 fn allows_all(statement: &Statement) -> bool {

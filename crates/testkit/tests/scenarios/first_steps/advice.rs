@@ -143,6 +143,10 @@ async fn a_generated_policy_gets_no_advice() {
         $ strongroom policy lint --pedantic policy.json
         $ sed 's/ToLearnThatAnAliasIsMissing/Mine/' policy.json > mine.json
         $ strongroom policy put mine mine.json
-        never applies"#)
+        never applies
+        $ sed 's|alias/\*|alias/orders|' policy.json > named.json
+        $ strongroom policy put named named.json
+        never applies
+        does not stand for its key"#)
     .await;
 }
