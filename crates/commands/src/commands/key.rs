@@ -465,7 +465,6 @@ fn restoration_lines(restoration: &proto::KeyRestoration) -> Vec<(&'static str, 
     lines
 }
 
-/// Who manages a key, in words.
 /// The error of a command that has created a key, but not its alias.
 fn without_alias(error: strongroom_client::Error, alias: &str, key_id: &str) -> anyhow::Error {
     let next = match error.reason() {
@@ -482,6 +481,7 @@ fn without_alias(error: strongroom_client::Error, alias: &str, key_id: &str) -> 
     })
 }
 
+/// Who manages a key, in words.
 fn managed_by(key_manager: &str) -> &'static str {
     if key_manager == "AWS" { "the cluster, for a service" } else { "administrators" }
 }

@@ -106,7 +106,7 @@ fn show(
         }
         None => anstream::eprintln!(
             "Nothing was changed. --write FILE creates a backup of these entries, for a new cluster. \
-             With continuous backup, restore from its place instead: this node may lack keys. \
+             If continuous backup ran until the outage, restore from its place instead: this node may lack keys. \
              See docs/disaster-recovery.md"
         ),
     }

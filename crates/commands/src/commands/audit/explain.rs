@@ -59,7 +59,7 @@ pub(super) async fn run(
         remedy: match event.reason.as_str() {
             "INVALID_CIPHERTEXT" => {
                 "No policy denied it. Compare the encryption context with that of the encryption. \
-                 If they are equal, the ciphertext is damaged or belongs to another cluster."
+                 If they are equal, docs/troubleshooting.md has the other causes."
             }
             _ => "No policy denied it. docs/errors.md explains this reason.",
         },

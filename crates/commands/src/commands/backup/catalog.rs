@@ -159,7 +159,7 @@ impl Catalog {
         histories.map(|branches| (branches[0].history.as_str(), branches)).collect()
     }
 
-    /// The history that came last of those that were restored from this one, or from its successors.
+    /// The newest history that descends from this one by restores.
     pub(super) fn latest_successor<'a>(&'a self, history: &'a str) -> Option<&'a str> {
         let histories = self.histories();
         let parent = |id: &&str| Some(origin(histories.get(id)?)?.history.as_str());

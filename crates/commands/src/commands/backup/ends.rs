@@ -307,8 +307,9 @@ pub(super) async fn replay(
     }));
     replayed.warnings.extend(catalog.latest_successor(&branch.history).map(|later| {
         format!(
-            "this history is out of date: the cluster was restored from it, and went on. Its later keys \
-             are missing here, and credentials that it revoked work again. To keep those changes, \
+            "this history is out of date: the unverified headers in this place say that it was \
+             restored before, and continued as {later}. Later keys are missing here, and \
+             credentials that were revoked since work again. If that restore was yours, \
              use --history {later}"
         )
     }));
