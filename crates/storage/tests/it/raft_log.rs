@@ -306,13 +306,17 @@ fn a_completion_may_drop_the_last_handle() {
         entries(0..1, 1),
         Box::new(move |_| {
             drop(last);
-            sender.send(()).unwrap();
+            sender.send(std::fs::canonicalize("/proc/thread-self").unwrap()).unwrap();
         }),
     );
     drop((log, directory));
-    receiver.recv().unwrap();
+    let io_thread = receiver.recv().unwrap();
     // The I/O thread still closes the database: a lock that stays hangs here.
     while open(&path).is_err() {
+        thread::yield_now();
+    }
+    // Nobody joins that thread. RocksDB aborts if the process exits while it is in use.
+    while io_thread.exists() {
         thread::yield_now();
     }
 }
