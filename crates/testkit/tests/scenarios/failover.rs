@@ -39,7 +39,8 @@ async fn followers_whose_links_break_in_turn_do_not_depose_the_leader() {
     for (round, follower) in followers.cycle().take(4).enumerate() {
         // With equal logs, only leases protect the leader.
         cluster.caught_up().await.unwrap();
-        cluster.set_pairs([(leader.id, follower.id), (follower.id, leader.id)], Link::Cut).unwrap();
+        // The follower's way out goes first. Otherwise it can notice the cut, and still reach the leader.
+        cluster.set_pairs([(follower.id, leader.id), (leader.id, follower.id)], Link::Cut).unwrap();
         let suspects = || async {
             anyhow::ensure!(follower.log()?.matches("takes no new connection").count() > round / 2);
             Ok(())
