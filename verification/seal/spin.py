@@ -25,7 +25,7 @@ def first_arguments(macro: str) -> list[str]:
 COMMANDS = first_arguments("COMMAND")
 GUARDS = first_arguments("GUARD|DOES")
 WITNESSES = first_arguments("WITNESS")
-GOALS = ["P1", "P2", "P3", "P4", "P5", "P8", *WITNESSES]
+GOALS = ["P1", "P2", "P3", "P4", "P5", "P8", "P9", *WITNESSES]
 
 
 class Failure(Exception):
@@ -62,12 +62,13 @@ class Configuration:
     window: Sequence[int] = ()
     unsealer: bool = False
     fast: Sequence[int] = ()
+    keys: bool = False
     witnesses: Sequence[str] = ()
     large: bool = False
 
     def scene(self) -> list[int]:
         nodes = map(mask, (self.members, self.unsealed, self.window))
-        return [*nodes, int(self.unsealer), mask(self.fast)]
+        return [*nodes, int(self.unsealer), mask(self.fast), int(self.keys)]
 
     def allowed(self) -> list[int]:
         allowed = [0] * (len(COMMANDS) + 1)

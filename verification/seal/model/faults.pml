@@ -16,7 +16,7 @@ inline kill() {
     wipe(me);
     abandon(CEREMONY);
     abandon(ORDER);
-    ME.up = false; ME.applied = base; ME.marked = ME.mark_stored
+    ME.up = false; ME.applied = LATER(base, ME.oldest); ME.marked = ME.mark_stored
 }
 
 /* Rust: server/node/src/open.rs initial_lifecycle */

@@ -26,7 +26,7 @@ inline form() {
     write_seal(entries[0]);
     HEAD.root = CEREMONY.value;
     HEAD.unsealer = agreed_unsealer;
-    write_keyring(HEAD.root);
+    write_keyring(entries[0], HEAD.root);
     WHEN(CEREMONY.awaited, hand_out(HEAD.root))
 }
 

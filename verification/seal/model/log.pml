@@ -70,6 +70,8 @@ inline commit_order() {
     :: ORDER.kind == CLOSE_WINDOW && CUSTODY_HOLDS(ORDER) -> close_window()
     :: (ORDER.kind == ADD_MEMBER || ORDER.kind == REMOVE_MEMBER) && SAME_KEYRING(SEEN(ORDER)) ->
         change_members()
+    :: ORDER.kind == ROTATE && ROTATION_HOLDS -> rotate_barrier()
+    :: WRITES_ROW(ORDER) -> commit_row()
     :: else -> superseded(ORDER)
     fi;
     settle(ORDER)

@@ -37,10 +37,12 @@ byte kept_sealed;     /* nodes that have acknowledged `seal`, and got no shares 
 
 inline check() {
     REQUIRE(P1, !HEAD.first_epoch || OPENS(HEAD));
+    REQUIRE(P1, !HAS_KEYS || IN(HEAD.row_key, HEAD.keys));
     REQUIRE(P2, !backed_up || IN(HEAD.root, backed_up) || WARNS(HEAD));
     REQUIRE(P3, !HEAD.unsealer || agreed_unsealer);
     REQUIRE(P4, !USES_KEYS(me) || !(locked || IN(me, stopped)));
-    REQUIRE(P8, !HAS_SECRETS(me) || !IN(me, kept_sealed))
+    REQUIRE(P8, !HAS_SECRETS(me) || !IN(me, kept_sealed));
+    WHEN(REKEY_IS_FINISHED, require_thief_locked_out())
 }
 
 inline hand_out(shares) {

@@ -66,7 +66,7 @@ inline propose_rekey() {
     fi
 }
 
-#define REKEY_HOLDS (SAME_KEYRING(SEEN(CEREMONY)) \
+#define REKEY_HOLDS (GUARD(rekey_same_keyring, SAME_KEYRING(SEEN(CEREMONY))) \
     && GUARD(rekey_same_seal, SAME_SEAL(SEEN(CEREMONY))))
 
 /*
@@ -86,7 +86,14 @@ inline replace_root_key() {
         GUARD(rekey_revives_no_unsealer, HEAD.unsealer);
     WHEN(DOES(rekey_closes_window), HEAD.window = 0);
     WHEN(!DOES(rekey_keeps_mark), release());
-    WHEN(DOES(rekey_writes_keyring), write_keyring(HEAD.root));
+    WHEN(DOES(rekey_writes_keyring), write_keyring(SEEN(CEREMONY), HEAD.root));
+    if
+    :: HAS_KEYS ->
+        renew_keyring(DOES(rekey_adds_barrier_key), DOES(rekey_adds_session_key));
+        HEAD.key_of_rekey = HEAD.barrier_key;
+        steal_keyring()
+    :: else
+    fi;
 
     agreed_unsealer = agreed_unsealer && CEREMONY.unsealer;
     agreed_window = 0;

@@ -12,6 +12,7 @@ inline set_scene() {
         HEAD.released = UNATTENDED(HEAD)
     :: else
     fi;
+    WHEN(HAS_KEYS, renew_keyring(true, true); HEAD.row_key = HEAD.barrier_key; steal_keyring());
     for (i : 0 .. 2) {
         node[i].up = true;
         node[i].fast = IN(i, FAST_CLOCKS);

@@ -8,6 +8,7 @@
 #include "names.h" /* spin.py numbers the commands, guards and witnesses */
 #include "state.pml"
 #include "search.pml"
+#include "thief.pml"
 #include "properties.pml"
 #include "lifecycle.pml"
 #include "init.pml"
@@ -15,6 +16,7 @@
 #include "unattended.pml"
 #include "custody.pml"
 #include "sealing.pml"
+#include "keyring.pml"
 #include "rekey.pml"
 #include "emergency.pml"
 #include "backup.pml"
@@ -93,10 +95,24 @@ end:
     od
 }
 
+/* A node has these further steps if the search includes the keys in the keyring. */
+proctype keyring_user(byte me) {
+end:
+    do
+    :: STEP(CAN_ERASE, erase())
+    :: COMMAND(ROTATE, CAN_CALL(ORDER), call(ORDER, ROTATE, 0))
+    :: COMMAND(WRITE_ROW, CAN_CALL(ORDER), call(ORDER, WRITE_ROW, 0))
+    /* The leader rewrites rows automatically. The configuration says which nodes can lead. */
+    :: COMMAND(REWRITE, CAN_REWRITE, call(ORDER, REWRITE, 0))
+    :: COMMAND(END_SESSIONS, HEAD.key_of_rekey, end_sessions())
+    od
+}
+
 init {
     atomic {
         d_step { read_settings(); set_scene() };
-        run member(0); run member(1); run member(2)
+        run member(0); run member(1); run member(2);
+        WHEN(HAS_KEYS, run keyring_user(0); run keyring_user(1); run keyring_user(2))
     };
 end:
     do

@@ -53,7 +53,7 @@ inline seal_cluster() {
     append();
     HEAD.sealed_at = LATER(ORDER.value, (DOES(seal_time_rises) -> SEEN(ORDER).sealed_at + 1 : 0));
     WHEN(UNATTENDED(SEEN(ORDER)) && DOES(seal_marks_cluster), mark());
-    WHEN(DOES(seal_writes_keyring), write_keyring(SEEN(ORDER).root));
+    WHEN(DOES(seal_writes_keyring), write_keyring(SEEN(ORDER), SEEN(ORDER).root));
 
     needs_shares = true;
     agreed_window = 0;

@@ -10,7 +10,7 @@ byte mode;
 byte goal;              /* the only property or witness to look for; 0: all properties */
 byte removed[3];        /* guards */
 byte allowed[COMMANDS]; /* for each: 8 * how many more times + the nodes */
-byte scene[5];
+byte scene[6];
 byte position;          /* in the script, or in a walk */
 bool unobserved;
 bool refused;
@@ -21,6 +21,7 @@ bool calm;              /* faults and commands have ended */
 #define FIRST_WINDOW scene[2]
 #define HAS_UNSEALER scene[3]
 #define FAST_CLOCKS scene[4]
+#define HAS_KEYS scene[5]       /* the search includes keyring.pml and the thief */
 
 c_code {
     /* Fills an array with the numbers in a variable of the environment. */

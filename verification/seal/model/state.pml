@@ -2,9 +2,10 @@
 
 #define ENTRIES 10
 #define ROOTS 6
+#define KEYS 6
 #define NONE 15
 
-/* Sets of nodes, and of root keys. */
+/* Sets of nodes, and of keys. */
 #define BIT(n) (1 << (n))
 #define IN(n, set) (((set) >> (n)) & 1)
 #define ALL 7
@@ -25,6 +26,13 @@ typedef Records {
     /* The keyring. */
     unsigned keyring_revision : 4;
     unsigned wrapped_by : 3;
+    /* The keys of keyring.pml. All are 0 unless the configuration asks for them. */
+    unsigned keys : KEYS;          /* the set of keys in the keyring */
+    unsigned barrier_key : 3;      /* the newest one */
+    unsigned session_key : 3;      /* the newest one */
+    unsigned key_of_rekey : 3;     /* the newest barrier key just after the rekey */
+    unsigned row_key : 3;          /* the barrier key that encrypts the row */
+    unsigned superseded_key : 3;   /* the same for a superseded row in this entry */
     /* The others. */
     unsigned sealed_at : 4;        /* the last `seal --all` */
     unsigned members : 3;
@@ -95,6 +103,8 @@ typedef Node {
     unsigned rekey_unsealer : 1;
     unsigned emergency : 3;        /* emergency access waits for the shares of this root key */
     unsigned visited : 1;
+    unsigned erased : 1;           /* it has run the erasure after a rekey */
+    unsigned oldest : 4;           /* the oldest entry whose state is in its files */
     /* These four can be under way at once. */
     Call record;                   /* of its unsealing */
     Call offer;                    /* of the root key, to a member in a window */
@@ -145,6 +155,12 @@ inline copy_seal(source) {
     HEAD.marked_at = source.marked_at
 }
 
+inline copy_keys(keyring) {
+    HEAD.keys = keyring.keys;
+    HEAD.barrier_key = keyring.barrier_key;
+    HEAD.session_key = keyring.session_key
+}
+
 inline append_copy(original) {
     head++;
     assert(head < ENTRIES);
@@ -152,6 +168,9 @@ inline append_copy(original) {
     HEAD.seal_revision = original.seal_revision;
     HEAD.keyring_revision = original.keyring_revision;
     HEAD.wrapped_by = original.wrapped_by;
+    copy_keys(original);
+    HEAD.key_of_rekey = original.key_of_rekey;
+    HEAD.row_key = original.row_key;
     HEAD.sealed_at = original.sealed_at;
     HEAD.members = original.members;
     HEAD.first_epoch = original.first_epoch;
@@ -162,6 +181,8 @@ inline append() { append_copy(entries[head - 1]) }
 
 /* A transaction writes a whole record, made from the one that its node saw. */
 inline write_seal(seen) { copy_seal(seen); HEAD.seal_revision = head }
-inline write_keyring(key) { HEAD.wrapped_by = key; HEAD.keyring_revision = head }
+inline write_keyring(seen, key) {
+    copy_keys(seen); HEAD.wrapped_by = key; HEAD.keyring_revision = head
+}
 
 inline make_root() { roots++; epoch_of[roots] = epoch_of[MINE.root] + 1 }
