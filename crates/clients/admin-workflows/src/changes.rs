@@ -42,6 +42,10 @@ const CHANGE_TITLE_TEMPLATES: &[(Op, &str)] = &[
     (Op::PutPolicy, "Set the policy {policy}"),
     (Op::RemoveMember, "Remove the node {node}"),
     (Op::RemoveUserFromGroup, "Remove {principal} from the group {group}"),
+    (
+        Op::RetireKeyVersions,
+        "Let the key {key} decrypt only with version {min_decryption_version} and later ones",
+    ),
     (Op::ScheduleKeyDeletion, "Delete the key {key} after {waiting_period_in_days} days"),
     (Op::SetCertificateLogin, "Let {user} sign in with a certificate"),
     (Op::SetDefaultPolicyVersion, "Put version {version} of the policy {policy} in force"),

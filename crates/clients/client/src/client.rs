@@ -52,15 +52,16 @@ use crate::{
         ListResourceTagsRequest, ListResourceTagsResponse, ListTokensRequest, ListTokensResponse,
         ReEncryptRequest, ReEncryptResponse, ReinstateCertificateRequest,
         ReinstateCertificateResponse, RemoveMemberRequest, RemoveMemberResponse,
-        RevokeCertificateRequest, RevokeCertificateResponse, RevokeTokenRequest,
-        RevokeTokenResponse, RotateBarrierRequest, RotateBarrierResponse, RotateKeyOnDemandRequest,
-        RotateKeyOnDemandResponse, ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse,
-        SetAuditRetentionRequest, SetAuditRetentionResponse, SetDigestRecordingRequest,
-        SetDigestRecordingResponse, SignBatchRequest, SignBatchResponse, SignRequest, SignResponse,
-        TagResourceRequest, TagResourceResponse, UntagResourceRequest, UntagResourceResponse,
-        UpdateAliasRequest, UpdateAliasResponse, UpdateKeyDescriptionRequest,
-        UpdateKeyDescriptionResponse, VerifyBatchRequest, VerifyBatchResponse, VerifyMacRequest,
-        VerifyMacResponse, VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse,
+        RetireKeyVersionsRequest, RetireKeyVersionsResponse, RevokeCertificateRequest,
+        RevokeCertificateResponse, RevokeTokenRequest, RevokeTokenResponse, RotateBarrierRequest,
+        RotateBarrierResponse, RotateKeyOnDemandRequest, RotateKeyOnDemandResponse,
+        ScheduleKeyDeletionRequest, ScheduleKeyDeletionResponse, SetAuditRetentionRequest,
+        SetAuditRetentionResponse, SetDigestRecordingRequest, SetDigestRecordingResponse,
+        SignBatchRequest, SignBatchResponse, SignRequest, SignResponse, TagResourceRequest,
+        TagResourceResponse, UntagResourceRequest, UntagResourceResponse, UpdateAliasRequest,
+        UpdateAliasResponse, UpdateKeyDescriptionRequest, UpdateKeyDescriptionResponse,
+        VerifyBatchRequest, VerifyBatchResponse, VerifyMacRequest, VerifyMacResponse,
+        VerifyRequest, VerifyResponse, WhoAmIRequest, WhoAmIResponse,
     },
     repeats::CallProperties,
     tail::{EventTail, TailStart},
@@ -309,6 +310,9 @@ calls! {
     /// Rotates a key immediately. This is not retried if its outcome is unknown, because each call
     /// creates a key version.
     rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
+    /// Retires the versions of a key below a number, so that they no longer decrypt. A lower number
+    /// undoes it.
+    retire_key_versions(RetireKeyVersionsRequest) -> RetireKeyVersionsResponse;
     /// Lists the versions of a key, a page at a time.
     list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
     /// Creates a wrapping key for importing key material. This is not retried if its outcome is

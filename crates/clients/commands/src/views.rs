@@ -63,6 +63,9 @@ pub(crate) struct KeyMetadataView<'a> {
     /// Whether the audit events of `Sign` with this key contain the digest of the signed message.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     records_digests: bool,
+    /// The lowest version that decrypts, if earlier ones are retired.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    min_decryption_version: Option<u32>,
 }
 
 /// Formats when and from which backup a key or KMIP object was restored, for JSON output.
@@ -174,6 +177,7 @@ impl<'a> From<&'a proto::KeyMetadata> for KeyMetadataView<'a> {
             multi_region_configuration: MultiRegionConfigurationView::from_key(key),
             restoration: key.restoration.as_ref().map(key_restoration_json),
             records_digests: key.records_digests,
+            min_decryption_version: Some(key.min_decryption_version).filter(|it| *it != 0),
         }
     }
 }
@@ -205,8 +209,10 @@ impl<'a> From<&'a proto::KeyLastUsage> for KeyLastUsageView<'a> {
 pub(crate) struct KeyRotationView<'a> {
     key_version: u32,
     key_material_id: &'a str,
-    /// Whether this is the version that encrypts. Every version can decrypt.
+    /// Whether this is the version that encrypts.
     current: bool,
+    /// Whether the version is retired, and so does not decrypt.
+    retired: bool,
     /// When a rotation created this version, in Unix milliseconds. 0 for the first version, and for
     /// one that awaits its rotation.
     rotation_date_ms: u64,
@@ -241,6 +247,7 @@ impl<'a> From<&'a proto::KeyRotation> for KeyRotationView<'a> {
             rotation_date_ms: rotation.rotation_date_ms,
             rotation_type: names::rotation_type_name(rotation.rotation_type),
             use_count: rotation.use_count,
+            retired: rotation.retired,
             last_used_ms: rotation.last_used_ms,
             key_material_state: names::key_material_state(rotation.key_material_state),
             import: (rotation.import_state != 0).then(|| MaterialImportView {
@@ -469,6 +476,8 @@ pub(crate) struct NodeStatusView<'a> {
     tasks_per_minute: u64,
     /// The number of stored rows that are still encrypted under older barrier epochs.
     rows_to_rewrite: u64,
+    /// The work that is left after the latest rekey, or `None` if there was no rekey.
+    rekey: Option<RekeyProgressView<'a>>,
     /// Why callers should use another node. Empty if this one is ready.
     not_ready: &'a str,
     /// Why the node refuses all key operations. Empty if it serves them.
@@ -488,6 +497,16 @@ pub(crate) struct NodeStatusView<'a> {
     events: Vec<serde_json::Value>,
     /// The network round-trip times from this node to the other members.
     round_trips: Vec<MemberRoundTripView>,
+}
+
+/// [`proto::RekeyProgress`] in the JSON output of `strongroom status`.
+#[derive(Serialize)]
+struct RekeyProgressView<'a> {
+    finished: bool,
+    keys_replaced: bool,
+    rows_left: u64,
+    unerased_node_ids: &'a [u64],
+    sessions_end_ms: u64,
 }
 
 /// The network round-trip time to one other cluster member, in the JSON output of
@@ -543,6 +562,13 @@ impl<'a> From<&'a proto::NodeStatusResponse> for NodeStatusView<'a> {
             tasks_done: status.tasks_done,
             tasks_per_minute: status.tasks_per_minute,
             rows_to_rewrite: status.rows_to_rewrite,
+            rekey: status.rekey.as_ref().map(|rekey| RekeyProgressView {
+                finished: rekey.finished,
+                keys_replaced: rekey.keys_replaced,
+                rows_left: rekey.rows_left,
+                unerased_node_ids: &rekey.unerased_node_ids,
+                sessions_end_ms: rekey.sessions_end_ms,
+            }),
             not_ready: &status.not_ready,
             uses_refused: &status.uses_refused,
             clock_ms: status.clock_ms,

@@ -242,6 +242,7 @@ impl BucketAuthorizer<'_> {
         if let Some(refusal) = response.refusal {
             return Err(errors::from_refusal(refusal));
         }
+        self.gateway.catalog.note_service_key_version(response.record_key_version);
         if self
             .call
             .header("x-amz-expected-bucket-owner")

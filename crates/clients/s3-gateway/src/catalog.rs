@@ -2,27 +2,21 @@
 //! contains `{"format": 1, "path": …, "record": …}`.
 //!
 //! The envelope's data key is wrapped under the service-managed key. So the object store can't read
-//! metadata, forge a policy, mark an object as unencrypted, or move a record to another name. Each
-//! process generates one such *record key*, and caches those that it has unwrapped. Record keys
-//! decrypt no bodies.
+//! metadata, forge a policy, mark an object as unencrypted, or move a record to another name.
+
+mod record_keys;
 
 use std::sync::Arc;
 
 use futures::{Stream, TryStreamExt as _};
-use quick_cache::sync::Cache;
 use s3s::{S3Error, S3Result, s3_error};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use strongroom_base::limits::gateway::RECORD_KEYS_MAX;
 use strongroom_client::{
     Client, Error, ErrorKind,
-    envelope::{
-        Context, Decryption, Encryption, EnvelopeDataKey, EnvelopeError, GeneratedKey, KeyError,
-        KeySource, UnwrapError, UnwrappedKey, WrappedKey,
-    },
-    proto::GetServiceKeyRequest,
+    envelope::{Decrypted, Decryption, Encryption, EnvelopeError, KeyError},
 };
-use tokio::sync::OnceCell;
 
+use self::record_keys::RecordKeys;
 use crate::{
     errors,
     store::{BackingStore, RecordVersion, StorePathCursor},
@@ -70,21 +64,41 @@ pub(crate) struct RecordCatalog {
 
 impl RecordCatalog {
     pub(crate) fn new(store: Arc<BackingStore>, client: Client) -> Self {
-        let context = Context::new([("strongroom:s3".to_owned(), "records".to_owned())]);
-        let context = context.expect("one short pair");
-        let keys = RecordKeys {
-            client,
-            context,
-            process_key: OnceCell::new(),
-            unwrapped_keys: Cache::new(RECORD_KEYS_MAX),
-        };
-        Self { store, keys }
+        Self { store, keys: RecordKeys::new(client) }
     }
 
     /// Fetches this process's record key from the cluster, if necessary. Afterwards, no write of a
-    /// record waits for the cluster.
+    /// record waits for the cluster, unless the service-managed key is rotated.
     pub(crate) async fn prepare_record_key(&self) -> S3Result<()> {
-        self.keys.ensure_process_key().await.map(drop).map_err(|error| record_key_error(&error))
+        self.keys.current().await.map(drop).map_err(|error| record_key_error(&error))
+    }
+
+    /// Whether the cluster lets the gateway's token have a record key, without which it can only read.
+    pub(crate) async fn may_write(&self) -> S3Result<bool> {
+        match self.keys.current().await {
+            Err(error) if error.downcast_ref().map(Error::kind) == Some(ErrorKind::Denied) => {
+                Ok(false)
+            }
+            key => key.map(|_| true).map_err(|error| record_key_error(&error)),
+        }
+    }
+
+    /// Makes later writes use a record key under this version of the service-managed key. 0 means
+    /// that the cluster named no version.
+    pub(crate) fn note_service_key_version(&self, version: u32) {
+        self.keys.note_service_key_version(version);
+    }
+
+    /// Whether a record that was read from `path` is under another version of the service-managed
+    /// key than a new record would be.
+    pub(crate) async fn has_outdated_key(
+        &self,
+        path: &str,
+        version: &RecordVersion,
+    ) -> S3Result<bool> {
+        let (_, decrypted) = self.decrypt_record(path, &version.encrypted_bytes).await?;
+        let current = self.keys.current().await.map_err(|error| record_key_error(&error))?;
+        Ok(decrypted.key_id != record_keys::wrapping_key_name(&current.wrapped.blob))
     }
 
     /// Reads and decrypts the S3 gateway's record at `path`, or returns `None` if there is none.
@@ -136,7 +150,7 @@ impl RecordCatalog {
         path: &str,
         version: &RecordVersion,
     ) -> S3Result<T> {
-        let json = self.decrypt_record(path, &version.encrypted_bytes).await?;
+        let (json, _) = self.decrypt_record(path, &version.encrypted_bytes).await?;
         match serde_json::from_slice::<Stored<T>>(&json) {
             Ok(stored) if stored.format == RECORD_FORMAT && stored.path == path => {
                 Ok(stored.record)
@@ -147,15 +161,17 @@ impl RecordCatalog {
 
     /// Decrypts the envelope of an S3 gateway's record to JSON. Tells a damaged record from a
     /// cluster that can't unwrap its key at the moment.
-    async fn decrypt_record(&self, path: &str, mut bytes: &[u8]) -> S3Result<Vec<u8>> {
+    async fn decrypt_record(&self, path: &str, mut bytes: &[u8]) -> S3Result<(Vec<u8>, Decrypted)> {
         let mut json = Vec::with_capacity(bytes.len());
         match Decryption::new().run(&self.keys, &mut bytes, &mut json).await {
-            Ok(_) => Ok(json),
+            Ok(decrypted) => Ok((json, decrypted)),
             Err(EnvelopeError::NotUnwrapped(error)) => {
                 match error.downcast_ref().map(Error::kind) {
                     Some(ErrorKind::Invalid | ErrorKind::NotFound) | None => {
                         Err(errors::damaged(path, "no key of this cluster opens the record"))
                     }
+                    // This includes a retired key version. If it counted as damage, a sweep would
+                    // delete content that only this record refers to.
                     Some(_) => Err(record_key_error(&error)),
                 }
             }
@@ -205,80 +221,4 @@ fn record_key_error(error: &KeyError) -> S3Error {
     error
         .downcast_ref()
         .map_or_else(|| s3_error!(InternalError, "{error}"), errors::from_cluster_error)
-}
-
-/// The source of the data keys that encrypt records. It always uses the service-managed key and its
-/// own encryption context, whatever an envelope says.
-struct RecordKeys {
-    /// The client of the cluster, which generates and unwraps the data keys of the S3 gateway's
-    /// records.
-    client: Client,
-    /// The fixed encryption context, `strongroom:s3` = `records`, of the data keys that encrypt the
-    /// gateway's records.
-    context: Context,
-    /// The data key with which this S3 gateway process encrypts all the records that it writes. It
-    /// is generated on first use.
-    process_key: OnceCell<GeneratedKey>,
-    /// The plaintext data keys of the S3 gateway's records, by their wrapped form, so that reads
-    /// rarely call the cluster.
-    unwrapped_keys: Cache<Vec<u8>, Arc<EnvelopeDataKey>>,
-}
-
-/// Duplicates a plaintext envelope data key, which deliberately has no `Clone`.
-fn copy_data_key(key: &EnvelopeDataKey) -> EnvelopeDataKey {
-    EnvelopeDataKey::init_with(|bytes| bytes.copy_from_slice(key.expose()))
-}
-
-impl RecordKeys {
-    /// Returns the data key with which this process encrypts records. On first use, has the cluster
-    /// create the service-managed key and generate it.
-    async fn ensure_process_key(&self) -> Result<&GeneratedKey, KeyError> {
-        if let Some(process_key) = self.process_key.get() {
-            return Ok(process_key);
-        }
-        // Call the cluster outside the `OnceCell`: inside it, requests would time out one after
-        // another while the cluster is unreachable.
-        self.client.get_service_key(GetServiceKeyRequest { service: "s3".to_owned() }).await?;
-        let generated = self.client.new_data_key(SERVICE_KEY_ALIAS, &self.context).await?;
-        self.unwrapped_keys
-            .insert(generated.wrapped.blob.clone(), Arc::new(copy_data_key(&generated.data_key)));
-        Ok(self.process_key.get_or_init(|| async { generated }).await)
-    }
-}
-
-impl KeySource for RecordKeys {
-    async fn new_data_key(&self, _: &str, _: &Context) -> Result<GeneratedKey, KeyError> {
-        let process_key = self.ensure_process_key().await?;
-        Ok(GeneratedKey {
-            data_key: copy_data_key(&process_key.data_key),
-            wrapped: process_key.wrapped.clone(),
-        })
-    }
-
-    async fn wrap_data_key(
-        &self,
-        _: &str,
-        _: &Context,
-        _: &EnvelopeDataKey,
-    ) -> Result<WrappedKey, KeyError> {
-        Err("a record has only one key".into())
-    }
-
-    async fn unwrap_data_key(
-        &self,
-        blob: &[u8],
-        _: &Context,
-        _: Option<&str>,
-    ) -> Result<UnwrappedKey, UnwrapError> {
-        if let Some(cached) = self.unwrapped_keys.get(blob) {
-            return Ok(UnwrappedKey {
-                data_key: copy_data_key(&cached),
-                key_id: SERVICE_KEY_ALIAS.to_owned(),
-            });
-        }
-        let unwrapped =
-            self.client.unwrap_data_key(blob, &self.context, Some(SERVICE_KEY_ALIAS)).await?;
-        self.unwrapped_keys.insert(blob.to_vec(), Arc::new(copy_data_key(&unwrapped.data_key)));
-        Ok(unwrapped)
-    }
 }

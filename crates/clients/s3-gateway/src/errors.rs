@@ -103,6 +103,13 @@ pub(crate) fn from_cluster_error(error: &Error) -> S3Error {
             "The key cluster refuses the gateway ({reason}). cluster.token_file needs a valid token \
              with the role policy, of a user with the policy strongroom/ObjectGateway."
         ),
+        _ if Reason::of(reason) == Reason::KeyVersionRetired => custom_s3_error(
+            StatusCode::BAD_REQUEST,
+            "KMS.KMSInvalidStateException",
+            format!(
+                "A record of the store can't be read, because {message}. Then run `strongroom s3 rewrap`."
+            ),
+        ),
         _ => {
             tracing::warn!(%error, "the cluster did not decide");
             s3_error!(

@@ -44,6 +44,10 @@ pub(crate) const REPLACED: &str = "replaced/";
 pub(crate) const TAGS: &str = "tags/";
 /// All the top-level folders that an S3 gateway writes in its object store.
 pub(crate) const FOLDERS: [&str; 7] = [BODIES, BUCKETS, OBJECTS, PARTS, REPLACED, TAGS, UPLOADS];
+/// The folders with records. Uploads come before objects, and those before replaced content, so that
+/// a pass in this order misses nothing that moves on meanwhile.
+pub(crate) const RECORD_FOLDERS: [&str; FOLDERS.len() - 1] =
+    [BUCKETS, TAGS, UPLOADS, PARTS, OBJECTS, REPLACED];
 /// The name of the file that identifies an object store as an S3 gateway's.
 pub(crate) const MARKER_FILE: &str = "strongroom-s3-store";
 /// The length at which a stem is cut, so that a path stays below 1,024 bytes even with bucket,

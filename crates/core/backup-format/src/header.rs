@@ -11,6 +11,11 @@ pub(crate) const MAGIC: &[u8] = b"strongroom backup ";
 /// The maximum length of the format line and the header line together.
 pub(crate) const HEADER_BYTES_MAX: usize = 4096;
 
+/// What to tell people about a backup with [`BackupFileHeader::has_replaced_secrets`].
+pub const REPLACED_SECRETS_WARNING: &str = "the shares from before the last rekey may open it. Once \
+    `strongroom status` shows that the old rows are erased, create another backup, and delete this \
+    one";
+
 /// The metadata at the start of a backup file. None of it is secret.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFileHeader {
@@ -56,6 +61,9 @@ pub struct BackupFileHeader {
     /// Set if the node could not erase deleted key material in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unerased: Option<UnerasedMaterial>,
+    /// Set if the backup may contain rows or records that the latest rekey replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_replaced_secrets: bool,
 }
 
 /// The point at which a timeline of backups (a branch) split off from its parent.

@@ -41,7 +41,10 @@ pub mod segment;
 pub use block::{CONTENT_BYTES_MAX, DATA_BYTES_MAX};
 pub use decode::{BackupDamage, BackupDecoder, BackupPart, BackupPreamble};
 pub use encode::BackupEncoder;
-pub use header::{BackupFileHeader, RestoredFrom, TimelineFork, UnerasedMaterial, first_branch};
+pub use header::{
+    BackupFileHeader, REPLACED_SECRETS_WARNING, RestoredFrom, TimelineFork, UnerasedMaterial,
+    first_branch,
+};
 
 /// Forces a rebuild when another checkout is built in the same build directory (see
 /// `.cargo/config.toml`). `None` without that file, as in a vendored copy of the crate.

@@ -1,5 +1,5 @@
-//! The keyring: barrier keys and audit keys by epoch, the index key and the batch key, with which
-//! unsealed members prove to others that they are unsealed.
+//! The keyring: barrier keys, audit keys and session keys by epoch, the index key, and the batch
+//! key, with which unsealed members prove to others that they are unsealed.
 //!
 //! Rotation and dropping return a new keyring and leave the old one unchanged: the caller continues
 //! to use the old one until the record of the new one is committed.
@@ -8,7 +8,7 @@
 //!
 //! | bytes | field |
 //! |---|---|
-//! | 1 | format, `0x51` |
+//! | 1 | format, `0x51` or `0x52` |
 //! | 4 | number of barrier keys |
 //! | | then for each, ascending by epoch: |
 //! | 4 | epoch |
@@ -19,24 +19,34 @@
 //! | 32 | audit key |
 //! | 32 | index key |
 //! | 32 | batch key |
+//! | 4 | only in format `0x52`: number of session keys |
+//! | | then for each, ascending by epoch: |
+//! | 4 | epoch |
+//! | 32 | session key |
+//! | 8 | when the key expires, in Unix milliseconds; 0 for the newest |
+//!
+//! A keyring has format `0x51` until its first [renewal](Keyring::renew). Its only session key is
+//! then the index key, at epoch 0.
 
 use std::collections::BTreeMap;
 
 use strongroom_base::{
-    BarrierEpoch, ClusterId, HistoryId, Revision, SealEpoch, limits::KEYRING_EPOCHS_MAX,
+    BarrierEpoch, HistoryId, Revision, UnixMillis, limits::LEGACY_KEYRING_EPOCHS_MAX,
 };
 use strongroom_crypto::{
     AuditKey, BATCH_PUBLIC_KEY_BYTES, BarrierKey, BatchKey, BatchSignature, DecryptionError,
-    Entropy, IndexKey, InvalidMemberSignature, KeyringAddress, KeyringError, LeaderRequestBinding,
-    Nonces, RootKey, RowAddress, SecretBytes, TokenSecret, audit_body_epoch, batch_public_key,
-    decrypt_audit_body, decrypt_page_marker, decrypt_row, decrypt_session, encrypt_audit_body,
-    encrypt_page_marker, encrypt_row, encrypt_session, leader_response_mac, name_row_id, row_epoch,
-    sign_backup, sign_batch, sign_batch_blake3, sign_members, sign_note, sign_segment,
-    sign_snapshot, token_row_id, unwrap_handed_over_root_key, unwrap_keyring,
-    verify_leader_response, wrap_keyring, wrap_root_key_for_handover,
+    Entropy, HandoverKey, IndexKey, InvalidMemberSignature, KeyringAddress, KeyringError,
+    LeaderRequestBinding, Nonces, RootKey, RowAddress, SecretBytes, SessionPlaintext, TokenSecret,
+    audit_body_epoch, batch_public_key, decrypt_audit_body, decrypt_page_marker, decrypt_row,
+    encrypt_audit_body, encrypt_page_marker, encrypt_row, leader_response_mac, name_row_id,
+    row_epoch, sign_backup, sign_batch, sign_batch_blake3, sign_members, sign_note, sign_segment,
+    sign_snapshot, token_row_id, unwrap_keyring, verify_leader_response, wrap_keyring,
 };
 
+use self::session_keys::SessionKeys;
+
 mod encoding;
+mod session_keys;
 
 /// Why the keyring could not decrypt a row or an audit body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -53,7 +63,7 @@ pub enum KeyringDecryptError {
 /// The error for a keyring that has the maximum number of barrier epochs. Unused ones must be
 /// dropped before it can rotate again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the keyring has {KEYRING_EPOCHS_MAX} barrier epochs, the maximum: drop unused ones first")]
+#[error("the keyring has no room for another barrier epoch: drop unused ones first")]
 pub struct KeyringFull;
 
 /// Why an epoch can't be dropped from the keyring. Whether data is still encrypted under it is
@@ -69,22 +79,33 @@ pub enum DropEpochError {
     Newest(BarrierEpoch),
 }
 
+/// The parameters with which [`Keyring::renew`] replaces the keys that encrypt new data.
+#[derive(Clone, Copy, Debug)]
+pub struct Renewal {
+    /// No key is added to a kind that already has this many.
+    pub keys_max: usize,
+    /// The cluster time. Session keys that expired before it are dropped.
+    pub now: UnixMillis,
+    /// When the replaced session key expires. No session that it encrypted may last longer.
+    pub sessions_end: UnixMillis,
+}
+
 /// The cluster's internal keys, other than the root key: the barrier keys, the audit keys, the
-/// index key and the batch key.
+/// session keys, the index key and the batch key.
 ///
 /// Rows get rewritten, so an old barrier epoch can be emptied and dropped. Audit bodies don't, so
 /// an audit epoch stays for as long as its bodies do. A full list of audit keys must therefore not
 /// prevent rotating the barrier key, and the newest audit key then stays in use.
 ///
-/// Invariants: there are at least one and at most [`KEYRING_EPOCHS_MAX`] barrier keys, and likewise
-/// audit keys. Epochs count from 1 and are never reused.
+/// Invariants: there are at least one and at most `KEYRING_EPOCHS_MAX` keys of each kind. Epochs
+/// are never reused, and those of barrier keys and audit keys count from 1.
 pub struct Keyring {
     /// The keys that encrypt rows, by epoch. The newest encrypts new rows.
     barrier_keys: BTreeMap<BarrierEpoch, BarrierKey>,
     /// The keys that encrypt the bodies of audit records, by epoch. The newest encrypts new bodies.
     audit_keys: BTreeMap<BarrierEpoch, AuditKey>,
-    /// The key that turns names and tokens into row ids, and encrypts session records and
-    /// pagination markers.
+    session_keys: SessionKeys,
+    /// The key that turns names and tokens into row ids, and encrypts pagination markers.
     index_key: IndexKey,
     /// The key with which unsealed members sign batches, snapshots and backups.
     batch_key: BatchKey,
@@ -96,29 +117,63 @@ const FIRST_EPOCH: BarrierEpoch = BarrierEpoch(1);
 impl Keyring {
     /// Generates a new keyring, with the barrier key and the audit key at epoch 1.
     pub fn generate(entropy: &mut impl Entropy) -> Self {
+        let barrier_keys = BTreeMap::from([(FIRST_EPOCH, BarrierKey::generate(entropy))]);
+        let audit_keys = BTreeMap::from([(FIRST_EPOCH, AuditKey::generate(entropy))]);
+        let index_key = IndexKey::generate(entropy);
         Self {
-            barrier_keys: BTreeMap::from([(FIRST_EPOCH, BarrierKey::generate(entropy))]),
-            audit_keys: BTreeMap::from([(FIRST_EPOCH, AuditKey::generate(entropy))]),
-            index_key: IndexKey::generate(entropy),
+            barrier_keys,
+            audit_keys,
+            session_keys: SessionKeys::from_index_key(&index_key),
+            index_key,
             batch_key: BatchKey::generate(entropy),
         }
     }
 
-    /// Returns a copy of the keyring with a new barrier key and a new audit key, which encrypt all
-    /// new data. If there are already [`KEYRING_EPOCHS_MAX`] audit keys, only a barrier key is
-    /// added. The index key and the batch key stay the same.
+    /// Returns a copy of the keyring with a new barrier key, audit key and session key, which
+    /// encrypt all new data. If there is no room for an audit key or a session key, the newest one
+    /// of that kind stays in use. The index key and the batch key stay the same.
+    ///
+    /// Only programs that support cluster version 24 can read the result.
     ///
     /// # Errors
     ///
-    /// [`KeyringFull`] if there are already [`KEYRING_EPOCHS_MAX`] barrier keys.
+    /// [`KeyringFull`] if there is no room for a barrier key.
+    pub fn renew(&self, renewal: Renewal, entropy: &mut impl Entropy) -> Result<Self, KeyringFull> {
+        let mut renewed = self.with_next_epochs(renewal.keys_max, entropy)?;
+        renewed.session_keys.renew(renewal, entropy);
+        Ok(renewed)
+    }
+
+    /// Like [`Keyring::renew`], for cluster versions before 24: the session key stays the same, and
+    /// the limit is [`LEGACY_KEYRING_EPOCHS_MAX`].
+    ///
+    /// # Errors
+    ///
+    /// [`KeyringFull`] if there is no room for a barrier key.
     pub fn rotate(&self, entropy: &mut impl Entropy) -> Result<Self, KeyringFull> {
-        if self.barrier_keys.len() >= KEYRING_EPOCHS_MAX {
+        self.with_next_epochs(LEGACY_KEYRING_EPOCHS_MAX, entropy)
+    }
+
+    /// Whether [`Keyring::renew`] with this limit would add a key of every kind.
+    #[must_use]
+    pub fn has_room(&self, keys_max: usize) -> bool {
+        let counts = [self.barrier_keys.len(), self.audit_keys.len(), self.session_keys.len()];
+        counts.iter().all(|count| *count < keys_max)
+    }
+
+    /// Returns a copy of the keyring with a new barrier key and, if there is room, a new audit key.
+    fn with_next_epochs(
+        &self,
+        keys_max: usize,
+        entropy: &mut impl Entropy,
+    ) -> Result<Self, KeyringFull> {
+        if self.barrier_keys.len() >= keys_max {
             return Err(KeyringFull);
         }
         let mut rotated = self.duplicate();
         let epoch = self.barrier_epoch().next();
         rotated.barrier_keys.insert(epoch, BarrierKey::generate(entropy));
-        if self.audit_keys.len() < KEYRING_EPOCHS_MAX {
+        if self.audit_keys.len() < keys_max {
             let epoch = self.audit_epoch().next();
             rotated.audit_keys.insert(epoch, AuditKey::generate(entropy));
         }
@@ -258,7 +313,7 @@ impl Keyring {
     /// Encrypts a session record, which the caller then sends with every request.
     #[must_use]
     pub fn encrypt_session(&self, nonces: Nonces, record: &[u8]) -> Vec<u8> {
-        encrypt_session(&self.index_key, nonces, record)
+        self.session_keys.encrypt(nonces, record)
     }
 
     /// Decrypts a session record that any unsealed node encrypted.
@@ -266,8 +321,8 @@ impl Keyring {
     /// # Errors
     ///
     /// [`DecryptionError`] if the bytes are not a session record of this cluster.
-    pub fn decrypt_session(&self, ciphertext: &[u8]) -> Result<SecretBytes, DecryptionError> {
-        decrypt_session(&self.index_key, ciphertext)
+    pub fn decrypt_session(&self, ciphertext: &[u8]) -> Result<SessionPlaintext, DecryptionError> {
+        self.session_keys.decrypt(ciphertext)
     }
 
     /// Returns the public key with which every node, sealed or not, verifies batch signatures.
@@ -340,26 +395,10 @@ impl Keyring {
         verify_leader_response(&self.batch_key, request, response, mac)
     }
 
-    /// Wraps a new root key of `cluster` for the other members that have this keyring.
+    /// Returns the key that authenticates a new root key before cluster version 24.
     #[must_use]
-    pub fn wrap_root_key_for_handover(
-        &self,
-        nonces: Nonces,
-        cluster: ClusterId,
-        epoch: SealEpoch,
-        root: &RootKey,
-    ) -> Vec<u8> {
-        wrap_root_key_for_handover(&self.index_key, nonces, cluster, epoch, root)
-    }
-
-    /// Unwraps a root key that another member handed over.
-    pub fn unwrap_handed_over_root_key(
-        &self,
-        cluster: ClusterId,
-        epoch: SealEpoch,
-        ciphertext: &[u8],
-    ) -> Result<RootKey, DecryptionError> {
-        unwrap_handed_over_root_key(&self.index_key, cluster, epoch, ciphertext)
+    pub fn legacy_handover_key(&self) -> HandoverKey<'_> {
+        HandoverKey::Index(&self.index_key)
     }
 
     /// Wraps the keyring under the root key, and returns the record to store.
@@ -385,13 +424,14 @@ impl Keyring {
         Self {
             barrier_keys: barrier.collect(),
             audit_keys: audit.collect(),
+            session_keys: self.session_keys.duplicate(),
             index_key: self.index_key.duplicate(),
             batch_key: self.batch_key.duplicate(),
         }
     }
 }
 
-/// Returns the keyring's barrier key or audit key with the highest epoch, which encrypts new data.
+/// Returns the key with the highest epoch, which encrypts new data.
 fn newest_epoch_and_key<K>(keys: &BTreeMap<BarrierEpoch, K>) -> (&BarrierEpoch, &K) {
     keys.last_key_value().expect("a keyring has at least one key of each kind")
 }

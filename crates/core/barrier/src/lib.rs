@@ -31,7 +31,7 @@ pub use strongroom_crypto::{
 
 pub use config::{SealConfig, SealConfigError};
 pub use init::{InitRequest, Initialised, initialise};
-pub use keyring::{DropEpochError, Keyring, KeyringDecryptError, KeyringFull};
+pub use keyring::{DropEpochError, Keyring, KeyringDecryptError, KeyringFull, Renewal};
 pub use rekey::Rekey;
 pub use sealed::SealedBarrier;
 pub use unseal::{ShareRefusal, UnsealProgress, UnsealStep};

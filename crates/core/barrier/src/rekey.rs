@@ -1,8 +1,8 @@
 //! Rekeying: a new root key with new shares, which replaces the current one.
 //!
-//! Everything else stays the same, and the keyring is only rewrapped. The caller decides when the
-//! new root key takes effect, by committing [`Rekey::config`] and [`Rekey::wrap`] in one
-//! transaction.
+//! The caller decides when the new root key takes effect, by committing [`Rekey::config`] and
+//! [`Rekey::wrap`] in one transaction. The keyring that it wraps should be
+//! [renewed](Keyring::renew), because the old root key reveals every key that existed before.
 
 use strongroom_base::Revision;
 use strongroom_crypto::{Entropy, Nonces, RootKey, Share, ShareScheme, split_root_key};

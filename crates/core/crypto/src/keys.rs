@@ -67,6 +67,10 @@ secret_key! {
     IndexKey
 }
 secret_key! {
+    /// The key under which session records are encrypted. It changes with the barrier key.
+    SessionKey
+}
+secret_key! {
     /// The key with which unsealed members authenticate their proposals and responses. See module
     /// `batch`.
     BatchKey
@@ -79,6 +83,13 @@ secret_key! {
 secret_key! {
     /// A 256-bit data key for envelope encryption, from which the keys of one message are derived.
     EnvelopeDataKey
+}
+
+impl From<&IndexKey> for SessionKey {
+    /// Returns the session key of epoch 0, which is a copy of the index key.
+    fn from(index_key: &IndexKey) -> Self {
+        Self(index_key.0.duplicate())
+    }
 }
 
 /// A data key that is generated for a caller. Only the caller stores it.

@@ -37,11 +37,12 @@ pub const INDEX_NAME: DomainLabel = DomainLabel("strongroom/index-name/v1");
 pub const INDEX_TOKEN: DomainLabel = DomainLabel("strongroom/index-token/v1");
 /// Derives the key of one pagination marker from the index key (KBKDF).
 pub const MARKER: DomainLabel = DomainLabel("strongroom/marker/v1");
-/// Derives the key of one encrypted session record from the index key (KBKDF).
+/// Derives the key of one encrypted session record from a session key (KBKDF).
 pub const SESSION: DomainLabel = DomainLabel("strongroom/session/v1");
 /// Derives the key that wraps key material for another cluster from a shared secret (KBKDF).
 pub const TRANSFER: DomainLabel = DomainLabel("strongroom/transfer/v1");
-/// Derives the key that wraps a new root key for other members from the index key (KBKDF).
+/// Derives the key that wraps a new root key for other members from the current root key, or
+/// before cluster version 24 from the index key (KBKDF).
 pub const HANDOVER: DomainLabel = DomainLabel("strongroom/handover/v1");
 /// Derives the key that protects an unsealer's stored data, from a key file or from the key that
 /// the unsealer wraps (KBKDF).

@@ -111,12 +111,12 @@ pub use envelope::{
     ChunkAuthenticationFailed, ChunkKey, ChunkPosition, CommitmentMismatch,
     ENVELOPE_COMMITMENT_BYTES, EnvelopeKeys, EnvelopeSuite, MESSAGE_ID_BYTES,
 };
-pub use handover::{unwrap_handed_over_root_key, wrap_root_key_for_handover};
+pub use handover::{HandoverKey, unwrap_handed_over_root_key, wrap_root_key_for_handover};
 pub use index::{ROW_ID_HASH_BYTES, name_row_id, token_row_id};
 pub use keyring_record::{KeyringAddress, KeyringError, unwrap_keyring, wrap_keyring};
 pub use keys::{
     AuditKey, BarrierKey, BatchKey, DataKey, EnvelopeDataKey, IndexKey, MaterialKey, RootKey,
-    UnsealerKey,
+    SessionKey, UnsealerKey,
 };
 pub use marker::{decrypt_page_marker, encrypt_page_marker};
 pub use material::{KeyMaterial, MaterialError};
@@ -126,7 +126,7 @@ pub use operations::{
 };
 pub use pair::KeyPair;
 pub use parsed_key::ParsedPrivateKey;
-pub use session::{decrypt_session, encrypt_session};
+pub use session::{SessionPlaintext, decrypt_session, encrypt_session, session_epoch};
 pub use share::{
     CombineSharesError, Share, ShareScheme, ShareSchemeError, ShareTextError, combine_root_key,
     split_root_key,

@@ -7,7 +7,7 @@ mod codes;
 pub(crate) mod limit;
 
 use strongroom_audit::Operation;
-use strongroom_base::{ChangeId, KeyId, NodeId};
+use strongroom_base::{ChangeId, KeyId, KeyVersion, NodeId};
 use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_operations::DenialKind;
 use strongroom_policy::{Action, PolicyParseError};
@@ -98,6 +98,14 @@ pub enum Refusal {
     /// This kind of key does not support the operation.
     #[error("the key {key} is of a kind that does not support {}", .operation.name())]
     UnsupportedOperation { key: KeyId, operation: Operation },
+    /// The ciphertext is under a key version that was retired.
+    #[error(
+        "version {} of the key {key} is retired: an administrator can let it decrypt again with \
+         `strongroom key retire-versions {key} --before {}`",
+        .version.0,
+        .version.0
+    )]
+    VersionRetired { key: KeyId, version: KeyVersion },
     /// The key is a service-managed key, whose life cycle only the cluster controls.
     #[error("the key {key} belongs to a service, and only the cluster manages it")]
     KeyOfService { key: KeyId },

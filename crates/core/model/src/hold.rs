@@ -29,8 +29,8 @@ pub(crate) fn held_material_rows(ctx: &DecisionContext<'_>) -> Result<Vec<RowId>
     }
 }
 
-/// Returns the key version to encrypt with: the current one or, while that is held, an earlier one.
-/// Returns `None` if all are held.
+/// Returns the key version to encrypt with: the current one or, while that is held, an earlier one
+/// that is not retired. Returns `None` if all are held.
 pub(crate) fn usable_version(
     ctx: &DecisionContext<'_>,
     key: &FoundRow<Key>,
@@ -43,7 +43,8 @@ pub(crate) fn usable_version(
     let held = held_material_rows(ctx)?;
     let encrypts =
         |version: &KeyVersion| key.unshared_restored_numbers().all(|added| added != *version);
-    let mut versions = (1..=key.current_version.0).rev().map(KeyVersion).filter(encrypts);
+    let unretired = key.min_decryption_version.0..=key.current_version.0;
+    let mut versions = unretired.rev().map(KeyVersion).filter(encrypts);
     let usable = versions.find(|version| !held.contains(&RowId::material(key.id, *version)));
     key.released_flag().fetch_or(usable == Some(key.current_version), Relaxed);
     Ok(usable)

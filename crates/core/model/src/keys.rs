@@ -12,6 +12,7 @@ pub(crate) mod import;
 pub(crate) mod key_policies;
 pub(crate) mod multi_region;
 pub(crate) mod restore;
+pub(crate) mod retirement;
 pub(crate) mod rotation;
 pub(crate) mod schedule;
 pub(crate) mod search;
@@ -104,6 +105,8 @@ pub struct KeyView {
     pub restoration: Option<Box<RestorationInfo>>,
     /// Whether audit events record the digests of the messages that the key signs.
     pub records_digests: bool,
+    /// The version below which all are retired, if any is.
+    pub retired_before: Option<KeyVersion>,
 }
 
 /// The regions of a multi-Region key (AWS KMS, `MultiRegionConfiguration`).
@@ -151,6 +154,7 @@ impl KeyView {
             manager: key.manager,
             restoration: key.restoration.clone(),
             records_digests: key.records_digests,
+            retired_before: key.retired_before(),
             multi_region: key
                 .multi_region
                 .as_ref()
@@ -469,6 +473,7 @@ pub fn create_key(
         has_grants: false,
         restoration: None,
         records_digests: false,
+        min_decryption_version: KeyVersion::FIRST,
         multi_region: request
             .multi_region
             .then(|| MultiRegionState::new(ctx.cluster.region.as_str())),
@@ -676,7 +681,7 @@ fn enable_or_disable_key(
 }
 
 /// Finds the key that a management request names. Checks that the caller may perform the operation,
-/// that the key is not service-managed, and that its state allows the operation.
+/// that callers may manage the key in this way, and that its state allows the operation.
 pub(crate) fn key_for_management<'a>(
     reader: &mut DecisionReader<'_>,
     caller: &AuthenticatedCaller,
@@ -690,7 +695,13 @@ pub(crate) fn key_for_management<'a>(
     }
     let key = permitted_key(reader, caller, access_request, reference)?;
     Ok(key.and_then(|(key, proof)| {
-        require_customer_managed(&key)?;
+        // After a leak, the versions of a service's key must be replaced like those of any other.
+        if !matches!(
+            access_request.operation,
+            Operation::RotateKeyOnDemand | Operation::RetireKeyVersions
+        ) {
+            require_customer_managed(&key)?;
+        }
         require_state(&key, access_request.operation)?;
         Ok((key, proof))
     }))

@@ -41,7 +41,9 @@ pub use crate::objects::{ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdic
 pub use crate::references::AliasName;
 pub use crate::references::{KeyReference, key_reference_generation};
 pub use crate::review::{GrantSearch, HolderView, KeyUserSearch, KeyUserView, PolicyOrGroupSearch};
-pub use crate::rows::cluster::{ClusterConfigMismatch, ClusterInfo, EarlierHistory, RecordError};
+pub use crate::rows::cluster::{
+    ClusterConfigMismatch, ClusterInfo, EarlierHistory, KeyringRenewal, RecordError,
+};
 pub use crate::rows::partition::{Partition, PartitionError};
 pub use crate::{decision_context::DecisionContext, rows::name_index::NameIndex};
 pub use access::access_keys::{
@@ -185,6 +187,7 @@ pub use keys::multi_region::{
     synchronize_multi_region_key, update_primary_region,
 };
 pub use keys::restore::{KeyParcel, KeyRestore, ParcelSource, restore_key};
+pub use keys::retirement::retire_key_versions;
 pub use keys::rotation::{
     EnableKeyRotation, KeyVersionView, KeyVersionsPage, ListKeyRotations, RotationStatus,
     VersionImportView, disable_key_rotation, enable_key_rotation, key_rotation_status,

@@ -9,8 +9,9 @@
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use strongroom_audit::Operation;
+use strongroom_base::KeyVersion;
 use strongroom_crypto::{Context, Entropy, SecretBytes};
-use strongroom_policy::{self as policy, Action, PolicyDocument};
+use strongroom_policy::{self as policy, AccessLevel, Action, PolicyDocument};
 
 use crate::{
     access::{
@@ -22,12 +23,17 @@ use crate::{
     decision_context::DecisionContext,
     errors::Refusal,
     events::EventDraft,
+    hold,
     keys::usage::{
         DataKeysRequest, DecryptRequest, UsedKeyInfo, decrypt, generate_data_keys,
         parse_encryption_context,
     },
-    references::KeyReference,
-    rows::read::ReadError,
+    references::{AliasName, KeyReference},
+    rows::{
+        Alias, Key,
+        read::{FoundRow, ReadError},
+        tables::RowId,
+    },
 };
 
 /// The operation under which the requests that S3 gateways relay are authorised and audited.
@@ -115,6 +121,29 @@ impl ObjectAccess {
         }
     }
 
+    /// For an action that writes, returns the version of the service-managed key under which the
+    /// gateway should encrypt its records. Call this after [`access_object`], which has that key in
+    /// its read set.
+    pub fn record_key_version(
+        &self,
+        ctx: &DecisionContext<'_>,
+    ) -> Result<Option<KeyVersion>, ReadError> {
+        let key = self.key_of_records(&mut DecisionReader::for_cluster(ctx))?;
+        key.map_or(Ok(None), |key| hold::usable_version(ctx, &key))
+    }
+
+    /// Reads the service-managed key, if it exists and the action makes the gateway write a record.
+    fn key_of_records(
+        &self,
+        reader: &mut DecisionReader<'_>,
+    ) -> Result<Option<FoundRow<Key>>, ReadError> {
+        if matches!(self.action.access_level(), AccessLevel::Read | AccessLevel::List) {
+            return Ok(None);
+        }
+        let alias = reader.find::<Alias>(AliasName::for_service("s3").row(reader.ctx))?;
+        alias.map(|alias| reader.must_find(RowId::key(alias.key))).transpose()
+    }
+
     /// For `GetBucketPolicy`, returns the policy `text` for display, with deleted principals shown
     /// by id. Returns `None` for other actions.
     pub fn policy_for_display(
@@ -169,6 +198,9 @@ pub fn access_object(
         // outdated one.
         name_generation(&mut reader)?;
     }
+    // Once a rotation is acknowledged, no gateway may write a record under the old version, which
+    // is about to be retired.
+    request.key_of_records(&mut reader)?;
     let arn = request.arn(ctx, false);
     let values = request.values.iter();
     let details: Vec<_> =

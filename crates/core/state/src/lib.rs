@@ -43,9 +43,9 @@ pub use provenance::{
 };
 pub use read::{
     EpochCount, StoredAuditTree, StoredLeaf, StoredRow, audit_body, audit_leaf, audit_size,
-    cluster_time, consistency_proof, count_under_epoch, epoch_counts, first_leaf_not_before,
-    inclusion_proof, leaves_by_key, leaves_by_principal, leaves_page, membership, put_membership,
-    read_plain_record, row, rows_between, rows_page, tree_root,
+    cluster_time, consistency_proof, count_rows_below_epoch, count_under_epoch, epoch_counts,
+    first_leaf_not_before, inclusion_proof, leaves_by_key, leaves_by_principal, leaves_page,
+    membership, put_membership, read_plain_record, row, rows_between, rows_page, tree_root,
 };
 pub use refound::{RestoredClusterSetup, set_up_restored_cluster};
 pub use rows::last_deletion;

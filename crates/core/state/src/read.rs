@@ -150,6 +150,18 @@ pub fn count_under_epoch(
     Ok(stored.map(|stored| decode_u64(StateTable::Epochs, &stored)).transpose()?.unwrap_or(0))
 }
 
+/// Returns the number of rows that are encrypted under a barrier epoch below `epoch`.
+pub fn count_rows_below_epoch(
+    tables: &impl TablesReader,
+    epoch: BarrierEpoch,
+) -> Result<u64, TablesError> {
+    let from = epoch_key(EpochKind::Barrier, BarrierEpoch(0));
+    let to = epoch_key(EpochKind::Barrier, epoch);
+    let counts =
+        tables.range(StateTable::Epochs, &from, Some(&to), ScanOrder::Ascending, usize::MAX)?;
+    counts.iter().map(|(_, count)| decode_u64(StateTable::Epochs, count)).sum()
+}
+
 /// Returns the count of every epoch under which data is encrypted, sorted by kind and epoch.
 pub fn epoch_counts(tables: &impl TablesReader) -> Result<Vec<EpochCount>, TablesError> {
     let entries = tables.range(StateTable::Epochs, &[], None, ScanOrder::Ascending, usize::MAX)?;

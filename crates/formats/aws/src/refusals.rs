@@ -255,6 +255,8 @@ impl AwsKmsOperation {
                 };
                 AwsError::new("KMSInvalidStateException", format!("{key} {state}"))
             }
+            // Not `InvalidCiphertextException`: a client might conclude that its data is damaged.
+            Reason::KeyVersionRetired => with_cluster_message("KMSInvalidStateException"),
             Reason::InvalidKeyUsage => details.wrong_usage_error(self),
             Reason::Unsupported => details.unsupported(self),
             Reason::InvalidCiphertext => error_without_message("InvalidCiphertextException"),

@@ -197,9 +197,10 @@ impl XksError {
     pub fn from_refusal(details: RefusalDetails<'_>) -> Self {
         let name = match details.reason {
             Reason::KeyNotFound | Reason::KeyMaterialNotFound => "KeyNotFoundException",
-            Reason::KeyDisabled | Reason::KeyStateInvalid | Reason::Sealed => {
-                "InvalidStateException"
-            }
+            Reason::KeyDisabled
+            | Reason::KeyStateInvalid
+            | Reason::KeyVersionRetired
+            | Reason::Sealed => "InvalidStateException",
             Reason::InvalidCiphertext => "InvalidCiphertextException",
             Reason::InvalidKeyUsage | Reason::IncorrectKey => "InvalidKeyUsageException",
             Reason::Unauthenticated => "AuthenticationFailedException",

@@ -304,14 +304,18 @@ pub const ROW_ID_BYTES_MAX: usize = 64;
 pub const ROW_BYTES_MAX: usize = 64 * 1024;
 /// Maximum number of unsealers of a cluster. Each node tries all of them at each start.
 pub const UNSEALERS_MAX: usize = 8;
-/// Largest plain record: many times the size of a keyring with all epochs.
+/// Largest plain record. A keyring with all epochs fits.
 pub const PLAIN_BYTES_MAX: usize = 256 * 1024;
 /// Largest audit leaf: that of a batch in which every item used a different key.
 pub const LEAF_BYTES_MAX: usize = 6656;
 /// Largest encrypted audit body: `GenerateDataKeys` with a full encryption context.
 pub const BODY_BYTES_MAX: usize = 64 * 1024;
-/// Maximum number of barrier epochs in a keyring, and likewise of audit epochs.
-pub const KEYRING_EPOCHS_MAX: usize = 256;
+/// Maximum number of keys of each kind (barrier, audit and session keys) in a keyring.
+pub const KEYRING_EPOCHS_MAX: usize = 2048;
+/// A rotation adds no key of a kind that has this many. The remaining room is reserved for rekeys.
+pub const KEYRING_EPOCHS_BY_ROTATION_MAX: usize = 1024;
+/// Maximum number of barrier keys, and likewise of audit keys, before cluster version 24.
+pub const LEGACY_KEYRING_EPOCHS_MAX: usize = 256;
 
 /// Maximum size of the entries in one Raft `AppendEntries` message. It is below the limit on peer
 /// messages, with room for one more entry of the largest size.

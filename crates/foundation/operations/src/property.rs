@@ -88,6 +88,7 @@ named! {
         Grant = 21: "grant",
         KmipName = 22: "name",
         KmipAttributes = 23: "attributes",
+        RetiredVersions = 24: "versions retired before",
 
         Token = 30: "token",
         AccessKey = 31: "access key",

@@ -268,6 +268,8 @@ reasons! {
     MaterialHeld = 392, "MATERIAL_HELD";
     /// The user is or was locked out.
     LockedOut = 393, "LOCKED_OUT";
+    /// The ciphertext is under a key version that was retired.
+    KeyVersionRetired = 394, "KEY_VERSION_RETIRED";
   }
   unrecorded {
     /// A node already belongs to a cluster, so it can't form or restore one.

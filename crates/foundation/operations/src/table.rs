@@ -782,6 +782,10 @@ operations! {
     /// Makes every member get a new certificate from the cluster's CA.
     ReissueNodeCertificates = 379: Administration, Kms, [Upkeep],
         roles(ADMINISTRATOR), any_node("Certificates/ReissueNodeCertificates", Changes);
+
+    /// Sets the lowest version of a key that still decrypts.
+    RetireKeyVersions = 380: Administration, Kms, [Change],
+        second_person(ADMINISTRATOR), any_node("Keys/RetireKeyVersions", Changes);
 }
 
 /// The calls that are not recorded in the audit log.

@@ -13,6 +13,7 @@ pub mod events;
 pub(crate) mod expiries;
 pub mod lag;
 pub mod readiness;
+pub mod rekey;
 pub mod samples;
 pub mod status;
 pub mod warnings;

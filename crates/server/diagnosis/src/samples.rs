@@ -62,8 +62,8 @@ fn take_sample(core: &NodeCore) -> PeriodicSample {
     if let Ok(left) = left.transpose() {
         sample.rows_to_rewrite = left.unwrap_or(0);
     }
-    if let Ok((deleted, erased)) = erasure::deleted_and_erased_indexes(&core.replica) {
-        sample.is_erasure_pending = deleted > erased;
+    if let Ok(erasable) = erasure::erasable(&core.replica) {
+        sample.is_erasure_pending = !core.replica.state.erased().covers(erasable);
     }
     sample.log_overloaded = core.replica.log.stats().overloaded;
     if let Some(audit) = audit::sample_audit_log(core) {

@@ -94,6 +94,9 @@ pub fn collect(core: &NodeCore) -> Vec<OperatorWarning> {
     for (kind, message) in backup_location_warnings(&core.replica.backups.progress()) {
         warn(kind, message);
     }
+    if let Some(message) = crate::rekey::keyring_warning(core) {
+        warn(Kind::Keyring, message.to_owned());
+    }
     for (kind, message) in strongroom_node::seal::custody::warnings(core) {
         warn(kind, message);
     }

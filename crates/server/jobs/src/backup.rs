@@ -24,9 +24,8 @@ mod store;
 pub mod trial;
 
 use strongroom_base::SealEpoch;
-use strongroom_model::{ClusterInfo, UnsealMark};
+use strongroom_model::ClusterInfo;
 use strongroom_node::{core::NodeCore, secrets::records};
-use strongroom_store_proto::store::PlainName;
 
 pub use comparison::find_restore_drill_problem;
 pub use copier::{copy_before_exit, run as copy_log};
@@ -36,6 +35,7 @@ pub use scheduled::{
     list_stored_backups, run as run_schedule, sample_backup_schedule as sample_schedule,
 };
 pub use store::SharedBackupLocation;
+pub use strongroom_backup_format::REPLACED_SECRETS_WARNING;
 
 /// Returns the current seal epoch if a rekey created it, which means that earlier backups need
 /// other shares.
@@ -45,13 +45,10 @@ pub use store::SharedBackupLocation;
 /// exists.
 #[must_use]
 pub fn seal_epoch_of_last_rekey(core: &NodeCore) -> Option<SealEpoch> {
-    let state = &core.replica.state;
-    let records::PlainRecords { cluster, seal, revisions, .. } =
-        records::read_plain_records(state).ok()?;
-    let first =
-        strongroom_state::read_plain_record(&state.latest(), PlainName::UnsealMark).ok()??;
-    let is_later = UnsealMark::decode(&first.value).ok()?.seal_epoch < seal.seal_epoch;
+    let records = records::read_plain_records(&core.replica.state).ok()?;
+    records.last_rekey()?;
+    let records::PlainRecords { cluster, seal, revisions, .. } = records;
     let is_recorded = cluster.version >= ClusterInfo::VERSION_WITH_WARNINGS;
     let was_restored = cluster.history_of_row(revisions.seal_config) != cluster.history;
-    (is_later && is_recorded && !was_restored).then_some(seal.seal_epoch)
+    (is_recorded && !was_restored).then_some(seal.seal_epoch)
 }

@@ -1,10 +1,13 @@
-//! Erases deleted key material from this node's files.
+//! Erases deleted key material, and what a rekey replaced, from this node's files.
 //!
 //! Once a key is deleted, no row contains its encrypted material, but the bytes remain in table
 //! files, in snapshots and in the Raft log. The replicated state records when material was last
 //! deleted. Every node compares that with what it has erased, and catches up: it rewrites the
 //! state's files, takes a snapshot that replaces the old ones, purges the log up to that snapshot,
 //! and rewrites the log's files.
+//!
+//! After a rekey, the same files still have the old keyring record, and the rows under old barrier
+//! keys. That erasure rewrites all rows, so it waits until the leader has encrypted them again.
 //!
 //! A transaction that was decided before the deletion may be proposed after it, and contain the
 //! material again, newly encrypted. It has no effect, but it is in the log. The erasure therefore
@@ -16,15 +19,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use strongroom_base::LogIndex;
+use strongroom_base::{BarrierEpoch, LogIndex};
 use strongroom_model::RowTable;
 use strongroom_node::{
-    commit::internal_transactions, core::NodeCore, monitoring::warnings::Kind,
-    replica::ReplicaParts,
+    commit::internal_transactions,
+    core::NodeCore,
+    monitoring::warnings::Kind,
+    replica::{ReplicaParts, key_index},
+    secrets::records::{self, RecordsError},
 };
 use strongroom_raft::RaftError;
-use strongroom_state::TablesError;
-use strongroom_storage::{ErasurePoint, ErasureProgress, StorageError};
+use strongroom_state::TablesReader;
+use strongroom_storage::{
+    ErasureExtent, ErasurePoint, ErasureProgress, StorageError, SummaryFiles,
+};
 use tokio::{sync::watch, task::JoinError};
 
 /// Interval between checks for something to erase.
@@ -49,7 +57,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 #[derive(Debug, thiserror::Error)]
 pub enum ErasureError {
     #[error(transparent)]
-    Tables(#[from] TablesError),
+    Records(#[from] RecordsError),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
@@ -84,31 +92,40 @@ pub enum ErasureStage {
 #[derive(Debug, Default)]
 pub struct ErasureLock(tokio::sync::Mutex<LastSeenDeletion>);
 
-/// The log index of the last deletion that this node has seen, and when it first saw it.
+/// What this node last had to erase, and when it first saw that.
 #[derive(Debug, Default)]
-struct LastSeenDeletion(Option<(LogIndex, Instant)>);
+struct LastSeenDeletion(Option<(ErasureExtent, Instant)>);
 
 impl LastSeenDeletion {
-    /// Returns how long after `now` a transaction that was decided before the deletion at `deleted`
-    /// could still be proposed.
-    fn time_until_settled(&mut self, deleted: LogIndex, now: Instant) -> Duration {
-        let known = self.0.filter(|(seen, _)| *seen == deleted);
-        let (_, since) = *self.0.insert(known.unwrap_or((deleted, now)));
+    /// Returns how long after `now` a transaction that was decided before the last change in
+    /// `wanted` could still be proposed.
+    fn time_until_settled(&mut self, wanted: ErasureExtent, now: Instant) -> Duration {
+        let known = self.0.filter(|(seen, _)| *seen == wanted);
+        let (_, since) = *self.0.insert(known.unwrap_or((wanted, now)));
         internal_transactions::COMMIT_TIMEOUT.saturating_sub(now.saturating_duration_since(since))
     }
 }
 
-/// Returns the log index of the last deletion of key material, and the index up to which this node
-/// has erased it.
-pub fn deleted_and_erased_indexes(
-    replica: &ReplicaParts,
-) -> Result<(LogIndex, LogIndex), TablesError> {
-    let state = replica.state.latest();
-    let mut deleted = LogIndex(0);
+/// Returns everything that can be erased from this node's files now, including what already is.
+pub fn erasable(replica: &ReplicaParts) -> Result<ErasureExtent, RecordsError> {
+    let view = replica.state.latest();
+    let state = view.reader();
+    let mut deleted_through = LogIndex(0);
     for table in secret_tables() {
-        deleted = deleted.max(strongroom_state::last_deletion(&state, table)?);
+        deleted_through = deleted_through.max(strongroom_state::last_deletion(&state, table)?);
     }
-    Ok((deleted, replica.state.erased_index().unwrap_or(LogIndex(0))))
+    let below_epoch = rewritten_rekey_epoch(&state)?.max(replica.state.erased().below_epoch);
+    Ok(ErasureExtent { deleted_through, below_epoch })
+}
+
+/// Returns the barrier epoch that followed the latest rekey, once no row is under an earlier one.
+fn rewritten_rekey_epoch(state: &impl TablesReader) -> Result<Option<BarrierEpoch>, RecordsError> {
+    let renewal = match records::read_from(state) {
+        Err(RecordsError::NotFormed) => None,
+        records => records?.cluster.renewal,
+    };
+    let Some(epoch) = renewal.map(|renewal| renewal.barrier_epoch) else { return Ok(None) };
+    Ok((strongroom_state::count_rows_below_epoch(state, epoch)? == 0).then_some(epoch))
 }
 
 /// Returns the tables whose deleted rows must be erased, because they are secret even though
@@ -123,12 +140,12 @@ pub async fn run(core: Arc<NodeCore>, lock: Arc<ErasureLock>) {
     let mut not_before = Instant::now();
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
-        let Ok((deleted, erased)) = deleted_and_erased_indexes(&core.replica) else { continue };
-        if deleted <= erased {
+        let Ok(wanted) = erasable(&core.replica) else { continue };
+        if core.replica.state.erased().covers(wanted) {
             core.monitoring.warnings.succeeded(Kind::Erasure);
             continue;
         }
-        lock.0.lock().await.time_until_settled(deleted, Instant::now());
+        lock.0.lock().await.time_until_settled(wanted, Instant::now());
         // Rewriting needs free space, and a full disk would stop the node.
         let must_wait =
             core.is_draining() || core.replica.disk.is_low() || Instant::now() < not_before;
@@ -150,26 +167,28 @@ pub async fn run(core: Arc<NodeCore>, lock: Arc<ErasureLock>) {
     }
 }
 
-/// Erases all key material deleted so far, and returns the log index up to which it is erased.
+/// Erases all that is [`erasable`], and returns the log index up to which deleted key material is
+/// erased.
 ///
 /// # Errors
 ///
 /// After an [`ErasureError`], the erasure can be retried.
 pub async fn erase(core: &Arc<NodeCore>, lock: &ErasureLock) -> Result<LogIndex, ErasureError> {
     let mut seen = lock.0.lock().await;
-    let (deleted, erased) = deleted_and_erased_indexes(&core.replica)?;
-    if deleted <= erased {
+    let wanted = erasable(&core.replica)?;
+    let deleted = wanted.deleted_through;
+    if core.replica.state.erased().covers(wanted) {
         return Ok(deleted);
     }
     let begin = Instant::now();
-    tokio::time::sleep(seen.time_until_settled(deleted, begin)).await;
+    tokio::time::sleep(seen.time_until_settled(wanted, begin)).await;
     // Check this even if an operator requested the erasure, because a full disk would stop the
     // node.
     if core.replica.disk.is_low() {
         return Err(ErasureError::DiskLow);
     }
     let stage = watch::Sender::new(ErasureStage::State);
-    match tokio::time::timeout(ERASURE_TIMEOUT, erase_through(core, deleted, &stage)).await {
+    match tokio::time::timeout(ERASURE_TIMEOUT, erase_extent(core, wanted, &stage)).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => return Err(error),
         Err(_) => return Err(ErasureError::TakesLong(*stage.borrow())),
@@ -177,22 +196,22 @@ pub async fn erase(core: &Arc<NodeCore>, lock: &ErasureLock) -> Result<LogIndex,
     let took_ms = u64::try_from(begin.elapsed().as_millis()).unwrap_or(u64::MAX);
     tracing::info!(
         index = deleted.0,
+        below_epoch = wanted.below_epoch.map(|epoch| epoch.0),
         took_ms,
         "deleted key material is erased from this node's files"
     );
     Ok(deleted)
 }
 
-/// Runs every stage of an erasure up to the log index `deleted`, and reports the current stage in
-/// `stage`.
-async fn erase_through(
+/// Runs every stage of an erasure, and reports the current stage in `stage`.
+async fn erase_extent(
     core: &Arc<NodeCore>,
-    deleted: LogIndex,
+    wanted: ErasureExtent,
     stage: &watch::Sender<ErasureStage>,
 ) -> Result<(), ErasureError> {
     let erasure = loop {
         stage.send_replace(ErasureStage::State);
-        let erasure = rewrite_state_without_deleted_rows(&core.replica).await?;
+        let erasure = rewrite_state_files(&core.replica, wanted).await?;
         if replace_snapshots(core, &erasure, stage).await? {
             break erasure;
         }
@@ -200,14 +219,21 @@ async fn erase_through(
     let covered =
         core.replica.state.newest_snapshot().map(|newest| newest.manifest().applied_index);
     stage.send_replace(ErasureStage::Purge);
-    let through =
-        wait_for_log_copy(&core.replica, deleted.max(LogIndex(covered.unwrap_or(0)))).await;
+    let through = wanted.deleted_through.max(LogIndex(covered.unwrap_or(0)));
+    let through = wait_for_log_copy(&core.replica, through).await;
     core.cluster.raft.purge_through(through, MEMBER_CATCH_UP_TIMEOUT).await?;
     stage.send_replace(ErasureStage::Log);
     let log = core.replica.log.clone();
     tokio::task::spawn_blocking(move || log.rewrite()).await??;
     let state = core.replica.state.clone();
-    tokio::task::spawn_blocking(move || state.record_erased(&erasure, deleted)).await??;
+    let summaries = SummaryFiles::in_directory(&core.replica.data);
+    tokio::task::spawn_blocking(move || {
+        if let Some(epoch) = wanted.below_epoch {
+            key_index::delete_summaries_below_epoch(&summaries, epoch)?;
+        }
+        state.record_erased(&erasure, wanted)
+    })
+    .await??;
     Ok(())
 }
 
@@ -224,17 +250,27 @@ async fn wait_for_log_copy(replica: &ReplicaParts, index: LogIndex) -> LogIndex 
     }
 }
 
-/// Rewrites this node's table files so that they no longer contain deleted key material. Retries
-/// while a reader prevents that.
-pub(super) async fn rewrite_state_without_deleted_rows(
+/// Rewrites this node's table files so that they contain nothing in `wanted`. Retries while a reader
+/// prevents that.
+pub(super) async fn rewrite_state_files(
     replica: &ReplicaParts,
+    wanted: ErasureExtent,
 ) -> Result<ErasurePoint, ErasureError> {
+    let has_rekey_leftovers = || replica.state.erased().below_epoch < wanted.below_epoch;
     loop {
         let state = replica.state.clone();
-        let rewritten =
-            tokio::task::spawn_blocking(move || state.erase_deleted_rows(&secret_tables()))
-                .await??;
+        let rewrites_all = has_rekey_leftovers();
+        let rewritten = tokio::task::spawn_blocking(move || {
+            if rewrites_all {
+                state.erase_replaced_values()
+            } else {
+                state.erase_deleted_rows(&secret_tables())
+            }
+        })
+        .await??;
         match rewritten {
+            // A snapshot from another member has replaced the state meanwhile.
+            Some(_) if !rewrites_all && has_rekey_leftovers() => {}
             Some(erasure) => return Ok(erasure),
             // A reader, such as a scrub, still prevents the removal of deleted rows.
             None => tokio::time::sleep(CHECK_INTERVAL).await,
@@ -282,19 +318,20 @@ mod tests {
     fn a_deletion_is_left_alone_as_long_as_what_was_decided_before_may_be_proposed() {
         let (mut seen, start) = (LastSeenDeletion::default(), Instant::now());
         let second = Duration::from_secs(1);
+        let through = |index| ErasureExtent { deleted_through: LogIndex(index), below_epoch: None };
         assert_eq!(
-            seen.time_until_settled(LogIndex(5), start),
+            seen.time_until_settled(through(5), start),
             internal_transactions::COMMIT_TIMEOUT
         );
         let left = internal_transactions::COMMIT_TIMEOUT - second;
-        assert_eq!(seen.time_until_settled(LogIndex(5), start + second), left);
+        assert_eq!(seen.time_until_settled(through(5), start + second), left);
         assert_eq!(
-            seen.time_until_settled(LogIndex(5), start + internal_transactions::COMMIT_TIMEOUT),
+            seen.time_until_settled(through(5), start + internal_transactions::COMMIT_TIMEOUT),
             Duration::ZERO
         );
         let next = start + 2 * internal_transactions::COMMIT_TIMEOUT;
         assert_eq!(
-            seen.time_until_settled(LogIndex(6), next),
+            seen.time_until_settled(through(6), next),
             internal_transactions::COMMIT_TIMEOUT
         );
     }

@@ -1,4 +1,4 @@
-//! Re-encrypts rows under the newest epoch after a rotation of the barrier.
+//! Re-encrypts rows under the newest epoch after a rotation of the barrier or a rekey.
 //!
 //! Old rows stay readable as long as their epoch is in the keyring, and an epoch can be dropped
 //! only when no row uses it. The leader therefore rewrites old rows with unchanged content, a few
@@ -22,7 +22,6 @@ use strongroom_node::{
 };
 use strongroom_raft::RaftRole;
 use strongroom_state::{TablesError, TransactionVerdict};
-use strongroom_store_proto::store::EpochKind;
 
 use crate::pace::{self, AdaptiveLotSize};
 
@@ -93,9 +92,7 @@ pub fn count_rows_under_old_epochs(
     replica: &ReplicaParts,
     secrets: &Secrets,
 ) -> Result<u64, TablesError> {
-    let (newest, state) = (secrets.barrier_epoch(), replica.state.latest());
-    let old = secrets.barrier_epochs().filter(|epoch| *epoch < newest);
-    old.map(|epoch| strongroom_state::count_under_epoch(&state, EpochKind::Barrier, epoch)).sum()
+    strongroom_state::count_rows_below_epoch(&replica.state.latest(), secrets.barrier_epoch())
 }
 
 /// Why a pass of re-encrypting rows ended early.

@@ -43,8 +43,8 @@ pub use log::{
     AfterSyncHook, BeforeSyncHook, LogEntry, LogOptions, LogStats, LogWriteCallback, RaftLog,
 };
 pub use state::{
-    ErasurePoint, ErasureProgress, ScratchState, SnapshotDir, SnapshotError, SnapshotManifest,
-    SnapshotWriter, StateBatch, StateCheckpoint, StateDb, StateOptions, StateReader, StateStats,
-    StateView,
+    ErasureExtent, ErasurePoint, ErasureProgress, ScratchState, SnapshotDir, SnapshotError,
+    SnapshotManifest, SnapshotWriter, StateBatch, StateCheckpoint, StateDb, StateOptions,
+    StateReader, StateStats, StateView,
 };
 pub use summaries::SummaryFiles;

@@ -42,7 +42,7 @@ use strongroom_state::StateTable;
 pub use self::{
     batch::StateBatch,
     checkpoint::StateCheckpoint,
-    erasure::{ErasurePoint, ErasureProgress},
+    erasure::{ErasureExtent, ErasurePoint, ErasureProgress},
     reader::{StateReader, StateView},
     scratch::ScratchState,
     snapshot::{SnapshotDir, SnapshotError},

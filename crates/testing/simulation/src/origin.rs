@@ -89,6 +89,7 @@ impl Origin {
             sealed_ms: 0,
             skipped_aws_event_names: false,
             journal_since_ms: 0,
+            renewal: None,
             cluster_id: CLUSTER.as_bytes().to_vec(),
             history_id: self.history().as_bytes().to_vec(),
             account: "000000000000".to_owned(),

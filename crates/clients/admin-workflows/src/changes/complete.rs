@@ -212,6 +212,10 @@ async fn complete_key_change<C: Calls>(
             };
             calls.call(request).await?;
         }
+        Operation::RetireKeyVersions => {
+            let min_decryption_version = parts.number("min_decryption_version");
+            calls.call(RetireKeyVersionsRequest { key_id, min_decryption_version }).await?;
+        }
         Operation::SetDigestRecording => {
             calls
                 .call(SetDigestRecordingRequest { key_id, enabled: parts.is_true("enabled") })

@@ -178,6 +178,11 @@ impl<'a> PropertyGoal<'a> {
             (P::Region, _) => manual(
                 "can't be undone: a region keeps the material that it got. See docs/multi-region.md",
             ),
+            (P::RetiredVersions, wanted) => step_for_review(
+                &ShellCommand::new("key retire-versions", &[name])
+                    .option("before", wanted.unwrap_or("1")),
+                "this changes which data can be decrypted",
+            ),
             (P::DigestRecording, _) => review(
                 "key record-digests",
                 &[name, on_off],

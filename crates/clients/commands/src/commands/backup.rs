@@ -22,7 +22,7 @@ mod writers;
 
 use clap::Subcommand;
 use serde::Serialize;
-use strongroom_backup_format::BackupFileHeader;
+use strongroom_backup_format::{BackupFileHeader, REPLACED_SECRETS_WARNING};
 use strongroom_storage_targets::VerifiedBackup;
 
 pub(crate) use self::{list::list, verify::run_backup_verify};
@@ -143,6 +143,9 @@ fn show_summary_with_share_check(
     output.print_text(format!("signed:         {signature}"))?;
     if let Some(unerased) = &shown.header.unerased {
         output.print_text(crate::output::printable(&format!("deleted keys:   {unerased}")))?;
+    }
+    if shown.header.has_replaced_secrets {
+        output.print_text(format!("earlier shares: {REPLACED_SECRETS_WARNING}"))?;
     }
     if shares_open_it {
         output.print_text("shares:         the given ones open it")

@@ -6,6 +6,7 @@ mod lifecycle;
 mod list;
 pub(crate) mod policy;
 mod regions;
+mod retire;
 pub(crate) mod tag;
 
 use std::path::PathBuf;
@@ -447,6 +448,9 @@ fn print_key_details(
     let mut lines = names.table_rows();
     lines.extend(key.restoration.iter().flat_map(key_restoration_rows));
     lines.extend(key.records_digests.then(|| ("digests", "recorded".to_owned())));
+    if key.min_decryption_version != 0 {
+        lines.push(("retired", format!("versions before {}", key.min_decryption_version)));
+    }
     let rows = [
         ("key id", plain(&key.key_id)),
         ("arn", plain(&key.arn)),

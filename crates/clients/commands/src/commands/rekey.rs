@@ -1,5 +1,7 @@
 //! `strongroom rekey`: replaces the root key and its shares.
 
+mod progress;
+
 use std::{
     path::{Path, PathBuf},
     time::Duration,
@@ -15,6 +17,7 @@ use strongroom_client::{
 use strongroom_files::write_together;
 use zeroize::{Zeroize as _, Zeroizing};
 
+pub(super) use self::progress::progress_lines;
 use crate::{
     commands::{EXIT_SUCCESS, init},
     connect::CommandSession,
@@ -43,6 +46,10 @@ This needs an operator certificate (--cert, --key), and the address of one node.
 of shares run, waits until enough of them have agreed, and writes the new shares. Hand them out. Each new holder then
 enters theirs once. Only after the last one the new shares count, and the earlier ones no longer do. Until then,
 nothing has changed.
+
+The cluster then replaces the keys that encrypt its data, and erases the old ones. Once `strongroom status` says that
+the rekey is finished, the earlier shares open only earlier backups. A rekey does not replace your keys, the cluster's
+signing key or its CA. If somebody may have had enough shares AND a backup, read docs/leaks.md.
 
 You can end the command while it waits, and run it again.
 
@@ -373,7 +380,8 @@ fn print_rekey_share_result(
         RekeyStage::Done => eprintln!(
             "The new shares are in force, but no backup opens with them yet. Keep the earlier shares and \
              backups until one does.\nA schedule creates it now; without one, run `strongroom backup \
-             create`. `strongroom status` warns until it exists."
+             create`. `strongroom status` warns until it exists.\n{}",
+            progress::PROTECTION_NOTE
         ),
         _ => {}
     }

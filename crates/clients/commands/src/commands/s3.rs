@@ -47,13 +47,13 @@ impl S3Args {
 
 #[derive(Subcommand)]
 pub enum S3Command {
-    /// Wrap the data keys of a bucket anew, with your own credentials; reads no content
+    /// Move data keys and records to the current key versions, with your own credentials; reads no content
     Rewrap {
-        /// Name of the bucket
+        /// Name of the bucket [default: all buckets]
         #[arg(value_parser = parse_bucket)]
-        bucket: String,
+        bucket: Option<String>,
         /// Move objects with SSE-KMS and DSSE-KMS to this key [default: each keeps its key]
-        #[arg(long, value_name = "KEY")]
+        #[arg(long, value_name = "KEY", requires = "bucket")]
         key_id: Option<String>,
     },
     /// Delete what interrupted writes left in the store more than a day ago

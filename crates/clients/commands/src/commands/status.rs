@@ -199,6 +199,7 @@ fn print_cluster_status_table(
         pending_ceremony_lines(&statuses),
         problem_lines(&statuses, unix_ms()),
         background_work_lines(&statuses),
+        super::rekey::progress_lines(&statuses),
         Vec::from_iter(backup_exposure_line(&statuses)),
         warning_lines(&statuses),
     ];

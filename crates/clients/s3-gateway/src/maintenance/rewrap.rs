@@ -1,5 +1,6 @@
-//! Rewraps the data keys of a bucket. The cluster does it with `ReEncrypt`, so no data key is
-//! released, and no body is read.
+//! Moves the data keys and the records of a store to the current key versions, so that older ones
+//! can be retired. The cluster rewraps data keys with `ReEncrypt`, so none is released, and no body
+//! is read.
 
 use std::pin::pin;
 
@@ -7,8 +8,9 @@ use anyhow::Context as _;
 use data_encoding::BASE64;
 use futures::{StreamExt as _, TryStreamExt as _};
 use quick_cache::sync::Cache;
-use s3s::S3ErrorCode;
+use s3s::{S3ErrorCode, S3Result};
 use serde::{Serialize, de::DeserializeOwned};
+use serde_json::Value;
 use strongroom_client::{Client, proto::ReEncryptRequest};
 
 use super::GatewayMaintenance;
@@ -32,6 +34,11 @@ pub struct BucketRewrapReport {
     pub rewrapped: u64,
     /// The number that are already up to date, or have no wrapped data key.
     pub unchanged: u64,
+    /// The number of records of any kind that were written again, under a new record key.
+    pub records: u64,
+    /// Whether record keys were not checked, because the gateway's token may only decrypt.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub records_skipped: bool,
     /// The name and the error of each that failed. The rewrap stops after 100 failures.
     pub failures: Vec<String>,
 }
@@ -49,57 +56,72 @@ struct BucketRewrapper<'a> {
     /// Caches the new wrapped form of each data key, so that a shared bucket key is rewrapped only
     /// once.
     results: Cache<Wrapped, Wrapped>,
+    /// Whether records move to a new record key even if their data keys stay.
+    moves_records: bool,
+}
+
+/// What the rewrap did to one record.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RecordChange {
+    None,
+    /// The record was written under a new record key, with the same content.
+    RecordKey,
+    /// The record was written with rewrapped data keys.
+    DataKeys,
 }
 
 impl GatewayMaintenance {
-    /// Rewraps each data key in `bucket` under the current version of its key, with the permissions
-    /// of `client`. With `destination_key_id`, objects with SSE-KMS and DSSE-KMS move to that key. It is safe
-    /// to run again.
+    /// Rewraps each data key in `bucket`, or in all buckets, under the current version of its key,
+    /// with the permissions of `client`. With `destination_key_id`, objects with SSE-KMS and DSSE-KMS
+    /// move to that key. Every record that the buckets need moves to the current version of the
+    /// service-managed key. It is safe to run again.
     ///
     /// # Errors
     ///
-    /// Fails if the bucket can't be listed.
+    /// Fails if the store can't be listed.
     pub async fn rewrap(
         &self,
-        bucket: &str,
+        bucket: Option<&str>,
         client: &Client,
         destination_key_id: Option<&str>,
     ) -> anyhow::Result<BucketRewrapReport> {
-        self.require_bucket(bucket).await?;
+        if let Some(bucket) = bucket {
+            self.require_bucket(bucket).await?;
+        }
         let rewrap = &BucketRewrapper {
             catalog: &self.0.catalog,
             client,
             destination_key_id,
             results: Cache::new(CACHED_RESULTS_MAX),
+            moves_records: self.0.catalog.may_write().await.map_err(errors::to_operator_error)?,
         };
-        let mut report = BucketRewrapReport::default();
-        // Uploads come first, because they may become objects meanwhile.
-        for kind in [layout::UPLOADS, layout::OBJECTS] {
-            let folder = layout::bucket_folder(kind, bucket);
-            let rewrap_path = |path: String| async move {
-                let changed = match kind {
-                    layout::UPLOADS => {
-                        rewrap
-                            .rewrap_record(&path, |it: &mut Upload| &mut it.object.encryption)
-                            .await
-                    }
-                    _ => rewrap.rewrap_record(&path, |it: &mut Object| &mut it.encryption).await,
-                };
-                Ok(changed.with_context(|| {
-                    layout::bucket_and_name_in_path(&path)
-                        .and_then(|it| it.1)
-                        .unwrap_or(path.clone())
-                }))
+        let mut report =
+            BucketRewrapReport { records_skipped: !rewrap.moves_records, ..Default::default() };
+        for kind in layout::RECORD_FOLDERS {
+            let has_data_keys = matches!(kind, layout::UPLOADS | layout::OBJECTS);
+            let prefix = match (kind, bucket) {
+                (_, Some(bucket)) if has_data_keys => layout::bucket_folder(kind, bucket),
+                // The other records are few, and not all their paths name a bucket.
+                _ => kind.to_owned(),
             };
-            let paths = self.0.store.paths(folder).into_stream();
+            let rewrap_path = |path: String| async move {
+                let name = layout::bucket_and_name_in_path(&path).filter(|_| bucket.is_some());
+                let name = name.and_then(|it| it.1).unwrap_or(path.clone());
+                Ok(rewrap.rewrap_path(kind, &path).await.context(name))
+            };
+            let paths = self.0.store.paths(prefix).into_stream();
             let mut results =
                 pin!(paths.map_ok(rewrap_path).try_buffer_unordered(CONCURRENT_READS_MAX));
             while report.failures.len() < FAILURES_MAX
                 && let Some(result) = results.next().await
             {
                 match result.map_err(errors::to_operator_error)? {
-                    Ok(true) => report.rewrapped += 1,
-                    Ok(false) => report.unchanged += 1,
+                    Ok(change) => {
+                        report.records += u64::from(change != RecordChange::None);
+                        report.rewrapped += u64::from(change == RecordChange::DataKeys);
+                        report.unchanged +=
+                            u64::from(has_data_keys && change != RecordChange::DataKeys);
+                    }
                     Err(error) => report.failures.push(format!("{error:#}")),
                 }
             }
@@ -109,21 +131,53 @@ impl GatewayMaintenance {
 }
 
 impl BucketRewrapper<'_> {
-    /// Rewraps the data keys in the record at `path`, and returns whether the record was changed.
+    /// Rewraps the record at `path`, which is in the folder `kind`.
+    async fn rewrap_path(&self, kind: &str, path: &str) -> anyhow::Result<RecordChange> {
+        match kind {
+            layout::UPLOADS => {
+                self.rewrap_record(path, |it: &mut Upload| Some(&mut it.object.encryption)).await
+            }
+            layout::OBJECTS => {
+                self.rewrap_record(path, |it: &mut Object| Some(&mut it.encryption)).await
+            }
+            // A damaged record needs no key any more, and may belong to another bucket.
+            _ if self.is_damaged(path).await => Ok(RecordChange::None),
+            _ => self.rewrap_record(path, |_: &mut Value| None).await,
+        }
+    }
+
+    async fn is_damaged(&self, path: &str) -> bool {
+        let read: S3Result<Option<VersionedRecord<Value>>> = self.catalog.read(path).await;
+        read.is_err_and(|error| errors::is_damage(&error))
+    }
+
+    /// Rewraps the data keys in the record at `path`, and writes it again if they have changed or
+    /// its record key is outdated.
     async fn rewrap_record<T: Serialize + DeserializeOwned + Sync>(
         &self,
         path: &str,
-        encryption: fn(&mut T) -> &mut Encryption,
-    ) -> anyhow::Result<bool> {
+        encryption: fn(&mut T) -> Option<&mut Encryption>,
+    ) -> anyhow::Result<RecordChange> {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.catalog.read(path).await.map_err(errors::to_operator_error)?;
-            let Some(VersionedRecord { mut record, version }) = found else { return Ok(false) };
-            if !self.rewrap_layers(encryption(&mut record)).await? {
-                return Ok(false);
-            }
+            let Some(VersionedRecord { mut record, version }) = found else {
+                return Ok(RecordChange::None);
+            };
+            let has_outdated_key = self.catalog.has_outdated_key(path, &version);
+            let change = if let Some(encryption) = encryption(&mut record)
+                && self.rewrap_layers(encryption).await?
+            {
+                RecordChange::DataKeys
+            } else if self.moves_records
+                && has_outdated_key.await.map_err(errors::to_operator_error)?
+            {
+                RecordChange::RecordKey
+            } else {
+                return Ok(RecordChange::None);
+            };
             match self.catalog.write(path, &record, Some(&version)).await {
                 Err(error) if *error.code() == S3ErrorCode::SlowDown => {}
-                written => return written.map(|()| true).map_err(errors::to_operator_error),
+                written => return written.map(|()| change).map_err(errors::to_operator_error),
             }
         }
         Err(errors::to_operator_error(errors::conflict()))

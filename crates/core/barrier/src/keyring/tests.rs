@@ -1,5 +1,9 @@
 //! Tests of the keyring's epochs and of its plaintext bytes.
 
+use strongroom_base::limits::{
+    KEYRING_EPOCHS_BY_ROTATION_MAX, KEYRING_EPOCHS_MAX, PLAIN_BYTES_MAX,
+};
+
 use super::*;
 
 /// A counter, so that every byte drawn differs from its neighbours.
@@ -49,11 +53,11 @@ fn epochs_are_dropped_one_kind_at_a_time_and_never_used_again() {
     assert_eq!(epochs(&third), (vec![1, 2, 3], vec![1, 2, 3]), "the old keyring stays as it was");
 }
 
-/// A keyring of [`KEYRING_EPOCHS_MAX`] epochs of each kind.
+/// A keyring of [`LEGACY_KEYRING_EPOCHS_MAX`] epochs of each kind.
 fn full() -> Keyring {
     let mut entropy = Counter(0);
     let mut full = keyring();
-    for _ in 1..KEYRING_EPOCHS_MAX {
+    for _ in 1..LEGACY_KEYRING_EPOCHS_MAX {
         full = full.rotate(&mut entropy).unwrap();
     }
     full
@@ -65,7 +69,7 @@ fn a_keyring_full_of_barrier_epochs_refuses_to_rotate_until_one_is_dropped() {
     let full = full();
     assert_eq!(full.rotate(&mut entropy).err(), Some(KeyringFull));
     let decoded = Keyring::decode(full.encode().expose()).unwrap();
-    assert_eq!(epochs(&decoded).0.len(), KEYRING_EPOCHS_MAX);
+    assert_eq!(epochs(&decoded).0.len(), LEGACY_KEYRING_EPOCHS_MAX);
     let full = full.drop_audit_epoch(BarrierEpoch(7)).ok().unwrap();
     assert_eq!(full.rotate(&mut entropy).err(), Some(KeyringFull), "barrier keys are still full");
     let room = full.drop_barrier_epoch(BarrierEpoch(5)).ok().unwrap();
@@ -84,7 +88,7 @@ fn the_barrier_rotates_alone_while_audit_keys_are_full() {
         keyring = keyring.rotate(&mut entropy).unwrap();
         assert_eq!(keyring.barrier_epoch(), BarrierEpoch(epoch));
         assert_eq!(keyring.audit_epoch(), BarrierEpoch(256));
-        assert_eq!(keyring.audit_keys.len(), KEYRING_EPOCHS_MAX);
+        assert_eq!(keyring.audit_keys.len(), LEGACY_KEYRING_EPOCHS_MAX);
         assert_eq!(keyring.audit_keys[&BarrierEpoch(256)].expose(), &newest, "it goes on");
     }
     let decoded = Keyring::decode(keyring.encode().expose()).unwrap();
@@ -111,7 +115,7 @@ fn plaintext_bytes_are_read_exactly_or_not_at_all() {
         other[at] = byte;
         Keyring::decode(&other)
     };
-    assert!(changed(0, 0x52).is_none(), "another format");
+    assert!(changed(0, 0x53).is_none(), "another format");
     assert!(changed(4, 0).is_none(), "no barrier key");
     assert!(changed(4, 3).is_none(), "more barrier keys than there are");
     assert!(changed(2, 1).is_none(), "more barrier keys than a keyring may hold");
@@ -134,4 +138,92 @@ fn every_key_is_a_key_of_its_own() {
     for (at, key) in keys.iter().enumerate() {
         assert!(!keys[..at].contains(key), "key {at}");
     }
+}
+
+/// A renewal at the time `now`, after which replaced sessions last for 100 ms.
+fn renewal(keys_max: usize, now: u64) -> Renewal {
+    Renewal { keys_max, now: UnixMillis(now), sessions_end: UnixMillis(now + 100) }
+}
+
+fn new_session(keyring: &Keyring) -> Vec<u8> {
+    keyring.encrypt_session(Nonces::generate(&mut Counter(0)), b"alice")
+}
+
+/// Stores and reads a keyring, and returns the expiry of a session's key, if that key is known.
+fn key_expiry(keyring: &Keyring, session: &[u8]) -> Option<Option<u64>> {
+    let stored = Keyring::decode(keyring.encode().expose()).unwrap();
+    let plaintext = stored.decrypt_session(session).ok()?;
+    assert_eq!(plaintext.record.expose(), b"alice");
+    Some(plaintext.key_expires.map(|end| end.0))
+}
+
+#[test]
+fn a_replaced_session_key_expires_and_outlives_its_barrier_epoch() {
+    let mut entropy = Counter(7);
+    let first = keyring();
+    let second = first.renew(renewal(9, 1000), &mut entropy).unwrap();
+    let (old, new) = (new_session(&first), new_session(&second));
+    assert_eq!(key_expiry(&first, &old), Some(None));
+    assert_eq!(key_expiry(&first, &new), None, "the earlier keyring can't read later sessions");
+    assert_eq!(key_expiry(&second, &new), Some(None));
+    let dropped = second.drop_barrier_epoch(BarrierEpoch(1)).unwrap();
+    assert_eq!(key_expiry(&dropped, &old), Some(Some(1100)));
+
+    let third = dropped.renew(renewal(9, 1100), &mut entropy).unwrap();
+    assert_eq!(key_expiry(&third, &old), Some(Some(1100)), "a later renewal does not extend it");
+    let fourth = third.renew(renewal(9, 1101), &mut entropy).unwrap();
+    assert_eq!(key_expiry(&fourth, &old), None);
+    assert_eq!(key_expiry(&fourth, &new), Some(Some(1200)));
+}
+
+#[test]
+fn no_session_key_outlasts_the_end_that_the_latest_renewal_names() {
+    let mut entropy = Counter(7);
+    let old = new_session(&keyring());
+    let clock_ahead = Renewal { sessions_end: UnixMillis(9000), ..renewal(9, 1000) };
+    let second = keyring().renew(clock_ahead, &mut entropy).unwrap();
+    let third = second.renew(renewal(9, 1001), &mut entropy).unwrap();
+    assert_eq!(key_expiry(&third, &old), Some(Some(1101)));
+}
+
+#[test]
+fn a_keyring_that_is_full_for_rotations_has_room_for_rekeys_and_always_fits_its_record() {
+    let mut entropy = Counter(0);
+    let mut keyring = full();
+    for keys_max in [KEYRING_EPOCHS_BY_ROTATION_MAX, KEYRING_EPOCHS_MAX] {
+        assert!(keyring.has_room(keys_max));
+        // Fill the lists directly, because each renewal copies all keys.
+        while keyring.barrier_keys.len() < keys_max - 1 {
+            let epoch = keyring.barrier_epoch().next();
+            keyring.barrier_keys.insert(epoch, BarrierKey::generate(&mut entropy));
+            keyring.audit_keys.insert(epoch, AuditKey::generate(&mut entropy));
+        }
+        while keyring.session_keys.len() < keys_max - 1 {
+            keyring.session_keys.renew(renewal(keys_max, 1), &mut entropy);
+        }
+        keyring = keyring.renew(renewal(keys_max, 1), &mut entropy).unwrap();
+        assert_eq!(epochs(&keyring).1.len(), keys_max, "no audit key is discarded");
+        assert!(!keyring.has_room(keys_max));
+        assert_eq!(keyring.renew(renewal(keys_max, 1), &mut entropy).err(), Some(KeyringFull));
+    }
+    let encoded = keyring.encode();
+    assert!(encoded.expose().len() + 1024 < PLAIN_BYTES_MAX);
+    assert!(Keyring::decode(encoded.expose()).is_some());
+}
+
+#[test]
+fn a_list_of_session_keys_is_read_exactly_or_not_at_all() {
+    let encoded = keyring().renew(renewal(9, 1), &mut Counter(100)).unwrap().encode();
+    let bytes = encoded.expose();
+    assert_eq!(Keyring::decode(bytes).unwrap().encode().expose(), bytes);
+    for len in 0..bytes.len() {
+        assert!(Keyring::decode(&bytes[..len]).is_none(), "{len} bytes");
+    }
+    let changed = |from_end: usize, byte: u8| {
+        let mut other = bytes.to_vec();
+        other[bytes.len() - from_end] = byte;
+        Keyring::decode(&other)
+    };
+    assert!(changed(1, 5).is_none(), "the newest key expires");
+    assert!(changed(45, 0).is_none(), "a replaced key never expires");
 }

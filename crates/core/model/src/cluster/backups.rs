@@ -256,6 +256,14 @@ pub struct ScheduledBackups {
 }
 
 impl ScheduledBackups {
+    /// Makes a backup due if the newest one may contain what a rekey replaced. Call this only if the
+    /// next one would not.
+    pub fn replace_backup_with_old_secrets(&mut self) {
+        if let Some(last) = self.runs.last.as_ref().filter(|_| self.runs.has_replaced_secrets) {
+            self.runs.outdated_before = self.runs.outdated_before.max(last.started_at);
+        }
+    }
+
     /// Returns the cluster time at which the next backup is due. Neither a failed attempt nor a
     /// paused schedule changes this.
     ///
@@ -320,6 +328,8 @@ pub enum BackupAttemptOutcome {
         /// Describes deleted key material that the backup may still contain. Empty if there is
         /// none.
         unerased: String,
+        /// Whether the backup may contain rows or records that the latest rekey replaced.
+        has_replaced_secrets: bool,
         /// Whether the backup was made only because of a gap or for continuous backup. Such a
         /// backup does not shift the schedule.
         is_extra: bool,
@@ -360,6 +370,7 @@ pub fn record_backup_run(
             deleted,
             deletion_problem,
             unerased,
+            has_replaced_secrets,
             ..
         } => {
             let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
@@ -393,6 +404,8 @@ pub fn record_backup_run(
                 } else {
                     String::new()
                 },
+                has_replaced_secrets: *has_replaced_secrets
+                    && ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL,
                 ..before.without_failures()
             };
             if runs.deletion_problem.is_empty() {

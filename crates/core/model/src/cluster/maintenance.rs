@@ -2,7 +2,7 @@
 //! recording actions that change no row.
 
 use strongroom_audit::{AuditFact, Operation};
-use strongroom_base::{BarrierEpoch, Revision};
+use strongroom_base::{BarrierEpoch, Revision, UnixMillis, limits};
 use strongroom_store_proto::store::{AuditStep, AuditStepKind, EpochKind, PlainName};
 
 use crate::{
@@ -12,18 +12,23 @@ use crate::{
         rights::{AccessProof, permit_console_login, permit_on_account},
     },
     cluster::backup_progress::BackupProgress,
-    decision::{Decision, DecisionOutcome, DecisionReader, or_refuse},
+    decision::{Decision, DecisionOutcome, DecisionReader, DecisionWriter, or_refuse},
     decision_context::DecisionContext,
     errors::Refusal,
     events::{EventDraft, facts},
     rows::{
         AuditSettings, BackupRuns,
+        cluster::{ClusterInfo, KeyringRenewal},
         read::ReadError,
         tables::{RowId, RowTable},
     },
 };
 
-/// A wrapped keyring to which a new barrier epoch and a new audit epoch have been added.
+/// How much longer than the longest session a replaced session key is accepted. Sessions are still
+/// issued under that key between the decision to replace it and the commit.
+const SESSION_KEY_MARGIN_MS: u64 = 5 * 60_000;
+
+/// The keyring that a rotation or a rekey stores.
 pub struct RotatedKeyring {
     /// The wrapped keyring, as the bytes of its plain record.
     pub wrapped: Vec<u8>,
@@ -31,9 +36,34 @@ pub struct RotatedKeyring {
     pub barrier: BarrierEpoch,
     /// The newest audit epoch.
     pub audit: BarrierEpoch,
+    /// Set if these are the first new keys since the latest rekey.
+    pub renewal: Option<KeyringRenewal>,
 }
 
-/// Adds a new barrier epoch and a new audit epoch to the keyring.
+impl RotatedKeyring {
+    /// Returns when a session key that this decision replaces expires: after every session that was
+    /// issued under it.
+    #[must_use]
+    pub fn sessions_end(ctx: &DecisionContext<'_>) -> UnixMillis {
+        let seconds = limits::SESSION_SECONDS_MAX.max(limits::USER_SESSION_SECONDS_MAX);
+        ctx.now().plus_ms(u64::from(seconds) * 1000 + SESSION_KEY_MARGIN_MS)
+    }
+
+    pub(super) fn add_epochs_to(&self, event: EventDraft) -> EventDraft {
+        event.fact(facts::barrier_epoch(self.barrier)).fact(facts::audit_epoch(self.audit))
+    }
+
+    /// Writes the keyring, and its renewal. The cluster record must be in the read set.
+    pub(super) fn write(self, ctx: &DecisionContext<'_>, writer: &mut DecisionWriter) {
+        writer.put_plain(PlainName::Keyring, self.wrapped);
+        if self.renewal.is_some() {
+            let cluster = ClusterInfo { renewal: self.renewal, ..ctx.cluster.clone() };
+            writer.put_plain(PlainName::Cluster, cluster.encode());
+        }
+    }
+}
+
+/// Adds a new barrier key, audit key and session key to the keyring.
 ///
 /// Every write has the keyring's revision in its read set, so uncommitted writes that were prepared
 /// under the old keyring are superseded.
@@ -52,10 +82,7 @@ pub fn rotate_barrier(
         event,
         permit_on_account(&mut reader, caller, Operation::RotateBarrier)?
     );
-    let rotated = match rotate(reader.revision()) {
-        Ok(rotated) => rotated,
-        Err(refusal) => return Ok(reader.refuse(event, refusal)),
-    };
+    reader.expect_plain(PlainName::Cluster, ctx.cluster_revision);
     // Events archived from now on can be read only with the new audit key, so a backup that
     // contains it becomes due.
     let is_archived =
@@ -68,6 +95,8 @@ pub fn rotate_barrier(
     } else {
         None
     };
+    // This comes after all reads, because a read can raise the revision.
+    let rotated = or_refuse!(reader, event, rotate(reader.revision()));
     let mut writer = reader.finish_reading(proof);
     if let Some(runs) = runs {
         writer.put(
@@ -75,10 +104,10 @@ pub fn rotate_barrier(
             BackupRuns { outdated_before: ctx.cluster_time, ..BackupRuns::clone(&runs) },
         );
     }
-    writer.put_plain(PlainName::Keyring, rotated.wrapped);
-    let event =
-        event.fact(facts::barrier_epoch(rotated.barrier)).fact(facts::audit_epoch(rotated.audit));
-    Ok(writer.allow(event, (rotated.barrier, rotated.audit)))
+    let event = rotated.add_epochs_to(event);
+    let epochs = (rotated.barrier, rotated.audit);
+    rotated.write(ctx, &mut writer);
+    Ok(writer.allow(event, epochs))
 }
 
 /// Records a ceremony step on an unsealed node. Unlike a sealed node, it can encrypt an audit body

@@ -1,4 +1,4 @@
-//! Rekeying, which replaces the root key and its shares.
+//! Rekeying, which replaces the root key and its shares, and renews the keyring.
 
 use sha2::{Digest, Sha256};
 use strongroom_audit::Operation;
@@ -7,7 +7,7 @@ use strongroom_store_proto::store::PlainName;
 
 use crate::{
     access::rights::AccessProof,
-    cluster::ceremony::SealConfig,
+    cluster::{ceremony::SealConfig, maintenance::RotatedKeyring},
     decision::{Decision, DecisionReader},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
@@ -35,11 +35,12 @@ pub fn rekey_token_digest(token: &[u8]) -> Result<[u8; 32], Refusal> {
     }
 }
 
-/// Completes a rekey: replaces the seal configuration, and stores the keyring wrapped under the new
-/// root key.
+/// Puts a rekey in force: replaces the seal configuration, and stores the keyring wrapped under the
+/// new root key.
 ///
-/// `revision` is that of the current seal configuration. `wrap` wraps the keyring for the revision
-/// that its record will get.
+/// `revision` is that of the current seal configuration. `wrap` renews the keyring if it can, and
+/// wraps it for the revision that its record will get. The read set has the keyring's revision, so
+/// the keys of a concurrent rotation are never lost.
 ///
 /// # Errors
 ///
@@ -48,17 +49,21 @@ pub fn replace_root_key<E>(
     ctx: &DecisionContext<'_>,
     revision: Revision,
     next: &SealConfig,
-    wrap: impl FnOnce(Revision) -> Result<Vec<u8>, E>,
+    wrap: impl FnOnce(Revision) -> Result<RotatedKeyring, E>,
 ) -> Result<Decision, E> {
     let mut reader = DecisionReader::for_cluster(ctx);
     reader.expect_plain(PlainName::SealConfig, revision);
+    reader.expect_plain(PlainName::Cluster, ctx.cluster_revision);
     let mut writer = reader.finish_reading(AccessProof::without_caller());
     writer.put_plain(PlainName::SealConfig, next.encode());
-    let record = wrap(writer.revision())?;
-    writer.put_plain(PlainName::Keyring, record);
-    let event = EventDraft::ceremony(Operation::Rekey)
+    let keyring = wrap(writer.revision())?;
+    let mut event = EventDraft::ceremony(Operation::Rekey)
         .fact(facts::seal_epoch(next.seal_epoch))
         .fact(facts::shares(next.shares))
         .fact(facts::threshold(next.threshold));
+    if keyring.renewal.is_some() {
+        event = keyring.add_epochs_to(event);
+    }
+    keyring.write(ctx, &mut writer);
     Ok(writer.finish(event))
 }

@@ -40,6 +40,7 @@ impl Refusal {
             Self::ReplicaExists => Reason::ReplicaExists,
             Self::RotationInProgress { .. } => Reason::RotationInProgress,
             Self::MaterialHeld { .. } => Reason::MaterialHeld,
+            Self::VersionRetired { .. } => Reason::KeyVersionRetired,
             // AWS KMS also uses one reason for both.
             Self::KeyUsageInvalid { .. } | Self::AlgorithmInvalid { .. } => Reason::InvalidKeyUsage,
             Self::UnsupportedOperation { .. } | Self::OfPrimaryRegion { .. } => Reason::Unsupported,
@@ -154,6 +155,7 @@ impl Refusal {
             | Self::ReplicationInProgress { .. }
             | Self::RotationInProgress { .. }
             | Self::MaterialHeld { .. }
+            | Self::VersionRetired { .. }
             | Self::KeyUsageInvalid { .. }
             | Self::UnsupportedOperation { .. }
             | Self::OfPrimaryRegion { .. }
@@ -215,6 +217,9 @@ impl Refusal {
             | Self::RotationInProgress { key }
             | Self::MaterialHeld { key }
             | Self::NoNewMaterial { key } => vec![("key_id", key.to_string())],
+            Self::VersionRetired { key, version } => {
+                vec![("key_id", key.to_string()), ("key_version", version.0.to_string())]
+            }
             Self::UnsupportedOperation { key, operation }
             | Self::OfPrimaryRegion { key, operation, .. } => {
                 vec![("key_id", key.to_string()), ("operation", operation.name().to_owned())]

@@ -64,6 +64,7 @@ fn all() -> Vec<Refusal> {
         Refusal::ReplicaExists,
         Refusal::RotationInProgress { key },
         Refusal::MaterialHeld { key },
+        Refusal::VersionRetired { key, version: strongroom_base::KeyVersion(1) },
     ]
 }
 

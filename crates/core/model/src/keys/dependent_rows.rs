@@ -110,6 +110,7 @@ mod tests {
             sealed_ms: 0,
             skipped_aws_event_names: false,
             journal_since_ms: 0,
+            renewal: None,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

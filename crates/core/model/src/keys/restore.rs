@@ -27,6 +27,9 @@ pub struct KeyParcel {
     /// Whether this cluster's keyring decrypts the backup's rows to the same bytes, which proves
     /// that they are its own.
     pub is_from_this_cluster: bool,
+    /// Whether a row is encrypted under a barrier key that existed before the latest rekey. Holders
+    /// of the earlier shares can make such rows.
+    pub predates_rekey: bool,
     /// The backup's decrypted rows of the key or KMIP object to restore, with their ids.
     pub rows: Vec<(RowId, TypedRow)>,
     /// The user who gets a restored KMIP object, or `None` for its previous owner.
@@ -92,6 +95,11 @@ pub fn restore_key(
         .fact(AuditFact::Id(FactName::SourceState, state))
         .parameter("source", &source)
         .parameter("verified", &verified.to_string());
+    let event = if verified && parcel.predates_rekey {
+        event.parameter("predates_rekey", "true")
+    } else {
+        event
+    };
 
     let mut reader = DecisionReader::for_cluster(ctx);
     let restoration = RestorationInfo {
@@ -115,7 +123,9 @@ pub fn restore_key(
         _ => return Ok(Err(KeyParcel::inconsistency_refusal())),
     };
 
-    let trust = if verified {
+    let trust = if verified && parcel.predates_rekey {
+        "This cluster has verified the material only with a key from before its last rekey. Holders of the earlier shares could have made this backup, and would then know the material."
+    } else if verified {
         "This cluster has verified that the material was its own."
     } else {
         "This cluster has NOT verified that the material was its own. Whoever made the backup may know it."

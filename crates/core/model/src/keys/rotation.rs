@@ -1,5 +1,5 @@
-//! Key rotation: a key gets a new version, which encrypts from then on, while every version can
-//! still decrypt.
+//! Key rotation: a key gets a new version, which encrypts from then on, while earlier versions
+//! still decrypt until they are retired.
 //!
 //! Only symmetric keys rotate (AWS KMS, `EnableKeyRotation`), because the signatures and
 //! ciphertexts of other keys don't name a version (ADR 0015). Keys with imported material rotate
@@ -334,6 +334,8 @@ pub struct KeyVersionView {
     pub material: MaterialId,
     /// Whether this is the version that encrypts.
     pub current: bool,
+    /// Whether the version is retired, and so does not decrypt.
+    pub retired: bool,
     /// When and why a rotation created the version. `None` if it was created with the key, or is
     /// awaiting a rotation.
     pub rotated: Option<(UnixMillis, RotationType)>,
@@ -415,6 +417,7 @@ pub fn list_key_rotations(
                 version,
                 material,
                 current: version == key.current_version,
+                retired: version < key.min_decryption_version,
                 rotated: rotated.map(|rotated| (rotated.created, rotated.rotation)),
                 import: import.map(|import| VersionImportView::new(&key, version, import)),
             });

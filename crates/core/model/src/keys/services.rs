@@ -1,7 +1,8 @@
 //! Service-managed keys: a named service requests its key, and the first request creates it.
 //!
 //! AWS KMS calls such a key an AWS managed key. Its alias is `alias/strongroom/<service>`, it is
-//! rotated every year, and callers can't change, disable or delete it. The key, alias and rotation
+//! rotated every year. Callers can rotate it and retire its versions, but can't otherwise change,
+//! disable or delete it. The key, alias and rotation
 //! task are created in one transaction that depends on the alias being absent. So if several
 //! requests arrive at once, one creates the key and the others find it.
 
@@ -154,6 +155,7 @@ fn create_service_key(
         has_grants: false,
         restoration: None,
         records_digests: false,
+        min_decryption_version: KeyVersion::FIRST,
         multi_region: None,
     };
     let period_days = limits::ROTATION_DAYS_DEFAULT;

@@ -42,6 +42,7 @@ pub fn state_rules(operation: Operation) -> Option<[KeyStateRule; KeyState::ALL.
         | Op::ListKeyPolicies
         | Op::PutKeyPolicy
         | Op::SetDigestRecording
+        | Op::RetireKeyVersions
         | Op::ListGrants
         | Op::RetireGrant
         | Op::RevokeGrant => [A, A, A, A, A],

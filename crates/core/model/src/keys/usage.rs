@@ -326,6 +326,10 @@ fn find_usable_key_for_blob(
     };
     let proof = or_return!(permit(reader, caller, access_request, AccessTarget::Key(&key))?);
     or_return!(require_key_usable(reader, &key, access_request));
+    // Version 0 never existed, so a blob that names it is only damaged.
+    if (KeyVersion::FIRST..key.min_decryption_version).contains(&version) {
+        return Ok(Err(Refusal::VersionRetired { key: key_id, version }));
+    }
     // Another region may already encrypt with the next version.
     let is_shared = key.multi_region.as_ref().is_some_and(|regions| regions.has_pending_version);
     // The rotation to a later version may have been lost in a restore.

@@ -146,6 +146,8 @@ pub struct BackupRuns {
     /// Describes the deleted key material that the newest backup may still contain. Empty if there
     /// is none.
     pub unerased: String,
+    /// Whether the newest backup may contain rows or records that the latest rekey replaced.
+    pub has_replaced_secrets: bool,
 }
 
 /// The latest automatic backup that was written and then read back from its location.
@@ -184,6 +186,7 @@ impl BackupRuns {
             log_problem: self.log_problem.clone(),
             fork: self.fork.clone(),
             unerased: self.unerased.clone(),
+            has_replaced_secrets: self.has_replaced_secrets,
         })
     }
 
@@ -200,6 +203,7 @@ impl BackupRuns {
             log_problem: row.log_problem,
             fork: row.fork,
             unerased: row.unerased,
+            has_replaced_secrets: row.has_replaced_secrets,
             last: Some(LastBackup { started_at, name, bytes, seal_epoch })
                 .filter(|last| last.started_at.0 > 0),
             failures: row.failures,
@@ -271,6 +275,7 @@ mod tests {
             log_problem: "l".into(),
             fork: "f".into(),
             unerased: "u".into(),
+            has_replaced_secrets: true,
         };
         assert!(BackupRuns::decode(&runs.encode()).is_ok_and(|read| read == runs));
         let none = BackupRuns::default();

@@ -1,12 +1,13 @@
 //! The cluster record: the cluster's identity and version, and the ARNs of its resources.
 //!
-//! `init` creates the record, and it is replicated in plaintext. Only upgrades, restores and
-//! sealing all nodes change it.
+//! `init` creates the record, and it is replicated in plaintext. Only upgrades, restores, rekeys
+//! and sealing all nodes change it.
 
 use std::fmt::Write as _;
 
 use strongroom_base::{
-    AccountId, AuditSequence, ClusterId, HistoryId, KeyId, Region, Revision, UnixMillis,
+    AccountId, AuditSequence, BarrierEpoch, ClusterId, HistoryId, KeyId, Region, Revision,
+    SealEpoch, UnixMillis,
 };
 use strongroom_operations::EventNames;
 use strongroom_store_proto as format;
@@ -41,6 +42,20 @@ pub struct ClusterInfo {
     /// When the journal of changes started, in Unix milliseconds, or 0 if it is as old as the
     /// cluster.
     pub journal_since_ms: u64,
+    /// The new internal keys that followed the latest rekey, if there were any.
+    pub renewal: Option<KeyringRenewal>,
+}
+
+/// Records that the barrier key, the audit key and the session key were replaced at a rekey, or
+/// after it. The shares from before that rekey don't reveal the new keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KeyringRenewal {
+    /// The seal epoch of the root key that first wrapped the new keys.
+    pub seal_epoch: SealEpoch,
+    /// The epoch of the new barrier key.
+    pub barrier_epoch: BarrierEpoch,
+    /// The last millisecond at which a session under a replaced key is valid.
+    pub sessions_end: UnixMillis,
 }
 
 /// A history that ended when the cluster was restored from a backup. Two clusters that are restored
@@ -89,7 +104,7 @@ pub struct ClusterConfigMismatch {
 
 impl ClusterInfo {
     /// The newest cluster version that this program understands.
-    pub const VERSION_KNOWN: u32 = 23;
+    pub const VERSION_KNOWN: u32 = 24;
     /// The first cluster version with restored clusters, and with unsigned audit records of
     /// backups.
     pub const VERSION_WITH_BACKUPS: u32 = 2;
@@ -163,6 +178,9 @@ impl ClusterInfo {
     /// lock-out records whether a team set it, and a session distinguishes its policies from later
     /// ones with the same names.
     pub const VERSION_WITH_EXTENDED_NAMES: u32 = 23;
+    /// The first cluster version in which a rekey renews the keyring, sessions have their own keys,
+    /// and key versions can be retired (ADRs 0105 and 0106).
+    pub const VERSION_WITH_RENEWAL: u32 = 24;
 
     /// Whether the cluster version has reached [`ClusterInfo::VERSION_WITH_JOURNAL`].
     #[must_use]
@@ -338,6 +356,11 @@ impl ClusterInfo {
             sealed_ms: self.sealed_ms,
             journal_since_ms: self.journal_since_ms,
             skipped_aws_event_names: self.skipped_aws_event_names,
+            renewal: self.renewal.map(|renewal| store::KeyringRenewal {
+                seal_epoch: renewal.seal_epoch.0,
+                barrier_epoch: renewal.barrier_epoch.0,
+                sessions_end_ms: renewal.sessions_end.0,
+            }),
         })
     }
 
@@ -354,6 +377,11 @@ impl ClusterInfo {
             sealed_ms: record.sealed_ms,
             journal_since_ms: record.journal_since_ms,
             skipped_aws_event_names: record.skipped_aws_event_names,
+            renewal: record.renewal.map(|renewal| KeyringRenewal {
+                seal_epoch: SealEpoch(renewal.seal_epoch),
+                barrier_epoch: BarrierEpoch(renewal.barrier_epoch),
+                sessions_end: UnixMillis(renewal.sessions_end_ms),
+            }),
             earlier_histories: earlier.collect::<Result<_, _>>()?,
             id: format::cluster_id("cluster_id", &record.cluster_id)?,
             history: format::history_id("history_id", &record.history_id)?,
@@ -435,6 +463,7 @@ mod tests {
             sealed_ms: 0,
             skipped_aws_event_names: false,
             journal_since_ms: 0,
+            renewal: None,
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -141,6 +141,8 @@ pub struct Key {
     pub created: UnixMillis,
     /// The key version whose material is used to encrypt.
     pub current_version: KeyVersion,
+    /// The lowest version that decrypts in this region. Never above the current version.
+    pub min_decryption_version: KeyVersion,
     /// Whether the cluster generated the key's material, or the owner imports it.
     pub origin: KeyOrigin,
     pub created_by: PrincipalId,
@@ -176,6 +178,12 @@ impl Key {
         self.current_version.0 + u32::from(waits)
     }
 
+    /// Returns the version below which all are retired, or `None` if no version is retired.
+    #[must_use]
+    pub fn retired_before(&self) -> Option<KeyVersion> {
+        Some(self.min_decryption_version).filter(|version| *version > KeyVersion::FIRST)
+    }
+
     /// Encodes the key's metadata, without its material, as the plaintext of its row.
     pub(super) fn encode(&self) -> Vec<u8> {
         format::encode(&store::KeyRow {
@@ -187,6 +195,7 @@ impl Key {
             description: self.description.clone(),
             created_ms: self.created.0,
             current_version: self.current_version.0,
+            min_decryption_version: self.retired_before().map_or(0, |version| version.0),
             origin: self.origin.name().to_owned(),
             created_by: self.created_by.as_bytes().to_vec(),
             deletion_ms: self.deletion.map_or(0, |deletion| deletion.date.0),
@@ -227,7 +236,11 @@ impl Key {
         if origin != KeyOrigin::External && (row.valid_to_ms, row.next_end_ms) != (0, 0) {
             return Err(invalid_field(ROW, "next_end_ms"));
         }
+        if row.min_decryption_version > row.current_version {
+            return Err(invalid_field(ROW, "min_decryption_version"));
+        }
         Ok(Self {
+            min_decryption_version: KeyVersion(row.min_decryption_version).max(KeyVersion::FIRST),
             id: format::key_id("key_id", &row.key_id)?,
             account: row.account.parse().map_err(|_| invalid_field(ROW, "account"))?,
             spec: KeySpec::from_name(&row.key_spec).ok_or(invalid_field(ROW, "key_spec"))?,
@@ -303,6 +316,7 @@ mod tests {
     fn key() -> Key {
         Key {
             records_digests: false,
+            min_decryption_version: KeyVersion::FIRST,
             id: KeyId::from_bytes([1; 16]),
             account: "000000000000".parse().unwrap(),
             spec: KeySpec::SymmetricDefault,
@@ -328,7 +342,8 @@ mod tests {
     #[test]
     fn a_key_row_with_a_field_that_means_nothing_is_refused_by_its_name() {
         type Change = fn(&mut store::KeyRow);
-        let changes: [(&str, Change); 13] = [
+        let changes: [(&str, Change); 14] = [
+            ("min_decryption_version", |row| row.min_decryption_version = 2),
             ("account", |row| row.account = "1".into()),
             ("key_spec", |row| row.key_spec = "RSA_1024".into()),
             ("key_usage", |row| row.key_usage.clear()),

@@ -46,6 +46,7 @@ fn good(began: u64) -> BackupAttemptOutcome {
     BackupAttemptOutcome::Succeeded {
         timeline: String::new(),
         unerased: String::new(),
+        has_replaced_secrets: false,
         backup,
         index: LogIndex(3),
         is_extra: false,

@@ -76,7 +76,7 @@ fn administration(scene: &Scene) -> Vec<(&'static str, Decision)> {
     let known = CreateToken::new("app", Role::User.number(), 0).unwrap();
     let rotated = |_| {
         let (barrier, audit) = (BarrierEpoch(2), BarrierEpoch(2));
-        Ok(RotatedKeyring { wrapped: vec![9; 40], barrier, audit })
+        Ok(RotatedKeyring { wrapped: vec![9; 40], barrier, audit, renewal: None })
     };
     let key = key_ref(scene.key);
     let tagged = creation().with_tags(tags(&[("env", "prod")]));

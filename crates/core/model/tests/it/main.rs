@@ -21,6 +21,7 @@ mod multi_region;
 mod names;
 mod objects;
 mod policies;
+mod retirement;
 mod rotation;
 mod schedule;
 mod services;

@@ -9,8 +9,8 @@ use strongroom_model::{
     KeyTask, KeyView, QuotaKind, Refusal, Role, ScheduleKeyDeletion, ServiceName, TagKeys,
     cancel_key_deletion, create_alias, describe_key, disable_key, disable_key_rotation, enable_key,
     enable_key_rotation, find_matching_key, generate_data_keys, key_rotation_status,
-    rotate_key_on_demand, schedule_key_deletion, service_key, tag_resource, untag_resource,
-    update_alias, update_key_description,
+    schedule_key_deletion, service_key, tag_resource, untag_resource, update_alias,
+    update_key_description,
 };
 use strongroom_state::TransactionVerdict;
 
@@ -104,8 +104,7 @@ fn nobody_manages_the_key_of_a_service() {
         .unwrap();
 
     let by = world.now.login(&root);
-    let (ctx, mut entropy) = (world.now.context(), world.now.entropy.clone());
-    let ctx = &ctx;
+    let ctx = &world.now.context();
     let answers = [
         disable_key(ctx, &by, &key).unwrap().result.err(),
         enable_key(ctx, &by, &key).unwrap().result.err(),
@@ -113,7 +112,6 @@ fn nobody_manages_the_key_of_a_service() {
         cancel_key_deletion(ctx, &by, &key).unwrap().result.err(),
         enable_key_rotation(ctx, &by, &rotation).unwrap().result.err(),
         disable_key_rotation(ctx, &by, &key).unwrap().result.err(),
-        rotate_key_on_demand(ctx, &by, &key, &mut entropy).unwrap().result.err(),
         update_key_description(ctx, &by, &key, &text).unwrap().result.err(),
         create_alias(ctx, &by, &alias("alias/another"), &key).unwrap().result.err(),
         update_alias(ctx, &by, &alias("alias/mine"), &key).unwrap().result.err(),

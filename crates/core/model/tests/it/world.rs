@@ -257,6 +257,7 @@ impl World {
                 sealed_ms: 0,
                 skipped_aws_event_names: false,
                 journal_since_ms: 0,
+                renewal: None,
                 partition: Partition::default(),
                 version: 1,
                 batch_public_key: [0xb1; 32],

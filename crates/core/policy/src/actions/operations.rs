@@ -69,6 +69,9 @@ pub fn operation_requirement(operation: &str) -> Option<OperationRequirement> {
         Some(Operation::ListLockOuts) => &[Action::ListUsers],
         // Like a key policy, this setting controls who can learn something.
         Some(Operation::SetDigestRecording) => &[Action::PutKeyPolicy],
+        // A new action would be missing from every existing key policy. A caller with this one can
+        // already stop and allow decryption.
+        Some(Operation::RetireKeyVersions) => &[Action::PutKeyPolicy],
         Some(Operation::GetOverview) => &[Action::ListKeys],
         Some(Operation::ReEncrypt) => &[Action::ReEncryptFrom, Action::ReEncryptTo],
         // These two are actions, but not operations.

@@ -23,6 +23,7 @@ fn backup(length: usize) -> Vec<u8> {
         forks: Vec::new(),
         restored_from: None,
         unerased: None,
+        has_replaced_secrets: false,
         cluster: "c".to_owned(),
         history: "h".to_owned(),
         account: "000000000000".to_owned(),

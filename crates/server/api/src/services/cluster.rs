@@ -243,6 +243,7 @@ impl ClusterService {
             cluster_time_ahead_ms: core.cluster.time_lead.ms(),
             warnings: status::own_warnings(core),
             events: core.monitoring.events.latest(),
+            rekey: strongroom_diagnosis::rekey::progress(core),
             backup_exposure: strongroom_jobs::backup::exposure::current_exposure(core),
             members: status::members(core)
                 .iter()
@@ -341,8 +342,13 @@ impl ClusterService {
     ) -> Result<Response<v1::RotateBarrierResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
         let (barrier, audit) = commit(&self.core, &caller, RequestEffect::Change, |ctx, by, _| {
+            // A rekey after this read supersedes the decision, because it writes the keyring.
+            let records =
+                records::read_plain_records(&self.core.replica.state).map_err(|error| {
+                    model::ReadError { table: model::RowTable::Keys, source: Box::new(error) }
+                })?;
             model::rotate_barrier(ctx, by, |revision| {
-                self.secrets_for_decision(ctx)?.rotated_keyring(revision)
+                self.secrets_for_decision(ctx)?.rotated_keyring(ctx, records.last_rekey(), revision)
             })
         })
         .await?;

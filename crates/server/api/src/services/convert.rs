@@ -140,6 +140,7 @@ pub(super) fn key_metadata(view: &KeyView) -> v1::KeyMetadata {
         multi_region_configuration: regions,
         restoration: view.restoration.as_deref().map(key_restoration_message),
         records_digests: view.records_digests,
+        min_decryption_version: view.retired_before.map_or(0, |version| version.0),
         key_id: view.id.to_string(),
         arn: view.arn.clone(),
         account_id: view.account.to_string(),

@@ -299,6 +299,17 @@ impl KeysService {
             .map(Response::new)
     }
 
+    /// Handles `RetireKeyVersions`: sets the lowest version of a key that still decrypts.
+    async fn retire_key_versions(
+        &self,
+        request: Request<v1::RetireKeyVersionsRequest>,
+    ) -> Result<Response<v1::RetireKeyVersionsResponse>, Status> {
+        let caller = UnverifiedCaller::from_request(&request)?;
+        lifecycle::retire_key_versions(&self.core, &caller, request.into_inner())
+            .await
+            .map(Response::new)
+    }
+
     /// Handles `SetDigestRecording`: sets whether a key's `Sign` audit events contain the digest of
     /// the signed message.
     async fn set_digest_recording(

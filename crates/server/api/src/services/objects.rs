@@ -105,6 +105,7 @@ async fn decide_s3_access(
             account: ctx.cluster.account.to_string(),
             region: ctx.cluster.region.as_str().to_owned(),
             name_generation: validated.generation_to_store(ctx)?,
+            record_key_version: validated.record_key_version(ctx)?.map_or(0, |version| version.0),
             shown_bucket_policy: validated
                 .policy_for_display(ctx, &policy_text)?
                 .unwrap_or_default(),

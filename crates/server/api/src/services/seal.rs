@@ -295,6 +295,24 @@ impl SealService {
     }
 }
 
+/// A request whose secret is wiped however its call ends, even if the call is refused or cancelled.
+struct WipedOnDrop<T> {
+    message: T,
+    wipe: fn(&mut T),
+}
+
+impl<T> WipedOnDrop<T> {
+    fn new(request: Request<T>, wipe: fn(&mut T)) -> Self {
+        Self { message: request.into_inner(), wipe }
+    }
+}
+
+impl<T> Drop for WipedOnDrop<T> {
+    fn drop(&mut self) {
+        (self.wipe)(&mut self.message);
+    }
+}
+
 /// Returns the request's caller, or fails unless it has an operator's certificate.
 pub(super) fn require_operator_certificate(
     request: &Request<impl AuditedRequest>,
@@ -452,10 +470,9 @@ impl SealService {
         request: Request<v1::SubmitEmergencyShareRequest>,
     ) -> Result<Response<v1::SubmitEmergencyShareResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        let mut request = request.into_inner();
+        let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
-        let submitted = emergency::submit(&self.core, &caller, &request).await;
-        request.share.zeroize();
+        let submitted = emergency::submit(&self.core, &caller, &request.message).await;
         self.respond_to_share(Operation::SubmitEmergencyShare, submitted).await
     }
 
@@ -484,10 +501,9 @@ impl SealService {
         request: Request<v1::SubmitRekeyShareRequest>,
     ) -> Result<Response<v1::SubmitRekeyShareResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        let mut request = request.into_inner();
+        let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
-        let submitted = rekey::submit_rekey_share(&self.core, &caller, &request).await;
-        request.share.zeroize();
+        let submitted = rekey::submit_rekey_share(&self.core, &caller, &request.message).await;
         self.respond_to_share(Operation::SubmitRekeyShare, submitted).await
     }
 
@@ -545,11 +561,10 @@ impl SealService {
         &self,
         request: Request<v1::SubmitHandoverShareRequest>,
     ) -> Result<Response<v1::SubmitHandoverShareResponse>, Status> {
-        let (caller, mut request) =
-            (UnverifiedCaller::from_request(&request)?, request.into_inner());
+        let caller = UnverifiedCaller::from_request(&request)?;
+        let request = WipedOnDrop::new(request, |it| it.share.zeroize());
         let _entry = self.acquire_share_entry_permit(&caller)?;
-        let submitted = handover::submit(&self.core, &caller, &request).await;
-        request.share.zeroize();
+        let submitted = handover::submit(&self.core, &caller, &request.message).await;
         self.respond_to_share(Operation::SubmitHandoverShare, submitted).await
     }
 

@@ -18,7 +18,7 @@ use strongroom_node::{
 };
 use strongroom_operations::Reason;
 use strongroom_state::TransactionVerdict;
-use strongroom_storage::SnapshotDir;
+use strongroom_storage::{ErasureExtent, SnapshotDir};
 use strongroom_store_proto::check_manifest_files;
 use strongroom_wire::v1::{ConfirmBackupRequest, CreateBackupResponse};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -146,19 +146,21 @@ async fn commit_backup_confirmation(
     Err(errors::contention())
 }
 
-/// Takes a snapshot of everything applied so far. Also returns the log index up to which deleted
-/// key material is absent from the snapshot.
-async fn take_snapshot(core: &NodeCore, complete: bool) -> Result<(SnapshotDir, LogIndex), Status> {
+/// Takes a snapshot of everything applied so far. Also returns what is erased from the snapshot.
+async fn take_snapshot(
+    core: &NodeCore,
+    complete: bool,
+) -> Result<(SnapshotDir, ErasureExtent), Status> {
     if planted(PlantedBug::BackupBehind)
         && let Some(older) = core.replica.state.newest_snapshot()
     {
-        return Ok((older, LogIndex(0)));
+        return Ok((older, ErasureExtent::NOTHING));
     }
     let caught_up = core.replica.reads.wait(Instant::now() + CATCH_UP_TIMEOUT).await.is_ok();
     if complete && !caught_up {
         return Err(errors::no_quorum());
     }
-    let erased = erased::erase_deleted_material(core).await;
+    let erased = erased::erase_from_table_files(core).await;
     let failed = |error: String| errors::unavailable(Reason::NoSnapshot, error);
     core.cluster.raft.snapshot_now().await.map_err(|error| failed(error.to_string()))?;
     let newest = core.replica.state.newest_snapshot().map(|newest| (newest, erased));
@@ -170,7 +172,7 @@ async fn take_snapshot(core: &NodeCore, complete: bool) -> Result<(SnapshotDir, 
 fn stream_snapshot_as_backup(
     core: &NodeCore,
     snapshot: &SnapshotDir,
-    erased: LogIndex,
+    erased: ErasureExtent,
     chunks: &BackupChunkSender,
     signed: bool,
 ) -> Result<(), Status> {
@@ -184,8 +186,10 @@ fn stream_snapshot_as_backup(
     // Check that the snapshot can be opened and read, or it is useless as a backup.
     let mut contents = Err(RecordsError::NotFormed);
     let mut unerased = Ok(None);
+    let mut has_replaced_secrets = true;
     let opened = core.replica.state.verify(snapshot, |state| {
-        unerased = erased::find_unerased(state, erased);
+        unerased = erased::find_unerased(state, erased.deleted_through);
+        has_replaced_secrets = erased::has_replaced_secrets(state, erased).unwrap_or(true);
         contents = BackupStateSummary::read_all(state, manifest.applied_index);
         true
     });
@@ -207,6 +211,7 @@ fn stream_snapshot_as_backup(
     let unerased = unerased.map_err(|error| errors::internal(&*error))?;
     let header = BackupFileHeader {
         unerased,
+        has_replaced_secrets,
         ..contents.header(core.node.value(), manifest, core.clock.now())
     };
     let (mut encoder, first) = BackupEncoder::begin(&header, manifest, sign);

@@ -27,6 +27,7 @@ use tokio::sync::MutexGuard;
 use super::{
     copier,
     create::{BackupRequirements, create_backup},
+    erased,
     forks::{self, BackupLocationSurvey, SurveyScope},
     retention::{self, BackupPruningOutcome, BackupRetention},
     seal_epoch_of_last_rekey,
@@ -164,16 +165,25 @@ pub async fn run(core: Arc<NodeCore>, store: Arc<SharedBackupLocation>) {
 fn schedule_if_due(core: &NodeCore) -> Option<ScheduledBackups> {
     let secrets = internal_transactions::secrets_if_leading(core)?;
     match internal_transactions::decide_on(core, &secrets, model::scheduled_backups) {
-        Ok(scheduled) => scheduled.filter(|scheduled| {
-            scheduled
-                .next_attempt(seal_epoch_of_last_rekey(core))
-                .is_some_and(|next| next <= core.commit.admission.cluster_time())
-        }),
+        Ok(scheduled) => {
+            let mut scheduled = scheduled?;
+            if is_last_rekey_erased(core) {
+                scheduled.replace_backup_with_old_secrets();
+            }
+            let next = scheduled.next_attempt(seal_epoch_of_last_rekey(core))?;
+            (next <= core.commit.admission.cluster_time()).then_some(scheduled)
+        }
         Err(error) => {
             tracing::warn!(%error, "can't read the schedule of backups");
             None
         }
     }
+}
+
+/// Whether a backup from this node would contain nothing that the latest rekey replaced.
+fn is_last_rekey_erased(core: &NodeCore) -> bool {
+    let state = &core.replica.state;
+    state.read(|tables| erased::has_replaced_secrets(tables, state.erased())).is_ok_and(|has| !has)
 }
 
 /// Creates one backup and prunes old ones. Returns `None` if the attempt was abandoned because of a
@@ -226,6 +236,7 @@ async fn attempt_backup<'a>(
                 index,
                 timeline,
                 unerased,
+                has_replaced_secrets: header.has_replaced_secrets,
                 is_extra,
                 deleted,
                 deletion_problem,

@@ -16,7 +16,7 @@ use std::{
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use parking_lot::RwLock;
-use strongroom_base::{Incarnation, LogIndex, NodeId, Term, UnixMillis};
+use strongroom_base::{BarrierEpoch, Incarnation, LogIndex, NodeId, Term, UnixMillis};
 use strongroom_operations::legacy;
 use strongroom_raft::{PeerChannel, PeerPool};
 use strongroom_wire::peer::{self, node_client::NodeClient};
@@ -75,6 +75,8 @@ pub struct MemberReport {
     pub fitness: Option<peer::Fitness>,
     /// How the member is installed. `None` from an older program.
     pub setup: Option<Arc<peer::Setup>>,
+    /// The member has erased what the rekey that added this barrier epoch replaced. 0 for no rekey.
+    pub erased_below_epoch: BarrierEpoch,
     /// How long the requests for this report and the previous ones took.
     pub round_trips: RoundTrips,
     /// When the report arrived.
@@ -313,6 +315,7 @@ impl MemberReports {
             wants_to_lead: response.wants_to_lead,
             fitness: response.fitness,
             setup: response.setup.map(Arc::new),
+            erased_below_epoch: BarrierEpoch(response.erased_below_epoch),
             round_trips,
             received_at: Instant::now(),
         };

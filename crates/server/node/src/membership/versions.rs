@@ -184,6 +184,11 @@ pub(crate) fn require_key_restore(replica: &ReplicaParts) -> Result<(), Status> 
     require_cluster_version(replica, ClusterInfo::VERSION_WITH_BRANCHES, "restoring single keys")
 }
 
+/// Requires a cluster version in which every member refuses retired key versions.
+pub fn require_retired_versions(replica: &ReplicaParts) -> Result<(), Status> {
+    require_cluster_version(replica, ClusterInfo::VERSION_WITH_RENEWAL, "retiring key versions")
+}
+
 /// Requires a cluster version in which every member knows the built-in policy `name`. An older
 /// member would fail all requests of a principal that has it.
 pub fn require_built_in_policy(core: &NodeCore, name: &PolicyName) -> Result<(), Status> {

@@ -87,6 +87,8 @@ kinds! {
     FeedCertificateExpiry = "feed_certificate_expiry",
     /// Too few share holders have recently proved that they have their shares.
     Holders = "holders",
+    /// The keys in the keyring were not replaced after a rekey, or a rotation can't replace them.
+    Keyring = "keyring",
     /// The certificate of a KMIP client is about to expire.
     KmipCertificateExpiry = "kmip_certificate_expiry",
     /// Imported key material is about to expire.

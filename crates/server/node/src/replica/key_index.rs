@@ -32,6 +32,7 @@ use tokio::sync::Notify;
 pub(crate) use fingerprint::{INDEXED_TABLES, ZoneFingerprints};
 pub use follow::run;
 pub use read::KeyIndexReader;
+pub use saved::delete_summaries_below_epoch;
 
 use self::zone::{KeyIndexEntry, KeyIndexZone, ZoneRefresh, candidate_ids};
 

@@ -193,6 +193,7 @@ fn prepare_init(
         sealed_ms: 0,
         skipped_aws_event_names: false,
         journal_since_ms: 0,
+        renewal: None,
         account: core.config.cluster.account.clone(),
         region: Region::new(core.config.cluster.region.clone())
             .map_err(|error| errors::internal(&error))?,

@@ -25,6 +25,7 @@ use crate::{
     core::NodeCore,
     entropy::{OsEntropy, random_id},
     membership::{restore::parcel, versions},
+    secrets::records,
     text::hex,
 };
 
@@ -97,10 +98,13 @@ fn decrypt_parcel(
     let plaintexts = transfer
         .unwrap_material(&request.about, &request.material)
         .map_err(|_| errors::invalid_argument("material", "must be encrypted for this transfer"))?;
+    let records = records::read_plain_records(&core.replica.state)
+        .map_err(|error| errors::internal(&error))?;
     let mut parcel =
-        parcel::unpack(secrets.row_cipher(), &request.about, &plaintexts).map_err(|error| {
-            errors::invalid_argument("about", &format!("must be a parcel, but {error}"))
-        })?;
+        parcel::unpack(secrets.row_cipher(), records.last_rekey(), &request.about, &plaintexts)
+            .map_err(|error| {
+                errors::invalid_argument("about", &format!("must be a parcel, but {error}"))
+            })?;
     if !request.owner.is_empty() {
         parcel.owner = Some(PrincipalName::new("owner", &request.owner).map_err(refused)?);
     }

@@ -2,28 +2,95 @@
 //!
 //! Nothing here changes this node's keyring. Each node adopts a new record when it applies it.
 
-use strongroom_barrier::{DropEpochError, Keyring, Nonces};
-use strongroom_base::{BarrierEpoch, Revision};
-use strongroom_model::{QuotaKind, Refusal, RotatedKeyring};
+use strongroom_barrier::{DropEpochError, Keyring, Nonces, Rekey, Renewal, UnsealError};
+use strongroom_base::{BarrierEpoch, Revision, SealEpoch, limits};
+use strongroom_model::{
+    ClusterInfo, DecisionContext, KeyringRenewal, QuotaKind, Refusal, RotatedKeyring,
+};
 use strongroom_store_proto::store::EpochKind;
 
-use super::Secrets;
+use super::{Secrets, records::LastRekey};
 use crate::entropy::OsEntropy;
 
 impl Secrets {
-    /// Returns a keyring record with one more epoch, to be stored at `revision`.
+    /// Returns a keyring record with new keys, to be stored at `revision`. If the latest rekey kept
+    /// the keys, this rotation makes up for it.
     ///
     /// # Errors
     ///
     /// Fails if the keyring is full.
-    pub fn rotated_keyring(&self, revision: Revision) -> Result<RotatedKeyring, Refusal> {
-        let rotated = self.unsealed.keyring().rotate(&mut OsEntropy);
+    pub fn rotated_keyring(
+        &self,
+        ctx: &DecisionContext<'_>,
+        last_rekey: Option<LastRekey>,
+        revision: Revision,
+    ) -> Result<RotatedKeyring, Refusal> {
+        if last_rekey == Some(LastRekey::KeptKeys)
+            && let Some((renewed, renewal)) =
+                self.renew_after_rekey(ctx, self.seal_config().seal_epoch())
+        {
+            let wrapped = self.wrap_keyring(&renewed, revision);
+            return Ok(describe(&renewed, wrapped, Some(renewal)));
+        }
+        let keyring = self.unsealed.keyring();
+        let rotated = if ctx.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL {
+            keyring.rotate(&mut OsEntropy)
+        } else {
+            keyring.renew(renewal_at(ctx, limits::KEYRING_EPOCHS_BY_ROTATION_MAX), &mut OsEntropy)
+        };
         let rotated = rotated.map_err(|_| Refusal::LimitExceeded(QuotaKind::BarrierEpochs))?;
-        Ok(RotatedKeyring {
-            wrapped: self.wrap_keyring(&rotated, revision),
-            barrier: rotated.barrier_epoch(),
-            audit: rotated.audit_epoch(),
-        })
+        Ok(describe(&rotated, self.wrap_keyring(&rotated, revision), None))
+    }
+
+    /// Returns the keyring record under the root key of `rekey`, to be stored at `revision`. It has
+    /// new keys if the cluster version and the keyring's size allow that: nothing blocks a rekey.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the new shares don't open the record, which must never happen.
+    pub(crate) fn rekeyed_keyring(
+        &self,
+        ctx: &DecisionContext<'_>,
+        rekey: &Rekey,
+        revision: Revision,
+    ) -> Result<RotatedKeyring, UnsealError> {
+        let (renewed, renewal) = self.renew_after_rekey(ctx, rekey.config().seal_epoch()).unzip();
+        let keyring = renewed.as_ref().unwrap_or(self.unsealed.keyring());
+        let wrapped = rekey.wrap(keyring, revision, Nonces::generate(&mut OsEntropy))?;
+        Ok(describe(keyring, wrapped, renewal))
+    }
+
+    /// Whether a rotation would leave a key in use, or be refused, because the keyring is full.
+    #[must_use]
+    pub fn is_keyring_full(&self) -> bool {
+        let keys_max = if self.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL {
+            limits::LEGACY_KEYRING_EPOCHS_MAX
+        } else {
+            limits::KEYRING_EPOCHS_BY_ROTATION_MAX
+        };
+        !self.unsealed.keyring().has_room(keys_max)
+    }
+
+    /// Returns a keyring with a new key of every kind, which only the root key of `seal_epoch` may
+    /// wrap. Returns `None` if older members could not read it, or if it would be too large.
+    fn renew_after_rekey(
+        &self,
+        ctx: &DecisionContext<'_>,
+        seal_epoch: SealEpoch,
+    ) -> Option<(Keyring, KeyringRenewal)> {
+        let keyring = self.unsealed.keyring();
+        let renewal = renewal_at(ctx, limits::KEYRING_EPOCHS_MAX);
+        if ctx.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL
+            || !keyring.has_room(renewal.keys_max)
+        {
+            return None;
+        }
+        let renewed = keyring.renew(renewal, &mut OsEntropy).ok()?;
+        let barrier_epoch = renewed.barrier_epoch();
+        Some((
+            renewed,
+            KeyringRenewal { seal_epoch, barrier_epoch, sessions_end: renewal.sessions_end },
+        ))
     }
 
     /// Returns a keyring record without the given epoch, to be stored at `revision`.
@@ -57,5 +124,24 @@ impl Secrets {
     /// Encrypts a keyring under the root key, as the record to be stored at `revision`.
     fn wrap_keyring(&self, keyring: &Keyring, revision: Revision) -> Vec<u8> {
         self.unsealed.wrap(keyring, revision, Nonces::generate(&mut OsEntropy))
+    }
+}
+
+/// Returns the parameters for renewing the keyring in a decision.
+fn renewal_at(ctx: &DecisionContext<'_>, keys_max: usize) -> Renewal {
+    Renewal { keys_max, now: ctx.cluster_time, sessions_end: RotatedKeyring::sessions_end(ctx) }
+}
+
+/// Combines the record of a keyring with its newest epochs.
+fn describe(
+    keyring: &Keyring,
+    wrapped: Vec<u8>,
+    renewal: Option<KeyringRenewal>,
+) -> RotatedKeyring {
+    RotatedKeyring {
+        wrapped,
+        barrier: keyring.barrier_epoch(),
+        audit: keyring.audit_epoch(),
+        renewal,
     }
 }

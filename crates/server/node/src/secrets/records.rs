@@ -1,9 +1,9 @@
 //! The plain (unencrypted) records that describe the cluster, its seal and its wrapped keyring.
 
 use strongroom_barrier as barrier;
-use strongroom_base::Revision;
+use strongroom_base::{Revision, SealEpoch};
 use strongroom_model as model;
-use strongroom_model::{ClusterInfo, SealConfig, SealRecordRevisions};
+use strongroom_model::{ClusterInfo, KeyringRenewal, SealConfig, SealRecordRevisions, UnsealMark};
 use strongroom_state::TablesError;
 use strongroom_storage::StateDb;
 use strongroom_store_proto::store::PlainName;
@@ -46,9 +46,29 @@ pub struct PlainRecords {
     pub keyring: Vec<u8>,
     /// The revision of each plain record.
     pub revisions: SealRecordRevisions,
+    /// The seal epoch of the first unseal, or `None` before it.
+    first_seal_epoch: Option<SealEpoch>,
+}
+
+/// What the latest rekey means for the keys in the keyring.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LastRekey {
+    /// The keys in use may be known to holders of the earlier shares. The next rotation from cluster
+    /// version 24 on replaces them.
+    KeptKeys,
+    /// The rekey, or a rotation after it, replaced the keys.
+    Renewed(KeyringRenewal),
 }
 
 impl PlainRecords {
+    /// Describes the latest rekey, or returns `None` if the cluster has its first shares.
+    #[must_use]
+    pub fn last_rekey(&self) -> Option<LastRekey> {
+        self.first_seal_epoch.filter(|first| *first < self.seal.seal_epoch)?;
+        let renewal = self.cluster.renewal.filter(|it| it.seal_epoch == self.seal.seal_epoch);
+        Some(renewal.map_or(LastRekey::KeptKeys, LastRekey::Renewed))
+    }
+
     /// Unwraps the keyring with a root key that did not come from shares.
     pub(crate) fn unwrap_keyring(&self, root: &[u8]) -> Result<barrier::Unsealed, RecordsError> {
         let root: &[u8; barrier::RootKey::LEN] =
@@ -82,7 +102,10 @@ pub fn read_from(
     let cluster = required(PlainName::Cluster)?;
     let seal = required(PlainName::SealConfig)?;
     let keyring = required(PlainName::Keyring)?;
+    let mark = strongroom_state::read_plain_record(reader, PlainName::UnsealMark)?;
+    let mark = mark.map(|mark| UnsealMark::decode(&mark.value)).transpose()?;
     Ok(PlainRecords {
+        first_seal_epoch: mark.map(|mark| mark.seal_epoch),
         revisions: revisions(reader)?,
         cluster: ClusterInfo::decode(&cluster.value)?,
         seal: SealConfig::decode(&seal.value)?,

@@ -2,7 +2,7 @@
 
 use strongroom_barrier::{Keyring, KeyringDecryptError, Nonces};
 use strongroom_base::Revision;
-use strongroom_crypto::{RowAddress, SecretBytes, TokenSecret};
+use strongroom_crypto::{RowAddress, SecretBytes, SessionPlaintext, TokenSecret};
 use strongroom_model::{
     ClusterInfo, DecryptedRow, NameIndex, ReadError, RowId, RowTable, TransactionEncryptor,
     TypedRow,
@@ -130,7 +130,7 @@ impl NameIndex for RowCipher<'_> {
         self.keyring.encrypt_session(nonces, record)
     }
 
-    fn decrypt_session(&self, ciphertext: &[u8]) -> Option<SecretBytes> {
+    fn decrypt_session(&self, ciphertext: &[u8]) -> Option<SessionPlaintext> {
         self.keyring.decrypt_session(ciphertext).ok()
     }
 }

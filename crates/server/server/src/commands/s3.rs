@@ -103,19 +103,28 @@ async fn run_store_check(config: Config, output: Output) -> anyhow::Result<u8> {
     Ok(EXIT_SUCCESS)
 }
 
-/// Runs `strongroom s3 rewrap`, which wraps the data keys of a bucket's objects again, optionally
-/// under another key.
+/// Runs `strongroom s3 rewrap`, which moves data keys and records to the current key versions, or
+/// data keys to another key.
 async fn run_rewrap(
     config: Config,
-    bucket: String,
+    bucket: Option<String>,
     key_id: Option<String>,
     session: CommandSession,
 ) -> anyhow::Result<u8> {
     let store = GatewayMaintenance::open(config).await?;
-    let work = store.rewrap(&bucket, &session.client, key_id.as_deref());
+    let work = store.rewrap(bucket.as_deref(), &session.client, key_id.as_deref());
     let done = with_spinner(session.output, "wrapping data keys anew", work).await?;
     let text = format!("Wrapped anew: {}. Needed nothing: {}.", done.rewrapped, done.unchanged);
     print_s3_result(session.output, &done, &text)?;
+    if done.records_skipped {
+        anstream::eprintln!(
+            "warning: records keep their key, because cluster.token_file lacks the policy \
+             strongroom/ObjectGateway. Don't retire versions of alias/strongroom/s3"
+        );
+    }
+    if done.records > 0 && !session.output.is_json() {
+        anstream::eprintln!("Records written under a new record key: {}.", done.records);
+    }
     done.failures.iter().for_each(|failure| anstream::eprintln!("{}", printable(failure)));
     ensure!(
         done.failures.is_empty(),

@@ -232,6 +232,8 @@ fn update_storage_gauges(core: &NodeCore, metrics: &NodeMetrics, gauges: &Scrape
         .set(ms_to_seconds(saturating_i64(exposure.unwrap_or_default().oldest_ms)));
     gauges.rewrite_left.set(saturating_i64(core.monitoring.sample().rows_to_rewrite));
     gauges.erasure_pending.set(core.monitoring.sample().is_erasure_pending.into());
+    let rekey = strongroom_diagnosis::rekey::progress(core);
+    gauges.rekey_unfinished.set(rekey.is_some_and(|rekey| !rekey.finished).into());
     for (part, bytes) in sample::MEASURED_FOLDERS.iter().zip(core.monitoring.sample().bytes) {
         gauges.storage_bytes.with_label_values(&[part]).set(saturating_i64(bytes));
     }

@@ -1,4 +1,4 @@
-//! Erases deleted rows from the state's files.
+//! Erases deleted and replaced rows from the state's files.
 //!
 //! A deletion only hides a row. Its encrypted bytes stay in older table files until a compaction
 //! processes them, and in every snapshot that links those files. This module rewrites the files,
@@ -7,13 +7,13 @@
 //!
 //! The checked file `erased` in the data directory records the progress, so that a restart does not
 //! redo the work. Its body is, big endian: generation (8) ‖ one more than the log index up to which
-//! all deleted data is gone (8). The file is derived data: if it is missing or damaged, everything
-//! is erased again. The same applies if it belongs to another generation, because the current files
-//! then came from another node.
+//! all deleted data is gone (8) ‖ after a rekey, [`ErasureExtent::below_epoch`] (8). The file is
+//! derived data: if it is missing or damaged, everything is erased again. The same applies if it
+//! belongs to another generation, because the current files then came from another node.
 
 use std::path::Path;
 
-use strongroom_base::LogIndex;
+use strongroom_base::{BarrierEpoch, LogIndex};
 use strongroom_state::StateTable;
 
 use super::{StateDb, current::other_generations};
@@ -25,6 +25,26 @@ use crate::{
 /// Format version of the file `erased`, which records how far deleted rows are gone from the
 /// state's files.
 const ERASED_FILE_FORMAT: u8 = 1;
+
+/// What is gone from a node's files, or what an erasure is to remove.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ErasureExtent {
+    /// Key material that was deleted up to this log index.
+    pub deleted_through: LogIndex,
+    /// The rows under barrier epochs below this one, and the keyring and seal records from before
+    /// the rekey that added it. `None` if no rekey is covered.
+    pub below_epoch: Option<BarrierEpoch>,
+}
+
+impl ErasureExtent {
+    pub const NOTHING: Self = Self { deleted_through: LogIndex(0), below_epoch: None };
+
+    /// Whether this extent includes all of `other`.
+    #[must_use]
+    pub fn covers(self, other: Self) -> bool {
+        self.deleted_through >= other.deleted_through && self.below_epoch >= other.below_epoch
+    }
+}
 
 /// Marks the point at which the state's files were rewritten without deleted rows. Older snapshots
 /// and table files must be gone before the erasure is complete.
@@ -62,6 +82,8 @@ pub(super) struct ErasedPosition {
     generation: u64,
     /// One more than the Raft index up to which deleted data is gone from all files.
     next: u64,
+    /// [`ErasureExtent::below_epoch`], or 0.
+    below_epoch: u64,
 }
 
 impl ErasedPosition {
@@ -74,9 +96,10 @@ impl ErasedPosition {
             tracing::warn!(%error, "erasing deleted data from the files again");
         });
         match read.ok().flatten().as_deref().map(<[u8]>::as_chunks) {
-            Some(([generation, next], [])) => Self {
+            Some(([generation, next, rest @ ..], [])) => Self {
                 generation: u64::from_be_bytes(*generation),
                 next: u64::from_be_bytes(*next),
+                below_epoch: rest.first().copied().map_or(0, u64::from_be_bytes),
             },
             _ => Self::default(),
         }
@@ -84,7 +107,10 @@ impl ErasedPosition {
 
     /// Durably replaces the data directory's file `erased` with this position.
     fn write(self, root: &Path) -> Result<(), StorageError> {
-        let body = [self.generation.to_be_bytes(), self.next.to_be_bytes()].concat();
+        let mut body = [self.generation.to_be_bytes(), self.next.to_be_bytes()].concat();
+        if self.below_epoch != 0 {
+            body.extend(self.below_epoch.to_be_bytes());
+        }
         files::write_checked(
             &root.join("erased"),
             CheckedFileKind::Erased,
@@ -94,20 +120,44 @@ impl ErasedPosition {
     }
 }
 
+/// The entries of a table from the key `from` up to, but without, `to`.
+struct KeyRange {
+    table: StateTable,
+    from: Vec<u8>,
+    to: Option<Vec<u8>>,
+}
+
 impl StateDb {
     /// Rewrites the files that contain the row tables with these numbers, so that no row deleted so
     /// far remains in them. This takes as long as writing all the rows of those tables. Returns
     /// `None` if a reader of an older state still holds the data; try again later. A failed rewrite
     /// is also reported to the fatal hook.
     pub fn erase_deleted_rows(&self, tables: &[u8]) -> Result<Option<ErasurePoint>, StorageError> {
+        let ranges = tables.iter().map(|table| KeyRange {
+            table: StateTable::Rows,
+            from: vec![*table],
+            to: table.checked_add(1).map(|next| vec![next]),
+        });
+        self.rewrite_files(ranges)
+    }
+
+    /// Like [`StateDb::erase_deleted_rows`], for all rows and plain records. Afterwards the files
+    /// contain no value that was deleted or overwritten so far.
+    pub fn erase_replaced_values(&self) -> Result<Option<ErasurePoint>, StorageError> {
+        let whole = |table| KeyRange { table, from: Vec::new(), to: None };
+        self.rewrite_files([StateTable::Plain, StateTable::Rows].map(whole))
+    }
+
+    fn rewrite_files(
+        &self,
+        ranges: impl IntoIterator<Item = KeyRange>,
+    ) -> Result<Option<ErasurePoint>, StorageError> {
         self.flush()?;
         let generation = self.current_generation();
         let mut whole = true;
-        for from in tables.chunks(1) {
-            let end = from[0].checked_add(1).map(|next| [next]);
-            let rows = (from, end.as_ref().map(<[u8; 1]>::as_slice));
+        for KeyRange { table, from, to } in ranges {
             whole &= generation
-                .compact(StateTable::Rows, rows)
+                .compact(table, (&from, to.as_deref()))
                 .inspect_err(|error| self.inner.fatal.report(error))?;
         }
         // Any snapshot that starts from here on has the rewritten files.
@@ -139,14 +189,18 @@ impl StateDb {
         Ok(if replaced { ErasureProgress::OldState } else { ErasureProgress::Done })
     }
 
-    /// Durably records that no file contains data that was deleted up to `index`. An error is also
+    /// Durably records that no file contains anything in `extent`. An error is also
     /// reported to the fatal hook.
     pub fn record_erased(
         &self,
         erasure: &ErasurePoint,
-        index: LogIndex,
+        extent: ErasureExtent,
     ) -> Result<(), StorageError> {
-        let erased = ErasedPosition { generation: erasure.generation, next: index.next().0 };
+        let erased = ErasedPosition {
+            generation: erasure.generation,
+            next: extent.deleted_through.next().0,
+            below_epoch: extent.below_epoch.map_or(0, |epoch| epoch.0.into()),
+        };
         let mut noted = self.inner.erased.lock();
         erased
             .write(self.inner.directory.path())
@@ -155,11 +209,17 @@ impl StateDb {
         Ok(())
     }
 
-    /// Returns the log index up to which deleted data is gone from all files.
+    /// Returns what is known to be gone from all files.
     #[must_use]
-    pub fn erased_index(&self) -> Option<LogIndex> {
+    pub fn erased(&self) -> ErasureExtent {
         let erased = *self.inner.erased.lock();
-        let is_current_generation = erased.generation == self.current_generation().number();
-        erased.next.checked_sub(1).filter(|_| is_current_generation).map(LogIndex)
+        if erased.generation != self.current_generation().number() {
+            return ErasureExtent::NOTHING;
+        }
+        let below_epoch = u32::try_from(erased.below_epoch).ok().filter(|epoch| *epoch != 0);
+        ErasureExtent {
+            deleted_through: LogIndex(erased.next.saturating_sub(1)),
+            below_epoch: below_epoch.map(BarrierEpoch),
+        }
     }
 }

@@ -10,9 +10,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use strongroom_base::LogIndex;
+use strongroom_base::{BarrierEpoch, LogIndex};
 use strongroom_state::{StateTable, Tables as _, TablesReader as _};
-use strongroom_storage::{ErasureProgress, LogEntry, StateDb};
+use strongroom_storage::{ErasureExtent, ErasureProgress, LogEntry, StateDb};
 
 use crate::support::{directory, files, log, open, state, wait};
 
@@ -215,20 +215,21 @@ fn how_far_it_came_is_known_after_a_restart_and_void_where_the_file_is_damaged()
     let path = root.path().join("data");
     let first = state(&directory);
     commit(&first, 1, &[TABLE, 1], Some(&SECRET));
-    assert_eq!(first.erased_index(), None);
+    assert_eq!(first.erased(), ErasureExtent::NOTHING);
     let erasure = first.erase_deleted_rows(&[TABLE]).unwrap().unwrap();
-    first.record_erased(&erasure, LogIndex(1)).unwrap();
-    assert_eq!(first.erased_index(), Some(LogIndex(1)));
+    let extent = ErasureExtent { deleted_through: LogIndex(1), below_epoch: Some(BarrierEpoch(3)) };
+    first.record_erased(&erasure, extent).unwrap();
+    assert_eq!(first.erased(), extent);
     drop((first, directory));
 
     let directory = open(&path).unwrap();
     let again = state(&directory);
-    assert_eq!(again.erased_index(), Some(LogIndex(1)));
+    assert_eq!(again.erased(), extent);
     drop((again, directory));
 
     let mut bytes = fs::read(path.join("erased")).unwrap();
     bytes[10] ^= 1;
     fs::write(path.join("erased"), bytes).unwrap();
     let directory = open(&path).unwrap();
-    assert_eq!(state(&directory).erased_index(), None);
+    assert_eq!(state(&directory).erased(), ErasureExtent::NOTHING);
 }

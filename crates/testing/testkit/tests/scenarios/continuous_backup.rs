@@ -9,6 +9,7 @@ mod holding;
 pub(crate) mod long_stores;
 mod long_upgrade_0_10;
 mod probing;
+mod rekeying;
 mod restoring;
 mod single_keys;
 

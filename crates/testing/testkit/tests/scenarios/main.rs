@@ -49,6 +49,7 @@ mod production;
 mod programs;
 mod recipes;
 mod releases;
+mod retired_versions;
 mod rights;
 mod sealed_restart;
 mod services;
@@ -65,6 +66,7 @@ mod extended {
     mod certificates;
     pub(crate) mod deleted_material;
     mod failover;
+    mod former_holders;
     mod instructions;
     mod power_cut;
     pub(crate) mod rekey;

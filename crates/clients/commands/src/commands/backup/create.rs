@@ -6,6 +6,7 @@ use std::{ffi::OsString, path::Path};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use futures::stream;
+use strongroom_backup_format::REPLACED_SECRETS_WARNING;
 use strongroom_client::{BackupStream, Error, proto::ConfirmBackupRequest, reason};
 use strongroom_files::is_standard_output;
 use strongroom_storage_targets::{BackupStreamVerifier, StorageLocation, VerifiedBackup, name};
@@ -188,6 +189,9 @@ async fn confirm_stored(session: &CommandSession, summary: &VerifiedBackup) {
     let header = &summary.preamble.header;
     if let Some(unerased) = &header.unerased {
         eprintln!("warning: the node could not erase in time for this backup, so {unerased}");
+    }
+    if header.has_replaced_secrets {
+        eprintln!("warning: keep this backup for now, but {REPLACED_SECRETS_WARNING}");
     }
     let request = ConfirmBackupRequest {
         seal_epoch: header.seal_epoch,

@@ -5,7 +5,9 @@ use anyhow::ensure;
 use futures::{StreamExt as _, stream};
 use serde::Serialize;
 use serde_json::json;
-use strongroom_backup_format::{BackupPreamble, segment::SignedLogSegment};
+use strongroom_backup_format::{
+    BackupPreamble, REPLACED_SECRETS_WARNING, segment::SignedLogSegment,
+};
 use strongroom_storage_targets::{SegmentError, SegmentFile, SegmentFolder, StorageLocation};
 
 use super::{
@@ -193,6 +195,9 @@ impl BackupLocationVerifier<'_> {
                     verified.backups += 1;
                     self.notes
                         .extend(backup.header.unerased.iter().map(|it| format!("{name}: {it}")));
+                    if backup.header.has_replaced_secrets {
+                        self.notes.push(format!("{name}: {REPLACED_SECRETS_WARNING}"));
+                    }
                     verified.index = backup.header.index;
                     verified.time_ms = backup.created_ms();
                     if backup.is_signed {

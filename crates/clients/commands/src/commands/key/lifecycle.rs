@@ -13,6 +13,7 @@ use strongroom_client::{
     },
 };
 
+use super::retire::{self, RetireArgs};
 use crate::{
     connect::CommandSession,
     durations, names,
@@ -53,7 +54,7 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Rotate a key now: the new version encrypts, every version decrypts
+    /// Rotate a key now: the new version encrypts, and earlier ones still decrypt
     Rotate {
         /// Key id, alias, or ARN
         key_id: String,
@@ -78,6 +79,8 @@ Example:
     },
     /// Show the rotation settings of a key, and its versions with their uses
     Rotations(RotationsArgs),
+    /// Stop the old versions of a key from decrypting; destroys nothing, and can be undone
+    RetireVersions(RetireArgs),
 }
 
 impl KeyLifecycleCommand {
@@ -85,7 +88,8 @@ impl KeyLifecycleCommand {
     /// command is destructive.
     pub(super) fn managed_key_mut(&mut self) -> Option<(&mut String, bool)> {
         match self {
-            Self::ScheduleDeletion { key_id, .. } => Some((key_id, true)),
+            Self::ScheduleDeletion { key_id, .. }
+            | Self::RetireVersions(RetireArgs { key_id, .. }) => Some((key_id, true)),
             Self::LastUsage { .. } => None,
             Self::CancelDeletion { key_id }
             | Self::Rotate { key_id }
@@ -177,6 +181,7 @@ pub(crate) async fn run(
             print_key_rotation_result(*output, &key_id, "is not rotated automatically")
         }
         KeyLifecycleCommand::Rotations(args) => list_key_rotations(args, session).await,
+        KeyLifecycleCommand::RetireVersions(args) => retire::run(args, session).await,
     }
 }
 
@@ -339,11 +344,14 @@ fn print_key_rotations(
     Ok(())
 }
 
-/// Returns the table cell for a key version's state: what its material is used for, or that its
-/// imported material is missing.
+/// Returns the table cell for a key version's state: what its material is used for, that it is
+/// retired, or that its imported material is missing.
 fn material_state_cell(output: Output, version: &proto::KeyRotation) -> Cell {
     if version.import_state == i32::from(ImportState::PendingImport) {
         return output.cell(names::import_state(version.import_state), CellTone::Bad);
+    }
+    if version.retired {
+        return output.cell("RETIRED", CellTone::Faint);
     }
     output.cell(names::key_material_state(version.key_material_state), CellTone::Plain)
 }

@@ -64,7 +64,13 @@ impl DecryptedSessionRecord {
     /// Decrypts and decodes the session record that a caller sent. Returns `None` if either step
     /// fails.
     fn decrypt(ctx: &DecisionContext<'_>, encrypted_record: &[u8]) -> Option<Self> {
-        Self::decode(ctx.index.decrypt_session(encrypted_record)?.expose()).ok()
+        let plaintext = ctx.index.decrypt_session(encrypted_record)?;
+        let mut record = Self::decode(plaintext.record.expose()).ok()?;
+        // A thief of a replaced session key can write any expiry into a record.
+        if let Some(end) = plaintext.key_expires {
+            record.expires = record.expires.min(end);
+        }
+        Some(record)
     }
 
     /// Returns the id of the user or identity provider's subject who started the session, if it was

@@ -194,7 +194,8 @@ impl PropertySet {
             }
             PlainName::SealConfig => all.add_custody(format::decode("SealConfigRecord", bytes)?),
             PlainName::Cluster => {
-                // No request changes the record's other fields.
+                // A rekey is journalled by its seal configuration. No request changes the
+                // record's other fields.
                 let sealed_ms = ClusterInfo::decode(bytes)?.sealed_ms;
                 all.set_optional(
                     JournalProperty::SealedAll,

@@ -23,6 +23,7 @@ impl PropertySet {
             description,
             created: _,
             current_version,
+            min_decryption_version: _,
             origin,
             created_by: _,
             deletion,
@@ -54,6 +55,7 @@ impl PropertySet {
             JournalProperty::Rotation,
             rotation.map(|RotationSchedule { period_days, next: _ }| period_days),
         );
+        self.set_optional(JournalProperty::RetiredVersions, key.retired_before().map(|it| it.0));
         self.set_optional(JournalProperty::DigestRecording, records_digests.then_some("on"));
         self.add_deletion(*deletion);
         self.add_restoration(restoration.as_deref());

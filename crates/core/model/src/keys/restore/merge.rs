@@ -18,6 +18,7 @@ use crate::{
     rows::{
         ImportedMaterial, Key, KeyImports, KeyManager, KeyOrigin, KeyState, KeyVersionOrigin,
         MultiRegionState, RestorationInfo, RestoredKeyVersion, RotationSchedule,
+        cluster::ClusterInfo,
         read::{FoundRow, ReadError},
         schedule::days_to_ms,
         tables::RowId,
@@ -271,6 +272,10 @@ impl<'a> KeyRestorePlan<'a> {
                 None => "It gets material that never expires.".to_owned(),
             }));
         }
+        if let Some(lowest) = self.key.retired_before() {
+            sentences
+                .push(format!("Its versions below {} stay retired, and don't decrypt.", lowest.0));
+        }
         if self.key.state == KeyState::PendingImport {
             sentences.push("Some material has expired or is not in this backup. Importing that enables the key.".to_owned());
         }
@@ -324,6 +329,11 @@ fn new_restored_key(ctx: &DecisionContext<'_>, source: &Key) -> Key {
         has_grants: false,
         multi_region: source.multi_region.as_ref().map(|_| MultiRegionState::new(region)),
         restoration: None,
+        min_decryption_version: if ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL {
+            source.min_decryption_version
+        } else {
+            KeyVersion::FIRST
+        },
         records_digests: source.records_digests && ctx.cluster.has_journal(),
         ..source.clone()
     }

@@ -261,7 +261,13 @@ pub(super) fn schedule_response(
             ),
             branch: progress.timelines.own_timeline_id(),
             fork: only_if(progress.timelines.has_unacknowledged_fork, fork),
-            unerased: runs.unerased.clone(),
+            unerased: match runs.unerased.as_str() {
+                "" => only_if(
+                    runs.has_replaced_secrets,
+                    strongroom_jobs::backup::REPLACED_SECRETS_WARNING,
+                ),
+                deleted => deleted.to_owned(),
+            },
             stored_index: progress.last_index_in_location().0,
         }),
         ..Default::default()

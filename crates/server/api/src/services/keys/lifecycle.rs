@@ -154,6 +154,20 @@ pub(super) async fn rotate_key_on_demand(
     Ok(v1::RotateKeyOnDemandResponse { key_id })
 }
 
+pub(super) async fn retire_key_versions(
+    core: &NodeCore,
+    caller: &UnverifiedCaller,
+    request: v1::RetireKeyVersionsRequest,
+) -> Result<v1::RetireKeyVersionsResponse, Status> {
+    strongroom_node::membership::versions::require_retired_versions(&core.replica)?;
+    let key = parse_managed_key("key_id", &request.key_id)?;
+    commit(core, caller, RequestEffect::Change, |ctx, by, _| {
+        model::retire_key_versions(ctx, by, &key, KeyVersion(request.min_decryption_version))
+    })
+    .await?;
+    Ok(v1::RetireKeyVersionsResponse { unchanged: caller.changed_nothing() })
+}
+
 /// Handles `ListKeyRotations`: returns a page of a key's versions, with when each was created and
 /// how often it was used.
 pub(super) async fn list_key_rotations(
@@ -204,6 +218,7 @@ pub(super) async fn list_key_rotations(
             key_version: view.version.0,
             key_material_id: view.material.to_string(),
             current: view.current,
+            retired: view.retired,
             rotation_date_ms: view.rotated.map_or(0, |(when, _)| when.0),
             rotation_type: view.rotated.map_or(0, |(_, why)| why as i32),
             use_count: used.map_or(0, |(uses, _)| uses.count),

@@ -95,6 +95,7 @@ impl BackupStateSummary {
                 index: earlier.last_revision.0,
             }),
             unerased: None,
+            has_replaced_secrets: false,
         }
     }
 

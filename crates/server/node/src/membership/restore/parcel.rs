@@ -13,7 +13,10 @@ use strongroom_state::{ScanOrder, StoredRow, TablesReader};
 use strongroom_wire::v1;
 
 use super::{ancestry, losses::each_row};
-use crate::{entropy::OsEntropy, secrets::RowCipher};
+use crate::{
+    entropy::OsEntropy,
+    secrets::{RowCipher, records::LastRekey},
+};
 
 /// The maximum number of rows in a parcel: more than a key can have in all tables together.
 const ROWS_MAX: usize = 8_192;
@@ -182,6 +185,7 @@ pub fn pack(
 /// ciphertexts to the same plaintexts.
 pub(crate) fn unpack(
     cipher: RowCipher<'_>,
+    last_rekey: Option<LastRekey>,
     about: &[u8],
     plaintexts: &SecretBytes,
 ) -> anyhow::Result<KeyParcel> {
@@ -194,8 +198,13 @@ pub(crate) fn unpack(
         index: LogIndex(parcel.index),
         state: *parcel.state_hash.first_chunk().context("it has no state hash")?,
     };
-    let mut unpacked =
-        KeyParcel { source, is_from_this_cluster: true, rows: Vec::new(), owner: None };
+    let mut unpacked = KeyParcel {
+        source,
+        is_from_this_cluster: true,
+        predates_rekey: false,
+        rows: Vec::new(),
+        owner: None,
+    };
     let mut rest = plaintexts.expose();
     for row in parcel.rows {
         let table = RowTable::from_number(row.table).context("it has an unknown table")?;
@@ -208,6 +217,13 @@ pub(crate) fn unpack(
         // so that the timing reveals nothing.
         unpacked.is_from_this_cluster &= own.is_ok_and(|own| {
             Sha256::digest(own.row.encode().expose()) == Sha256::digest(plaintext)
+        });
+        unpacked.predates_rekey |= last_rekey.is_some_and(|rekey| match rekey {
+            LastRekey::KeptKeys => true,
+            LastRekey::Renewed(renewal) => {
+                strongroom_state::layout::ciphertext_epoch(&stored.value)
+                    < Some(renewal.barrier_epoch)
+            }
         });
         unpacked.rows.push((RowId::from_slice(&row.row_id)?, TypedRow::decode(table, plaintext)?));
     }

@@ -116,6 +116,8 @@ pub struct ScrapeGauges {
     pub rewrite_left: IntGauge,
     /// 1 while this node's files may still contain deleted key material, in encrypted form.
     pub erasure_pending: IntGauge,
+    /// 1 while the shares that the latest rekey replaced are not locked out yet.
+    pub rekey_unfinished: IntGauge,
     /// The size of the files in each part of the data directory.
     pub storage_bytes: IntGaugeVec,
     pub disk_free_bytes: IntGauge,
@@ -346,6 +348,10 @@ impl ScrapeGauges {
                 "strongroom_erasure_pending",
                 "1 while this node's files may still contain deleted key material, in encrypted \
                  form",
+            ),
+            rekey_unfinished: r.gauge(
+                "strongroom_rekey_unfinished",
+                "1 from a rekey until all that the earlier shares protected is replaced and erased",
             ),
             storage_bytes: r.gauges(
                 "strongroom_storage_bytes",

@@ -7,11 +7,11 @@
 
 use std::sync::LazyLock;
 
-use strongroom_base::KeyId;
+use strongroom_base::{BarrierEpoch, KeyId};
 use strongroom_model::KeySummary;
 use strongroom_storage::{StorageError, SummaryFiles};
 
-use super::{fingerprint::RowFingerprint, zone::KeyIndexEntry};
+use super::{ZONES, fingerprint::RowFingerprint, zone::KeyIndexEntry};
 use crate::secrets::RowCipher;
 
 /// A zone with fewer keys gets no file, because its rows can be read just as fast.
@@ -54,6 +54,25 @@ pub(super) fn save(
     }
     let sealed = cipher.encrypt_local_file(&row_id(zone), &plain);
     files.write(zone, Some(&sealed))
+}
+
+/// Deletes the saved summaries that are encrypted under a barrier epoch below `epoch`.
+///
+/// # Errors
+///
+/// If a file can't be deleted.
+pub fn delete_summaries_below_epoch(
+    files: &SummaryFiles,
+    epoch: BarrierEpoch,
+) -> Result<(), StorageError> {
+    for zone in 0..ZONES {
+        let saved =
+            files.read(zone).and_then(|file| strongroom_state::layout::ciphertext_epoch(&file));
+        if saved.is_some_and(|saved| saved < epoch) {
+            files.write(zone, None)?;
+        }
+    }
+    Ok(())
 }
 
 /// Parses one entry of the key index from a zone's saved file.

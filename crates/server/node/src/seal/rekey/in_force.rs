@@ -11,7 +11,10 @@ use std::{
 
 use strongroom_barrier::{Nonces, Rekey};
 use strongroom_base::{NodeId, RequestId, SealEpoch, limits};
-use strongroom_crypto::{TransferKey, wrap_for_transfer};
+use strongroom_crypto::{
+    HandoverKey, TransferKey, unwrap_handed_over_root_key, wrap_for_transfer,
+    wrap_root_key_for_handover,
+};
 use strongroom_model::{self as model, ClusterInfo, SealConfig};
 use strongroom_operations::Reason;
 use strongroom_raft::PeerPool;
@@ -119,8 +122,8 @@ fn custody_after(
     }
 }
 
-/// Commits the transaction that completes a rekey: the new seal configuration, and the keyring
-/// wrapped under the new root key.
+/// Commits the transaction that puts a rekey in force: the new seal configuration, and the renewed
+/// keyring, wrapped under the new root key.
 async fn commit_new_root_key(
     core: &NodeCore,
     secrets: Arc<Secrets>,
@@ -141,8 +144,7 @@ async fn commit_new_root_key(
     }
     let held = Arc::clone(&secrets);
     let decide = |ctx: &model::DecisionContext<'_>| {
-        let keyring = held.expose(&core.seal.root_key_access).keyring();
-        let wrap = |revision| rekey.wrap(keyring, revision, Nonces::generate(&mut OsEntropy));
+        let wrap = |revision| held.rekeyed_keyring(ctx, rekey, revision);
         match model::replace_root_key(ctx, current.revisions.seal_config, &next, wrap) {
             Ok(decision) => Ok(Some(decision)),
             Err(error) => {
@@ -164,11 +166,12 @@ async fn send_root_key_to_members(
     members: &[NodeId],
 ) -> Result<(), Status> {
     let (cluster, epoch) = (rekey.config().cluster(), rekey.config().seal_epoch());
-    let keyring = secrets.expose(&core.seal.root_key_access).keyring();
+    let unsealed = secrets.expose(&core.seal.root_key_access);
+    let key = legacy_handover_key(core, secrets).unwrap_or(HandoverKey::Root(unsealed.root()));
     let mut calls = tokio::task::JoinSet::new();
     for node in core.cluster.peers.nodes().into_iter().filter(|node| members.contains(node)) {
         let nonces = Nonces::generate(&mut OsEntropy);
-        let wrapped = keyring.wrap_root_key_for_handover(nonces, cluster, epoch, rekey.root());
+        let wrapped = wrap_root_key_for_handover(key, nonces, cluster, epoch, rekey.root());
         let peers = core.cluster.peers.clone();
         calls.spawn(async move {
             let response = tokio::time::timeout(
@@ -185,6 +188,14 @@ async fn send_root_key_to_members(
         }
     }
     Ok(())
+}
+
+/// Returns the index key while older members may need it to authenticate a new root key. Later it
+/// proves nothing, because the holders of all earlier shares can know it.
+fn legacy_handover_key<'a>(core: &NodeCore, secrets: &'a Secrets) -> Option<HandoverKey<'a>> {
+    let keyring = secrets.expose(&core.seal.root_key_access).keyring();
+    (secrets.cluster.version < ClusterInfo::VERSION_WITH_RENEWAL)
+        .then(|| keyring.legacy_handover_key())
 }
 
 /// Sends the wrapped root key to one member, encrypted for a key pair that is used only once. So a
@@ -255,9 +266,11 @@ pub fn receive_root_key(core: &NodeCore, request: &peer::TakeRootKeyRequest) -> 
     let id = request.transfer_id.parse().ok();
     let key = id.and_then(|id| core.seal.transfers.take(id, Instant::now()));
     let wrapped = key.and_then(|key| key.unwrap_material(TRANSFER_LABEL, &request.sealed).ok());
-    let keyring = secrets.expose(&core.seal.root_key_access).keyring();
+    // The sender may already have applied a higher cluster version, so always try the root key.
+    let current_root = HandoverKey::Root(secrets.expose(&core.seal.root_key_access).root());
+    let mut keys = [current_root].into_iter().chain(legacy_handover_key(core, &secrets));
     let root = wrapped.and_then(|wrapped| {
-        keyring.unwrap_handed_over_root_key(cluster, epoch, wrapped.expose()).ok()
+        keys.find_map(|key| unwrap_handed_over_root_key(key, cluster, epoch, wrapped.expose()).ok())
     });
     let root =
         root.ok_or_else(|| Status::invalid_argument("this is no root key of the cluster"))?;

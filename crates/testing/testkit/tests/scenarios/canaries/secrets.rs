@@ -132,6 +132,10 @@ pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
     for name in ["the index key", "the batch key"] {
         canaries.push(Canary::new(name, take(&mut rest, 32)));
     }
+    for _ in 0..number(&mut rest) {
+        // An epoch precedes each session key, and an expiry follows it.
+        canaries.push(Canary::new("a session key", &take(&mut rest, 4 + 32 + 8)[4..4 + 32]));
+    }
     assert!(rest.is_empty(), "the keyring has another layout than this test knows");
 
     let mut materials = 0;

@@ -28,7 +28,7 @@ async fn send(node: &Node, request: BeginRekeyRequest) -> Result<BeginRekeyRespo
     Ok(seal.begin_rekey(request).await?.into_inner())
 }
 
-async fn submit(
+pub(crate) async fn submit(
     node: &Node,
     (id, shares, threshold): (&str, u32, u32),
     share: &str,
@@ -39,7 +39,12 @@ async fn submit(
 }
 
 /// Has the holders of present shares agree; returns the id and the new shares.
-async fn agreed(cluster: &Cluster, node: &Node, shares: u32, threshold: u32) -> BeginRekeyResponse {
+pub(crate) async fn agreed(
+    cluster: &Cluster,
+    node: &Node,
+    shares: u32,
+    threshold: u32,
+) -> BeginRekeyResponse {
     let id = begin(node, shares, threshold).await.explain("BeginRekey").unwrap().rekey_id;
     for share in cluster.init_secrets().threshold_shares() {
         submit(node, (&id, shares, threshold), share).await.explain("a present share").unwrap();

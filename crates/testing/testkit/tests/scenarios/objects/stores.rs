@@ -51,7 +51,7 @@ async fn data_keys_are_wrapped_anew_without_their_bodies() {
         let done = site.command(&[&["rewrap", "data"], more].concat()).unwrap();
         assert_eq!(
             done,
-            json!({ "rewrapped": rewrapped, "unchanged": 8 - rewrapped, "failures": [] })
+            json!({ "rewrapped": rewrapped, "unchanged": 8 - rewrapped, "records": rewrapped, "failures": [] })
         );
     }
     fs::rename(away, bodies).unwrap();
@@ -62,6 +62,75 @@ async fn data_keys_are_wrapped_anew_without_their_bodies() {
     for sse in Sse::ALL {
         assert_eq!(site.client.download(&format!("/data/{sse:?}"), sse).await.unwrap(), "content");
     }
+    site.finish_with_gateway().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_whole_store_is_read_after_a_rewrap_and_the_retirement_of_old_versions() {
+    const RETIRED: &str = "400 KMS.KMSInvalidStateException";
+    const TAGS: &str =
+        "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
+    let site = Site::new("s3-retire", 1, "").await;
+    let (client, key_id) = (&site.client, &site.tenant.key_id);
+    let on_both_keys = |command: &str, flags: &str| {
+        for key in ["alias/strongroom/s3", key_id] {
+            site.shell().expect_output(format!("key {command} {key} {flags}").trim(), 0, "");
+        }
+    };
+    client.s3("PUT", "/empty", &[], "").await.unwrap();
+    client.s3("PUT", "/data?tagging=", &[], TAGS).await.unwrap();
+    site.put("/data/S3", Sse::S3, b"replaced").await.unwrap();
+    for sse in Sse::ALL {
+        site.put(&format!("/data/{sse:?}"), sse, b"content").await.unwrap();
+    }
+    let upload = client.upload_parts("/data/parts", Sse::S3, "", b"content").await.unwrap();
+    let stored = site.files("");
+    let age_all_files = || {
+        for file in site.files("") {
+            fs::File::open(file).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        }
+    };
+
+    // Retired too early, nothing is read. But nothing counts as damaged either, so nothing is swept.
+    on_both_keys("rotate", "");
+    on_both_keys("retire-versions", "");
+    refused(client.download("/data/S3", Sse::S3).await, RETIRED);
+    age_all_files();
+    for command in ["sweep --give-up-damaged", "check", "rewrap"] {
+        site.says(command, 1, "is retired");
+    }
+    assert_eq!(site.files(""), stored);
+    on_both_keys("retire-versions", "--before 1");
+
+    assert_ne!(site.command(&["rewrap"]).unwrap()["records"], 0);
+    // The running gateway has moved to the new version, too.
+    client.s3("PUT", "/late", &[], "").await.unwrap();
+    assert_eq!(site.command(&["rewrap"]).unwrap()["records"], 0);
+    on_both_keys("retire-versions", "");
+    site.gateway.restart().await.unwrap();
+    age_all_files();
+    assert_eq!(site.command(&["sweep"]).unwrap()["files"], 0);
+    assert_eq!(site.command(&["check"]).unwrap()["buckets"], 3);
+    client.s3("GET", "/data?tagging=", &[], "").await.unwrap();
+    client.complete_upload(&upload).await.unwrap();
+    assert_eq!(client.download("/data/parts", Sse::S3).await.unwrap(), "content");
+    for sse in Sse::ALL {
+        assert_eq!(client.download(&format!("/data/{sse:?}"), sse).await.unwrap(), "content");
+    }
+
+    // Only the record of a part is under a retired version: its content must stay.
+    let upload = client.upload_parts("/data/parts", Sse::S3, "", b"again").await.unwrap();
+    let part = site.files("parts").remove(0);
+    let old_part = fs::read(&part).unwrap();
+    on_both_keys("rotate", "");
+    site.command(&["rewrap"]).unwrap();
+    fs::write(&part, old_part).unwrap();
+    on_both_keys("retire-versions", "");
+    age_all_files();
+    site.says("sweep", 1, "nothing was deleted");
+    on_both_keys("retire-versions", "--before 2");
+    client.complete_upload(&upload).await.unwrap();
+    assert_eq!(client.download("/data/parts", Sse::S3).await.unwrap(), "again");
     site.finish_with_gateway().await;
 }
 
