@@ -3,7 +3,7 @@
 
 use strongroom_operations::{Operation, Reason};
 
-use crate::{Calls, v1::*};
+use crate::{Calls, optional, v1::*};
 
 /// The maximum duration of a role session.
 pub(crate) const ROLE_SESSION_MS_MAX: u64 = 12 * 3_600_000;
@@ -20,6 +20,7 @@ pub async fn tokens<C: Calls>(calls: &C, user: &User) -> Result<Vec<TokenMetadat
 /// Returns the name of the user who owns the access key or token with this id. Returns `None` if
 /// there is none, or the caller may not look it up.
 pub async fn find_credential_owner<C: Calls>(calls: &C, id: &str) -> Option<String> {
+    let calls = &crate::optional::Optional(calls);
     if id.starts_with("AKIA") {
         let request = GetAccessKeyRequest { access_key_id: id.to_owned() };
         return Some(calls.call(request).await.ok()?.principal_name);
@@ -155,10 +156,7 @@ pub(crate) fn is_unavailable<C: Calls>(error: &C::Error) -> bool {
 /// Returns the callers' certificates that the cluster knows. The list is empty if the cluster is
 /// too old, or the caller may not see them.
 pub async fn list_certificates<C: Calls>(calls: &C) -> Result<Vec<CallerCertificate>, C::Error> {
-    match calls.call(ListCertificatesRequest {}).await {
-        Err(error) if is_unavailable::<C>(&error) => Ok(Vec::new()),
-        response => response.map(|response| response.certificates),
-    }
+    Ok(optional::look_up(calls, ListCertificatesRequest {}).await?.unwrap_or_default().certificates)
 }
 
 /// Revokes the sessions that a user began. Returns `false` if that fails, for example because the
@@ -208,9 +206,9 @@ pub async fn revoke_all<C: Calls>(calls: &C, user: &User) -> Result<RevokedCrede
     let mut certificates = Vec::new();
     let mut has_revoked_certificates = true;
     if user.certificate_login || user.limits_certificates {
-        match calls.call(ListCertificatesRequest {}).await {
-            Err(error) if is_unavailable::<C>(&error) => has_revoked_certificates = false,
-            response => certificates = response?.certificates,
+        match optional::look_up(calls, ListCertificatesRequest {}).await? {
+            None => has_revoked_certificates = false,
+            Some(response) => certificates = response.certificates,
         }
     }
     let mut done = Vec::new();

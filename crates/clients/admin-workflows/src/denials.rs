@@ -203,7 +203,9 @@ async fn suggest_narrow_grant<C: Calls>(calls: &C, event: &Event) -> Option<Narr
     {
         return None;
     }
-    let principal = names::find_principal(calls, &event.principal_id).await.ok()??;
+    let principal = names::find_principal(&crate::optional::Optional(calls), &event.principal_id)
+        .await
+        .ok()??;
     Some(NarrowGrant {
         key_id: event.key_id.clone(),
         grantee: names::principal(&principal.arn),

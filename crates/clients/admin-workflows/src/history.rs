@@ -5,6 +5,7 @@ pub(crate) mod caution;
 mod entry;
 pub(crate) mod plan;
 pub(crate) mod steps;
+mod successors;
 
 use std::collections::BTreeSet;
 
@@ -13,11 +14,13 @@ use strongroom_operations::{ObjectKind, Operation, Reason};
 
 pub(crate) use self::entry::short_change_id;
 pub use self::entry::{ChangeHistoryEntry, PropertyChange};
-use self::plan::ReplayDirection;
+pub use self::plan::PlannedStep;
+use self::{plan::ReplayDirection, steps::RemediationStep, successors::StaleNames};
 use crate::{
     Calls,
     credentials::is_unavailable,
     events, names,
+    optional::Optional,
     search::{AuditLogSearch, is_change, value},
     v1::*,
 };
@@ -35,6 +38,9 @@ pub struct History {
     pub complete: bool,
     /// Why the history is incomplete.
     pub warnings: BTreeSet<String>,
+    /// The steps of which `commands` is the script.
+    #[serde(skip)]
+    pub steps: Vec<PlannedStep>,
 }
 
 /// Reads the newest `changes_max` entries of the journal of changes, and returns them oldest first.
@@ -50,7 +56,7 @@ pub(crate) async fn read_journal<C: Calls>(
     loop {
         request.limit =
             u32::try_from(changes_max - changes.len()).map_or(1000, |left| left.min(1000));
-        let mut page = match calls.call(request.clone()).await {
+        let mut page = match Optional(calls).call(request.clone()).await {
             Err(error) if is_unavailable::<C>(&error) => return Ok(None),
             page => page?,
         };
@@ -83,15 +89,12 @@ pub async fn latest<C: Calls>(
 }
 
 impl History {
-    /// Builds the list of changes, with the shell commands that undo or repeat `runs`.
-    fn of(
-        changes: &[Change],
-        runs: &[plan::PropertyChangeRun<'_>],
-        direction: ReplayDirection,
-    ) -> Self {
+    /// Builds the list of changes, with the steps that undo or repeat them.
+    fn of(changes: &[Change], steps: Vec<PlannedStep>) -> Self {
         let mut history = Self {
             changes: changes.iter().map(ChangeHistoryEntry::from).collect(),
-            commands: plan::script(runs, direction),
+            commands: steps.iter().flat_map(PlannedStep::script_lines).collect(),
+            steps,
             ..Self::default()
         };
         if history.changes.iter().any(|entry| !entry.missing.is_empty()) {
@@ -107,7 +110,8 @@ impl History {
     pub fn lost_by_restore(mut later: ListChangesResponse, time_ms: u64) -> Self {
         later.changes.reverse();
         let runs = plan::group_into_runs(&later.changes, ReplayDirection::Repeat);
-        let mut history = Self::of(&later.changes, &runs, ReplayDirection::Repeat);
+        let mut history =
+            Self::of(&later.changes, plan::steps(&runs, ReplayDirection::Repeat, Vec::new()));
         if time_ms < later.complete_from_ms {
             history.complete = false;
             history.warnings.insert("the journal does not reach back to that point: only the events above list the earlier changes".to_owned());
@@ -126,28 +130,24 @@ impl History {
         mut request: ListChangesRequest,
         changes_max: usize,
     ) -> Result<Self, C::Error> {
-        if let Some((ObjectKind::Key, key)) = ObjectKind::split(&request.object)
-            && request.key_id.is_empty()
-        {
-            request.key_id = names::key(key);
-            request.object.clear();
-        }
+        name_key(&mut request);
         let found = read_journal(calls, request.clone(), changes_max).await?;
         let changes = found.as_ref().map_or(&[][..], |found| &found.changes);
-        let mut runs = plan::group_into_runs(changes, ReplayDirection::Undo);
-        caution::mark_risky_for_review(calls, &mut runs, caution::UndoOccasion::Mistake).await?;
-        let mut history = Self::of(changes, &runs, ReplayDirection::Undo);
+        let is_cut_short = found.as_ref().is_some_and(|found| !found.next_marker.is_empty());
+        let to_undo = if is_cut_short { Vec::new() } else { changes.to_vec() };
+        let mut history = Self::of(changes, plan_undo(calls, &request, to_undo).await?);
         match found {
-            Some(found) if !found.next_marker.is_empty() => {
+            Some(_) if is_cut_short => {
                 history.warnings.insert(format!("these are only the latest {changes_max} changes: `strongroom changes` has all, and the commands"));
-                history.commands.clear();
             }
             Some(found) if request.from_ms < found.complete_from_ms => {
-                let has_gap =
-                    match history.add_events(calls, &request, found.complete_from_ms).await {
-                        Err(error) if is_unavailable::<C>(&error) => true,
-                        added => added? > 0,
-                    };
+                let has_gap = match history
+                    .add_events(&Optional(calls), &request, found.complete_from_ms)
+                    .await
+                {
+                    Err(error) if is_unavailable::<C>(&error) => true,
+                    added => added? > 0,
+                };
                 if has_gap {
                     history.warnings.insert("the journal does not reach back so far, so earlier values are missing, and those changes have no commands".to_owned());
                 }
@@ -165,6 +165,21 @@ impl History {
         }
         history.complete = history.warnings.is_empty();
         Ok(history)
+    }
+
+    /// Reads the present value of each property that these changes touched, and returns the steps that
+    /// are still needed to undo them. `request` is the one that found them.
+    pub async fn remaining_steps<C: Calls>(
+        &self,
+        calls: &C,
+        mut request: ListChangesRequest,
+    ) -> Result<Vec<PlannedStep>, C::Error> {
+        name_key(&mut request);
+        let found = read_journal(calls, request.clone(), usize::MAX).await?;
+        let mut changes = found.ok_or_else(|| C::refusal(NO_JOURNAL_WARNING.to_owned()))?.changes;
+        let ids: BTreeSet<_> = self.changes.iter().map(|entry| &entry.id).collect();
+        changes.retain(|change| ids.contains(&short_change_id(&change.attempt_id)));
+        plan_undo(calls, &request, changes).await
     }
 
     /// Adds the changes before `to_ms` that are known only from audit events, and returns their
@@ -228,6 +243,65 @@ impl History {
     }
 }
 
+/// Moves a key that a request names as its object to the field for keys.
+fn name_key(request: &mut ListChangesRequest) {
+    if let Some((ObjectKind::Key, key)) = ObjectKind::split(&request.object)
+        && request.key_id.is_empty()
+    {
+        request.key_id = names::key(key);
+        request.object.clear();
+    }
+}
+
+/// Returns the steps that undo `changes`, which `request` has found.
+async fn plan_undo<C: Calls>(
+    calls: &C,
+    request: &ListChangesRequest,
+    mut changes: Vec<Change>,
+) -> Result<Vec<PlannedStep>, C::Error> {
+    if changes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let caller = calls.call(WhoAmIRequest {}).await?;
+    forget_own_pending_changes(&mut changes, &caller);
+    let deleted = successors::deleted_principals(&changes);
+    if successors::may_exist(&changes) {
+        let request = ListChangesRequest { principal: String::new(), ..request.clone() };
+        let everybodys = read_journal(calls, request, usize::MAX).await?.unwrap_or_default();
+        successors::adopt(&mut changes, &everybodys.changes);
+    }
+    let stale = StaleNames::search(calls, &caller.arn, &deleted, &changes).await?;
+    successors::forget_grants(&mut changes, &stale.replacements);
+
+    let mut runs = plan::group_into_runs(&changes, ReplayDirection::Undo);
+    caution::mark_risky_for_review(calls, &mut runs, caution::UndoOccasion::Mistake).await?;
+    let mut steps = plan::steps(&runs, ReplayDirection::Undo, stale.steps);
+    if stale.is_incomplete {
+        let advice = "not all key policies, trust policies and grants could be searched. Those that name \
+                      it do not match a new one with its name";
+        let step = |it: &Difference| {
+            PlannedStep::new(&it.object, RemediationStep::Manual(advice.to_owned()))
+        };
+        steps.extend(deleted.iter().filter_map(step));
+    }
+    Ok(steps)
+}
+
+/// Removes the caller's own requests for approval from `changes`. They may be those of an undo that
+/// is being repeated, and only the caller can complete them.
+fn forget_own_pending_changes(changes: &mut [Change], caller: &WhoAmIResponse) {
+    let is_by_caller = |change: &&Change| {
+        let role_and_session = format!("{}/{}", caller.principal_name, caller.session_name);
+        change.caller == caller.principal_name
+            || change.caller.trim_start_matches("role/") == role_and_session
+    };
+    let requested = changes.iter().filter(is_by_caller).flat_map(|change| &change.differences);
+    let requested = requested
+        .filter(|it| plan::is_object_creation(it) && plan::kind(it) == Some(ObjectKind::Approval));
+    let own: BTreeSet<_> = requested.map(|it| it.object.clone()).collect();
+    changes.iter_mut().for_each(|change| change.differences.retain(|it| !own.contains(&it.object)));
+}
+
 /// The warning shown when the journal of changes can't be read, so that the values before a change
 /// are unknown.
 pub(crate) const NO_JOURNAL_WARNING: &str = "earlier values are missing: the journal needs the right \
@@ -236,6 +310,7 @@ pub(crate) const NO_JOURNAL_WARNING: &str = "earlier values are missing: the jou
 /// For a search without results, returns a message if an object, key or principal that it names
 /// does not exist.
 async fn describe_unknown_name<C: Calls>(calls: &C, request: ListChangesRequest) -> Option<String> {
+    let calls = &Optional(calls);
     let error = match ObjectKind::split(&request.object) {
         Some((ObjectKind::Policy, name)) => {
             calls.call(GetPolicyRequest { policy_name: name.to_owned() }).await.err()

@@ -1,6 +1,7 @@
 //! Lists everybody who can use a key, and by which access paths.
 //!
-//! The cluster simulates each user and role with the same code that authorises their calls.
+//! The cluster computes that with the same code that authorises calls. A cluster that is not yet
+//! upgraded is asked in older ways, which find no steps and no credentials.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,9 +9,13 @@ use futures::future::join_all;
 use serde::Serialize;
 use serde_json::Value;
 use strongroom_base::PrincipalId;
-use strongroom_operations::{AuditEventKind, Operation};
 
-use crate::{Calls, application, found, names, v1::*};
+use crate::{
+    Calls, application,
+    effective_access::{self, credential_problem, describe_path, is_use, name_of, short_action},
+    found, names, optional,
+    v1::*,
+};
 
 /// The number of users or roles that are simulated for one page.
 const PRINCIPALS_PER_PAGE: u32 = 500;
@@ -18,9 +23,11 @@ const PRINCIPALS_PER_PAGE: u32 = 500;
 const ROLES_MARKER_PREFIX: &str = "roles:";
 /// The prefix of a marker that continues a `ListKeyUsers` listing.
 const LISTED_MARKER_PREFIX: &str = "listed:";
+/// The prefix of a marker that continues a `ListEffectiveAccess` listing.
+const EFFECTIVE_MARKER_PREFIX: &str = "effective:";
 
-/// A user, role, session or service that can use a key.
-#[derive(Serialize)]
+/// A user, role, session or service that can use a key, or can get that access in one step.
+#[derive(Default, Serialize)]
 pub struct KeyUser {
     /// The name of a user, `role/NAME` for a role, or the name of a session or service.
     pub name: String,
@@ -30,30 +37,126 @@ pub struct KeyUser {
     pub ways: BTreeMap<String, Vec<String>>,
     /// For a role: the principals that its trust policy allows to assume it.
     pub assumed_by: BTreeSet<String>,
+    /// Each step with which it can get further operations, with those operations.
+    pub steps: BTreeMap<String, Vec<String>>,
+    /// Whether the user is an administrator, who can give anybody this access.
+    pub is_administrator: bool,
+    /// Why the user can't call at present, if that is known: it "is locked out", for example.
+    pub credential_problem: Option<&'static str>,
 }
 
-/// Returns one page of those who can use `key`, and the marker of the next page, which is empty
-/// after the last.
+/// One page of those who can use a key.
+#[derive(Default)]
+pub struct KeyUsersPage {
+    /// The users, roles, sessions and services, sorted by name.
+    pub users: Vec<KeyUser>,
+    /// What could not be checked.
+    pub unchecked: Vec<String>,
+    /// Whether a step that changes something needs a second person.
+    pub needs_approval: bool,
+    /// The marker of the next page, which is empty after the last.
+    pub next_marker: String,
+}
+
+/// Returns one page of those who can use `key`, or can give themselves that access.
 pub async fn page<C: Calls>(
     calls: &C,
     key: &KeyMetadata,
     marker: &str,
-) -> Result<(Vec<KeyUser>, String), C::Error> {
-    let (mut users, next) = match marker.strip_prefix(LISTED_MARKER_PREFIX) {
-        Some(marker) => page_by_listing(calls, key, marker).await?,
-        None if !marker.is_empty() => page_by_simulation(calls, key, marker).await?,
-        None => match page_by_listing(calls, key, "").await {
-            Err(error) if crate::credentials::is_unavailable::<C>(&error) => {
-                page_by_simulation(calls, key, "").await?
-            }
-            page => page?,
-        },
+) -> Result<KeyUsersPage, C::Error> {
+    let mut page = match page_of_effective_access(calls, key, marker).await? {
+        Some(page) => page,
+        None => {
+            let (users, next_marker) = page_in_older_ways(calls, key, marker).await?;
+            let unchecked = format!(
+                "who can get access in one step, and whose credentials work: {}",
+                effective_access::REQUIREMENT
+            );
+            KeyUsersPage { users, next_marker, unchecked: vec![unchecked], needs_approval: false }
+        }
     };
-    if next.is_empty() {
-        users.extend(named_sessions_and_services(calls, key).await?);
+    if page.next_marker.is_empty() {
+        page.users.extend(named_sessions_and_services(calls, key).await?);
     }
-    users.sort_by(|one, other| one.name.cmp(&other.name));
-    Ok((users, next))
+    page.users.sort_by(|one, other| one.name.cmp(&other.name));
+    Ok(page)
+}
+
+/// Reads a page with `ListEffectiveAccess`, or returns `None` if that is not possible.
+async fn page_of_effective_access<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<Option<KeyUsersPage>, C::Error> {
+    let own_marker = marker.strip_prefix(EFFECTIVE_MARKER_PREFIX);
+    if own_marker.is_none() && !marker.is_empty() {
+        return Ok(None);
+    }
+    let request = ListEffectiveAccessRequest {
+        key_ids: vec![key.key_id.clone()],
+        all_principals: true,
+        marker: own_marker.unwrap_or_default().to_owned(),
+        ..<_>::default()
+    };
+    let page = effective_access::page(calls, request).await?;
+    Ok(page.filter(|page| page.hidden_key_ids.is_empty()).map(|page| {
+        let is_listed =
+            |it: &KeyUser| !it.ways.is_empty() || !it.steps.is_empty() || it.is_administrator;
+        let prefix = if page.next_marker.is_empty() { "" } else { EFFECTIVE_MARKER_PREFIX };
+        KeyUsersPage {
+            users: page.principals.iter().map(KeyUser::from).filter(is_listed).collect(),
+            unchecked: page.unchecked,
+            needs_approval: page.needs_approval,
+            next_marker: format!("{prefix}{}", page.next_marker),
+        }
+    }))
+}
+
+impl From<&PrincipalAccess> for KeyUser {
+    fn from(principal: &PrincipalAccess) -> Self {
+        let mut user = Self {
+            name: name_of(principal),
+            principal_id: principal.entity.clone().unwrap_or_default().id,
+            assumed_by: allowed_principals(&principal.trust_policy),
+            is_administrator: principal.is_administrator,
+            credential_problem: credential_problem(principal),
+            ..Self::default()
+        };
+        // Named sessions get entries of their own.
+        for path in principal.paths.iter().filter(|path| path.session_name.is_empty()) {
+            for action in path.actions.iter().filter(|action| is_use(action)) {
+                let entry = match path.step.is_empty() {
+                    true => user.ways.entry(path.description.clone()),
+                    false => user.steps.entry(describe_path(path)),
+                };
+                entry.or_default().push(short_action(action));
+            }
+        }
+        let mut uses =
+            principal.paths.iter().filter(|it| it.actions.iter().any(|action| is_use(action)));
+        if !user.ways.is_empty() && uses.all(|path| path.lacks_credential) {
+            user.credential_problem.get_or_insert("has no credential that works for this");
+        }
+        user
+    }
+}
+
+/// Reads a page with `ListKeyUsers` if that is possible, and otherwise by simulations.
+async fn page_in_older_ways<C: Calls>(
+    calls: &C,
+    key: &KeyMetadata,
+    marker: &str,
+) -> Result<(Vec<KeyUser>, String), C::Error> {
+    match marker.strip_prefix(LISTED_MARKER_PREFIX) {
+        Some(marker) => page_by_listing(calls, key, marker).await,
+        None if !marker.is_empty() => page_by_simulation(calls, key, marker).await,
+        None => match page_by_listing(&optional::Optional(calls), key, "").await {
+            Err(error) if crate::credentials::is_unavailable::<C>(&error) => {
+                page_by_simulation(calls, key, "").await
+            }
+            page => page,
+        },
+    }
 }
 
 /// Reads a page with `ListKeyUsers`. This needs permissions only on the key, but IAM permissions
@@ -76,6 +179,7 @@ async fn page_by_listing<C: Calls>(
             principal_id: entity.id,
             ways: ways(user.decisions),
             assumed_by: allowed_principals(&user.trust_policy),
+            ..KeyUser::default()
         }
     });
     let prefix = if page.next_marker.is_empty() { "" } else { LISTED_MARKER_PREFIX };
@@ -134,11 +238,6 @@ async fn page_by_simulation<C: Calls>(
     Ok((users, marker))
 }
 
-/// Returns `true` for a key operation. Reading a key's description or its public key is not one.
-fn is_key_operation(operation: &str) -> bool {
-    Operation::from_name(operation).is_none_or(|known| known.kind() == AuditEventKind::Use)
-}
-
 /// Simulates the key's operations for one user or role. Returns its access paths to the key, or
 /// `None` if it has none.
 async fn simulate<C: Calls>(
@@ -168,6 +267,7 @@ async fn simulate<C: Calls>(
         principal_id,
         ways: access_paths,
         assumed_by: assumed_by.clone(),
+        ..KeyUser::default()
     }))
 }
 
@@ -193,7 +293,7 @@ async fn named_sessions_and_services<C: Calls>(
         let is_principal =
             |name: &str| name.contains(":iam::") || name.parse::<PrincipalId>().is_ok();
         for mut grant in page.grants.into_iter().filter(|it| !is_principal(&it.grantee_principal)) {
-            grant.operations.retain(|it| is_key_operation(it));
+            grant.operations.retain(|it| is_use(it));
             if !grant.operations.is_empty() {
                 let access_paths =
                     named.entry(names::principal(&grant.grantee_principal)).or_default();
@@ -205,12 +305,7 @@ async fn named_sessions_and_services<C: Calls>(
             break;
         }
     }
-    let user = |(name, access_paths)| KeyUser {
-        name,
-        principal_id: String::new(),
-        ways: access_paths,
-        assumed_by: BTreeSet::new(),
-    };
+    let user = |(name, ways)| KeyUser { name, ways, ..KeyUser::default() };
     Ok(named.into_iter().map(user).collect())
 }
 
@@ -242,7 +337,7 @@ fn allowed_principals(document: &str) -> BTreeSet<String> {
 
 /// Returns the policy actions of the key operations that this key supports.
 fn key_operation_actions(key: &KeyMetadata) -> Vec<String> {
-    let uses = application::operations(key).iter().filter(|name| is_key_operation(name));
+    let uses = application::operations(key).iter().filter(|name| is_use(name));
     uses.map(|name| if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") })
         .collect()
 }
@@ -252,10 +347,7 @@ fn ways(decisions: Vec<SimulatedDecision>) -> BTreeMap<String, Vec<String>> {
     let mut access_paths = BTreeMap::<String, Vec<String>>::new();
     for decision in decisions {
         for access_path in BTreeSet::from_iter(decision.ways) {
-            access_paths
-                .entry(access_path)
-                .or_default()
-                .push(decision.action.replacen("kms:", "", 1));
+            access_paths.entry(access_path).or_default().push(short_action(&decision.action));
         }
     }
     access_paths

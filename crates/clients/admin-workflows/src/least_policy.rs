@@ -1,6 +1,7 @@
 //! Generates a least-privilege policy from what a user or role has done according to the audit log
-//! (ADR 0097).
+//! (ADR 0097). The policy only narrows what the principal's present policies allow.
 
+mod narrowing;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +9,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 use serde_json::{Value, json};
 use strongroom_operations::Reason;
-use strongroom_policy::{MISSING_ALIAS_SID_PART, limits::MANAGED_CHARS_MAX};
+use strongroom_policy::{MISSING_ALIAS_SID_PART, NarrowedStatement, limits::MANAGED_CHARS_MAX};
 
+use self::narrowing::PoliciesInForce;
 use self::usage::{PermissionEvidence, PermissionTarget, PermissionUsage};
 use crate::{
     Calls,
+    optional::Optional,
     search::AuditLogSearch,
     v1::{EventFilter, KeyFilter, ListKeysRequest, ListKeysResponse, WhoAmIRequest},
 };
@@ -27,6 +30,8 @@ pub struct LeastPolicy {
     pub document: GeneratedPolicyDocument,
     /// Notes on where the policy is wider or narrower than the audit events require.
     pub notes: BTreeSet<String>,
+    /// A warning if the policy could not be compared with those in force, and may allow more.
+    pub warning: Option<&'static str>,
 }
 
 /// A generated policy document, which serialises its elements in the usual order.
@@ -35,8 +40,16 @@ pub struct LeastPolicy {
 pub struct GeneratedPolicyDocument {
     /// The version of the IAM policy language, which is always `2012-10-17`.
     version: &'static str,
-    /// The `Allow` statements of the generated least-privilege policy.
-    statement: Vec<GeneratedStatement>,
+    /// The generated `Allow` statements, and then each `Deny` of the policies in force.
+    statement: Vec<AnyStatement>,
+}
+
+/// A statement of a generated policy.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum AnyStatement {
+    Generated(GeneratedStatement),
+    Copied(Value),
 }
 
 /// One `Allow` statement of a generated least-privilege policy.
@@ -91,15 +104,16 @@ pub async fn of<C: Calls>(
         )));
     }
     usage.finish();
-    let keys = match calls.call(ListKeysRequest { limit: 1000, ..<_>::default() }).await {
+    let keys = match Optional(calls).call(ListKeysRequest { limit: 1000, ..<_>::default() }).await {
         Err(error) if C::reason(&error) == Reason::AccessDenied => {
             ListKeysResponse { truncated: true, ..<_>::default() }
         }
         keys => keys?,
     };
     let filter = Some(KeyFilter { alias_name: "alias/strongroom/".to_owned(), ..<_>::default() });
-    let service_managed_keys =
-        calls.call(ListKeysRequest { limit: 1000, filter, details: true, ..<_>::default() }).await;
+    let service_managed_keys = Optional(calls)
+        .call(ListKeysRequest { limit: 1000, filter, details: true, ..<_>::default() })
+        .await;
     // If this listing failed, the policy names service-managed keys by id instead of by alias.
     for key in service_managed_keys.ok().unwrap_or_default().keys {
         usage
@@ -108,20 +122,28 @@ pub async fn of<C: Calls>(
     }
     let caller_arn = calls.call(WhoAmIRequest {}).await?.arn;
     let mut notes = &usage.notes | &search.gaps;
+    let in_force = PoliciesInForce::read(calls, principal, &usage).await?;
+    let warning = in_force.is_none().then_some(
+        "the present policies could not be read, so this one lacks their conditions and each Deny, and may \
+         allow more than they do. That needs the rights to read the user, its groups and its policies",
+    );
     let document =
-        LeastPolicyBuilder { usage: &usage, keys, caller_arn, notes: &mut notes }.document();
+        LeastPolicyBuilder { usage: &usage, in_force, keys, caller_arn, notes: &mut notes }
+            .document();
     if json!(document).to_string().len() > MANAGED_CHARS_MAX {
         notes.insert(format!(
             "a policy can have {MANAGED_CHARS_MAX} characters: split this one in two or more"
         ));
     }
-    Ok(LeastPolicy { document, notes })
+    Ok(LeastPolicy { document, notes, warning })
 }
 
 /// Turns the permissions that a principal used into the statements of a policy.
 struct LeastPolicyBuilder<'a> {
     /// The permissions that the principal's audit events needed.
     usage: &'a PermissionUsage,
+    /// The principal's present policies, if the caller may read them.
+    in_force: Option<PoliciesInForce>,
     /// The first page of the cluster's existing keys, which statements about new keys must exclude.
     keys: ListKeysResponse,
     /// The ARN of the user who generates the policy, which supplies the partition and account of
@@ -153,18 +175,18 @@ impl LeastPolicyBuilder<'_> {
                 _ => "",
             };
             let sid = format!("{start}{end}");
-            let is_alike = |it: &&mut GeneratedStatement| {
-                it.sid == sid && it.action == *actions && it.scope.condition == scope.condition
+            let GeneratedStatementScope { resource, not_resource, condition } = scope;
+            let wanted = NarrowedStatement {
+                actions: actions.clone(),
+                resources: resource,
+                not_resources: not_resource,
+                condition,
             };
-            match statements.iter_mut().find(is_alike) {
-                Some(alike) => alike.scope.resource.extend(scope.resource),
-                None => statements.push(GeneratedStatement {
-                    sid,
-                    effect: "Allow",
-                    action: actions.clone(),
-                    scope,
-                }),
-            }
+            let parts = match &self.in_force {
+                Some(in_force) => in_force.narrow(&wanted, (*evidence, target), self.notes),
+                None => vec![wanted],
+            };
+            parts.into_iter().for_each(|part| add_statement(&mut statements, &sid, part));
         }
         let mut counts = BTreeMap::<String, u32>::new();
         for statement in &mut statements {
@@ -172,7 +194,14 @@ impl LeastPolicyBuilder<'_> {
             *count += 1;
             statement.sid += &count.to_string();
         }
-        GeneratedPolicyDocument { version: "2012-10-17", statement: statements }
+        if statements.is_empty() {
+            self.notes.insert("no call needed an Allow in a policy of its own".to_owned());
+        }
+        let denials =
+            self.in_force.iter().flat_map(PoliciesInForce::denials).map(AnyStatement::Copied);
+        let statement =
+            statements.into_iter().map(AnyStatement::Generated).chain(denials).collect();
+        GeneratedPolicyDocument { version: "2012-10-17", statement }
     }
 
     /// Returns the ARN of the resource `name` of a service (`kms`, `iam` or `s3`) in this cluster.
@@ -248,5 +277,27 @@ impl LeastPolicyBuilder<'_> {
             scope.resource = created.iter().map(|id| self.key_arn(id)).collect();
         }
         scope
+    }
+}
+
+/// Adds an `Allow`, or only its resources if a statement differs from it in nothing else.
+fn add_statement(statements: &mut Vec<GeneratedStatement>, sid: &str, new: NarrowedStatement) {
+    let NarrowedStatement { actions, resources, not_resources, condition } = new;
+    let is_alike = |it: &&mut GeneratedStatement| {
+        (it.sid.as_str(), &it.action, &it.scope.not_resource, &it.scope.condition)
+            == (sid, &actions, &not_resources, &condition)
+    };
+    match statements.iter_mut().find(is_alike) {
+        Some(alike) => alike.scope.resource.extend(resources),
+        None => statements.push(GeneratedStatement {
+            sid: sid.to_owned(),
+            effect: "Allow",
+            action: actions,
+            scope: GeneratedStatementScope {
+                resource: resources,
+                not_resource: not_resources,
+                condition,
+            },
+        }),
     }
 }

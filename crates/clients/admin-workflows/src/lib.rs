@@ -10,6 +10,7 @@ pub mod changes;
 pub mod credentials;
 pub mod csv;
 pub mod denials;
+pub mod effective_access;
 pub mod exposure;
 pub mod history;
 pub mod key_users;
@@ -17,6 +18,8 @@ pub mod kmip;
 pub mod least_policy;
 pub mod lock_out;
 pub mod names;
+pub mod optional;
+pub mod remaining_access;
 pub mod results;
 pub mod review;
 mod search;
@@ -42,6 +45,10 @@ pub trait Calls: Sync {
 
     /// Creates the error for a request that a workflow itself refuses.
     fn refusal(message: String) -> Self::Error;
+
+    /// Creates the error for a look-up that was skipped because it would be denied. Its reason is
+    /// `AccessDenied`.
+    fn skipped() -> Self::Error;
 
     /// Sends `request` to the cluster and returns its response.
     fn call<R: Rpc>(

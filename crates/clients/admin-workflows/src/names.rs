@@ -6,7 +6,11 @@ use futures::future::join_all;
 use strongroom_base::KeyId;
 use strongroom_operations::Reason;
 
-use crate::{Calls, found, v1::*};
+use crate::{
+    Calls, found,
+    optional::{self, Optional},
+    v1::*,
+};
 
 /// The maximum number of concurrent calls that a workflow makes.
 pub(crate) const CONCURRENT_CALLS_MAX: usize = 16;
@@ -42,7 +46,7 @@ pub async fn find_alias_target<C: Calls>(
     alias: &str,
 ) -> Result<Option<String>, C::Error> {
     let is_reserved = alias.starts_with("alias/aws/") || alias.starts_with("alias/strongroom/");
-    match calls.call(DescribeKeyRequest { key_id: alias.to_owned() }).await {
+    match Optional(calls).call(DescribeKeyRequest { key_id: alias.to_owned() }).await {
         _ if is_reserved => {
             Err(C::refusal(format!("{alias} is reserved for the keys of services")))
         }
@@ -63,6 +67,17 @@ pub fn principal(arn: &str) -> String {
         (Some(("role", _)), Some((_, name))) => format!("role/{name}"),
         (Some(("assumed-role", _)), _) => resource.to_owned(),
         _ => arn.to_owned(),
+    }
+}
+
+/// Returns the name of the built-in policy that has the rights of a fixed role.
+#[must_use]
+pub fn policy_of_fixed_role(role: Role) -> Option<&'static str> {
+    match role {
+        Role::Administrator => Some("strongroom/AdministratorRole"),
+        Role::User => Some("strongroom/UserRole"),
+        Role::Auditor => Some("strongroom/AuditorRole"),
+        Role::Policy | Role::Unspecified => None,
     }
 }
 
@@ -116,6 +131,7 @@ pub async fn describe_unknown_filter_name<C: Calls>(
     calls: &C,
     filter: &EventFilter,
 ) -> Option<String> {
+    let calls = &Optional(calls);
     let (key_id, user) = (filter.key_id.clone(), &filter.principal);
     if !key_id.is_empty()
         && matches!(found::<C, _>(calls.call(DescribeKeyRequest { key_id }).await), Ok(None))
@@ -136,9 +152,11 @@ impl Aliases {
     pub async fn of<C: Calls>(calls: &C, mut ids: BTreeSet<String>) -> Self {
         ids.remove("");
         let (ids, mut names) = (Vec::from_iter(ids), BTreeMap::new());
-        // Send the first call on its own, in case it is denied.
-        let (first, others) = ids.split_at(ids.len().min(1));
-        for ids in std::iter::once(first).chain(others.chunks(CONCURRENT_CALLS_MAX)) {
+        let may_list = optional::look_up(calls, ListAliasesRequest { limit: 1, ..<_>::default() });
+        if ids.is_empty() || !matches!(may_list.await, Ok(Some(_))) {
+            return Self(names);
+        }
+        for ids in ids.chunks(CONCURRENT_CALLS_MAX) {
             let mut requests = Vec::new();
             for id in ids {
                 requests

@@ -28,6 +28,7 @@ pub async fn groups_with_policy<C: Calls>(
     holder: &str,
     policy: &str,
 ) -> Option<Vec<String>> {
+    let calls = &crate::optional::Optional(calls);
     let mut groups = Vec::new();
     if holder.starts_with("role/") {
         return Some(groups);
@@ -69,7 +70,9 @@ pub(crate) async fn grant_effect<C: Calls>(
         encryption_context: grant.constraints.clone().unwrap_or_default().encryption_context_subset,
         ..<_>::default()
     };
-    let Ok(response) = calls.call(request).await else { return GrantEffect::Unknown };
+    let Ok(Some(response)) = crate::optional::look_up(calls, request).await else {
+        return GrantEffect::Unknown;
+    };
     match response.decisions.iter().find(|decision| !decision.allowed) {
         Some(denied) => {
             GrantEffect::Denied(format!("in a simulation, {} is {}", denied.action, denied.reason))

@@ -24,7 +24,7 @@ pub async fn grants<C: Calls>(calls: &C, principal: &User) -> Result<Grants, C::
     loop {
         let request =
             ListPrincipalGrantsRequest { principal: principal.principal_id.clone(), marker };
-        let page = match calls.call(request).await {
+        let page = match crate::optional::Optional(calls).call(request).await {
             Err(error) if is_unavailable::<C>(&error) => {
                 let gap = format!("grants can't be listed: {}", C::reason(&error));
                 return Ok(Grants { shown, gap: Some(gap), is_refused: true });

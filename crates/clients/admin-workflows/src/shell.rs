@@ -6,50 +6,82 @@ use std::fmt::{self, Write as _};
 ///
 /// An intruder may have chosen its words, and quotes don't protect a line that is printed as a
 /// comment. So it never contains a line break or another control character.
-pub(crate) struct ShellCommand {
-    /// The command line before its positional arguments: any piped input, `strongroom`, the
-    /// subcommand and the options.
-    head: String,
-    /// The positional arguments, already quoted for the shell.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ShellCommand {
+    /// The subcommand and the options, unquoted.
+    words: Vec<String>,
+    /// The positional arguments, unquoted.
     arguments: Vec<String>,
-    /// Whether an argument begins with `-`, so that `--` must separate the arguments from the
-    /// options.
-    needs_double_dash: bool,
+    /// The text for the command's standard input.
+    input: Option<String>,
+    /// The subcommand and the options, quoted for the shell.
+    quoted_words: String,
 }
 
 impl ShellCommand {
-    /// Creates the command line `strongroom <words> <arguments>`, and quotes the arguments.
+    /// Creates the command line `strongroom <words> <arguments>`.
     pub(crate) fn new(words: &str, arguments: &[&str]) -> Self {
         Self {
-            head: format!("strongroom {words}"),
-            arguments: arguments.iter().map(|argument| quote_on_one_line(argument)).collect(),
-            needs_double_dash: arguments
-                .iter()
-                .any(|argument| argument.starts_with('-') && *argument != "-"),
+            words: words.split(' ').map(str::to_owned).collect(),
+            arguments: arguments.iter().map(ToString::to_string).collect(),
+            input: None,
+            quoted_words: words.to_owned(),
         }
     }
 
     /// Adds the flag `--<name>`, which takes no value.
-    pub(crate) fn switch(self, name: &str) -> Self {
-        Self { head: format!("{} --{}", self.head, quote_on_one_line(name)), ..self }
+    pub(crate) fn switch(mut self, name: &str) -> Self {
+        self.words.push(format!("--{name}"));
+        Self {
+            quoted_words: format!("{} --{}", self.quoted_words, quote_on_one_line(name)),
+            ..self
+        }
     }
 
-    /// Adds the option `--<name>=<value>`, and quotes the value.
-    pub(crate) fn option(self, name: &str, value: &str) -> Self {
-        let command = self.switch(name);
-        Self { head: format!("{}={}", command.head, quote_on_one_line(value)), ..command }
+    /// Adds the option `--<name>=<value>`.
+    pub(crate) fn option(mut self, name: &str, value: &str) -> Self {
+        self.words.push(format!("--{name}={value}"));
+        let [name, value] = [name, value].map(quote_on_one_line);
+        Self { quoted_words: format!("{} --{name}={value}", self.quoted_words), ..self }
     }
 
     /// Pipes `text` to the command's standard input.
     pub(crate) fn input(self, text: &str) -> Self {
-        Self { head: format!("{} | {}", printf(text), self.head), ..self }
+        Self { input: Some(text.to_owned()), ..self }
+    }
+
+    /// Returns the program's arguments, for running the command without a shell.
+    pub fn program_arguments(&self) -> impl Iterator<Item = &str> {
+        let separator = self.needs_double_dash().then_some("--");
+        self.words
+            .iter()
+            .map(String::as_str)
+            .chain(separator)
+            .chain(self.arguments.iter().map(String::as_str))
+    }
+
+    /// Returns the text for the command's standard input.
+    #[must_use]
+    pub fn standard_input(&self) -> &str {
+        self.input.as_deref().unwrap_or("")
+    }
+
+    /// Whether an argument begins with `-`, so that `--` must separate the arguments from the options.
+    fn needs_double_dash(&self) -> bool {
+        self.arguments.iter().any(|argument| argument.starts_with('-') && argument != "-")
     }
 }
 
 impl fmt::Display for ShellCommand {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.head, if self.needs_double_dash { " --" } else { "" })?;
-        self.arguments.iter().try_for_each(|argument| write!(f, " {argument}"))
+        self.input.iter().try_for_each(|text| write!(f, "{} | ", printf(text)))?;
+        write!(
+            f,
+            "strongroom {}{}",
+            self.quoted_words,
+            if self.needs_double_dash() { " --" } else { "" }
+        )?;
+        self.arguments.iter().try_for_each(|argument| write!(f, " {}", quote_on_one_line(argument)))
     }
 }
 

@@ -43,6 +43,7 @@ pub fn outsider_warning(name: &str, team: &Team, is_reserved: bool) -> String {
 /// `name` is a user's name, or begins with `role/`, `group/`, `policy/` or `alias/`. There is no
 /// warning if the caller may not look it up.
 pub async fn warning<C: Calls>(calls: &C, name: &str) -> Option<String> {
+    let calls = &crate::optional::Optional(calls);
     let (kind, own_name) = name.split_once('/').unwrap_or(("user", name));
     let team = Team::from_prefixed_name(if kind == "alias" { name } else { own_name })?;
     let policy = calls.call(policy_request(&team)).await.ok()?.policy?;

@@ -10,10 +10,11 @@ use std::{
 
 use futures::future::join_all;
 use strongroom_policy::{
-    ArnScope, InventoryItem, InventoryKind, InventoryProbe, PolicyDocument, check_values,
+    ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, PolicyDocument,
+    check_values,
 };
 
-use crate::{Calls, names::CONCURRENT_CALLS_MAX, v1::*};
+use crate::{Calls, names::CONCURRENT_CALLS_MAX, optional::Optional, v1::*};
 
 /// How long the check of one document searches each list of resources, while a person waits.
 pub const SEARCH_TIME: Duration = Duration::from_secs(3);
@@ -23,20 +24,29 @@ pub async fn check_document<C: Calls>(calls: &C, document: PolicyDocument) -> Ve
     check_documents(calls, &[(String::new(), document)], SEARCH_TIME).await
 }
 
-/// Returns the findings that follow from the documents alone, without listing any resources.
+/// Returns the findings that follow from the documents and the known `providers`, without listing
+/// any resources.
 #[must_use]
-pub fn find_impossible_values(
+pub fn find_without_listing(
     documents: &[(String, PolicyDocument)],
     scope: ArnScope<'_>,
+    providers: &[IdentityProvider],
 ) -> Vec<String> {
+    let is_required = |denial: &AvoidableDenial| {
+        providers.iter().any(|provider| {
+            let name = provider.url.trim_start_matches("https://").trim_end_matches('/');
+            let mut required = provider.required_claims.iter().flat_map(|claims| &claims.names);
+            denial
+                .claim_of(name)
+                .is_some_and(|claim| required.any(|it| it.eq_ignore_ascii_case(claim)))
+        })
+    };
     let mut findings = Vec::new();
     for (subject, document) in documents {
-        findings.extend(
-            check_values(document, scope)
-                .impossible
-                .iter()
-                .map(|finding| format!("{subject}{finding}")),
-        );
+        let checks = check_values(document, scope);
+        let avoidable = checks.avoidable_denials.iter().filter(|it| !is_required(it));
+        let all = checks.impossible.into_iter().chain(avoidable.map(ToString::to_string));
+        findings.extend(all.map(|finding| format!("{subject}{finding}")));
     }
     findings
 }
@@ -48,6 +58,7 @@ pub async fn check_documents<C: Calls>(
     documents: &[(String, PolicyDocument)],
     time_limit: Duration,
 ) -> Vec<String> {
+    let calls = &Optional(calls);
     let caller = calls.call(WhoAmIRequest {}).await.ok().unwrap_or_default();
     let scope = match caller.arn.split(':').collect::<Vec<_>>()[..] {
         [_, partition, _, _, account, ..] if !caller.region.is_empty() => {
@@ -55,7 +66,13 @@ pub async fn check_documents<C: Calls>(
         }
         _ => ArnScope::UNKNOWN,
     };
-    let mut findings = BTreeSet::from_iter(find_impossible_values(documents, scope));
+    let mut providers = Vec::new();
+    let denials = documents.iter().flat_map(|(_, it)| check_values(it, scope).avoidable_denials);
+    if Vec::from_iter(denials).iter().any(AvoidableDenial::is_about_claim) {
+        let request = ListIdentityProvidersRequest { limit: 1000, ..<_>::default() };
+        providers = calls.call(request).await.ok().unwrap_or_default().providers;
+    }
+    let mut findings = BTreeSet::from_iter(find_without_listing(documents, scope, &providers));
     let mut wanted = BTreeMap::<_, Vec<_>>::new();
     for (subject, document) in documents {
         for probe in check_values(document, scope).probes {
@@ -70,10 +87,7 @@ pub async fn check_documents<C: Calls>(
     for (inventory, unmatched) in wanted {
         let mut search =
             InventorySearch { calls, unmatched, listed: 0, deadline: Instant::now() + time_limit };
-        // A team's member may not list identity providers, and the attempt would be a denial in the
-        // audit log.
-        let is_complete = (caller.team.is_empty() || inventory != InventoryKind::Providers)
-            && search.run(inventory).await.is_some();
+        let is_complete = search.run(inventory).await.is_some();
         let things = format!(
             "{}{}",
             inventory.name(),

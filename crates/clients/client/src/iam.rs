@@ -7,18 +7,19 @@ use crate::{
     client::{Client, calls},
     error::Error,
     proto::{
-        CreateIdentityProviderRequest, CreateIdentityProviderResponse, CreatePolicyRequest,
-        CreatePolicyResponse, CreatePolicyVersionRequest, CreatePolicyVersionResponse,
-        DeleteInlinePolicyRequest, DeleteInlinePolicyResponse, DeletePolicyVersionRequest,
-        DeletePolicyVersionResponse, GetAccessKeyRequest, GetAccessKeyResponse,
-        GetIdentityProviderRequest, GetIdentityProviderResponse, GetInlinePolicyRequest,
-        GetInlinePolicyResponse, GetPolicyVersionRequest, GetPolicyVersionResponse,
-        ListAssumableRolesRequest, ListAssumableRolesResponse, ListGroupMembersRequest,
-        ListGroupMembersResponse, ListKeyUsersRequest, ListKeyUsersResponse,
-        ListPolicyHoldersRequest, ListPolicyHoldersResponse, ListPrincipalGrantsRequest,
-        ListPrincipalGrantsResponse, PutInlinePolicyRequest, PutInlinePolicyResponse,
-        SetDefaultPolicyVersionRequest, SetDefaultPolicyVersionResponse, SetIamPermissionsRequest,
-        SetIamPermissionsResponse, TagPolicyRequest, TagPolicyResponse,
+        CheckOwnRightsRequest, CheckOwnRightsResponse, CreateIdentityProviderRequest,
+        CreateIdentityProviderResponse, CreatePolicyRequest, CreatePolicyResponse,
+        CreatePolicyVersionRequest, CreatePolicyVersionResponse, DeleteInlinePolicyRequest,
+        DeleteInlinePolicyResponse, DeletePolicyVersionRequest, DeletePolicyVersionResponse,
+        GetAccessKeyRequest, GetAccessKeyResponse, GetIdentityProviderRequest,
+        GetIdentityProviderResponse, GetInlinePolicyRequest, GetInlinePolicyResponse,
+        GetPolicyVersionRequest, GetPolicyVersionResponse, ListAssumableRolesRequest,
+        ListAssumableRolesResponse, ListEffectiveAccessRequest, ListEffectiveAccessResponse,
+        ListGroupMembersRequest, ListGroupMembersResponse, ListKeyUsersRequest,
+        ListKeyUsersResponse, ListPolicyHoldersRequest, ListPolicyHoldersResponse,
+        ListPrincipalGrantsRequest, ListPrincipalGrantsResponse, PutInlinePolicyRequest,
+        PutInlinePolicyResponse, SetDefaultPolicyVersionRequest, SetDefaultPolicyVersionResponse,
+        SetIamPermissionsRequest, SetIamPermissionsResponse, TagPolicyRequest, TagPolicyResponse,
         UpdateIdentityProviderRequest, UpdateIdentityProviderResponse,
     },
     repeats::CallProperties,
@@ -55,6 +56,10 @@ calls! {
     list_principal_grants(ListPrincipalGrantsRequest) -> ListPrincipalGrantsResponse;
     /// Lists the users and roles that can use a key. Needs IAM permissions.
     list_key_users(ListKeyUsersRequest) -> ListKeyUsersResponse;
+    /// Lists who can use or change keys, and who can get that access with one call.
+    list_effective_access(ListEffectiveAccessRequest) -> ListEffectiveAccessResponse;
+    /// Says which of some look-ups would be denied, without leaving a denial in the audit log.
+    check_own_rights(CheckOwnRightsRequest) -> CheckOwnRightsResponse;
     /// Returns an access key without its secret.
     get_access_key(GetAccessKeyRequest) -> GetAccessKeyResponse;
     /// Creates an identity provider. Its URL must not be registered yet. Nodes fetch the provider's

@@ -185,7 +185,7 @@ pub(crate) fn run(
             with_session(global, environment, |session| lock_out::run(args, session))
         }
         Command::Changes(args) => {
-            with_session(global, environment, |session| changes::run(args, session))
+            with_session(global, environment, |session| changes::run(args, session, global))
         }
         Command::Team(command) => {
             with_session(global, environment, |session| team::run(command, session))

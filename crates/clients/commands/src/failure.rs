@@ -135,11 +135,11 @@ impl CommandFailure {
         // Drop the cluster's advice to retry, which applies to one request and not to the whole
         // command.
         let server_message = match unfinished {
-            Some(_) => call.message().trim_end_matches("; then repeat the same call"),
-            None => call.message(),
+            Some(_) => call.message().replace("; then repeat the same call", ""),
+            None => call.message().to_owned(),
         };
         let message = match context.as_slice() {
-            [] => server_message.to_owned(),
+            [] => server_message,
             context => format!("{}: {server_message}", context.join(": ")),
         };
         let others = call.others().iter().map(|other| OtherNodeFailure {

@@ -44,6 +44,7 @@ pub mod progress;
 mod public_key;
 #[cfg(test)]
 mod reference;
+mod removal;
 mod result_files;
 pub mod settings;
 mod shares;

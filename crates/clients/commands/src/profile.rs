@@ -22,7 +22,7 @@ use std::{
 
 use anyhow::{Context as _, bail};
 use serde::Deserialize;
-use strongroom_files::{read, text};
+use strongroom_files::{read, text, toml_text};
 
 use crate::{environment::Environment, output::Format};
 
@@ -96,7 +96,7 @@ pub(crate) fn load_profile(
     };
     let folder = path.parent().unwrap_or(Path::new("."));
     select_profile(&text, requested_name, folder).map_err(|error| {
-        let is_toml = error.downcast_ref::<toml::de::Error>().is_none();
+        let is_toml = error.downcast_ref::<toml_text::TomlError>().is_none();
         let lookalike = text::find_lookalike_char(&text).filter(|_| !is_toml);
         error.context(match lookalike {
             Some(lookalike) => format!("in {} ({lookalike})", path.display()),
@@ -109,7 +109,9 @@ pub(crate) fn load_profile(
 pub(crate) fn load_all_profiles(environment: &Environment) -> Vec<(String, Profile)> {
     let text = profile_file_path(environment)
         .and_then(|path| read::text(&path, PROFILE_FILE_BYTES_MAX).ok());
-    let file: ProfileFile = text.and_then(|text| toml::from_str(&text).ok()).unwrap_or_default();
+    let file: ProfileFile = text
+        .and_then(|text| toml_text::parse_with(&text, |it| toml::from_str(it)).ok())
+        .unwrap_or_default();
     let loaded =
         |name: String| load_profile(Some(&name), environment).ok().map(|profile| (name, profile));
     file.profiles.into_keys().filter_map(loaded).collect()
@@ -134,7 +136,7 @@ fn select_profile(
     requested_name: Option<&str>,
     folder: &Path,
 ) -> anyhow::Result<Profile> {
-    let mut file: ProfileFile = toml::from_str(text)?;
+    let mut file: ProfileFile = toml_text::parse_with(text, |it| toml::from_str(it))?;
     let must_exist = requested_name.is_some() || file.default_profile.is_some();
     let name = requested_name
         .map(str::to_owned)

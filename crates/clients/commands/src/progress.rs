@@ -41,6 +41,17 @@ pub async fn with_spinner<T>(
     done
 }
 
+/// Returns a bar that counts things, such as users. It is shown on standard error if that is a
+/// terminal, from the first time that it gets a length.
+pub(crate) fn counting_bar(output: Output, label: &'static str) -> ProgressBar {
+    if output.is_json() || !io::stderr().is_terminal() {
+        return ProgressBar::hidden();
+    }
+    let style = ProgressStyle::with_template("{msg} {wide_bar} {pos} of {len} {elapsed}")
+        .expect("a constant template that is well-formed");
+    ProgressBar::no_length().with_style(style).with_message(label)
+}
+
 /// A progress bar for a stream of bytes. It is shown on standard error if that is a terminal.
 pub(crate) struct TransferProgress(ProgressBar);
 

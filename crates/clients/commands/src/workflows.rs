@@ -1,8 +1,8 @@
 //! Connects the command line's session to the admin workflows that it shares with the console, and
 //! looks up keys and users.
 
-use strongroom_admin_workflows::{Calls, Rpc, names};
-use strongroom_client::{Error, proto};
+use strongroom_admin_workflows::{Calls, Rpc, names, optional};
+use strongroom_client::{Client, Error, ErrorKind, proto};
 use strongroom_operations::{CallRouting, Reason, find_call};
 
 use crate::{
@@ -10,10 +10,23 @@ use crate::{
     output::printable,
 };
 
+/// The error of a look-up that was skipped, because it would be denied.
+#[derive(Debug)]
+struct SkippedLookUp;
+
+impl std::fmt::Display for SkippedLookUp {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(optional::SKIPPED_MESSAGE)
+    }
+}
+
 impl Calls for CommandSession {
     type Error = anyhow::Error;
 
     fn reason(error: &anyhow::Error) -> Reason {
+        if error.is::<SkippedLookUp>() {
+            return Reason::AccessDenied;
+        }
         Reason::of(error.downcast_ref::<Error>().map_or("", Error::reason))
     }
 
@@ -23,6 +36,10 @@ impl Calls for CommandSession {
 
     fn refusal(message: String) -> anyhow::Error {
         anyhow::anyhow!(message)
+    }
+
+    fn skipped() -> anyhow::Error {
+        anyhow::Error::msg(SkippedLookUp)
     }
 
     async fn call<R: Rpc>(&self, request: R) -> anyhow::Result<R::Response> {
@@ -42,6 +59,27 @@ impl Calls for CommandSession {
         request: proto::ListEventsRequest,
     ) -> anyhow::Result<proto::ListEventsResponse> {
         Ok(crate::event_pages::fetch_page(self, request).await?)
+    }
+}
+
+/// Returns `false` if the cluster says that it would deny an optional look-up, which then must be
+/// skipped (see [`optional`]).
+pub(crate) async fn may_look_up<R: Rpc>(client: &Client, request: &R) -> bool {
+    let Some(question) = optional::question_about(request) else { return true };
+    !client.rpc(question).await.is_ok_and(|answer| answer.denied.contains(&true))
+}
+
+/// Makes an optional look-up. Returns `None` if the caller may not make it.
+pub(crate) async fn look_up<R: Rpc>(
+    client: &Client,
+    request: R,
+) -> Result<Option<R::Response>, Error> {
+    if !may_look_up(client, &request).await {
+        return Ok(None);
+    }
+    match client.rpc(request).await {
+        Err(error) if error.kind() == ErrorKind::Denied => Ok(None),
+        response => response.map(Some),
     }
 }
 

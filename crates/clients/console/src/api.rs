@@ -142,6 +142,10 @@ impl strongroom_admin_workflows::Calls for ConsoleApiClient {
         ConsoleError::refused(&message)
     }
 
+    fn skipped() -> ConsoleError {
+        ConsoleError::denied(strongroom_admin_workflows::optional::SKIPPED_MESSAGE)
+    }
+
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, ConsoleError> {
         Ok(self.send(request).await?)
     }

@@ -58,6 +58,12 @@ impl ConsoleError {
         Self { status: StatusCode::NOT_FOUND, ..Self::refused(message) }
     }
 
+    /// Creates the error for a call that the console does not make, because it would be denied.
+    pub(crate) fn denied(message: &str) -> Self {
+        let reason = Reason::AccessDenied.text().to_owned();
+        Self { status: StatusCode::FORBIDDEN, reason, ..Self::refused(message) }
+    }
+
     /// Returns the cluster's error reason, or an empty string if the console itself refused.
     pub(crate) fn reason(&self) -> &str {
         &self.reason

@@ -453,7 +453,7 @@ fn authenticate_access_key(
     }
     let user =
         read_referenced_row::<Principal>(reads, ctx, RowId::principal(stored_key.principal))?;
-    if !stored_key.active || !user.accepts_credential(stored_key.lock_out_count) {
+    if !stored_key.is_accepted_for(&user) {
         return Ok(Err(AuthenticationFailure::Disabled));
     }
     let sole_holder = stored_key.sole_holder;

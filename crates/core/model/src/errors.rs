@@ -185,7 +185,10 @@ pub enum Refusal {
     #[error("the identity provider does not exist")]
     IdentityProviderNotFound,
     /// The change needs another person's approval, and is stored as a pending change.
-    #[error("a second person must approve this change; then repeat the same call")]
+    #[error(
+        "a second person must approve this change; then repeat the same call. If nobody can, holders of \
+         shares can give emergency access"
+    )]
     ApprovalRequired { change: ChangeId },
     /// There is no pending change with this id.
     #[error("no such change waits: it was never asked for, was made or rejected, or has expired")]
@@ -200,7 +203,7 @@ pub enum Refusal {
     /// replaces, or can't be identified as a person.
     #[error(
         "somebody else must approve this change: neither who asked for it, nor who created the token that it \
-         replaces"
+         replaces. If nobody else can, holders of shares can give emergency access"
     )]
     OwnChange,
     /// Someone else created the caller's credentials and may have kept a copy, so they don't prove

@@ -40,7 +40,14 @@ pub use crate::keys::search::permitted_key_filter;
 pub use crate::objects::{ObjectAccess, ObjectDataKey, ObjectKeyUse, ObjectVerdict, access_object};
 pub use crate::references::AliasName;
 pub use crate::references::{KeyReference, key_reference_generation};
-pub use crate::review::{GrantSearch, HolderView, KeyUserSearch, KeyUserView, PolicyOrGroupSearch};
+pub use crate::review::approvers::has_two_approvers;
+pub use crate::review::effective::{
+    AccessQuery, AccessReview, AccessSource, CredentialStatus, EffectivePath, ReviewedPrincipal,
+};
+pub use crate::review::own_rights::would_deny_read;
+pub use crate::review::{
+    GrantSearch, HolderView, KeyUserSearch, KeyUserView, ListRows, PolicyOrGroupSearch,
+};
 pub use crate::rows::cluster::{
     ClusterConfigMismatch, ClusterInfo, EarlierHistory, KeyringRenewal, RecordError,
 };

@@ -1,6 +1,15 @@
 //! Searches for access reviews: who has a policy, is in a group, holds grants, or can use a key.
 //! Each search checks the caller's access once, and then examines rows one at a time.
 
+pub(crate) mod approvers;
+mod credentials;
+pub(crate) mod effective;
+mod identity;
+pub(crate) mod own_rights;
+mod reviewed_key;
+mod steps;
+mod visibility;
+
 use std::sync::Arc;
 
 use strongroom_audit::Operation;
@@ -31,6 +40,9 @@ use crate::{
         tables::RowId,
     },
 };
+
+/// Lists the ids of all rows of a table. A row may be missing from the state that is being read.
+pub type ListRows<'a> = &'a dyn Fn(crate::RowTable) -> Result<Vec<RowId>, ReadError>;
 
 /// A search for the users, roles and groups that have a policy, or for the members of a group.
 pub struct PolicyOrGroupSearch {

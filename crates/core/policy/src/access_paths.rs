@@ -8,14 +8,16 @@
 //!
 //! This module never authorises a request.
 
+mod facts;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
 };
 
+pub use self::facts::{AccessFact, TracedAccessPath, trace_access_paths};
 use crate::{
-    actions::ActionSet,
-    condition::{Condition, EvaluationScope, ExpectedValues},
+    condition::{Condition, EvaluationScope},
     decide::{ApplicablePolicies, NamedPolicy, PolicyRequest, decide},
     document::{Effect, PolicyDocument, Statement},
     explain::StatementRef,
@@ -27,22 +29,51 @@ use crate::{
 };
 
 /// A statement or grant that allows a caller an action, at least for some requests.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PolicyAccessPath {
-    /// The policy statement or grant that allows the access, as it is shown to people.
-    source: String,
+    /// The statement or grant that allows the access.
+    pub origin: PathOrigin,
+    /// That statement or grant, as it is shown to people.
+    label: String,
     /// The condition keys on which the access depends.
-    conditions: BTreeSet<String>,
+    pub conditions: BTreeSet<String>,
+}
+
+/// The statement or grant of an access path.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PathOrigin {
+    /// A statement of one of the caller's own policies.
+    Identity {
+        /// The policy's name.
+        policy: String,
+        /// The statement's position in the policy, counting from 0.
+        index: usize,
+    },
+    /// A statement of the key policy or trust policy.
+    Resource,
+    /// The grant with this id.
+    Grant(String),
 }
 
 impl fmt::Display for PolicyAccessPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let keys: Vec<_> = self.conditions.iter().map(String::as_str).collect();
         match keys.as_slice() {
-            [] => f.write_str(&self.source),
-            keys => write!(f, "{}, depending on {}", self.source, keys.join(" and ")),
+            [] => f.write_str(&self.label),
+            keys => write!(f, "{}, depending on {}", self.label, keys.join(" and ")),
         }
     }
+}
+
+/// Decides which condition keys are open in one search for access paths.
+#[derive(Clone, Copy)]
+struct OpenKeys<'a> {
+    /// The caller. The tags of a role's sessions differ, but those of a user don't.
+    caller: PolicyCaller<'a>,
+    /// Whether the request names an existing resource, whose aliases, tags and boundary are known.
+    is_resource_known: bool,
+    /// Further keys to treat as open, because the caller can change their values.
+    changeable: &'a [Key],
 }
 
 /// Returns every statement or grant by which the caller may perform the action on the resource.
@@ -51,12 +82,29 @@ pub fn find_access_paths(
     request: &PolicyRequest<'_>,
     policies: &ApplicablePolicies<'_>,
 ) -> Vec<PolicyAccessPath> {
+    let open = OpenKeys { caller: request.caller, is_resource_known: false, changeable: &[] };
+    find_paths(request, policies, open)
+}
+
+/// Finds the access paths with the given choice of open condition keys.
+fn find_paths(
+    request: &PolicyRequest<'_>,
+    policies: &ApplicablePolicies<'_>,
+    open: OpenKeys<'_>,
+) -> Vec<PolicyAccessPath> {
     let has_boundary = policies.boundary.is_some();
     let found = |sources: &[NamedPolicy<'_>]| -> Vec<BestCaseDocument> {
-        sources.iter().map(|source| BestCaseDocument::new(source, request, has_boundary)).collect()
+        sources.iter().map(|it| BestCaseDocument::new(it, request, has_boundary, open)).collect()
     };
-    let (identity, boundary) = (found(policies.identity), found(policies.boundary.as_slice()));
-    let (session, resource) = (found(policies.session), found(policies.resource.as_slice()));
+    let (identity, resource) = (found(policies.identity), found(policies.resource.as_slice()));
+    let delegates = |it: &ApplicableStatement| it.principal_match == PrincipalMatch::Account;
+    if allow_statements(&identity).next().is_none()
+        && allow_statements(&resource).all(delegates)
+        && policies.grants.is_empty()
+    {
+        return Vec::new();
+    }
+    let (boundary, session) = (found(policies.boundary.as_slice()), found(policies.session));
     let (own, limit, session_policies) =
         (to_named_policies(&identity), to_named_policies(&boundary), to_named_policies(&session));
     let base = ApplicablePolicies {
@@ -78,22 +126,25 @@ pub fn find_access_paths(
         all.flat_map(|it| &it.applicable_statements).filter(|it| it.effect == Effect::Deny);
     let limits = denials.chain(allow_statements(&boundary)).chain(allow_statements(&session));
     let limits: Vec<_> = limits.flat_map(|it| &it.open_keys).collect();
-    let way = |source: String, own: Vec<&String>| PolicyAccessPath {
-        source,
+    let way = |origin, label: String, own: Vec<&String>| PolicyAccessPath {
+        origin,
+        label,
         conditions: own.into_iter().chain(limits.iter().copied()).cloned().collect(),
     };
 
     let mut ways = Vec::new();
-    let delegates = |it: &ApplicableStatement| it.principal_match == PrincipalMatch::Account;
     if allows(&only(&delegates), &[]) {
         let delegating =
             allow_statements(&resource).filter(|it| delegates(it)).flat_map(|it| &it.open_keys);
         let delegating: Vec<_> = delegating.collect();
-        for it in allow_statements(&identity) {
-            ways.push(way(
-                it.statement_label.clone(),
-                it.open_keys.iter().chain(delegating.clone()).collect(),
-            ));
+        for (source, document) in policies.identity.iter().zip(&identity) {
+            for it in allow_statements(std::slice::from_ref(document)) {
+                ways.push(way(
+                    PathOrigin::Identity { policy: source.name.to_owned(), index: it.index },
+                    it.statement_label.clone(),
+                    it.open_keys.iter().chain(delegating.clone()).collect(),
+                ));
+            }
         }
     }
     // Cache the result by how a statement names the caller, because applicable statements differ in
@@ -102,7 +153,8 @@ pub fn find_access_paths(
     for named in allow_statements(&resource).filter(|it| !delegates(it)) {
         let alone = || allows(&only(&|it| it.index == named.index), &[]);
         if *decided.entry(named.principal_match).or_insert_with(alone) {
-            ways.push(way(named.statement_label.clone(), named.open_keys.iter().collect()));
+            let label = named.statement_label.clone();
+            ways.push(way(PathOrigin::Resource, label, named.open_keys.iter().collect()));
         }
     }
     let context = "the encryption context".to_owned();
@@ -112,7 +164,9 @@ pub fn find_access_paths(
     for (grant, alone) in policies.grants.iter().zip(&alone) {
         if allows(&denying, alone) {
             let open = (*grant != alone[0]).then_some(&context);
-            ways.push(way(format!("grant {}", grant.id()), open.into_iter().collect()));
+            let (origin, label) =
+                (PathOrigin::Grant(grant.id().to_owned()), format!("grant {}", grant.id()));
+            ways.push(way(origin, label, open.into_iter().collect()));
         }
     }
     ways
@@ -131,11 +185,10 @@ fn allow_statements(documents: &[BestCaseDocument]) -> impl Iterator<Item = &App
         .filter(|it| it.effect == Effect::Allow)
 }
 
-/// A policy document with its open conditions resolved in the caller's favour, and the statements
-/// that then apply.
+/// The statements of a policy that apply if its open conditions are resolved in the caller's favour.
 struct BestCaseDocument {
-    /// A copy of the policy in which conditions that vary between requests are resolved in the
-    /// caller's favour.
+    /// A policy of those statements without their open conditions. It omits each `Deny` that has
+    /// one.
     document: PolicyDocument,
     /// The policy's statements that cover the caller, action and resource, at least for some
     /// requests.
@@ -158,114 +211,130 @@ struct ApplicableStatement {
 }
 
 impl BestCaseDocument {
-    /// Copies a policy, resolves the conditions that vary between requests in the caller's favour,
-    /// and lists the statements that then apply.
-    fn new(source: &NamedPolicy<'_>, request: &PolicyRequest<'_>, has_boundary: bool) -> Self {
-        let (mut document, mut applicable_statements) = (source.document.clone(), Vec::new());
-        let scope = EvaluationScope { values: request.values, steps: StepBudget::default() };
-        for (index, statement) in document.statements.iter_mut().enumerate() {
-            let conditions = std::mem::take(&mut statement.conditions).into_iter();
-            let (open, fixed): (Vec<_>, Vec<_>) =
-                conditions.partition(|condition| is_open_condition(condition, request.caller));
-            statement.conditions = fixed.into();
-            let mut open: Vec<_> = open.iter().map(Condition::key_text).collect();
-            // A different value of an open variable could make the resource match in the caller's
-            // favour.
-            if statement.covers_resource(request.resource, &scope)
-                == (statement.effect == Effect::Deny)
+    /// Resolves a policy's open conditions in the caller's favour, and keeps the statements that
+    /// then apply.
+    fn new(
+        source: &NamedPolicy<'_>,
+        request: &PolicyRequest<'_>,
+        has_boundary: bool,
+        open: OpenKeys<'_>,
+    ) -> Self {
+        let (mut statements, mut applicable_statements) = (Vec::new(), Vec::new());
+        for (index, original) in source.document.statements.iter().enumerate() {
+            if original.actions.contains(request.action)
+                && let Some(principal_match) = original.match_caller(request.caller, has_boundary)
+                && let Some((statement, open_keys)) = open.best_case(original, request)
             {
-                let texts = statement.resources.iter().flat_map(|it| &it.list);
-                let variables: Vec<_> = open_variables(texts, request.caller).collect();
-                if !variables.is_empty() {
-                    statement.resources = None;
-                    open.extend(variables);
-                }
-            }
-            let applies = statement.applies(request.action, request.resource, &scope);
-            if let Some(principal_match) =
-                statement.match_caller(request.caller, has_boundary).filter(|_| applies)
-            {
+                let (effect, sid) = (original.effect, original.sid.as_deref());
                 let statement_label =
-                    StatementRef { document: source.name, index, sid: statement.sid.as_deref() };
-                let (statement_label, effect) = (statement_label.to_string(), statement.effect);
+                    StatementRef { document: source.name, index, sid }.to_string();
+                if effect == Effect::Allow || open_keys.is_empty() {
+                    statements.push(statement);
+                }
                 applicable_statements.push(ApplicableStatement {
                     index,
                     statement_label,
                     effect,
                     principal_match,
-                    open_keys: open.clone(),
+                    open_keys,
                 });
             }
-            if statement.effect == Effect::Deny && !open.is_empty() {
-                disable_statement(statement);
-            }
         }
+        let document =
+            PolicyDocument { id: None, statements: statements.into(), ..*source.document };
         Self { document, applicable_statements }
     }
 
-    /// Returns a copy of the policy in which only the applicable `Allow` statements that `kept`
-    /// selects remain in effect.
+    /// Returns a copy of the policy without the `Allow` statements that `kept` does not select.
     fn with_only_allows(&self, kept: &dyn Fn(&ApplicableStatement) -> bool) -> PolicyDocument {
-        let mut document = self.document.clone();
-        for other in
-            self.applicable_statements.iter().filter(|it| it.effect == Effect::Allow && !kept(it))
-        {
-            disable_statement(&mut document.statements[other.index]);
-        }
-        document
+        let mut allows = allow_statements(std::slice::from_ref(self));
+        let is_kept =
+            |it: &&Statement| it.effect == Effect::Deny || allows.next().is_some_and(kept);
+        let statements = self.document.statements.iter().filter(is_kept).cloned().collect();
+        PolicyDocument { id: None, statements, ..self.document }
     }
 }
 
-/// Makes a statement in a copy of a policy match no action, without moving the other statements.
-fn disable_statement(statement: &mut Statement) {
-    statement.actions = ActionSet::default();
-}
-
-/// Whether a policy condition's result can differ between one caller's requests for one resource.
-fn is_open_condition(condition: &Condition, caller: PolicyCaller<'_>) -> bool {
-    let texts = match &condition.expected {
-        ExpectedValues::Text(_, texts) | ExpectedValues::Arn(texts) => &**texts,
-        _ => &[],
-    };
-    is_open_key(condition.key, caller) || open_variables(texts.iter(), caller).next().is_some()
-}
-
-/// Returns the policy variables in `texts` whose values can differ between one caller's requests
-/// for one resource.
-fn open_variables<'a>(
-    texts: impl Iterator<Item = &'a PolicyPattern>,
-    caller: PolicyCaller<'_>,
-) -> impl Iterator<Item = String> {
-    let open =
-        texts.flat_map(PolicyPattern::variables).filter(move |(key, _)| is_open_key(*key, caller));
-    open.map(|(key, name)| format!("{}{name}", key.text()))
-}
-
-/// Whether a condition key's value can differ between one caller's requests for one resource.
-fn is_open_key(key: Key, caller: PolicyCaller<'_>) -> bool {
-    match key {
-        Key::FederatedProvider | Key::PrincipalTag | Key::SourceIdentity | Key::UserId => {
-            matches!(caller, PolicyCaller::RoleSession { .. })
+impl OpenKeys<'_> {
+    /// Returns a statement without its open conditions, and the keys of those conditions. Returns
+    /// `None` if it applies to no request.
+    fn best_case(
+        self,
+        original: &Statement,
+        request: &PolicyRequest<'_>,
+    ) -> Option<(Statement, Vec<String>)> {
+        let scope = EvaluationScope { values: request.values, steps: StepBudget::default() };
+        let covers = original.covers_resource(request.resource, &scope);
+        let resources = original.resources.iter().flat_map(|it| &it.list);
+        let mut variables: Vec<_> = self.variables(resources).collect();
+        // A different value of an open variable could make the resource match in the caller's favour.
+        if covers != (original.effect == Effect::Deny) {
+            variables.clear();
         }
-        Key::CallerAccount
-        | Key::CustomerMasterKeySpec
-        | Key::CustomerMasterKeyUsage
-        | Key::KeyOrigin
-        | Key::KeySpec
-        | Key::KeyUsage
-        | Key::MultiRegion
-        | Key::MultiRegionKeyType
-        | Key::PrincipalAccount
-        | Key::PrincipalArn
-        | Key::PrincipalIsAwsService
-        | Key::PrincipalType
-        | Key::RequestedRegion
-        | Key::ResourceAccount
-        | Key::ResourceAliases
-        | Key::ResourceTag
-        | Key::SecureTransport
-        | Key::Unknown
-        | Key::Username => false,
-        key => !key.is_only_in_aws(),
+        if !covers && variables.is_empty() {
+            return None;
+        }
+        let (open, fixed): (Vec<_>, Vec<_>) =
+            original.conditions.iter().partition(|condition| self.has_condition(condition));
+        let needs_missing_alias = |condition: &&Condition| {
+            condition.key == Key::RequestAlias
+                && self.is_resource_known
+                && !self.changeable.contains(&Key::ResourceAliases)
+                && self.variables(condition.texts().iter()).next().is_none()
+                && !facts::holds_for_any_name_of_key(condition, original.effect, request.values)
+        };
+        if !fixed.iter().all(|condition| condition.holds(original.effect, &scope))
+            || open.iter().any(needs_missing_alias)
+        {
+            return None;
+        }
+        let statement =
+            Statement { conditions: Box::default(), resources: None, ..original.clone() };
+        Some((statement, open.into_iter().map(Condition::key_text).chain(variables).collect()))
+    }
+
+    /// Whether a condition's result can differ between one caller's requests for one resource.
+    fn has_condition(self, condition: &Condition) -> bool {
+        self.has(condition.key) || self.variables(condition.texts().iter()).next().is_some()
+    }
+
+    /// Returns the open policy variables in `texts`.
+    fn variables<'t>(
+        self,
+        texts: impl Iterator<Item = &'t PolicyPattern>,
+    ) -> impl Iterator<Item = String> {
+        let open = texts.flat_map(PolicyPattern::variables).filter(move |(key, _)| self.has(*key));
+        open.map(|(key, name)| format!("{}{name}", key.text()))
+    }
+
+    /// Whether a condition key's value can differ between one caller's requests for one resource.
+    fn has(self, key: Key) -> bool {
+        match key {
+            _ if self.changeable.contains(&key) => true,
+            Key::FederatedProvider | Key::PrincipalTag | Key::SourceIdentity | Key::UserId => {
+                matches!(self.caller, PolicyCaller::RoleSession { .. })
+            }
+            Key::PermissionsBoundary | Key::RoleResourceTag => !self.is_resource_known,
+            Key::CallerAccount
+            | Key::CustomerMasterKeySpec
+            | Key::CustomerMasterKeyUsage
+            | Key::KeyOrigin
+            | Key::KeySpec
+            | Key::KeyUsage
+            | Key::MultiRegion
+            | Key::MultiRegionKeyType
+            | Key::PrincipalAccount
+            | Key::PrincipalArn
+            | Key::PrincipalIsAwsService
+            | Key::PrincipalType
+            | Key::RequestedRegion
+            | Key::ResourceAccount
+            | Key::ResourceAliases
+            | Key::ResourceTag
+            | Key::SecureTransport
+            | Key::Unknown
+            | Key::Username => false,
+            key => !key.is_only_in_aws(),
+        }
     }
 }

@@ -99,6 +99,7 @@ pub mod limits;
 mod lint;
 mod lockout;
 mod managed;
+mod narrow;
 mod number;
 mod operator;
 mod parse;
@@ -111,7 +112,10 @@ mod text;
 mod trace;
 mod values;
 
-pub use access_paths::{PolicyAccessPath, find_access_paths};
+pub use access_paths::{
+    AccessFact, PathOrigin, PolicyAccessPath, TracedAccessPath, find_access_paths,
+    trace_access_paths,
+};
 pub use actions::{
     AccessLevel, Action, ActionResourceType, ActionSet, OperationRequirement,
     operation_requirement, required_actions,
@@ -124,13 +128,14 @@ pub use explain::{AllowedBy, PolicyDecision, PolicyDenial, PolicyLayer, Statemen
 pub use grant::{ConstraintPairs, Grant, GrantContextConstraint, GrantError};
 pub use keys::{ConditionValueType, Key};
 pub use lint::{
-    ArnScope, InventoryItem, InventoryKind, InventoryProbe, LintConcern, LintWarning,
-    MISSING_ALIAS_SID_PART, NeverAppliesReason, PolicyValueChecks, RestrictionGap,
+    ArnScope, AvoidableDenial, InventoryItem, InventoryKind, InventoryProbe, LintConcern,
+    LintWarning, MISSING_ALIAS_SID_PART, NeverAppliesReason, PolicyValueChecks, RestrictionGap,
     changed_by_iam_permissions, changed_by_strict_permissions, changed_by_upgrade, check_values,
     find_deny_for_other_keys, find_refusal_reason, lint, lint_conditions_on_name,
 };
 pub use lockout::{KeyPolicyLockout, check_key_policy_lockout};
 pub use managed::{BuiltInPolicy, MANAGED, default_key_policy};
+pub use narrow::{NarrowedStatement, SourceStatement};
 pub use principal::PolicyCaller;
 pub use providers::IneffectiveProviderName;
 pub use reused_names::with_principal_ids;

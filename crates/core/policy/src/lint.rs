@@ -1,6 +1,7 @@
 //! The policy linter, which warns about documents that are valid but probably not what their author
 //! intended.
 
+mod avoidable;
 mod concern;
 mod forms;
 mod gaps;
@@ -12,6 +13,7 @@ mod strict;
 mod upgrade;
 mod web_identity;
 
+pub use avoidable::AvoidableDenial;
 pub use concern::{LintConcern, LintWarning, NeverAppliesReason, RestrictionGap};
 pub use gaps::{find_deny_for_other_keys, find_refusal_reason};
 pub use iam::{changed_by_iam_permissions, lint_conditions_on_name};

@@ -74,7 +74,7 @@ pub fn with_principal_ids(text: &str, ids: &BTreeMap<&str, String>) -> String {
 }
 
 /// Returns a policy's JSON element as a list, whether it is an array, a single value or absent.
-fn one_or_many(value: Option<&mut Value>) -> &mut [Value] {
+pub(crate) fn one_or_many(value: Option<&mut Value>) -> &mut [Value] {
     match value {
         Some(Value::Array(all)) => all,
         Some(one) => std::slice::from_mut(one),

@@ -5,7 +5,7 @@ use std::{net::SocketAddr, path::Path};
 use config::{Config, ConfigError, Environment, FileFormat, Format as _, Map, Source, Value};
 use serde::{Deserialize as _, Deserializer, de::Error as _};
 
-use crate::{environment, read, text};
+use crate::{environment, read, text, toml_text};
 
 /// The maximum size of a configuration file, which is far more than any needs.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -78,13 +78,23 @@ fn parse_config_file(file: &Path) -> Result<ParsedConfigFile, ConfigError> {
     let uri = found.display().to_string();
     let text = read::text(found, FILE_BYTES_MAX)
         .map_err(|error| ConfigError::Message(format!("can't read {uri}: {error}")))?;
-    FileFormat::Toml.parse(Some(&uri), &text).map(ParsedConfigFile).map_err(|cause| {
-        let cause = match text::find_lookalike_char(&text) {
-            Some(lookalike) => format!("{cause}\n{lookalike}").into(),
-            None => cause,
-        };
-        ConfigError::FileParse { uri: Some(uri), cause }
-    })
+    toml_text::parse_with(&text, |text| FileFormat::Toml.parse(Some(&uri), text))
+        .map(ParsedConfigFile)
+        .map_err(|cause| {
+            let cause = match text::find_lookalike_char(&text) {
+                Some(lookalike) => format!("{cause}\n{lookalike}").into(),
+                None => cause.into(),
+            };
+            ConfigError::FileParse { uri: Some(uri), cause }
+        })
+}
+
+/// Shortens an error of deserialising the configuration, which quotes the whole value at fault.
+#[must_use]
+pub fn shorten_error(error: ConfigError) -> ConfigError {
+    let message = error.to_string();
+    let short = toml_text::shorten(&message.replace('\n', "\\n"));
+    if short.len() < message.len() { ConfigError::Message(short) } else { error }
 }
 
 /// Deserialises a listener's `IP:PORT` address, for use with `deserialize_with`.

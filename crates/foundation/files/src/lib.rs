@@ -8,6 +8,7 @@
 //! | `public_key` | converts public keys to the formats of other programs |
 //! | [`environment`] | reads variables, and cleans up what environment files leave in them |
 //! | `configuration` | merges a TOML file, variables and flags |
+//! | `toml_text` | guards a TOML parser against deep nesting, and shortens its errors |
 //! | [`read`] | reads files of limited size into memory that is wiped |
 //! | [`OutputTarget`] | writes results: ordinary files atomically, pipes and devices directly |
 //!
@@ -27,6 +28,8 @@ pub mod public_key;
 pub mod read;
 mod target;
 pub mod text;
+#[cfg(feature = "toml")]
+pub mod toml_text;
 
 pub use destination::is_standard_output;
 pub use target::{FilePrivacy, OutputTarget, OverwritePolicy, WriteError, write_together};

@@ -786,10 +786,14 @@ operations! {
     /// Sets the lowest version of a key that still decrypts.
     RetireKeyVersions = 380: Administration, Kms, [Change],
         second_person(ADMINISTRATOR), any_node("Keys/RetireKeyVersions", Changes);
+    /// Lists who can use or change keys, and who can get that access in one step.
+    ListEffectiveAccess = 381: Administration, Kms, [],
+        roles(READERS), any_node("Iam/ListEffectiveAccess", Reads);
 }
 
 /// The calls that are not recorded in the audit log.
 pub(crate) const UNAUDITED_CALLS: &[CallSpec] = &[
+    CallSpec { name: "Iam/CheckOwnRights", effect: Reads, routing: CallRouting::AnyNode },
     CallSpec { name: "Keys/PrepareKeyTransfer", effect: Reads, routing: CallRouting::OneNode },
     CallSpec { name: "Backup/ConfirmBackup", effect: Changes, routing: CallRouting::OneNode },
     CallSpec { name: "Backup/PrepareKeyRestore", effect: Reads, routing: CallRouting::OneNode },

@@ -41,3 +41,6 @@ pub mod peer {
 /// Serialised `google.protobuf.FileDescriptorSet` of `strongroom.v1`, for gRPC
 /// reflection.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
+
+/// The id in `ListRisks` of the risk that too few people can approve changes.
+pub const APPROVERS_RISK_ID: &str = "approvers";

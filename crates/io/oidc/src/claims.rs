@@ -28,6 +28,8 @@ pub struct TokenClaims {
     pub nested: ValuesByName,
     /// Names of claims that the holder has, but that the provider left out of the token.
     pub withheld: Vec<String>,
+    /// Names of claims that the token has without a value, such as an empty list of groups.
+    empty: Vec<String>,
 }
 
 impl TokenClaims {
@@ -60,6 +62,10 @@ impl TokenClaims {
         for (name, value) in claims.iter().filter(|(name, _)| *name != "_claim_sources") {
             add_nested_claims(name, value, &mut nested);
         }
+        let empty_nested =
+            nested.iter().filter(|(_, values)| values.is_empty()).map(|(name, _)| name);
+        let empty = claims.keys().filter(|name| !flat.contains_key(*name)).chain(empty_nested);
+        let empty = empty.cloned().collect();
         nested.retain(|name, values| {
             !values.is_empty() && can_be_nested_claim(name) && !flat.contains_key(name)
         });
@@ -72,7 +78,17 @@ impl TokenClaims {
             withheld.push(Self::GROUPS.to_owned());
         }
         withheld.retain(|name| !flat.contains_key(name));
-        Self { flat, nested, withheld }
+        Self { flat, nested, withheld, empty }
+    }
+
+    /// Whether the provider has said anything about a claim: a value, that there is none, or that it
+    /// has withheld it. Otherwise the person may have left out its scope.
+    #[must_use]
+    pub fn mentions(&self, name: &String) -> bool {
+        self.flat.contains_key(name)
+            || self.nested.contains_key(name)
+            || self.withheld.contains(name)
+            || self.empty.contains(name)
     }
 
     /// Returns the first value of a top-level claim.

@@ -18,7 +18,7 @@ pub use claims::TokenClaims;
 pub use fetch::{ProviderFetchError, ProviderLocation, fetch_keys};
 pub use keys::{NoSigningKeys, ProviderKeySet};
 pub use login::{
-    DeviceCode, LoginAttempt, LoginClient, LoginEndpoints, LoginError, LoginTokens,
+    DeviceCode, LoginAttempt, LoginClient, LoginEndpoints, LoginError, LoginPrompt, LoginTokens,
     holder_display_name, session_name,
 };
 pub use loopback::RedirectListener;

@@ -42,6 +42,9 @@ pub struct LoginTokens {
     pub id: String,
     /// The refresh token, which gets further ID tokens without user interaction.
     pub refresh: Option<String>,
+    /// The scopes that the provider granted, separated by spaces. `None` if they are those that were
+    /// requested (RFC 6749, section 5.1).
+    pub scope: Option<String>,
 }
 
 /// This program's OAuth client registration at an identity provider, with which it signs people in.
@@ -68,6 +71,18 @@ pub struct LoginAttempt {
     pub nonce: String,
     /// The PKCE verifier, which proves to the provider that the same program redeems the code.
     pub verifier: String,
+}
+
+/// What the provider must ask a person, even if it has a session with them.
+#[derive(Clone, Copy)]
+pub enum LoginPrompt {
+    /// Whatever the provider finds necessary.
+    Usual,
+    /// The person's credentials.
+    Credentials,
+    /// Consent to the scopes. Without it, a provider may ignore `offline_access` (OpenID Connect Core
+    /// 1.0, section 11).
+    Consent,
 }
 
 /// An identity provider's sign-in endpoints, from its discovery document.
@@ -117,18 +132,18 @@ fn pkce_challenge(verifier: &str) -> String {
 
 impl LoginClient<'_> {
     /// Returns the OAuth scopes to request: `openid profile email`, and any configured ones.
-    fn scope(&self) -> String {
+    #[must_use]
+    pub fn scope(&self) -> String {
         format!("openid profile email {}", self.scopes).trim_end().to_owned()
     }
 
-    /// Returns the URL of the provider's sign-in page, to send the browser to. With `force_login`,
-    /// people must enter their credentials even if they have a session at the provider.
+    /// Returns the URL of the provider's sign-in page, to send the browser to.
     #[must_use]
     pub fn authorization_url(
         &self,
         endpoints: &LoginEndpoints,
         attempt: &LoginAttempt,
-        force_login: bool,
+        prompt: LoginPrompt,
     ) -> String {
         let address = &endpoints.authorization;
         let challenge = pkce_challenge(&attempt.verifier);
@@ -143,9 +158,13 @@ impl LoginClient<'_> {
             ("code_challenge_method", "S256"),
         ]);
         let separator = if address.contains('?') { '&' } else { '?' };
-        // `max_age` makes the provider report when the person entered their credentials.
-        let force_login = if force_login { "&prompt=login&max_age=60" } else { "" };
-        format!("{address}{separator}{query}{force_login}")
+        let prompt = match prompt {
+            LoginPrompt::Usual => "",
+            // `max_age` makes the provider report when the person entered their credentials.
+            LoginPrompt::Credentials => "&prompt=login&max_age=60",
+            LoginPrompt::Consent => "&prompt=consent",
+        };
+        format!("{address}{separator}{query}{prompt}")
     }
 
     /// Exchanges the authorization code from the browser's redirect for tokens.
@@ -174,6 +193,9 @@ impl LoginClient<'_> {
 
     /// Gets a new ID token without user interaction (OpenID Connect Core 1.0, section 12).
     ///
+    /// `granted` names the scopes of the sign-in, if they are known. Without them, some providers
+    /// leave claims such as `groups` out of the new token.
+    ///
     /// # Errors
     ///
     /// Fails if the provider refuses, or sends no ID token.
@@ -181,8 +203,10 @@ impl LoginClient<'_> {
         &self,
         endpoints: &LoginEndpoints,
         refresh_token: &str,
+        granted: Option<&str>,
     ) -> Result<LoginTokens, LoginError> {
-        let form = [("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        let mut form = vec![("grant_type", "refresh_token"), ("refresh_token", refresh_token)];
+        form.extend(granted.map(|scope| ("scope", scope)));
         self.request_tokens(endpoints, &form).await
     }
 

@@ -39,7 +39,8 @@ impl ConfigSources {
     /// Reads a configuration from the file, the environment variables that begin with `prefix`, and
     /// the flags.
     pub fn read<T: DeserializeOwned>(&self, prefix: &str) -> Result<T, ConfigError> {
-        Ok(merge_sources(self.file.as_deref(), prefix, &self.overrides)?.try_deserialize()?)
+        let merged = merge_sources(self.file.as_deref(), prefix, &self.overrides)?;
+        Ok(merged.try_deserialize().map_err(strongroom_files::configuration::shorten_error)?)
     }
 
     /// Resolves the relative ones among `paths` against the configuration file's folder.

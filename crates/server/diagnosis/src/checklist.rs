@@ -44,7 +44,7 @@ const fn restricted_checklist_item(
 
 /// The production checklist. Risks of losing keys come first, then risks of leaking them, then
 /// risks of an outage.
-pub static CHECKLIST: [ChecklistItem; 16] = [
+pub static CHECKLIST: [ChecklistItem; 17] = [
     public_checklist_item("backups", cluster::check_backups_scheduled),
     public_checklist_item(id::BACKUP_SITE, cluster::check_backup_site),
     public_checklist_item("new-keys", cluster::check_new_material_held),
@@ -55,6 +55,7 @@ pub static CHECKLIST: [ChecklistItem; 16] = [
     restricted_checklist_item("all-keys", access::check_access_to_all_keys),
     restricted_checklist_item("shared-administrator", access::check_shared_administrator),
     restricted_checklist_item("second-person", access::check_approval_rule),
+    restricted_checklist_item(strongroom_wire::APPROVERS_RISK_ID, access::check_approvers),
     restricted_checklist_item("audit-limit", access::check_audit_size_limit),
     restricted_checklist_item("audit-archive", access::check_audit_archive),
     public_checklist_item("machines", cluster::check_separate_machines),

@@ -20,6 +20,7 @@ use std::sync::{
 };
 
 use strongroom_base::UnixMillis;
+use strongroom_model::{ReadError, RowId, RowTable};
 use strongroom_storage::{DataDir, RaftLog, StateDb};
 use tokio::sync::watch;
 
@@ -57,6 +58,21 @@ pub struct ReplicaParts {
 }
 
 impl ReplicaParts {
+    /// Returns the ids of all rows of a table, in ascending order.
+    pub fn all_row_ids(&self, table: RowTable) -> Result<Vec<RowId>, ReadError> {
+        const ROWS_PER_PAGE: usize = 1000;
+        let (state, mut ids) = (self.state.latest(), Vec::<RowId>::new());
+        loop {
+            let after = ids.last().map(RowId::as_bytes);
+            let page = strongroom_state::rows_page(&state, table.number(), after, ROWS_PER_PAGE);
+            let page = page.map_err(|error| ReadError { table, source: Box::new(error) })?;
+            ids.extend(page.iter().flat_map(|(id, _)| RowId::from_slice(id)));
+            if page.len() < ROWS_PER_PAGE {
+                return Ok(ids);
+            }
+        }
+    }
+
     /// Returns cluster time as applied here. It is never ahead of the state, and never behind the
     /// applied index that was published earlier.
     #[must_use]

@@ -431,6 +431,10 @@ async fn complete_cluster_change<C: Calls>(
                 audiences,
                 keys: text("keys"),
                 extended_names: text("extended_names").parse().ok(),
+                required_claims: parts
+                    .all_values("required_claims")
+                    .pop()
+                    .map(|_| RequiredClaims { names: parts.list("required_claims") }),
                 ca: text("ca"),
                 ..<_>::default()
             };

@@ -166,12 +166,12 @@ impl<'a> AdministrationTimeline<'a> {
                         .collect(),
                 )
             }
-            (Kind::Group | Kind::Policy, _) => {
-                ChangeReach::Calls(match self.holders(calls, kind, name).await {
+            (Kind::Group | Kind::Policy, _) => ChangeReach::Calls(
+                match self.holders(&crate::optional::Optional(calls), kind, name).await {
                     Err(error) if is_unavailable::<C>(&error) => vec![AffectedCalls::Everybody],
                     holders => holders?.into_iter().map(AffectedCalls::Principal).collect(),
-                })
-            }
+                },
+            ),
             // Somebody else may have completed the change that the intruder requested or approved.
             (Kind::Approval, _) => match self.latest.get(&plan::name(difference)) {
                 Some((last, _))

@@ -6,7 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use strongroom_operations::Operation as Op;
 
 use super::{AuditLogSearch, SuspectedCompromise, request, trails::CredentialTrails, value};
-use crate::{Calls, Rpc, credentials, events, found, lock_out, names, shell::shell_quote, v1::*};
+use crate::{
+    Calls, Rpc, credentials, events, found, lock_out, names, optional::Optional,
+    shell::shell_quote, v1::*,
+};
 
 /// Returns the commands that remove the intruder's access, in a safe order: credentials, then
 /// permissions, and then sessions, because until then the credentials could begin new ones.
@@ -64,7 +67,7 @@ pub(super) async fn commands<C: Calls>(
 async fn role_name<C: Calls>(calls: &C, principal: &str) -> Option<String> {
     let mut name = names::principal(principal);
     if name.trim_start_matches("role/").parse::<strongroom_base::PrincipalId>().is_ok()
-        && let Ok(Some(found)) = names::find_principal(calls, &name).await
+        && let Ok(Some(found)) = names::find_principal(&Optional(calls), &name).await
     {
         name = names::principal(&found.arn);
     }
@@ -114,10 +117,11 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
     /// Creates a builder without commands, and fetches the cluster's valid tokens if the caller may
     /// list them.
     async fn new(calls: &'a C) -> Result<Self, C::Error> {
-        let tokens = match credentials::list_tokens_where(calls, |token| token.valid).await {
-            Err(error) if credentials::is_unavailable::<C>(&error) => None,
-            tokens => Some(tokens?),
-        };
+        let tokens =
+            match credentials::list_tokens_where(&Optional(calls), |token| token.valid).await {
+                Err(error) if credentials::is_unavailable::<C>(&error) => None,
+                tokens => Some(tokens?),
+            };
         Ok(Self { calls, tokens, commands: Vec::new() })
     }
 
@@ -133,7 +137,7 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
         request: R,
         test: impl FnOnce(R::Response) -> bool,
     ) -> Result<bool, C::Error> {
-        match found::<C, _>(self.calls.call(request).await) {
+        match found::<C, _>(Optional(self.calls).call(request).await) {
             Err(error) if credentials::is_unavailable::<C>(&error) => Ok(true),
             response => Ok(response?.is_some_and(test)),
         }
@@ -176,7 +180,7 @@ impl<'a, C: Calls> RemedyCommandBuilder<'a, C> {
     /// valid.
     async fn principal(&mut self, name: &str) -> Result<(), C::Error> {
         if name.contains('#') {
-            let locked = match lock_out::locked(self.calls).await {
+            let locked = match lock_out::locked(&Optional(self.calls)).await {
                 Err(error) if credentials::is_unavailable::<C>(&error) => Vec::new(),
                 locked => locked?,
             };

@@ -71,9 +71,9 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
                     format!("{}: {reason}", run.subject()),
                 );
                 if let RemediationStep::Review(command, _) = &run.step
-                    && !open.commands.contains(command)
+                    && !open.commands.contains(&command.to_string())
                 {
-                    open.commands.push(command.clone());
+                    open.commands.push(command.to_string());
                 }
             }
         }
@@ -108,9 +108,9 @@ impl<C: Calls> ExposureInvestigation<'_, C> {
             match &run.step {
                 RemediationStep::Done => {}
                 RemediationStep::Run(command) if plan::is_object_creation(run.first) => {
-                    undo.objects.push(command.clone())
+                    undo.objects.push(command.to_string())
                 }
-                RemediationStep::Run(command) => undo.property_commands.push(command.clone()),
+                RemediationStep::Run(command) => undo.property_commands.push(command.to_string()),
                 RemediationStep::Review(_, reason) => {
                     self.mark_run_open(run, &format!("not undone, because {reason}"))
                 }

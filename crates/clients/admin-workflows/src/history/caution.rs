@@ -10,7 +10,7 @@ use super::{
     plan::{self, PropertyChangeRun},
     steps::RemediationStep,
 };
-use crate::{Calls, names, v1::*};
+use crate::{Calls, names, optional::Optional, v1::*};
 
 /// Why changes are being undone, which determines how cautious the undo is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub(crate) async fn mark_risky_for_review<C: Calls>(
             && plan::kind(run.first) == Some(ObjectKind::Role)
     };
     for run in runs.iter_mut().filter(|run| deletes_role(run)) {
-        let role = names::find_principal(calls, &run.first.object)
+        let role = names::find_principal(&Optional(calls), &run.first.object)
             .await
             .ok()
             .flatten()
@@ -93,11 +93,12 @@ pub(crate) async fn mark_risky_for_review<C: Calls>(
 
 /// Returns the document of a policy, or all policy documents of a group. Returns `None` if the
 /// caller may not read them.
-async fn fetch_policy_documents<C: Calls>(
+pub(crate) async fn fetch_policy_documents<C: Calls>(
     calls: &C,
     property: JournalProperty,
     name: &str,
 ) -> Option<Vec<String>> {
+    let calls = &crate::optional::Optional(calls);
     let mut documents = Vec::new();
     let mut policies = vec![name.to_owned()];
     if property == JournalProperty::Membership {

@@ -9,7 +9,10 @@ use super::{
     PropertyChange,
     steps::{PropertyGoal, RemediationStep},
 };
-use crate::v1::{Change, Difference};
+use crate::{
+    shell::ShellCommand,
+    v1::{Change, Difference},
+};
 
 /// Whether a plan undoes changes, or makes them again after a restore.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -138,6 +141,10 @@ pub(crate) fn group_into_runs<'a>(
         let is_gone = creation.is_some_and(|creation| creation.present.is_none());
         run.step = match direction {
             _ if is_gone => RemediationStep::Done,
+            // An undo disables a new key and locks out a new user, so it must not reverse that.
+            ReplayDirection::Undo if run.is_of_new_object && run.reopens_object() => {
+                RemediationStep::Done
+            }
             ReplayDirection::Undo => run.undo_step(),
             // Commands can't bring back the properties of a key that the restore loses.
             ReplayDirection::Repeat
@@ -242,23 +249,81 @@ impl PropertyChangeRun<'_> {
         .step()
     }
 
-    /// Returns the stage of an undo in which this run's command belongs. Credentials are revoked
-    /// first, and objects are deleted last.
-    pub(crate) fn stage(&self) -> u8 {
+    /// Whether undoing this run would enable a key, or unlock a user.
+    fn reopens_object(&self) -> bool {
         match changed_property(self.first) {
-            Some(
-                JournalProperty::Token
-                | JournalProperty::AccessKey
-                | JournalProperty::CertificateLogin
-                | JournalProperty::Revoked
-                | JournalProperty::LockOut,
-            ) => 0,
-            _ if is_object_creation(self.first) => 3,
-            // A deleted object must be created again before its properties are set.
-            Some(JournalProperty::Exists) => 1,
-            _ => 2,
+            Some(JournalProperty::State) => self.first.before() == "Enabled",
+            Some(JournalProperty::LockOut) => self.first.before.is_none(),
+            _ => false,
         }
     }
+
+    /// Returns the stage of an undo in which this run's command belongs.
+    fn stage(&self, all: &[Self]) -> UndoStage {
+        use JournalProperty as P;
+        let is_state = |run: &Self| changed_property(run.first) == Some(P::State);
+        match changed_property(self.first) {
+            Some(P::Token | P::AccessKey | P::CertificateLogin | P::Revoked | P::LockOut)
+                if matches!(self.step, RemediationStep::Run(_)) || self.first.before.is_none() =>
+            {
+                UndoStage::Credentials
+            }
+            _ if is_object_creation(self.first) => UndoStage::DeleteObjects,
+            Some(P::Exists) => match kind(self.first) {
+                Some(ObjectKind::Policy) => UndoStage::CreatePolicies,
+                Some(ObjectKind::Role) => UndoStage::CreateRoles,
+                _ => UndoStage::CreateObjects,
+            },
+            Some(P::State) if self.reopens_object() || self.last.present() == "PendingDeletion" => {
+                UndoStage::OpenKeys
+            }
+            Some(P::State) => UndoStage::CloseKeys,
+            // A key policy that came after a change of state may forbid undoing that change.
+            Some(P::KeyPolicy)
+                if all.iter().any(|other| {
+                    is_state(other)
+                        && other.first.object == self.first.object
+                        && other.changes[0].time_ms <= self.changes[0].time_ms
+                }) =>
+            {
+                UndoStage::OpenKeys
+            }
+            _ => UndoStage::Properties,
+        }
+    }
+
+    /// Returns the step that enables a key after its deletion was cancelled, if it should be enabled.
+    fn step_after_cancelled_deletion(&self, direction: ReplayDirection) -> RemediationStep {
+        let Self { first, last, .. } = self;
+        let (wanted, actual) = match direction {
+            ReplayDirection::Undo => (first.before(), last.present()),
+            ReplayDirection::Repeat => (last.present(), first.before()),
+        };
+        if self.step == RemediationStep::Done
+            || changed_property(first) != Some(JournalProperty::State)
+            || (wanted, actual) != ("Enabled", "PendingDeletion")
+        {
+            return RemediationStep::Done;
+        }
+        PropertyGoal::new(first, self.changes[0], Some(wanted), Some("Disabled"), direction).step()
+    }
+}
+
+/// The stages of an undo, in order. Within a stage, later changes are undone first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum UndoStage {
+    /// Credentials are revoked at once.
+    Credentials,
+    /// A user or role can have a policy as its boundary.
+    CreatePolicies,
+    CreateObjects,
+    /// A trust policy can name only users that exist.
+    CreateRoles,
+    /// Only an enabled key accepts most other changes.
+    OpenKeys,
+    Properties,
+    CloseKeys,
+    DeleteObjects,
 }
 
 /// Sorts runs into the order in which their commands must be executed.
@@ -269,7 +334,7 @@ pub(crate) fn in_execution_order<'a, 'r>(
     let mut ordered = Vec::from_iter(runs);
     if direction == ReplayDirection::Undo {
         ordered.reverse();
-        ordered.sort_by_key(|run| run.stage());
+        ordered.sort_by_cached_key(|run| run.stage(runs));
     } else {
         ordered.sort_by_key(|run| match changed_property(run.first) {
             _ if is_object_creation(run.first) => 0,
@@ -281,27 +346,56 @@ pub(crate) fn in_execution_order<'a, 'r>(
     ordered
 }
 
-/// Renders the runs as lines of a shell script. Commands that need review, and advice, are
-/// comments.
-pub(super) fn script(runs: &[PropertyChangeRun<'_>], direction: ReplayDirection) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut seen = BTreeSet::new();
-    for run in in_execution_order(runs, direction) {
-        let note =
-            |text: &str| format!("## {}: {text}", run.subject()).replace(char::is_control, " ");
-        match &run.step {
-            RemediationStep::Run(command) if seen.insert(command) => lines.push(command.clone()),
-            RemediationStep::Review(command, reason) if seen.insert(command) => {
-                lines.extend([note(reason), format!("# {command}")])
-            }
-            RemediationStep::Manual(advice) => lines.push(note(advice)),
-            RemediationStep::Done | RemediationStep::Run(_) | RemediationStep::Review(..) => {}
-        }
-        if matches!(run.step, RemediationStep::Run(_))
-            && changed_property(run.first) == Some(JournalProperty::State)
-        {
-            lines.push(note("that leaves it disabled: enable it if it is needed"));
-        }
+/// One step of a plan that undoes or repeats changes.
+#[derive(Clone)]
+pub struct PlannedStep {
+    /// The object and property that the step is for, such as `user/ann, tag team`.
+    pub subject: String,
+    /// The command, or `None` if no command can do it.
+    pub command: Option<ShellCommand>,
+    /// Why the command needs a person's consent, or the advice if there is no command. `None` for a
+    /// command that only takes access away.
+    pub caution: Option<String>,
+}
+
+impl PlannedStep {
+    /// Returns the planned form of a step, or `None` if there is nothing to do.
+    pub(super) fn new(subject: &str, step: RemediationStep) -> Option<Self> {
+        let (command, caution) = match step {
+            RemediationStep::Done => return None,
+            RemediationStep::Run(command) => (Some(command), None),
+            RemediationStep::Review(command, reason) => (Some(command), Some(reason.to_owned())),
+            RemediationStep::Manual(advice) => (None, Some(advice)),
+        };
+        Some(Self { subject: subject.to_owned(), command, caution })
     }
-    lines
+
+    /// Renders the step as lines of a shell script. A command that needs consent is a comment.
+    pub(super) fn script_lines(&self) -> impl Iterator<Item = String> {
+        let note = |text| format!("## {}: {text}", self.subject).replace(char::is_control, " ");
+        let prefix = if self.caution.is_some() { "# " } else { "" };
+        let command = self.command.iter().map(move |command| format!("{prefix}{command}"));
+        self.caution.iter().map(note).chain(command)
+    }
+}
+
+/// Returns the steps of all runs in the order of their execution, with each command once. The
+/// `further` steps come after those that set properties.
+pub(super) fn steps(
+    runs: &[PropertyChangeRun<'_>],
+    direction: ReplayDirection,
+    mut further: Vec<PlannedStep>,
+) -> Vec<PlannedStep> {
+    let mut steps = Vec::new();
+    for run in in_execution_order(runs, direction) {
+        if !further.is_empty() && run.stage(runs) > UndoStage::Properties {
+            steps.append(&mut further);
+        }
+        let both = [run.step.clone(), run.step_after_cancelled_deletion(direction)];
+        steps.extend(both.into_iter().filter_map(|step| PlannedStep::new(&run.subject(), step)));
+    }
+    steps.append(&mut further);
+    let mut seen = BTreeSet::new();
+    steps.retain(|step| step.command.as_ref().is_none_or(|command| seen.insert(command.clone())));
+    steps
 }

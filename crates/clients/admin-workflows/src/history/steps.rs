@@ -17,9 +17,9 @@ use crate::{
 pub(crate) enum RemediationStep {
     Done,
     /// A command that is safe to run unreviewed, because it only removes access.
-    Run(String),
+    Run(ShellCommand),
     /// A command that a person must review before running it, and the reason.
-    Review(String, &'static str),
+    Review(ShellCommand, &'static str),
     /// No command can do it. The text is advice for the person.
     Manual(String),
 }
@@ -29,7 +29,7 @@ impl RemediationStep {
     /// Other steps are unchanged.
     pub(crate) fn require_review(&mut self, reason: &'static str) {
         if let Self::Run(command) = self {
-            *self = Self::Review(std::mem::take(command), reason);
+            *self = Self::Review(command.clone(), reason);
         }
     }
 }
@@ -47,7 +47,7 @@ const REASON_NEEDS_SECRETS: &str = "this needs the secrets of the store again";
 
 /// Creates an undo step whose `strongroom` command is safe to run without review.
 fn run(words: &str, arguments: &[&str]) -> RemediationStep {
-    RemediationStep::Run(ShellCommand::new(words, arguments).to_string())
+    RemediationStep::Run(ShellCommand::new(words, arguments))
 }
 
 /// Creates an undo step whose `strongroom` command a person must review first, for this `reason`.
@@ -57,7 +57,7 @@ fn review(words: &str, arguments: &[&str], reason: &'static str) -> RemediationS
 
 /// Wraps a shell command as an undo step that a person must review first, for this `reason`.
 fn step_for_review(command: &ShellCommand, reason: &'static str) -> RemediationStep {
-    RemediationStep::Review(command.to_string(), reason)
+    RemediationStep::Review(command.clone(), reason)
 }
 
 /// Creates an undo step that has no command, only advice for a person.
@@ -220,16 +220,18 @@ impl<'a> PropertyGoal<'a> {
             (P::LockOut, None) => review("user unlock", &[name], REASON_GIVES_ACCESS),
             (P::LockOut, Some(_)) => run("lock-out", &[self.lock_out_argument(kind)]),
             (P::FixedRole, _) => self.fixed_role_step(),
-            (P::AttachedPolicy, None) => RemediationStep::Run(
-                self.command_for_policy_holder(kind, "policy detach", &[item]).to_string(),
-            ),
+            (P::AttachedPolicy, None) => {
+                RemediationStep::Run(self.command_for_policy_holder(kind, "policy detach", &[item]))
+            }
             (P::AttachedPolicy, Some(_)) => step_for_review(
                 &self.command_for_policy_holder(kind, "policy attach", &[item]),
                 REASON_GIVES_ACCESS,
             ),
-            (P::InlinePolicy, None) => RemediationStep::Run(
-                self.command_for_policy_holder(kind, "policy inline delete", &[item]).to_string(),
-            ),
+            (P::InlinePolicy, None) => RemediationStep::Run(self.command_for_policy_holder(
+                kind,
+                "policy inline delete",
+                &[item],
+            )),
             (P::InlinePolicy, Some(text)) => step_for_review(
                 &self
                     .command_for_policy_holder(kind, "policy inline put", &[item, "-"])
@@ -505,7 +507,13 @@ impl<'a> PropertyGoal<'a> {
     fn settings(&self, kind: Kind, wanted: &str) -> RemediationStep {
         match kind {
             Kind::Provider => review_with_json_options(
-                "identity-provider put",
+                // Without this option, the command would leave the required claims as they are.
+                match [wanted, self.actual.unwrap_or("")]
+                    .map(|it| it.contains("\"required-claims\":"))
+                {
+                    [false, true] => "identity-provider put --required-claims=none",
+                    _ => "identity-provider put",
+                },
                 &[self.name],
                 wanted,
                 REASON_GIVES_ACCESS,
@@ -526,7 +534,7 @@ impl<'a> PropertyGoal<'a> {
         let words = |verb| format!("{} {verb}", kind.name());
         match (self.actual, wanted) {
             (None, _) => manual("it is deleted: only `strongroom key restore` brings it back"),
-            // Cancelling leaves the key disabled. The next report then has the next step.
+            // Cancelling leaves the key disabled, so the plan adds a step that enables it.
             (Some("PendingDeletion"), _) => run(&words("cancel-deletion"), &[self.name]),
             (_, "PendingDeletion") => {
                 review(&words("schedule-deletion"), &[self.name], REASON_STOPS_APPLICATIONS)
@@ -624,8 +632,7 @@ impl<'a> PropertyGoal<'a> {
             (Kind::User, "sessions") => run("user revoke-sessions", &[self.name]),
             (Kind::Cluster, item) => RemediationStep::Run(
                 ShellCommand::new("token revoke", &[])
-                    .option("role", item.rsplit(' ').next().unwrap_or(item))
-                    .to_string(),
+                    .option("role", item.rsplit(' ').next().unwrap_or(item)),
             ),
             _ => run("lock-out", &[self.lock_out_argument(kind)]),
         }
@@ -648,7 +655,7 @@ impl<'a> PropertyGoal<'a> {
 }
 
 /// Builds a command for review whose options are the fields of the JSON object `options`.
-fn review_with_json_options(
+pub(super) fn review_with_json_options(
     words: &str,
     arguments: &[&str],
     options: &str,

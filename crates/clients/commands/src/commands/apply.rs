@@ -14,6 +14,7 @@ mod principals;
 mod prune;
 mod settings;
 mod team;
+mod unexplained;
 mod unique_keys;
 
 use std::{collections::BTreeSet, path::PathBuf};
@@ -32,15 +33,18 @@ use strongroom_operations::Reason;
 use strongroom_policy::{PolicyDocument, Team};
 
 pub use self::file::{File, FixedKey};
+use self::unexplained::AccessReport;
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
     environment::Environment,
     output::{Output, printable},
     progress::with_spinner,
+    workflows::look_up,
 };
 
-/// The exit code of `--check` if the cluster differs from the file. Failures exit with 1.
+/// The exit code of `--check` if the cluster differs from the file, and of `--strict` if there is
+/// access that the file does not explain. Failures exit with 1.
 const EXIT_DRIFT: u8 = 3;
 /// The key of the tag that records which file created a resource. Its value is the file's `owner`.
 const OWNER_TAG: &str = "apply-owner";
@@ -48,7 +52,8 @@ const OWNER_TAG: &str = "apply-owner";
 #[derive(Args)]
 #[command(after_help = "\
 What the file does not name stays as it is, unless you give --prune. A list or a table of tags in the file
-is complete: other entries are taken away.
+is complete: other entries are taken away. Access to the file's keys, and by its users, that the file
+does not explain is reported.
 
 Example of a file:
   [keys.orders]                    # the key with the alias alias/orders
@@ -69,6 +74,9 @@ pub(crate) struct ApplyArgs {
     /// As --dry-run, and exit with 3 if the cluster differs from the file
     #[arg(long)]
     check: bool,
+    /// Exit with 3 if there is access that the file does not explain, or that can't be checked
+    #[arg(long)]
+    strict: bool,
     /// Delete what was created for the file's `owner` and is no longer in it; never keys or aliases
     #[arg(long)]
     prune: bool,
@@ -106,15 +114,18 @@ pub(crate) async fn run(
     if args.prune {
         plan.plan_prune(&session).await.context("nothing was changed")?;
     }
-    let code = if args.check && (!plan.changes.is_empty() || !plan.still_referenced.is_empty()) {
-        EXIT_DRIFT
-    } else {
-        EXIT_SUCCESS
-    };
+    let has_drift = args.check && (!plan.changes.is_empty() || !plan.still_referenced.is_empty());
     let should_apply = !args.dry_run && !args.check;
     let documents = std::mem::take(&mut plan.documents);
     let mut notes = std::mem::take(&mut plan.unmanaged_access_notes);
-    let result = plan.print_and_execute(session.output, should_apply).await.map(|()| code);
+    let finish = async {
+        plan.list_and_execute(session.output, should_apply).await?;
+        let access = plan.report_access(&session, args.strict).await;
+        plan.print_summary(session.output, should_apply, &access)?;
+        let fails = has_drift || (args.strict && !access.is_explained());
+        anyhow::Ok(if fails { EXIT_DRIFT } else { EXIT_SUCCESS })
+    };
+    let result = finish.await;
     if !super::policy::should_print_notes(&session, &result) {
         return result;
     }
@@ -128,9 +139,16 @@ pub(crate) async fn run(
         }
         // Check only the form of ARNs: the file's own keys and users may not exist yet, and would
         // be reported as missing.
-        notes.extend(unmatched::find_impossible_values(
+        let providers = file.providers.iter().map(|(url, provider)| proto::IdentityProvider {
+            url: url.clone(),
+            required_claims: provider.required_claims(),
+            ..<_>::default()
+        });
+        let scope = strongroom_policy::ArnScope::UNKNOWN;
+        notes.extend(unmatched::find_without_listing(
             &documents,
-            strongroom_policy::ArnScope::UNKNOWN,
+            scope,
+            &Vec::from_iter(providers),
         ));
     } else if !documents.is_empty() {
         notes
@@ -183,6 +201,8 @@ pub struct ApplyPlan<'a> {
     /// Users and roles that were removed from the file, but are not pruned because something
     /// outside the file refers to them.
     still_referenced: Vec<String>,
+    /// All users and roles that were removed from the file, but are not pruned.
+    kept_leavers: Vec<String>,
     /// Notes about access that the file seems to control, but does not.
     unmanaged_access_notes: Vec<String>,
     /// The new and changed policy documents, each with the prefix for notes about it.
@@ -208,9 +228,10 @@ impl<'a> ApplyPlan<'a> {
             subject: String::new(),
             file,
             caller: client.who_am_i(proto::WhoAmIRequest {}).await?,
-            permission_settings: client
-                .get_strict_permissions(proto::GetStrictPermissionsRequest {})
+            permission_settings: look_up(client, proto::GetStrictPermissionsRequest {})
                 .await
+                .ok()
+                .flatten()
                 .unwrap_or(proto::GetStrictPermissionsResponse {
                     enabled: false,
                     iam_permissions: true,
@@ -220,6 +241,7 @@ impl<'a> ApplyPlan<'a> {
             team: team::validate_team_file(file, client).await.context("nothing was changed")?,
             documents: Vec::new(),
             still_referenced: Vec::new(),
+            kept_leavers: Vec::new(),
             unmanaged_access_notes: Vec::new(),
             team_policies: <_>::default(),
         };
@@ -243,13 +265,15 @@ impl<'a> ApplyPlan<'a> {
         Ok(())
     }
 
+    /// Prints and makes the planned changes, and then says how many there were.
+    pub(crate) async fn print_and_execute(mut self, output: Output) -> anyhow::Result<()> {
+        self.list_and_execute(output, true).await?;
+        self.print_summary(output, true, &AccessReport::default())
+    }
+
     /// Prints the planned changes, and also makes them if `should_apply` is set. A change that
     /// needs another administrator's approval does not stop the others.
-    pub(crate) async fn print_and_execute(
-        mut self,
-        output: Output,
-        should_apply: bool,
-    ) -> anyhow::Result<()> {
+    async fn list_and_execute(&mut self, output: Output, should_apply: bool) -> anyhow::Result<()> {
         let count = self.changes.len();
         let mut awaiting_approval = Vec::new();
         let mut postponed = String::new();
@@ -292,16 +316,29 @@ impl<'a> ApplyPlan<'a> {
                 "{waits} of {count} changes wait for a second person{postponed}: then apply the file again"
             ));
         }
+        Ok(())
+    }
+
+    /// Prints how many changes there are, and the access that the file does not explain.
+    fn print_summary(
+        &self,
+        output: Output,
+        is_applied: bool,
+        access: &AccessReport,
+    ) -> anyhow::Result<()> {
         if output.is_json() {
             return output.json(&serde_json::json!({
-                "applied": should_apply, "changes": self.changes, "kept_for_others": self.still_referenced,
+                "applied": is_applied, "changes": self.changes, "kept_for_others": self.still_referenced,
+                "access": access,
             }));
         }
-        output.print_text(match (count, should_apply) {
+        output.print_text(match (self.changes.len(), is_applied) {
             (0, _) => "Nothing to change.".to_owned(),
-            (_, true) => format!("Changes made: {count}"),
-            (_, false) => format!("Changes that would be made: {count}"),
-        })
+            (count, true) => format!("Changes made: {count}"),
+            (count, false) => format!("Changes that would be made: {count}"),
+        })?;
+        access.print();
+        Ok(())
     }
 
     /// Appends a change of the current `subject` to the plan. `call` is awaited only when the plan

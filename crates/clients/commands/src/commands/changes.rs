@@ -1,14 +1,17 @@
 //! `strongroom changes`: shows the journal of administrative changes, and the commands that undo
 //! them.
 
+mod undo;
+
 use anyhow::ensure;
-use clap::{Args, builder::NonEmptyStringValueParser};
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 use strongroom_admin_workflows::history::{ChangeHistoryEntry, History, PropertyChange};
 use strongroom_client::proto::ListChangesRequest;
 
 use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
+    global_args::GlobalArgs,
     output::{Output, printable},
     progress::with_spinner,
     times::{PointInTime, parse_point_in_time, time_text, unix_ms},
@@ -18,18 +21,40 @@ use crate::{
 const EXIT_INCOMPLETE: u8 = 3;
 
 #[derive(Args)]
-#[command(after_help = "\
+#[command(
+    args_conflicts_with_subcommands = true,
+    subcommand_negates_reqs = true,
+    after_help = "\
 This changes nothing. The cluster keeps every change for 90 days. A command that can give access or
 stop an application is printed as a comment. The exit code is 3 if changes or values are missing.
 
 Examples:
   strongroom changes --since 2d
-  strongroom changes --since 1h --by ann --commands > undo.sh
-  strongroom changes --since 90d --key-id orders")]
+  strongroom changes --since 90d --key-id orders
+  strongroom changes undo --since 1h --by ann"
+)]
 pub(crate) struct ChangesArgs {
+    #[command(flatten)]
+    filter: ChangeFilterArgs,
+    /// Print only the commands that undo the changes
+    #[arg(long)]
+    commands: bool,
+    #[command(subcommand)]
+    command: Option<ChangesCommand>,
+}
+
+#[derive(Subcommand)]
+enum ChangesCommand {
+    /// Undo changes: show the plan, ask, run it, and check the result
+    Undo(undo::UndoArgs),
+}
+
+/// The flags that select changes.
+#[derive(Args)]
+struct ChangeFilterArgs {
     /// A time like 2026-11-23T18:00:00Z, a day, or a span before now like 2d
-    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
-    since: PointInTime,
+    #[arg(long, value_name = "TIME", value_parser = parse_point_in_time, required = true)]
+    since: Option<PointInTime>,
     /// Only changes by this user with its sessions, role/NAME, person of a provider, or credential id
     #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
     by: Option<String>,
@@ -39,23 +64,34 @@ pub(crate) struct ChangesArgs {
     /// Only changes of this key: id, alias, or ARN
     #[arg(long, value_name = "KEY", conflicts_with = "of")]
     key_id: Option<String>,
-    /// Print only the commands that undo the changes
-    #[arg(long)]
-    commands: bool,
+}
+
+impl ChangeFilterArgs {
+    fn into_request(self) -> anyhow::Result<ListChangesRequest> {
+        let from_ms = self.since.map_or(0, |since| since.0);
+        ensure!(from_ms <= unix_ms(), "--since is in the future");
+        Ok(ListChangesRequest {
+            from_ms,
+            principal: self.by.unwrap_or_default(),
+            object: self.key_id.map(|key| format!("key/{key}")).or(self.of).unwrap_or_default(),
+            ..<_>::default()
+        })
+    }
 }
 
 /// Runs `strongroom changes`: prints administrative changes from the journal, and the commands that
 /// undo them.
-pub(crate) async fn run(args: ChangesArgs, session: CommandSession) -> anyhow::Result<u8> {
+pub(crate) async fn run(
+    args: ChangesArgs,
+    session: CommandSession,
+    global: &GlobalArgs,
+) -> anyhow::Result<u8> {
+    if let Some(ChangesCommand::Undo(args)) = args.command {
+        return undo::run(args, &session, global).await;
+    }
     let output = session.output;
     ensure!(!(args.commands && output.is_json()), "choose either --commands or --output json");
-    ensure!(args.since.0 <= unix_ms(), "--since is in the future");
-    let request = ListChangesRequest {
-        from_ms: args.since.0,
-        principal: args.by.unwrap_or_default(),
-        object: args.key_id.map(|key| format!("key/{key}")).or(args.of).unwrap_or_default(),
-        ..<_>::default()
-    };
+    let request = args.filter.into_request()?;
     let history =
         with_spinner(output, "reading changes", History::read(&session, request, usize::MAX))
             .await?;

@@ -4,17 +4,19 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     CreateGrantRequest, GrantConstraints, GrantListEntry, ListGrantsRequest,
     ListRetirableGrantsRequest, RetireGrantRequest, RevokeGrantRequest,
 };
 
 use crate::{
-    commands::{EXIT_SUCCESS, group::join_or_dash, policy::print_success},
+    commands::{EXIT_SUCCESS, group::join_or_dash},
     connect::CommandSession,
     context,
     output::{CellTone, Output},
     progress::{await_change, with_spinner},
+    removal::report_removal,
     times::time_text,
 };
 
@@ -95,15 +97,25 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
         GrantCommand::Create(args) => create_grant(args, &session).await?,
         GrantCommand::List(args) => print_grants(*output, &fetch_grants(args, &session).await?)?,
         GrantCommand::Revoke { key_id, grant_id } => {
-            let request = RevokeGrantRequest { key_id, grant_id: grant_id.clone(), dry_run: false };
+            let request = RevokeGrantRequest {
+                key_id: key_id.clone(),
+                grant_id: grant_id.clone(),
+                dry_run: false,
+            };
             with_spinner(*output, "revoking the grant", client.revoke_grant(request)).await?;
-            print_success(*output, format!("revoked: {grant_id}"))?;
+            let removal = Removal::Grant { key_id: &key_id, grant_id: &grant_id };
+            report_removal(&session, format!("revoked: {grant_id}"), removal).await?;
         }
         GrantCommand::Retire { key_id, grant_id } => {
             let grant = grant_id.clone();
-            let request = RetireGrantRequest { key_id, grant_id: grant, ..Default::default() };
+            let request = RetireGrantRequest {
+                key_id: key_id.clone(),
+                grant_id: grant,
+                ..Default::default()
+            };
             with_spinner(*output, "retiring the grant", client.retire_grant(request)).await?;
-            print_success(*output, format!("retired: {grant_id}"))?;
+            let removal = Removal::Grant { key_id: &key_id, grant_id: &grant_id };
+            report_removal(&session, format!("retired: {grant_id}"), removal).await?;
         }
     }
     Ok(EXIT_SUCCESS)

@@ -3,6 +3,7 @@
 use anyhow::Context as _;
 use clap::Subcommand;
 use serde::Serialize;
+use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     self, AddUserToGroupRequest, CreateGroupRequest, DeleteGroupRequest, GetGroupRequest,
     ListGroupsRequest, RemoveUserFromGroupRequest,
@@ -14,6 +15,7 @@ use crate::{
     connect::CommandSession,
     output::{CellTone, Output},
     progress::{all_pages, await_change, with_spinner},
+    removal::report_removal,
     times::time_text,
 };
 
@@ -127,7 +129,9 @@ pub(crate) async fn run(command: GroupCommand, session: CommandSession) -> anyho
                 await_change(output, "removing the user", client.remove_user_from_group(request))
                     .await?;
             let belongs = if response.unchanged { "does not belong" } else { "no longer belongs" };
-            format!("{user} {belongs} to {group}")
+            let removal = Removal::Membership { user: &user, group: &group };
+            report_removal(&session, format!("{user} {belongs} to {group}"), removal).await?;
+            return Ok(EXIT_SUCCESS);
         }
         GroupCommand::Show { name } => {
             show_group(&session, name).await?;

@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_client::proto::{
     DeleteIdentityProviderRequest, IdentityProvider, ListIdentityProvidersRequest,
-    PutIdentityProviderRequest,
+    PutIdentityProviderRequest, RequiredClaims, SealStatusRequest,
 };
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
         policy::{print_success, read_document},
         user::OnOffArg,
     },
-    connect::CommandSession,
+    connect::{CommandSession, on_first_available_node},
     output::CellTone,
     progress::{all_pages, await_change, with_spinner},
     times::time_text,
@@ -57,6 +57,10 @@ pub(crate) struct PutArgs {
     /// what that changes [default: on for a new provider, otherwise unchanged]
     #[arg(long, value_name = "STATE")]
     extended_names: Option<OnOffArg>,
+    /// Refuse tokens without these claims, so that nobody passes a Deny by leaving one out; `none`
+    /// requires none [default: unchanged]
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    required_claims: Option<Vec<String>>,
     /// CA certificate to verify nodes with, PEM; without --provider-ca also for the URL
     // Shadows the global `--ca` option for this command.
     #[arg(long, value_name = "FILE")]
@@ -73,7 +77,12 @@ pub(crate) async fn run(
     let text = match command {
         IdentityProviderCommand::Put(args) => {
             let text = |file: Option<PathBuf>| file.as_deref().map(read_document).transpose();
+            let required_claims = args.required_claims.map(|names| RequiredClaims {
+                names: if names == ["none"] { Vec::new() } else { names },
+            });
+            require_support(client, required_claims.as_ref()).await?;
             let provider = IdentityProvider {
+                required_claims,
                 url: args.url.clone(),
                 audiences: args.audience,
                 keys: text(args.keys)?.unwrap_or_default(),
@@ -111,6 +120,25 @@ pub(crate) async fn run(
     Ok(EXIT_SUCCESS)
 }
 
+/// Fails if claims are to be required in a cluster whose older nodes would ignore that setting.
+pub(super) async fn require_support(
+    client: &strongroom_client::Client,
+    required_claims: Option<&RequiredClaims>,
+) -> anyhow::Result<()> {
+    /// The cluster version in which providers can require claims.
+    const VERSION_WITH_REQUIRED_CLAIMS: u32 = 24;
+    if required_claims.is_some_and(|claims| !claims.names.is_empty()) {
+        let status = on_first_available_node(client, async |node| {
+            node.rpc(SealStatusRequest::default()).await
+        });
+        anyhow::ensure!(
+            status.await.ok().is_none_or(|it| it.cluster_version >= VERSION_WITH_REQUIRED_CLAIMS),
+            "upgrade all nodes before you require claims"
+        );
+    }
+    Ok(())
+}
+
 /// Fails if the provider was stored without extended names, because an older node ignores that
 /// setting.
 pub(super) async fn require_extended_names(
@@ -118,7 +146,11 @@ pub(super) async fn require_extended_names(
     url: &str,
 ) -> anyhow::Result<()> {
     let request = strongroom_client::proto::GetIdentityProviderRequest { url: url.to_owned() };
-    let stored = client.get_identity_provider(request).await.ok().and_then(|found| found.provider);
+    let stored = crate::workflows::look_up(client, request)
+        .await
+        .ok()
+        .flatten()
+        .and_then(|found| found.provider);
     anyhow::ensure!(
         stored.is_none_or(|provider| provider.extended_names()),
         "the provider is set without extended names: upgrade the cluster"
@@ -156,6 +188,8 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
         /// Whether policies can name this OIDC provider with a final slash, and refer to its nested
         /// claims.
         extended_names: bool,
+        /// The claims without which a token is refused.
+        required_claims: &'a [String],
     }
     /// The JSON output of `strongroom identity-provider list`.
     #[derive(Serialize)]
@@ -172,11 +206,19 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
             ca: &provider.ca,
             created_ms: provider.created_ms,
             extended_names: provider.extended_names(),
+            required_claims: required_claims_of(provider),
         });
         return output.json(&ProviderListView { providers: providers.collect() });
     }
     let mut table = output.table(["URL", "AUDIENCES", "KEYS", "CREATED", "EXTENDED NAMES"]);
     for provider in &providers {
+        if let names @ [_, ..] = required_claims_of(provider) {
+            eprintln!(
+                "note: {} requires the claims {}",
+                provider.url,
+                crate::output::printable(&names.join(", "))
+            );
+        }
         let keys = if provider.keys.is_empty() { "from the URL" } else { "stored" };
         table.add_row([
             output.cell(&provider.url, CellTone::Plain),
@@ -187,4 +229,9 @@ async fn print_identity_providers(session: &CommandSession) -> anyhow::Result<()
         ]);
     }
     output.show(&table)
+}
+
+/// Returns the claims without which the provider's tokens are refused.
+pub(super) fn required_claims_of(provider: &IdentityProvider) -> &[String] {
+    provider.required_claims.as_ref().map_or(&[], |claims| &claims.names)
 }

@@ -141,8 +141,9 @@ pub(crate) fn read_invitation(path: &Path) -> anyhow::Result<Invitation> {
     };
     let text = text::decode(&bytes).with_context(in_file)?;
     // The error must not quote the faulty line, which may contain the secret.
-    toml::from_str(&text)
-        .map_err(|error: toml::de::Error| anyhow::anyhow!("{}", error.message()))
-        .context("it is no invitation that `strongroom cluster add --invitation` wrote")
-        .with_context(in_file)
+    strongroom_files::toml_text::parse_with(&text, |it| {
+        toml::from_str(it).map_err(|error| error.message().to_owned())
+    })
+    .context("it is no invitation that `strongroom cluster add --invitation` wrote")
+    .with_context(in_file)
 }

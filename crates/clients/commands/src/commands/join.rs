@@ -252,7 +252,8 @@ async fn request_node_certificate(
 
 /// Returns the address at which clients reach a node with this configuration.
 fn client_address(node: &PlannedNode, config: &str) -> String {
-    let config: toml::Table = config.parse().unwrap_or_default();
+    let config: toml::Table =
+        strongroom_files::toml_text::parse_with(config, str::parse).unwrap_or_default();
     let listen = config.get("listen").and_then(|listen| listen.get("client"));
     let port = listen.and_then(toml::Value::as_str).and_then(|listen| listen.rsplit(':').next());
     let host = node.host.as_deref().unwrap_or("127.0.0.1");

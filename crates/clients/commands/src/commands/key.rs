@@ -8,6 +8,7 @@ pub(crate) mod policy;
 mod regions;
 mod retire;
 pub(crate) mod tag;
+mod users;
 
 use std::path::PathBuf;
 
@@ -205,7 +206,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
     match command {
         KeyCommand::Create(args) => create_key(args, &session).await?,
         KeyCommand::Allow(args) => access::allow_key_access(args, &session).await?,
-        KeyCommand::Users { key_id } => access::show_key_users(&key_id, &session).await?,
+        KeyCommand::Users { key_id } => users::show_key_users(&key_id, &session).await?,
         KeyCommand::List(args) => list::run(args, &session).await?,
         KeyCommand::Show { key_id } => {
             let call = client.describe_key(DescribeKeyRequest { key_id });
@@ -386,18 +387,6 @@ fn show_description_updated(output: Output, key_id: &str) -> anyhow::Result<()> 
     output.print_text(format!("{key_id} has the new description"))
 }
 
-/// Turns an access denial into an empty result and a note. An application is often allowed to
-/// describe its key, and nothing else.
-fn default_if_denied<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
-    match result {
-        Err(error) if error.reason() == Reason::AccessDenied.text() => {
-            eprintln!("note: aliases or tags are left out, because you may not list them");
-            Ok(T::default())
-        }
-        result => result,
-    }
-}
-
 /// The aliases and tags of a key.
 struct KeyAliasesAndTags {
     aliases: Vec<AliasListEntry>,
@@ -409,8 +398,22 @@ impl KeyAliasesAndTags {
         // All aliases of one key fit on one page.
         let limit = limits::ALIASES_PAGE_MAX as u32;
         let request = ListAliasesRequest { key_id: key_id.to_owned(), limit, ..Default::default() };
-        let aliases = default_if_denied(client.list_aliases(request).await)?.aliases;
-        Ok(Self { aliases, tags: default_if_denied(tag::fetch_all_tags(client, key_id).await)? })
+        let aliases = crate::workflows::look_up(client, request).await?;
+        // All tags of one key fit on one page too.
+        let request = proto::ListResourceTagsRequest {
+            key_id: key_id.to_owned(),
+            limit: 50,
+            ..<_>::default()
+        };
+        let tags = crate::workflows::look_up(client, request).await?;
+        // An application is often allowed to describe its key, and nothing else.
+        if aliases.is_none() || tags.is_none() {
+            eprintln!("note: aliases or tags are left out, because you may not list them");
+        }
+        Ok(Self {
+            aliases: aliases.unwrap_or_default().aliases,
+            tags: tags.unwrap_or_default().tags,
+        })
     }
 
     /// Returns one table row for each alias and tag. Only the first row of each kind has a title.

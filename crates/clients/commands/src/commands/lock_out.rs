@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use clap::{Args, builder::NonEmptyStringValueParser};
 use serde_json::{Value, json};
-use strongroom_admin_workflows::{Calls as _, lock_out, shell::shell_quote};
+use strongroom_admin_workflows::{Calls as _, lock_out, optional::Optional, shell::shell_quote};
 use strongroom_base::limits::SUSPECTS_MAX;
 use strongroom_client::proto::LockedPerson;
 use strongroom_operations::Reason;
@@ -99,6 +99,10 @@ pub(crate) async fn run(args: LockOutArgs, session: CommandSession) -> anyhow::R
     if !matches!(searched, Ok(Ok(()))) {
         warnings.push("not all that they have created could be searched".to_owned());
     }
+    let approvers = lock_out::warn_of_missing_approvers(&session);
+    if let Ok(Ok(warning)) = tokio::time::timeout(LEFTOVER_SEARCH_TIMEOUT, approvers).await {
+        warnings.extend(warning);
+    }
     let users = persons.iter().map(|person| format!(" --user={}", shell_quote(&person.name)));
     let options: String =
         users.chain(certificates.iter().map(|id| format!(" --certificate={id}"))).collect();
@@ -150,7 +154,8 @@ async fn warn_of_surviving_access(
 ) -> anyhow::Result<()> {
     for LockedPerson { name, .. } in persons.iter().filter(|person| !person.spared) {
         warnings.extend(lock_out::describe_surviving_credentials(session, name).await?);
-        let signed_in = lock_out::find_people_signed_in_as(session, name, unix_ms()).await?;
+        let signed_in =
+            lock_out::find_people_signed_in_as(&Optional(session), name, unix_ms()).await?;
         // The cluster accepts any subject of a provider, so a typo would go unnoticed.
         if name.contains('#') && signed_in.is_empty() {
             warnings.push(format!("{name} has not signed in for 36 hours: check the spelling"));

@@ -7,7 +7,7 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::json;
 use strongroom_client::proto::WhoAmIRequest;
-use strongroom_oidc::LoginError;
+use strongroom_oidc::{LoginError, LoginPrompt, LoginTokens};
 
 use self::roles::role_name;
 use crate::{
@@ -112,8 +112,7 @@ pub(crate) async fn run(
         );
     }
 
-    let flow = if args.device { SignInFlow::DeviceCode } else { SignInFlow::Browser };
-    let tokens = provider.sign_in(flow, environment).await?;
+    let tokens = sign_in(&args, &provider, environment).await?;
     let (role, assumed) =
         roles::assume_role_with_id_token(&args, args.role.as_deref(), tokens.id, &session).await?;
     let credentials = AwsCredentials::new(&assumed)?;
@@ -128,7 +127,7 @@ pub(crate) async fn run(
     let refresh = tokens.refresh.filter(|_| provider.keeps_refresh_token());
     store.set_refresh_token(
         &role,
-        refresh.map(|secret| RefreshToken { provider, secret }).as_ref(),
+        refresh.map(|secret| RefreshToken { provider, secret, scope: tokens.scope }).as_ref(),
     )?;
     if args.credential_process {
         return output.json(&credentials).map(|()| EXIT_SUCCESS);
@@ -153,6 +152,28 @@ pub(crate) async fn run(
     Ok(EXIT_SUCCESS)
 }
 
+/// Signs the person in at the provider. If a wanted refresh token is missing, it asks once more, with
+/// consent: some providers issue one only then, and others would show their form at every sign-in.
+async fn sign_in(
+    args: &LoginArgs,
+    provider: &LoginProviderSettings,
+    environment: &Environment,
+) -> anyhow::Result<LoginTokens> {
+    if args.device {
+        return provider.sign_in(SignInFlow::DeviceCode, environment).await;
+    }
+    let tokens = provider.sign_in(SignInFlow::Browser(LoginPrompt::Usual), environment).await?;
+    if tokens.refresh.is_some() || !provider.keeps_refresh_token() {
+        return Ok(tokens);
+    }
+    terminal::print_to_terminal(
+        "The provider sent no refresh token. It may need your consent for one.",
+    );
+    // The first sign-in is good for a session, whatever happens to the second.
+    let consented = provider.sign_in(SignInFlow::Browser(LoginPrompt::Consent), environment).await;
+    Ok(consented.unwrap_or(tokens))
+}
+
 /// Starts a new session with the stored refresh token, without user interaction. Returns `None` if
 /// there is no refresh token.
 async fn renew_login_session(
@@ -164,8 +185,7 @@ async fn renew_login_session(
 ) -> anyhow::Result<Option<AwsCredentials>> {
     let Some(role) = store.role(args.role.as_deref().map(role_name)) else { return Ok(None) };
     let Some(refresh) = store.refresh_token(&role) else { return Ok(None) };
-    let tokens =
-        refresh.provider.sign_in(SignInFlow::RefreshToken(&refresh.secret), environment).await;
+    let tokens = refresh.provider.sign_in(SignInFlow::RefreshToken(&refresh), environment).await;
     if let Err(error) = &tokens
         && let Some(LoginError::Refused(_) | LoginError::Missing(_)) = error.downcast_ref()
     {

@@ -16,6 +16,7 @@ use std::{
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_admin_workflows::{Calls as _, least_policy, results, unmatched};
 use strongroom_client::proto::{
     self, AttachPolicyRequest, DeletePolicyRequest, DetachPolicyRequest, GetPolicyRequest,
@@ -37,6 +38,7 @@ use crate::{
     files,
     output::{CellTone, Output, printable},
     progress::{all_pages, await_change, with_spinner},
+    removal::report_removal,
     times::{PointInTime, parse_point_in_time, time_text},
 };
 
@@ -94,7 +96,8 @@ Examples:
     Simulate(simulate::SimulateArgs),
     /// Print the least policy for what a user or role has done, from the audit log
     #[command(after_help = "\
-Read the policy and its notes before you use it.
+The policy keeps the conditions and each Deny of the present policies, and omits calls that a grant or key
+policy allows. Read it and its notes before you use it.
 
 Example:
   strongroom policy generate shop --since 7d > shop.json")]
@@ -150,7 +153,8 @@ async fn generate_least_privilege_policy(
     anyhow::ensure!(!user.trim().is_empty(), "name a user or role");
     let reading = least_policy::of(session, user, since.map_or(0, |time| time.0));
     let policy = with_spinner(session.output, "reading events", reading).await?;
-    session.output.print_text(serde_json::to_string_pretty(&policy.document)?)?;
+    session.output.json(&policy.document)?;
+    policy.warning.iter().for_each(|warning| eprintln!("warning: {warning}"));
     policy.notes.iter().for_each(|note| eprintln!("note: {}", printable(note)));
     Ok(EXIT_SUCCESS)
 }
@@ -181,6 +185,12 @@ impl PolicyHolderArgs {
     /// Returns the user or role in the form that the API expects, or `None` for a group.
     fn principal(&self) -> Option<String> {
         self.user.clone().or_else(|| self.role.as_deref().map(role_principal_name))
+    }
+
+    /// Returns the user, `role/NAME` or `group/NAME`.
+    fn name(&self) -> String {
+        self.principal()
+            .unwrap_or_else(|| format!("group/{}", self.group.as_deref().unwrap_or_default()))
     }
 }
 
@@ -241,7 +251,9 @@ pub(crate) async fn run(command: PolicyCommand, session: CommandSession) -> anyh
             await_change(output, "attaching the policy", client.attach_policy(request)).await?;
             format!("{to} has the policy {}", args.name)
         }
-        PolicyCommand::Detach(args) => detach_policy(args, &session).await?,
+        PolicyCommand::Detach(args) => {
+            return detach_policy(args, &session).await.map(|()| EXIT_SUCCESS);
+        }
         PolicyCommand::Boundary { user, name, replace } => {
             let policy_name = name.clone().unwrap_or_default();
             let request =
@@ -249,7 +261,12 @@ pub(crate) async fn run(command: PolicyCommand, session: CommandSession) -> anyh
             let call = client.set_permissions_boundary(request);
             await_change(output, "setting the limit", call).await?;
             match name {
-                Some(name) => format!("{name} limits what {user} may do"),
+                Some(name) => {
+                    let removal = Removal::Boundary { principal: &user, name: &name };
+                    report_removal(&session, format!("{name} limits what {user} may do"), removal)
+                        .await?;
+                    return Ok(EXIT_SUCCESS);
+                }
                 None => format!("{user} has no permissions boundary"),
             }
         }
@@ -319,12 +336,13 @@ async fn put_policy(
     Ok(await_change(*output, "setting the policy", client.put_policy(request)).await?.advice)
 }
 
-/// Detaches a policy, and returns the sentence that describes the result.
+/// Detaches a policy, and says whether its access remains.
 async fn detach_policy(
     PolicyAndHolderArgs { name, holder }: PolicyAndHolderArgs,
     session: &CommandSession,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<()> {
     use detach_policy_request::Holder as From;
+    let removal = Removal::Policy { holder: &holder.name(), name: &name };
     let holder = holder
         .principal()
         .map_or(From::GroupName(holder.group.unwrap_or_default()), From::Principal);
@@ -332,7 +350,7 @@ async fn detach_policy(
     let response =
         await_change(session.output, "detaching the policy", session.client.detach_policy(request))
             .await?;
-    Ok(match holder {
+    let text = match holder {
         From::Principal(user) if !session.output.is_json() => {
             results::describe_detached_policy(session, &user, &name, !response.unchanged).await
         }
@@ -342,7 +360,8 @@ async fn detach_policy(
         From::Principal(holder) | From::GroupName(holder) => {
             format!("the policy {name} is not attached to {holder}")
         }
-    })
+    };
+    report_removal(session, text, removal).await
 }
 
 /// Reports the success of a request that returns nothing: prints `text` for people, or an empty
@@ -491,7 +510,7 @@ async fn add_holders_to_error(
         ..<_>::default()
     };
     if error.reason() == Reason::PolicyInUse.text()
-        && let Ok(page) = client.list_policy_holders(request).await
+        && let Ok(Some(page)) = crate::workflows::look_up(client, request).await
         && !page.holders.is_empty()
     {
         let holders: Vec<_> =

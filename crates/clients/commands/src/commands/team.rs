@@ -94,7 +94,9 @@ pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow
         TeamCommand::Share { key, operation } => {
             boundary::share_key_with_team(key, &operation, &session).await?
         }
-        TeamCommand::Unshare(key) => boundary::unshare_key_with_team(key, &session).await?,
+        TeamCommand::Unshare(key) => {
+            return boundary::unshare_key_with_team(key, &session).await.map(|()| EXIT_SUCCESS);
+        }
         TeamCommand::Update { name, reserve_prefix } => {
             boundary::update_team(&name, reserve_prefix, &session).await?
         }
@@ -272,7 +274,8 @@ async fn print_team_list(session: &CommandSession) -> anyhow::Result<()> {
     let mut table = output.table(["TEAM", "PATH", "BOUNDARY", "PREFIX", "SHARED KEYS"]);
     for team in fetch_all_teams(session).await? {
         // Ignore errors, because listing teams must work without permission to read policies.
-        let policy = fetch_team_policy(&session.client, &team).await.ok();
+        let policy = crate::workflows::look_up(&session.client, teams::policy_request(&team)).await;
+        let policy = policy.ok().flatten().and_then(|response| response.policy);
         let is_reserved = policy.as_ref().map(teams::reserves_prefix);
         let shares = policy.and_then(|policy| {
             TeamBoundary::new(&team, &policy.arn, &policy.document).shares().ok()

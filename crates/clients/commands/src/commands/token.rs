@@ -171,7 +171,14 @@ async fn note_new_user(session: &CommandSession, token: &TokenMetadata) {
     };
     let end = if token.expires_ms == 0 { ", and the token never expires" } else { "" };
     eprintln!("note: there was no user {name}, so it was created. It can {rights}{end}.");
-    // Ignore errors, because the caller may lack permission to list users.
+    if !crate::workflows::may_look_up(
+        &session.client,
+        &strongroom_client::proto::ListUsersRequest::default(),
+    )
+    .await
+    {
+        return;
+    }
     let users = user::fetch_all_users(session, "", "").await.unwrap_or_default();
     let others =
         users.iter().map(|user| user.principal_name.as_str()).filter(|other| other != name);

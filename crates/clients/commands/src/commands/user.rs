@@ -8,7 +8,8 @@ use anyhow::Context as _;
 use clap::{Subcommand, ValueEnum};
 use serde::Serialize;
 use serde_json::json;
-use strongroom_admin_workflows::{Calls as _, credentials, review};
+use strongroom_admin_workflows::remaining_access::Removal;
+use strongroom_admin_workflows::{Calls as _, credentials, optional::Optional, review};
 use strongroom_client::proto::{
     self, CreateUserRequest, DeleteUserRequest, GetUserRequest, ListUsersRequest,
     RevokeSessionsRequest, Tag, TagUserRequest, UntagUserRequest,
@@ -27,6 +28,7 @@ use crate::{
     names,
     output::{CellTone, Output},
     progress::{all_pages, await_change, with_spinner},
+    removal::report_removal,
     times::time_text,
     workflows,
 };
@@ -200,10 +202,8 @@ pub(crate) async fn run(command: UserCommand, session: CommandSession) -> anyhow
             if let Some(warning) = revoked.warning() {
                 eprintln!("warning: {warning}");
             }
-            print_success(
-                output,
-                format!("credentials of {user} that were revoked: {}", revoked.credentials),
-            )?;
+            let text = format!("credentials of {user} that were revoked: {}", revoked.credentials);
+            report_removal(&session, text, Removal::Credentials { user: &user }).await?;
         }
         UserCommand::Unlock { user } => {
             await_change(
@@ -282,10 +282,11 @@ async fn show_user_credentials(session: &CommandSession, name: &str) -> anyhow::
         false => super::access_key::list_for_user(session, user.principal_id.clone()).await?,
     };
     let mut sessions = Vec::new();
-    let recent = match credentials::sessions(session, &user, crate::times::unix_ms()).await {
-        Err(error) if CommandSession::reason(&error) == Reason::AccessDenied => None,
-        recent => Some(recent?),
-    };
+    let recent =
+        match credentials::sessions(&Optional(session), &user, crate::times::unix_ms()).await {
+            Err(error) if CommandSession::reason(&error) == Reason::AccessDenied => None,
+            recent => Some(recent?),
+        };
     let sessions_are_known = recent.is_some();
     if recent.as_ref().is_some_and(|recent| recent.is_cut_short) {
         eprintln!(
@@ -294,7 +295,11 @@ async fn show_user_credentials(session: &CommandSession, name: &str) -> anyhow::
         );
     }
     for it in recent.into_iter().flat_map(|recent| recent.latest) {
-        let role = strongroom_admin_workflows::names::find_principal(session, &it.role_id).await?;
+        let role =
+            strongroom_admin_workflows::names::find_principal(&Optional(session), &it.role_id)
+                .await
+                .ok()
+                .flatten();
         sessions.push((
             role.map_or(it.role_id, |role| role.principal_name),
             it.name,

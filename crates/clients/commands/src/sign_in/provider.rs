@@ -11,7 +11,8 @@ use clap::Args;
 use data_encoding::BASE64URL_NOPAD;
 use serde::{Deserialize, Serialize};
 use strongroom_oidc::{
-    LoginAttempt, LoginClient, LoginEndpoints, LoginTokens, ProviderLocation, RedirectListener,
+    LoginAttempt, LoginClient, LoginEndpoints, LoginPrompt, LoginTokens, ProviderLocation,
+    RedirectListener,
 };
 
 use super::terminal::print_to_terminal;
@@ -73,9 +74,9 @@ pub(crate) struct LoginProviderSettings {
 /// The OAuth flow by which an ID token is obtained.
 #[derive(Clone, Copy)]
 pub(crate) enum SignInFlow<'a> {
-    Browser,
+    Browser(LoginPrompt),
     DeviceCode,
-    RefreshToken(&'a str),
+    RefreshToken(&'a super::store::RefreshToken),
 }
 
 impl ProviderArgs {
@@ -145,19 +146,36 @@ impl LoginProviderSettings {
         let endpoints = LoginEndpoints::discover(login.source)
             .await
             .context("check --issuer and --provider-ca")?;
-        if let SignInFlow::RefreshToken(token) = flow {
-            return Ok(login.refresh(&endpoints, token).await?);
-        }
-        if let SignInFlow::DeviceCode = flow {
-            let code = login.start_device_login(&endpoints, random_oauth_value()?).await?;
-            print_to_terminal(&format!(
-                "Open this page, and enter or confirm the code {}:\n  {}",
-                printable(&code.user_code),
-                printable(&code.address)
-            ));
-            return Ok(login.poll_device_login(&endpoints, &code).await?);
-        }
+        let tokens = match flow {
+            SignInFlow::RefreshToken(token) => {
+                return Ok(login
+                    .refresh(&endpoints, &token.secret, token.scope.as_deref())
+                    .await?);
+            }
+            SignInFlow::DeviceCode => {
+                let code = login.start_device_login(&endpoints, random_oauth_value()?).await?;
+                print_to_terminal(&format!(
+                    "Open this page, and enter or confirm the code {}:\n  {}",
+                    printable(&code.user_code),
+                    printable(&code.address)
+                ));
+                login.poll_device_login(&endpoints, &code).await?
+            }
+            SignInFlow::Browser(prompt) => {
+                self.sign_in_with_browser(login, &endpoints, prompt, environment).await?
+            }
+        };
+        Ok(LoginTokens { scope: tokens.scope.or_else(|| Some(login.scope())), ..tokens })
+    }
 
+    /// Sends a browser to the provider, and redeems the code with which it comes back.
+    async fn sign_in_with_browser(
+        &self,
+        login: LoginClient<'_>,
+        endpoints: &LoginEndpoints,
+        prompt: LoginPrompt,
+        environment: &Environment,
+    ) -> anyhow::Result<LoginTokens> {
         let uri = self
             .redirect_uri
             .clone()
@@ -171,7 +189,7 @@ impl LoginProviderSettings {
             nonce: random_oauth_value()?,
             verifier: random_oauth_value()?,
         };
-        open_in_browser(&login.authorization_url(&endpoints, &attempt, false), environment);
+        open_in_browser(&login.authorization_url(endpoints, &attempt, prompt), environment);
         let redirect = tokio::time::timeout(
             BROWSER_SIGN_IN_TIMEOUT,
             loopback.wait_for_redirect(&attempt.state),
@@ -185,7 +203,7 @@ impl LoginProviderSettings {
                 refusal.map_or("it sent no code", String::as_str)
             );
         };
-        Ok(login.redeem(&endpoints, code, &attempt).await?)
+        Ok(login.redeem(endpoints, code, &attempt).await?)
     }
 }
 

@@ -59,6 +59,8 @@ pub(crate) struct RefreshToken {
     pub(crate) provider: LoginProviderSettings,
     /// The OAuth refresh token itself, with which a session is renewed without signing in again.
     pub(crate) secret: String,
+    /// The scopes that the provider granted. `None` in the files of earlier releases.
+    pub(crate) scope: Option<String>,
 }
 
 /// The directory in which `strongroom login` stores the provider and the sessions for one cluster.

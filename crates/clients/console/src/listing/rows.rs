@@ -102,6 +102,6 @@ impl ListingRow for KeyUser {
     }
 
     fn search_text(&self) -> String {
-        self.ways.keys().cloned().collect::<Vec<_>>().join(" ")
+        self.ways.keys().chain(self.steps.keys()).cloned().collect::<Vec<_>>().join(" ")
     }
 }

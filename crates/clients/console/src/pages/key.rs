@@ -90,7 +90,7 @@ enum Tab {
     Tags(Vec<Tag>),
     Policy(String, PolicyCheck),
     /// Who can use the key, and the marker of the next page.
-    Users(Listing<KeyUser>, String),
+    Users(Listing<KeyUser>, key_users::KeyUsersPage),
     Grants(Listing<GrantListEntry>),
     Use {
         data_key: Option<GenerateDataKeyWithoutPlaintextResponse>,
@@ -272,8 +272,8 @@ async fn content(
         }
         "users" => {
             let marker = if let KeyTabInput::Marker(marker) = &input { marker } else { "" };
-            let (users, next) = key_users::page(api, key, marker).await?;
-            Tab::Users(Listing::of("users", &visitor.query, users), next)
+            let mut page = key_users::page(api, key, marker).await?;
+            Tab::Users(Listing::of("users", &visitor.query, std::mem::take(&mut page.users)), page)
         }
         "grants" => {
             let request = ListGrantsRequest { key_id, ..Default::default() };

@@ -21,6 +21,8 @@ pub(crate) struct PolicyCheck {
     pub(crate) digest: String,
     /// Whether each simulated action is allowed, and why.
     pub(crate) decisions: Vec<SimulatedDecision>,
+    /// What the decisions leave out: lock-outs, credentials and steps.
+    pub(crate) notes: Vec<String>,
     /// The submitted form, with the fields of the simulation.
     pub(crate) form: Form,
 }
@@ -68,7 +70,7 @@ impl PolicyCheck {
     ) {
         if self.problem.is_empty() && !request.principal.is_empty() {
             match decisions(api, &self.form, request).await {
-                Ok(decisions) => self.decisions = decisions,
+                Ok((decisions, notes)) => (self.decisions, self.notes) = (decisions, notes),
                 Err(problem) => self.problem = problem.text(),
             }
         }
@@ -76,12 +78,12 @@ impl PolicyCheck {
 }
 
 /// Simulates the action in the console's form, or all operations of its key, and returns whether
-/// each is allowed.
+/// each is allowed, with notes about the principal.
 async fn decisions(
     api: &ConsoleApiClient,
     form: &Form,
     mut request: SimulatePrincipalPolicyRequest,
-) -> Result<Vec<SimulatedDecision>, ConsoleError> {
+) -> Result<(Vec<SimulatedDecision>, Vec<String>), ConsoleError> {
     request.key_id = names::key(&request.key_id);
     request.encryption_context = form.context("context")?;
     form.trimmed("address").clone_into(&mut request.source_address);
@@ -100,5 +102,10 @@ async fn decisions(
         action if action.contains(':') => vec![action.to_owned()],
         action => vec![format!("kms:{action}")],
     };
-    Ok(api.send(request).await?.decisions)
+    let decisions = api.send(request.clone()).await?.decisions;
+    let notes = strongroom_admin_workflows::effective_access::notes_on_simulation(
+        api, &request, &decisions,
+    )
+    .await?;
+    Ok((decisions, notes))
 }

@@ -125,8 +125,15 @@ pub(crate) async fn begin(State(app): State<ConsoleState>, uri: Uri) -> PageResu
         LoginAttempt { state: random_text(), nonce: random_text(), verifier: random_text() };
     let endpoints = app.endpoints().get(provider).await?;
     let callback_uri = redirect_uri(&app);
-    let address =
-        login(provider, &callback_uri).authorization_url(&endpoints, &attempt, query.has("again"));
+    let address = login(provider, &callback_uri).authorization_url(
+        &endpoints,
+        &attempt,
+        if query.has("again") {
+            strongroom_oidc::LoginPrompt::Credentials
+        } else {
+            strongroom_oidc::LoginPrompt::Usual
+        },
+    );
     let (name, value) =
         (sign_in_cookie_name(&app), encode_sign_in_cookie(&attempt, next_page(query.text("next"))));
     let cookie = format!("{name}={value}; Path=/; Secure; HttpOnly; SameSite=Lax; Max-Age=600");

@@ -204,6 +204,7 @@ pub(crate) fn may_be_partly_allowed(
                     | Operation::ListKeys
                     | Operation::ListAliases
                     | Operation::ListKeyUsers
+                    | Operation::ListEffectiveAccess
             ) && documents.can_allow(*action)
         }
         _ => false,

@@ -44,7 +44,7 @@ use crate::{
 pub(crate) use access_request::{AccessRequest, NewKeyProperties, RequestDetail};
 pub(crate) use action_checks::{PermissionLevel, PolicyExplanation};
 pub use documents::rights_of_fixed_role;
-pub(crate) use documents::{CallerArns, CallerPolicies, DraftPolicies};
+pub(crate) use documents::{CallerArns, CallerPolicies, DraftPolicies, LoadedPolicy};
 pub(crate) use proof::{AccessProof, CheckedResource};
 
 /// The resource that an access check is about.
@@ -239,7 +239,7 @@ pub(crate) fn permit_on_account(
 /// Returns whether the caller's fixed role decides alone, so that no policy needs to be evaluated.
 /// This is the usual case if no policies apply. Policies never restrict how an administrator
 /// manages the cluster and access, so that no policy can lock administrators out.
-pub(super) fn fixed_role_decides_alone(
+pub(crate) fn fixed_role_decides_alone(
     caller: &AuthenticatedCaller,
     operation: Operation,
     target: AccessTarget<'_>,

@@ -92,9 +92,9 @@ impl Session {
     pub(crate) const SIMULATED_NAME: &str = "simulation";
 
     /// Builds a fictitious session, for simulating what a role may do.
-    pub(crate) fn simulated(issued: UnixMillis, token_role: Option<Role>) -> Arc<Self> {
+    pub(crate) fn simulated(name: &str, issued: UnixMillis, token_role: Option<Role>) -> Arc<Self> {
         Arc::new(Self {
-            name: Self::SIMULATED_NAME.to_owned(),
+            name: name.to_owned(),
             access_key: AccessKeyId::parse("ASIAAAAAAAAAAAAAAAAA").expect("it has the right form"),
             issued,
             policy: None,

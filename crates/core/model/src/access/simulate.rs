@@ -10,6 +10,7 @@ use strongroom_crypto::Context;
 use strongroom_policy::{self as policy, Action};
 
 use self::request::ResolvedSimulation;
+pub(crate) use self::request::operation_of;
 use crate::{
     Role,
     access::{
@@ -224,7 +225,13 @@ pub(crate) fn simulate_for(
     for action in &request.actions {
         let mut decisions = Vec::with_capacity(credentials.len());
         for (role, prefix) in &credentials {
-            let caller = simulated_caller(ctx, (principal, &attachments), *role, request.address);
+            let caller = simulated_caller(
+                ctx,
+                (principal, &attachments),
+                *role,
+                Session::SIMULATED_NAME,
+                request.address,
+            );
             match resolved.simulate_action(ctx, &caller, *action)? {
                 Ok(result) => decisions.push((prefix.as_str(), result)),
                 Err(refusal) => return Ok(Err(refusal)),
@@ -237,7 +244,7 @@ pub(crate) fn simulate_for(
 
 /// Returns the kinds of credential that a principal has: for each, its fixed role and a prefix for
 /// its explanations, such as "with an access key: ".
-fn credential_kinds(
+pub(crate) fn credential_kinds(
     principal: &Principal,
     attachments: &PrincipalAttachments,
 ) -> Vec<(Role, String)> {
@@ -261,17 +268,19 @@ fn credential_kinds(
 
 /// Builds a fictitious authenticated caller for a simulation. If the principal is a role, `role` is
 /// the fixed role of the token that started the session.
-fn simulated_caller(
+pub(crate) fn simulated_caller(
     ctx: &DecisionContext<'_>,
     (principal, attachments): (&FoundRow<Principal>, &FoundRow<PrincipalAttachments>),
     role: Role,
+    session_name: &str,
     address: Option<IpAddr>,
 ) -> AuthenticatedCaller {
     let now = ctx.cluster_time;
     let (login, role, issued) = match principal.kind {
         PrincipalKind::User => (LoginMethod::Certificate, role, None),
         PrincipalKind::Role => {
-            let session = Session::simulated(now, Some(role).filter(|it| *it != Role::Policy));
+            let session =
+                Session::simulated(session_name, now, Some(role).filter(|it| *it != Role::Policy));
             (LoginMethod::Session(session), Role::Policy, Some(now))
         }
     };

@@ -33,6 +33,11 @@ pub struct UserAccessKey {
 }
 
 impl UserAccessKey {
+    /// Whether the access key is active, and no lock-out of its owner `user` has revoked it.
+    pub(crate) fn is_accepted_for(&self, user: &super::Principal) -> bool {
+        self.active && user.accepts_credential(self.lock_out_count)
+    }
+
     pub(super) fn encode(&self) -> SecretBytes {
         let row = store::AccessKeyRow {
             access_key_id: self.id.to_string(),
@@ -109,6 +114,8 @@ pub struct IdentityProvider {
     /// Whether trust policies can use the provider's name with its trailing slash, and refer to
     /// nested claims (ADR 0092).
     pub extended_names: bool,
+    /// The claims without which a token is refused.
+    pub required_claims: BTreeSet<String>,
 }
 
 impl IdentityProvider {
@@ -130,6 +137,7 @@ impl IdentityProvider {
             tags: stored_tags(&self.tags),
             thumbprints: self.thumbprints.clone(),
             extended_names: self.extended_names,
+            required_claims: self.required_claims.iter().cloned().collect(),
             created_ms: self.created.0,
         })
     }
@@ -145,6 +153,7 @@ impl IdentityProvider {
             tags: decode_tags(ROW, row.tags)?,
             thumbprints: row.thumbprints,
             extended_names: row.extended_names,
+            required_claims: decode_sorted_names(ROW, "required_claims", row.required_claims)?,
             created: UnixMillis(row.created_ms),
         })
     }

@@ -434,7 +434,7 @@ fn whatever_gives_access_needs_a_second_person() {
                     named,
                     &["a".to_owned()].into(),
                     ("", ""),
-                    None,
+                    (None, None),
                 ))
             }),
         ),

@@ -370,7 +370,7 @@ fn a_deleted_provider_lets_nobody_in_any_more() {
         let audiences = BTreeSet::from([audience.to_owned()]);
         let named = ("id.example.com", "https://id.example.com");
         let put = world.administer(&root, |ctx, by, _| {
-            put_identity_provider(ctx, by, named, &audiences, ("{}", ""), None)
+            put_identity_provider(ctx, by, named, &audiences, ("{}", ""), (None, None))
         });
         put.unwrap();
         find_identity_provider(&world.now.context(), "id.example.com").unwrap().unwrap()

@@ -67,6 +67,7 @@ pub fn operation_requirement(operation: &str) -> Option<OperationRequirement> {
         }
         Some(Operation::GetIdentityProvider) => &[Action::ListIdentityProviders],
         Some(Operation::ListLockOuts) => &[Action::ListUsers],
+        Some(Operation::ListEffectiveAccess) => &[Action::ListKeyUsers],
         // Like a key policy, this setting controls who can learn something.
         Some(Operation::SetDigestRecording) => &[Action::PutKeyPolicy],
         // A new action would be missing from every existing key policy. A caller with this one can

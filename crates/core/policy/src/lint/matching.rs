@@ -5,6 +5,7 @@
 //! tomorrow.
 
 use super::{
+    avoidable::{AvoidableDenial, find_avoidable_denials},
     forms::{self, overlaps},
     probe::{InventoryKind, InventoryProbe},
 };
@@ -53,6 +54,8 @@ pub struct PolicyValueChecks {
     pub impossible: Vec<String>,
     /// The values to compare with what exists in the cluster.
     pub probes: Vec<InventoryProbe>,
+    /// The `Deny` statements that a caller passes by leaving something out of the request.
+    pub avoidable_denials: Vec<AvoidableDenial>,
 }
 
 /// Checks the format of each resource, principal and condition value in a document, and lists the
@@ -80,7 +83,9 @@ pub fn check_values(document: &PolicyDocument, scope: ArnScope<'_>) -> PolicyVal
         checker.check_resources();
         statement.conditions.iter().for_each(|condition| checker.check_condition(condition));
         checker.check_whole_statement();
+        checks.avoidable_denials.extend(find_avoidable_denials(document, statement_idx));
     }
+    checks.avoidable_denials.truncate(ADVICE_MAX);
     checks.impossible.truncate(ADVICE_MAX);
     checks
 }
@@ -350,6 +355,16 @@ impl StatementValueChecker<'_> {
                 &forms,
                 comparison == Some(StringComparison::IgnoreCase),
             );
+            let is_exact = comparison.is_some_and(|it| it != StringComparison::Like);
+            if is_possible && is_exact && pattern.contains(&b'*') {
+                self.report_impossible_value(&format!(
+                    "`{key}` must be exactly `{}`, because this operator has no wildcards: use \
+                     `{}` for a pattern",
+                    pattern_for_message(&pattern),
+                    if condition.operator.negated { "StringNotLike" } else { "StringLike" }
+                ));
+                continue;
+            }
             let Some(inventory) = inventory.filter(|_| is_possible && is_fixed) else { continue };
 
             let one = Box::from([text.clone()]);

@@ -351,3 +351,51 @@ fn statements_that_an_upgrade_affects_are_named() {
         conditional("Deny", r#"{"NumericEquals": {"kms:TrailingDaysWithoutKeyUsage": 0}}"#);
     assert!(changes(&unused).contains("Statement[0]: `kms:TrailingDaysWithoutKeyUsage`"));
 }
+
+/// The notes about a statement that allows or denies everything under this condition.
+fn notes_on(effect: &str, operator: &str, key: &str, value: &str) -> Vec<String> {
+    let text = serde_json::json!({ "Version": "2012-10-17", "Statement": {
+        "Effect": effect, "Action": "*", "Resource": "*", "Condition": { operator: { key: value } },
+    } });
+    let document = PolicyDocument::parse(PolicyKind::Managed, text.to_string().as_bytes()).unwrap();
+    let checks = super::check_values(&document, super::ArnScope::UNKNOWN);
+    checks
+        .impossible
+        .into_iter()
+        .chain(checks.avoidable_denials.iter().map(ToString::to_string))
+        .collect()
+}
+
+#[test]
+fn an_asterisk_without_wildcards_gets_a_note_for_every_condition_key() {
+    let names = crate::Key::ALL
+        .iter()
+        .map(|key| format!("{}{}", key.text(), if key.takes_suffix() { "a" } else { "" }));
+    for name in names.chain(["id.example:groups".to_owned()]) {
+        for operator in ["StringEquals", "StringNotEqualsIgnoreCase", "ForAnyValue:StringEquals"] {
+            let notes = notes_on("Allow", operator, &name, "a*");
+            assert!(
+                matches!(&notes[..], [note] if note.contains("no wildcards")),
+                "{name}: {notes:?}"
+            );
+        }
+    }
+    assert!(notes_on("Allow", "StringLike", "kms:EncryptionContext:a", "a*").is_empty());
+}
+
+#[test]
+fn a_deny_gets_a_note_if_the_caller_can_leave_its_value_out() {
+    let is_noted = |operator, key| !notes_on("Deny", operator, key, "alias/a").is_empty();
+    assert!(
+        is_noted("StringEquals", "kms:RequestAlias")
+            && is_noted("StringEquals", "id.example:groups")
+    );
+    assert!(
+        !is_noted("StringNotEquals", "kms:RequestAlias")
+            && !is_noted("StringEqualsIfExists", "kms:RequestAlias")
+    );
+    assert!(
+        !is_noted("StringEquals", "id.example:sub")
+            && !is_noted("ForAnyValue:StringEquals", "kms:ResourceAliases")
+    );
+}

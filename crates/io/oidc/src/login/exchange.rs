@@ -74,7 +74,8 @@ impl ProviderResponse {
     /// Returns the ID token and any refresh token from the identity provider's response, or its
     /// refusal as an error.
     pub(super) fn tokens(&self) -> Result<LoginTokens, LoginError> {
-        Ok(LoginTokens { id: self.field("id_token")?, refresh: self.field("refresh_token").ok() })
+        let (refresh, scope) = (self.field("refresh_token").ok(), self.field("scope").ok());
+        Ok(LoginTokens { id: self.field("id_token")?, refresh, scope })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The gRPC service `strongroom.v1.Iam`: policy versions, inline policies, identity providers and
 //! access reviews.
 
+mod effective_access;
 mod review;
 
 use std::sync::Arc;
@@ -302,6 +303,24 @@ impl IamService {
     ) -> Result<Response<v1::ListKeyUsersResponse>, Status> {
         let (caller, request) = self.accept_iam_request(request)?;
         review::list_key_users(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    /// Handles `ListEffectiveAccess`: lists who can use or change keys, or can get that access.
+    async fn list_effective_access(
+        &self,
+        request: Request<v1::ListEffectiveAccessRequest>,
+    ) -> Result<Response<v1::ListEffectiveAccessResponse>, Status> {
+        let (caller, request) = self.accept_iam_request(request)?;
+        effective_access::list(&self.core, &caller, request).await.map(Response::new)
+    }
+
+    /// Handles `CheckOwnRights`: says which look-ups of the caller would be denied.
+    async fn check_own_rights(
+        &self,
+        request: Request<v1::CheckOwnRightsRequest>,
+    ) -> Result<Response<v1::CheckOwnRightsResponse>, Status> {
+        let caller = UnverifiedCaller::from_request(&request)?;
+        review::check_own_rights(&self.core, &caller, request.into_inner()).await.map(Response::new)
     }
 
     /// Handles `GetAccessKey`: returns an access key's metadata and owner, without its secret.

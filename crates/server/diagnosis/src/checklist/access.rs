@@ -12,8 +12,6 @@ use strongroom_node::{
 
 use super::{CheckOutcome, CheckResult, cluster::check_member_reports};
 
-/// Number of rows that the production checklist reads at a time when it searches tokens and users.
-const ROWS_PER_PAGE: usize = 1000;
 /// Maximum number of names listed in a risk's message.
 const NAMES_SHOWN: usize = 10;
 /// Maximum number of names stored when a risk is accepted. A digest stands for the rest.
@@ -51,24 +49,14 @@ fn collect_names(
     table: RowTable,
     find: impl Fn(RowId) -> Result<Option<String>, ReadError>,
 ) -> Result<Option<BTreeSet<String>>, ReadError> {
-    let (mut names, mut after) = (BTreeSet::new(), None::<Vec<u8>>);
-    while !ctx.rows.is_abandoned() {
-        let page = strongroom_state::rows_page(
-            &core.replica.state.latest(),
-            table.number(),
-            after.as_deref(),
-            ROWS_PER_PAGE,
-        );
-        let mut page = page.map_err(|error| ReadError { table, source: Box::new(error) })?;
-        for row in page.iter().flat_map(|(id, _)| RowId::from_slice(id)) {
-            names.extend(find(row)?);
+    let mut names = BTreeSet::new();
+    for row in core.replica.all_row_ids(table)? {
+        if ctx.rows.is_abandoned() {
+            return Ok(None);
         }
-        if page.len() < ROWS_PER_PAGE {
-            return Ok(Some(names));
-        }
-        after = page.pop().map(|(id, _)| id);
+        names.extend(find(row)?);
     }
-    Ok(None)
+    Ok(Some(names))
 }
 
 /// Returns the names of the principals that have a valid token with this fixed role, or `None` if
@@ -150,6 +138,22 @@ pub(super) fn check_approval_rule(_: &NodeCore, ctx: &DecisionContext<'_>) -> Ch
             "one administrator alone can give access to any key, and delete it",
             "run `strongroom approval rule on`, let a second administrator approve it, and run it again",
         )
+    })
+}
+
+/// Checks whether enough people can approve changes, so that the second-person rule blocks nothing
+/// for ever.
+pub(super) fn check_approvers(core: &NodeCore, ctx: &DecisionContext<'_>) -> CheckResult {
+    if !model::read_checklist_settings(ctx)?.is_approval_rule_on {
+        return Ok(CheckOutcome::passed("no change waits for an approver"));
+    }
+    Ok(match model::has_two_approvers(ctx, &|table| core.replica.all_row_ids(table))? {
+        None => return timed_out_check_result(),
+        Some(true) => CheckOutcome::passed("at least two people can approve changes"),
+        Some(false) => CheckOutcome::at_risk(
+            "fewer than two people can approve changes, so a change such as `key enable` may wait for ever",
+            "have the holders of shares make another administrator: `strongroom emergency-access --help`",
+        ),
     })
 }
 

@@ -189,6 +189,17 @@ pub fn require_retired_versions(replica: &ReplicaParts) -> Result<(), Status> {
     require_cluster_version(replica, ClusterInfo::VERSION_WITH_RENEWAL, "retiring key versions")
 }
 
+/// Requires a cluster version in which every member can show the event of a denied
+/// `ListEffectiveAccess`.
+pub fn require_effective_access(replica: &ReplicaParts) -> Result<(), Status> {
+    require_cluster_version(replica, ClusterInfo::VERSION_WITH_RENEWAL, "listing effective access")
+}
+
+/// Requires a cluster version in which every member enforces the required claims of a provider.
+pub fn require_required_claims(replica: &ReplicaParts) -> Result<(), Status> {
+    require_cluster_version(replica, ClusterInfo::VERSION_WITH_RENEWAL, "required claims")
+}
+
 /// Requires a cluster version in which every member knows the built-in policy `name`. An older
 /// member would fail all requests of a principal that has it.
 pub fn require_built_in_policy(core: &NodeCore, name: &PolicyName) -> Result<(), Status> {

@@ -108,6 +108,10 @@ impl<Props: Sync> Calls for Site<Props> {
         Status::failed_precondition(message).into()
     }
 
+    fn skipped() -> CallError {
+        CallError { reason: Reason::AccessDenied, ..Self::refusal(String::new()) }
+    }
+
     async fn call<R: Rpc>(&self, request: R) -> Result<R::Response, CallError> {
         let administrator = self.administrator();
         let response = administrator.call_encoded(&R::PATH[1..], request.encode_to_vec()).await?;

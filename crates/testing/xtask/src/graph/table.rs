@@ -74,6 +74,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "serde",
             "tempfile",
             "thiserror",
+            "toml_parser",
             "x509-parser",
             "zeroize",
         ]),
@@ -294,6 +295,7 @@ pub(super) const TABLE: &[ImportRule] = &[
     row(
         "server",
         &[
+            "files",
             "adapters",
             "admin-workflows",
             "api",

@@ -14,7 +14,8 @@ use super::{
     list_difference, none_if_not_found,
 };
 use crate::commands::{
-    entity::require_options_applied, identity_provider::require_extended_names,
+    entity::require_options_applied,
+    identity_provider::{require_extended_names, require_support, required_claims_of},
     policy::print_advice,
 };
 
@@ -77,6 +78,7 @@ impl<'a> ApplyPlan<'a> {
                 });
             }
             let current = current.unwrap_or_default();
+            self.note_inline_policies(group.policies.as_ref(), &current.inline_policy_names);
             check_policy_count(
                 group.policies.as_ref(),
                 &current.policy_names,
@@ -156,6 +158,7 @@ impl<'a> ApplyPlan<'a> {
             keys: text(&provider.keys),
             ca: text(&provider.ca),
             extended_names: provider.extended_names,
+            required_claims: provider.required_claims(),
             ..<_>::default()
         };
         let shown = |settings: &IdentityProvider| {
@@ -166,6 +169,9 @@ impl<'a> ApplyPlan<'a> {
             });
             if provider.extended_names.is_some() {
                 shown["extended_names"] = settings.extended_names().into();
+            }
+            if provider.required_claims.is_some() {
+                shown["required_claims"] = required_claims_of(settings).into();
             }
             shown.to_string()
         };
@@ -178,6 +184,7 @@ impl<'a> ApplyPlan<'a> {
 
         let client = self.client;
         self.add_change(if current.is_some() { "change" } else { "create" }, async move {
+            require_support(client, wanted.required_claims.as_ref()).await?;
             if !tags.is_empty() {
                 // Create the provider without audiences, so that it accepts no token before its
                 // keys are set.
@@ -200,6 +207,21 @@ impl<'a> ApplyPlan<'a> {
         });
         self.attach_diff(&before, &after);
         Ok(())
+    }
+
+    /// Adds a note that a complete list of `policies` in the file leaves inline policies as they are.
+    pub(super) fn note_inline_policies(
+        &mut self,
+        wanted: Option<&BTreeSet<String>>,
+        inline: &[String],
+    ) {
+        if wanted.is_some() && !inline.is_empty() {
+            self.unmanaged_access_notes.push(format!(
+                "{} keeps inline policies, which `policies` does not cover: {}. See `strongroom policy inline delete --help`",
+                self.subject,
+                inline.join(", ")
+            ));
+        }
     }
 
     /// Plans which policies to attach to and detach from a user, role or group. Attaching comes

@@ -9,10 +9,7 @@ use strongroom_base::{
     fields::{self, FieldProblem},
     limits,
 };
-use strongroom_client::{
-    ErrorKind,
-    proto::{self, GetUserRequest, Role},
-};
+use strongroom_client::proto::{self, GetUserRequest, Role};
 use strongroom_crypto::{KeySpec, KeyUsage};
 use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team};
 
@@ -21,6 +18,7 @@ use super::{
     file::{self, File},
     none_if_not_found,
 };
+use crate::workflows::look_up;
 
 /// The maximum length of an apply file's `owner`, and of the name of a grant in it.
 const OWNER_CHARS_MAX: usize = 64;
@@ -199,13 +197,9 @@ impl ApplyPlan<'_> {
         if self.new_principals.contains(&names::principal(name)) {
             return Ok(());
         }
-        match none_if_not_found(
-            self.client.get_user(GetUserRequest { principal: name.to_owned() }).await,
-        ) {
-            // A caller may refer to a user without permission to read that user.
-            Err(error) if error.kind() == ErrorKind::Denied => Ok(()),
-            user => super::require_exists(user?.is_some(), "user or role", name),
-        }
+        // A caller may refer to a user without permission to read that user.
+        let found = look_up(self.client, GetUserRequest { principal: name.to_owned() }).await;
+        super::require_exists(none_if_not_found(found)?.is_some(), "user or role", name)
     }
 
     /// Refuses to give a team's policy or group to somebody outside the team. `holder_arn` is empty
@@ -225,7 +219,8 @@ impl ApplyPlan<'_> {
         if is_known
             && let Some(team) = Team::from_arn(arn)
             && holder_team.as_ref() != Some(&team)
-            && let Ok(Some(_)) = self.fetch_policy(&team.policy_name()).await
+            && let Ok(Some(_)) =
+                look_up(self.client, strongroom_admin_workflows::teams::policy_request(&team)).await
         {
             bail!("only the team {} can have {arn}", team.name());
         }

@@ -1,10 +1,12 @@
 //! Idempotent key creation for `strongroom apply`: a key is created only once, even if a run stops
 //! before the key has its alias.
 
+use strongroom_admin_workflows::Rpc;
 use strongroom_client::{Client, Code, Error, proto::*};
 use strongroom_operations::{Operation, Reason};
 
 use super::file::client_token_prefix;
+use crate::workflows::look_up;
 
 /// Creates a key and returns its id. If an interrupted run created the key but did not set its
 /// alias, returns that key instead.
@@ -43,11 +45,10 @@ pub(super) async fn create_key_once(
 /// interrupted run.
 async fn was_aliased_or_used(client: &Client, key: &KeyMetadata) -> Result<bool, Error> {
     let key_id = || key.key_id.clone();
-    let aliases = client.list_aliases(ListAliasesRequest { key_id: key_id(), ..<_>::default() });
-    let usage = client.get_key_last_usage(GetKeyLastUsageRequest { key_id: key_id() });
-    if !default_if_unreadable(aliases.await)?.aliases.is_empty()
-        || default_if_unreadable(usage.await)?.key_last_usage.is_some()
-    {
+    let aliases =
+        read_if_possible(client, ListAliasesRequest { key_id: key_id(), ..<_>::default() });
+    let usage = read_if_possible(client, GetKeyLastUsageRequest { key_id: key_id() });
+    if !aliases.await?.aliases.is_empty() || usage.await?.key_last_usage.is_some() {
         return Ok(true);
     }
     let filter = EventFilter {
@@ -62,7 +63,7 @@ async fn was_aliased_or_used(client: &Client, key: &KeyMetadata) -> Result<bool,
     let mut request =
         ListEventsRequest { filter: Some(filter), limit: 1, ascending: true, ..<_>::default() };
     loop {
-        let page = default_if_unreadable(client.list_events(request.clone()).await)?;
+        let page = read_if_possible(client, request.clone()).await?;
         if !page.events.is_empty() || page.next_page_token.is_empty() {
             return Ok(!page.events.is_empty());
         }
@@ -70,13 +71,11 @@ async fn was_aliased_or_used(client: &Client, key: &KeyMetadata) -> Result<bool,
     }
 }
 
-/// Replaces the error with an empty response if the caller lacks permission or the node does not
+/// Makes a look-up. The response is empty if the caller lacks permission, or the node does not
 /// implement the request.
-fn default_if_unreadable<T: Default>(result: Result<T, Error>) -> Result<T, Error> {
-    match result {
-        Err(error) if matches!(error.code(), Code::PermissionDenied | Code::Unimplemented) => {
-            Ok(T::default())
-        }
-        result => result,
+async fn read_if_possible<R: Rpc>(client: &Client, request: R) -> Result<R::Response, Error> {
+    match look_up(client, request).await {
+        Err(error) if error.code() == Code::Unimplemented => Ok(<_>::default()),
+        response => response.map(Option::unwrap_or_default),
     }
 }

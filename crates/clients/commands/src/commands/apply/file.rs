@@ -11,9 +11,9 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 use strongroom_base::KeyId;
-use strongroom_client::proto::{KeySpec, KeyUsage};
+use strongroom_client::proto::{KeySpec, KeyUsage, RequiredClaims};
 use strongroom_crypto::KeyMaterial;
-use strongroom_files::{digits, pem, text};
+use strongroom_files::{digits, pem, text, toml_text};
 use strongroom_policy::PolicyKind;
 
 use crate::commands::{backup::location::StoreArgs, policy};
@@ -221,6 +221,15 @@ pub(super) struct Provider {
     /// Whether trust policies can refer to the provider with the trailing slash of its URL, and to
     /// nested claims with dots.
     pub(super) extended_names: Option<bool>,
+    /// The complete list of the claims without which a token is refused.
+    pub(super) required_claims: OptionalNameSet,
+}
+
+impl Provider {
+    /// Returns the required claims as requests have them, or `None` if the file omits them.
+    pub(super) fn required_claims(&self) -> Option<RequiredClaims> {
+        self.required_claims.clone().map(|all| RequiredClaims { names: Vec::from_iter(all) })
+    }
 }
 
 /// The cluster-wide settings in an apply file.
@@ -317,8 +326,9 @@ impl File {
             );
             let file = match text.trim_start().starts_with('{') {
                 true => super::unique_keys::parse_json_rejecting_duplicates(&text)
+                    .map_err(|error| anyhow!(toml_text::shorten(&error.to_string()))),
+                false => toml_text::parse_with(&text, |it| toml::from_str(it))
                     .map_err(anyhow::Error::from),
-                false => toml::from_str(&text).map_err(anyhow::Error::from),
             };
             let file = file.map_err(|error| match text::find_lookalike_char(&text) {
                 Some(lookalike) => anyhow!("{error}\n{lookalike}"),
@@ -333,7 +343,8 @@ impl File {
     /// Hashes the apply file without its TOML comments, together with the documents that it refers
     /// to.
     fn compute_digest(&self, text: &str) -> String {
-        let without_comments = toml::from_str::<Value>(text).map(|it| it.to_string());
+        let without_comments =
+            toml_text::parse_with(text, |it| toml::from_str::<Value>(it)).map(|it| it.to_string());
         let mut hash = Sha256::new_with_prefix(without_comments.as_deref().unwrap_or(text));
         (self.keys.values().flat_map(|key| &key.policy))
             .chain(self.policies.values())

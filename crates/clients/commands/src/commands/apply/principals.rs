@@ -100,6 +100,7 @@ impl ApplyPlan<'_> {
                 client.tag_user(TagUserRequest { principal: principal(), tags }),
             );
         }
+        self.note_inline_policies(policies, &current.inline_policy_names);
         check_policy_count(policies, &current.policy_names, &current.inline_policy_names)?;
         self.plan_attachments(&current.arn, (name, false), policies, &current.policy_names).await
     }

@@ -1,9 +1,11 @@
 //! Decides what `apply --prune` deletes.
 //!
 //! A resource is deleted if it has the file's owner tag, is no longer in the file, is not referred
-//! to by anything that remains, and does not restrict any user or role that remains.
+//! to by anything that remains, and does not restrict any user or role that remains. A user or role
+//! that only an outside policy refers to is kept, but loses its access.
 
 mod keys;
+mod leavers;
 mod references;
 mod removal;
 
@@ -11,16 +13,17 @@ use std::collections::BTreeSet;
 
 use anyhow::ensure;
 use strongroom_admin_workflows::names;
-use strongroom_client::{ErrorKind, proto::*};
+use strongroom_client::proto::*;
 use strongroom_policy::{PolicyDocument, PolicyKind, Team};
 
-use self::references::{PrincipalReferences, ReferenceSource};
+use self::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
 use super::{ApplyPlan, OWNER_TAG};
 use crate::{
     commands::{group, policy, role, user},
     connect::CommandSession,
     output::printable,
     progress::all_pages,
+    workflows::look_up,
 };
 
 /// A user or role in the cluster, in its state before the file's changes.
@@ -89,7 +92,7 @@ fn owner_from_tags(tags: &[Tag]) -> Option<&String> {
 /// Returns `true` if a policy document has a `Deny` statement, so that deleting it could give
 /// somebody access.
 fn has_deny(document: &str) -> anyhow::Result<bool> {
-    Ok(PolicyDocument::parse(PolicyKind::Managed, document.as_bytes())?.has_deny())
+    Ok(PolicyDocument::parse(PolicyKind::Inline, document.as_bytes())?.has_deny())
 }
 
 impl<'a> ApplyPlan<'a> {
@@ -207,7 +210,10 @@ impl<'a> ApplyPlan<'a> {
                 let wanted = self.role_in_file(&principal.name).map(|role| &role.trust.0);
                 if let Some(trust) = wanted.or(principal.trust_policy.as_ref()) {
                     let description = format!("the trust policy of {}", principal.name);
-                    let source = ReferenceSource { description, is_in_file: wanted.is_some() };
+                    let source = match wanted {
+                        Some(_) => ReferenceSource::in_file(description),
+                        None => ReferenceSource::outside_file(description),
+                    };
                     references.add_document(PolicyKind::Trust, trust, &source)?;
                 }
                 holders.push(self.to_remaining_holder(principal));
@@ -215,7 +221,14 @@ impl<'a> ApplyPlan<'a> {
             for principal in std::mem::take(&mut leaving) {
                 self.subject = principal.subject();
                 if let Some(reason) = self.reason_to_keep(&principal, references).await? {
-                    self.print_not_pruned(&reason);
+                    eprintln!(
+                        "warning: {}",
+                        printable(&format!(
+                            "{} is not pruned: {reason}. It keeps its access",
+                            self.subject
+                        ))
+                    );
+                    self.kept_leavers.push(principal.name.clone());
                     staying.push(principal);
                 } else {
                     leaving.push(principal);
@@ -226,8 +239,20 @@ impl<'a> ApplyPlan<'a> {
             }
         }
 
-        for principal in leaving {
+        for mut principal in leaving {
             self.subject = principal.subject();
+            let id = &principal.user.principal_id;
+            if let Some(source) = references.find_reference_to_principal(&principal.name, id) {
+                self.print_not_pruned(&format!(
+                    "{} names it. It loses its credentials and policies instead",
+                    source.description
+                ));
+                self.still_referenced.push(principal.name.clone());
+                self.kept_leavers.push(principal.name.clone());
+                self.plan_loss_of_access(session, &mut principal).await?;
+                holders.push(self.to_remaining_holder(principal));
+                continue;
+            }
             let owner = self.file.owner.clone().unwrap_or_default();
             self.add_change(
                 "delete, with its credentials",
@@ -264,31 +289,48 @@ impl<'a> ApplyPlan<'a> {
         }
     }
 
-    /// Returns why `--prune` must not delete a user or role, such as that a policy names it, or
-    /// `None` if it may.
+    /// Returns why `--prune` must leave a user or role as it is, such as that the file names it, or
+    /// `None` if it may take its access.
     async fn reason_to_keep(
         &mut self,
         ExistingPrincipal { name, user, .. }: &ExistingPrincipal,
         references: &PrincipalReferences,
     ) -> anyhow::Result<Option<String>> {
+        let source = references.find_reference_to_principal(name, &user.principal_id);
+        let reason = self.reason_to_keep_besides_references(name, user).await?;
+        let is_caller = user.principal_id == self.caller.principal_id;
+        let reason = match source {
+            Some(source) if !is_caller && source.origin > ReferenceOrigin::Outside => {
+                Some(format!("{} names it", source.description))
+            }
+            _ => reason,
+        };
+        if reason.is_some()
+            && !is_caller
+            && source.is_some_and(|it| it.origin < ReferenceOrigin::ThisFile)
+        {
+            self.still_referenced.push(name.clone());
+        }
+        Ok(reason)
+    }
+
+    /// Returns why a user must stay as it is even if nothing refers to it.
+    async fn reason_to_keep_besides_references(
+        &self,
+        name: &str,
+        user: &User,
+    ) -> anyhow::Result<Option<String>> {
         if user.principal_id == self.caller.principal_id {
             return Ok(Some("you are calling as it".to_owned()));
-        } else if let Some(source) =
-            references.find_reference_to_principal(name, &user.principal_id)
-        {
-            self.still_referenced.extend((!source.is_in_file).then(|| name.clone()));
-            return Ok(Some(format!("{} names it. It keeps its access", source.description)));
         } else if self.is_beyond_team(user) {
             return Ok(Some("it has a fixed role, so a team's file can't delete it".to_owned()));
         } else if name.starts_with("role/") {
             return Ok(None);
         }
-        let request = ListKmipObjectsRequest { user: name.clone(), limit: 1, ..<_>::default() };
-        let can_have_keys = match self.client.list_kmip_objects(request).await {
-            Err(error) if error.kind() == ErrorKind::Denied => {
-                user.certificate_login || (user.limits_certificates && !user.has_reused_name)
-            }
-            page => !page?.objects.is_empty(),
+        let request = ListKmipObjectsRequest { user: name.to_owned(), limit: 1, ..<_>::default() };
+        let can_have_keys = match look_up(self.client, request).await? {
+            None => user.certificate_login || (user.limits_certificates && !user.has_reused_name),
+            Some(page) => !page.objects.is_empty(),
         };
         Ok(can_have_keys.then(|| "nobody else could fetch its KMIP objects".to_owned()))
     }
@@ -433,15 +475,12 @@ impl<'a> ApplyPlan<'a> {
         references: &PrincipalReferences,
     ) -> anyhow::Result<()> {
         let client = self.client;
-        let providers = all_pages(session.output, "listing providers", async |marker| match client
-            .list_identity_providers(ListIdentityProvidersRequest { limit: 0, marker })
-            .await
-        {
-            Err(error) if error.kind() == ErrorKind::Denied => {
+        let providers = all_pages(session.output, "listing providers", async |marker| {
+            let page = look_up(client, ListIdentityProvidersRequest { limit: 0, marker }).await?;
+            if page.is_none() {
                 eprintln!("note: you may not list identity providers, so none is pruned");
-                Ok(<_>::default())
             }
-            page => page.map(|page| (page.providers, page.next_marker)),
+            Ok(page.map(|page| (page.providers, page.next_marker)).unwrap_or_default())
         });
         for IdentityProvider { url, arn, tags, .. } in providers.await? {
             self.subject = format!("provider {url}");

@@ -154,7 +154,8 @@ impl ApplyPlan<'_> {
             let mut policies = Vec::new();
             let mut request =
                 ListPoliciesRequest { path_prefix: Team::ROOT.to_owned(), ..<_>::default() };
-            while let Ok(page) = self.client.list_policies(request.clone()).await {
+            while let Ok(Some(page)) = crate::workflows::look_up(self.client, request.clone()).await
+            {
                 policies.extend(
                     page.policies
                         .into_iter()

@@ -153,7 +153,11 @@ pub(super) async fn run(
                 ..build_feed_request(name, to, settings, environment)?
             };
             if replace {
-                let feeds = session.call(ListAuditFeedsRequest {}).await.unwrap_or_default().feeds;
+                let feeds = strongroom_admin_workflows::optional::Optional(session)
+                    .call(ListAuditFeedsRequest {})
+                    .await
+                    .unwrap_or_default()
+                    .feeds;
                 feeds
                     .iter()
                     .filter(|feed| feed.name == request.name)

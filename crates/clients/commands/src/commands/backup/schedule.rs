@@ -210,6 +210,9 @@ pub(super) async fn fetch_backup_schedule(
 /// Waits until continuous backup has a full backup to start from. Returns `false` if that backup
 /// can't be seen in the location, or the caller may not read the schedule.
 pub(crate) async fn wait_until_restorable(client: &Client) -> anyhow::Result<bool> {
+    if !crate::workflows::may_look_up(client, &GetBackupScheduleRequest::default()).await {
+        return Ok(false);
+    }
     loop {
         let response = match fetch_backup_schedule(client, <_>::default()).await {
             Err(error) if error.reason() == Reason::AccessDenied.text() => return Ok(false),

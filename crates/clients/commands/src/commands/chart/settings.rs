@@ -125,7 +125,7 @@ impl ChartJob {
             let file = parse_apply_file(settings)?;
             ApplyPlan::build(&file, &client, environment, false)
                 .await?
-                .print_and_execute(output, true)
+                .print_and_execute(output)
                 .await?;
             self.finish_account_removals(removals, &client).await.map(Some)
         })
@@ -149,10 +149,7 @@ impl ChartJob {
             parse_apply_file(settings)?,
             self.administrator_client().await?.with_context(|| self.missing_token_message())?,
         );
-        ApplyPlan::build(&file, &client, environment, false)
-            .await?
-            .print_and_execute(output, true)
-            .await
+        ApplyPlan::build(&file, &client, environment, false).await?.print_and_execute(output).await
     }
 }
 

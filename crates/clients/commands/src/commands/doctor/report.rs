@@ -176,15 +176,20 @@ async fn fetch_risks(session: &CommandSession, nodes: &[(&Node, &DiagnoseRespons
     }
     // Send the request only to a node that serves. On any other, authentication would wait for the
     // timeout.
-    let problem = if answer.uses_refused.is_empty() {
+    let problem = if !answer.uses_refused.is_empty() {
+        "none of the given nodes serves".to_owned()
+    } else if !may_list_risks(node).await {
+        format!(
+            "{}: this check needs the right strongroom:ListEvents",
+            strongroom_operations::Reason::AccessDenied.text()
+        )
+    } else {
         match with_spinner(session.output, "running the checklist", node.rpc(ListRisksRequest {}))
             .await
         {
             Ok(response) => return response.risks,
             Err(error) => error.to_string(),
         }
-    } else {
-        "none of the given nodes serves".to_owned()
     };
     for risk in risks.iter_mut().filter(|risk| risk.state() == RiskState::NotChecked) {
         risk.message.clone_from(&problem);
@@ -210,6 +215,12 @@ pub(super) fn risk_json(risk: &Risk) -> Value {
         "accepted_by": risk.accepted_by,
         "accepted_ms": risk.accepted_ms,
     })
+}
+
+/// Returns `false` if the node says that it would deny `ListRisks`.
+async fn may_list_risks(node: &Node) -> bool {
+    let question = strongroom_admin_workflows::optional::question_about(&ListRisksRequest {});
+    !node.rpc(question.unwrap_or_default()).await.is_ok_and(|answer| answer.denied.contains(&true))
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `strongroom key allow` and `key users`: gives a user access to a key, and lists who has access.
+//! `strongroom key allow`: gives a user access to a key.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,6 @@ use clap::Args;
 use serde_json::json;
 use strongroom_admin_workflows::{
     application::{self, ApplicationAccessError},
-    key_users::{self, KeyUser},
     names::find_principal,
     results::GrantEffect,
     shell::shell_quote,
@@ -22,7 +21,7 @@ use crate::{
     connect::CommandSession,
     context,
     failure::UnfinishedCommand,
-    output::{CellTone, Output, printable, shell_word},
+    output::{printable, shell_word},
     progress::with_spinner,
     workflows,
 };
@@ -167,78 +166,4 @@ fn with_next_steps(
              Then get the credentials with `strongroom access-key create {user}{target}`"
         ),
     })
-}
-
-/// Runs `key users`: prints each user and role that can use a key, with its access paths and
-/// operations.
-pub(super) async fn show_key_users(key_id: &str, session: &CommandSession) -> anyhow::Result<()> {
-    let (output, key) = (session.output, workflows::describe_key(session, key_id).await?);
-    let (mut users, mut marker) = (Vec::new(), String::new());
-    loop {
-        let page;
-        (page, marker) = with_spinner(
-            output,
-            "checking users and roles",
-            key_users::page(session, &key, &marker),
-        )
-        .await?;
-        users.extend(page);
-        if marker.is_empty() {
-            break;
-        }
-    }
-    if output.is_json() {
-        return output.json(&json!({ "key_id": key.key_id, "users": users }));
-    }
-    if output.is_terminal() {
-        print_key_user_blocks(output, &users)?;
-    } else {
-        let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
-        for user in &users {
-            for (access_path, operations) in access_paths(user) {
-                table.add_row(
-                    [&user.name, &access_path, &operations.join(", ")]
-                        .map(|it| output.cell(it, CellTone::Plain)),
-                );
-            }
-        }
-        output.show(&table)?;
-    }
-    eprintln!("Users keep these rights while they are locked out or have no credentials.");
-    eprintln!("Administrators can't use keys, but can give this right to anybody.");
-    Ok(())
-}
-
-/// Returns each of a user's access paths to the key with its operations, and for a role a line
-/// about who can assume it.
-fn access_paths(user: &KeyUser) -> impl Iterator<Item = (String, Vec<String>)> {
-    let assumed = Vec::from_iter(user.assumed_by.iter().map(String::as_str)).join(", ");
-    let assumed = (!assumed.is_empty())
-        .then(|| (format!("the role can be assumed by {assumed}"), Vec::new()));
-    user.ways.clone().into_iter().chain(assumed)
-}
-
-/// Prints one block for each user, for a terminal. A table row could be 300 characters wide.
-fn print_key_user_blocks(output: Output, users: &[KeyUser]) -> anyhow::Result<()> {
-    /// The number of characters at which `strongroom key users` wraps a list of operations.
-    const OPERATIONS_WIDTH: usize = 72;
-    for user in users {
-        output.print_text(printable(&user.name))?;
-        for (access_path, operations) in access_paths(user) {
-            output.print_text(format!("  {}", printable(&access_path)))?;
-            let mut lines: Vec<String> = Vec::new();
-            for operation in operations {
-                match lines.last_mut() {
-                    Some(line) if line.len() + operation.len() < OPERATIONS_WIDTH => {
-                        *line = format!("{line}, {operation}");
-                    }
-                    _ => lines.push(operation),
-                }
-            }
-            lines
-                .iter()
-                .try_for_each(|line| output.print_text(format!("    {}", printable(line))))?;
-        }
-    }
-    Ok(())
 }

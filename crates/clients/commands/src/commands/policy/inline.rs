@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use serde_json::json;
+use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::proto::{
     DeleteInlinePolicyRequest, GetInlinePolicyRequest, PutInlinePolicyRequest,
 };
@@ -13,6 +14,7 @@ use crate::{
     commands::EXIT_SUCCESS,
     connect::CommandSession,
     progress::{await_change, with_spinner},
+    removal::report_removal,
 };
 
 #[derive(Subcommand)]
@@ -37,8 +39,7 @@ pub(super) async fn run(command: InlineCommand, session: &CommandSession) -> any
     let (InlineCommand::Put { policy, .. }
     | InlineCommand::Show(policy)
     | InlineCommand::Delete(policy)) = &command;
-    let group = || format!("group/{}", policy.holder.group.as_deref().unwrap_or_default());
-    let holder = policy.holder.principal().unwrap_or_else(group);
+    let holder = policy.holder.name();
     let policy_name = policy.name.clone();
     let subject = format!("the inline policy {policy_name} of {holder}");
     match command {
@@ -69,10 +70,12 @@ pub(super) async fn run(command: InlineCommand, session: &CommandSession) -> any
             output.print_text(document.trim_end())?;
         }
         InlineCommand::Delete(_) => {
+            let removal =
+                Removal::InlinePolicy { holder: &holder.clone(), name: &policy_name.clone() };
             let call =
                 client.delete_inline_policy(DeleteInlinePolicyRequest { holder, policy_name });
             with_spinner(*output, "deleting the policy", call).await?;
-            print_success(*output, format!("{subject} is deleted"))?;
+            report_removal(session, format!("{subject} is deleted"), removal).await?;
         }
     }
     Ok(EXIT_SUCCESS)

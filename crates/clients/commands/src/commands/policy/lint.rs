@@ -88,6 +88,7 @@ pub(crate) fn lint_file(
 
     let offline = check_values(&document, ArnScope::UNKNOWN);
     let mut notes = offline.impossible;
+    notes.extend(offline.avoidable_denials.iter().map(ToString::to_string));
     let compared = with_session(global, environment, async |session| {
         tokio::time::timeout(SEARCH_TIME, session.client.who_am_i(<_>::default())).await??;
         notes = unmatched::check_document(&session, document.clone()).await;

@@ -3,6 +3,7 @@
 
 use clap::Args;
 use serde::Serialize;
+use strongroom_admin_workflows::effective_access;
 use strongroom_client::proto::{Role, SimulatePrincipalPolicyRequest, SimulatedDecision};
 
 use crate::{
@@ -78,6 +79,8 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
     struct SimulationView<'a> {
         /// For each simulated action, whether the policies allow it and why.
         decisions: Vec<SimulatedDecisionView<'a>>,
+        /// What the decisions leave out: lock-outs, credentials and steps.
+        notes: Vec<String>,
     }
     let CommandSession { client, output, .. } = session;
     let has_drafts = args.draft.is_some() || args.draft_key_policy.is_some();
@@ -98,16 +101,22 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
         draft_policy_name: args.draft_name.unwrap_or_default(),
         draft_key_policy: read(args.draft_key_policy)?,
     };
-    let call = client.simulate_principal_policy(request);
+    let call = client.simulate_principal_policy(request.clone());
     let response = with_spinner(*output, "asking", call).await?;
     anyhow::ensure!(
         response.has_ways || !has_drafts,
         "a node is older than version 0.9.0, and ignores drafts"
     );
+    let notes = effective_access::notes_on_simulation(session, &request, &response.decisions);
+    let notes = with_spinner(*output, "asking", notes).await.unwrap_or_else(|error| {
+        vec![format!("not checked: lock-outs, credentials and steps: {error:#}")]
+    });
     let view = |decision| simulated_decision_view(decision, args.statements);
     if output.is_json() {
-        return output
-            .json(&SimulationView { decisions: response.decisions.iter().map(view).collect() });
+        return output.json(&SimulationView {
+            decisions: response.decisions.iter().map(view).collect(),
+            notes,
+        });
     }
     let mut table = output.table(["ACTION", "ALLOWED", "WHY"]);
     for decision in &response.decisions {
@@ -124,6 +133,7 @@ pub(super) async fn run(args: SimulateArgs, session: &CommandSession) -> anyhow:
         output.print_text(format!("\n{}:", decision.action))?;
         decision.statements.iter().try_for_each(|line| output.print_text(format!("  {line}")))?;
     }
+    notes.iter().for_each(|note| eprintln!("note: {}", crate::output::printable(note)));
     Ok(())
 }
 

@@ -5,12 +5,15 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use strongroom_admin_workflows::{application, teams};
+use strongroom_admin_workflows::{application, history, names, remaining_access::Removal, teams};
 use strongroom_client::proto::*;
 use strongroom_policy::{Action, PolicyCaller, PolicyDocument, PolicyKind, Team, TeamBoundary};
 
 use super::{fetch_team_policy, parse_team_name};
-use crate::{commands::user::OnOffArg, connect::CommandSession, progress::with_spinner, workflows};
+use crate::{
+    commands::user::OnOffArg, connect::CommandSession, progress::with_spinner,
+    removal::report_removal_with, workflows,
+};
 
 #[derive(Args)]
 pub(crate) struct SharedKeyArgs {
@@ -56,15 +59,14 @@ pub(super) async fn share_key_with_team(
     ))
 }
 
-/// Removes a shared key from a team's permissions boundary, and returns the sentence that describes
-/// the result.
+/// Removes a shared key from a team's permissions boundary, and says what access remains.
 pub(super) async fn unshare_key_with_team(
     args: SharedKeyArgs,
     session: &CommandSession,
-) -> anyhow::Result<String> {
+) -> anyhow::Result<()> {
     let key = workflows::describe_key(session, &args.key_id).await;
     // Accept the id of a deleted key too, because its entry still takes up room in the policy.
-    let key_id = key.as_ref().map_or(&args.key_id, |key| &key.key_id);
+    let key_id = &key.as_ref().map_or(&args.key_id, |key| &key.key_id).clone();
     let was_shared = set_shared_key_actions(&args.team, key_id, None, session).await?;
     match key {
         Ok(key) => require_not_owned_by_team(&key, &args.team, session).await?,
@@ -72,7 +74,46 @@ pub(super) async fn unshare_key_with_team(
         Err(_) => {}
     }
     let state = if was_shared { "is no longer shared" } else { "was not shared" };
-    Ok(format!("{} {state} with the team {}", args.key_id, args.team.name()))
+    let text = format!("{} {state} with the team {}", args.key_id, args.team.name());
+    // A share is for a key, so it stays behind when an alias moves.
+    let mut warnings = Vec::new();
+    if !was_shared || names::is_alias(&args.key_id) {
+        warnings = describe_other_shares(&args, was_shared, session).await?;
+    }
+    report_removal_with(session, text, Removal::Share { key_id, team: &args.team }, warnings).await
+}
+
+/// Returns a warning for each remaining share that the caller may have meant. If nothing was shared
+/// under the given name, that is every share. Otherwise it is each key that the alias named earlier.
+async fn describe_other_shares(
+    args: &SharedKeyArgs,
+    was_shared: bool,
+    session: &CommandSession,
+) -> anyhow::Result<Vec<String>> {
+    let (team, policy) = (args.team.name(), fetch_team_policy(&session.client, &args.team).await?);
+    let mut shares = TeamBoundary::new(&args.team, &policy.arn, &policy.document).shares()?;
+    let mut earlier = BTreeSet::new();
+    if let Some(start) = args.key_id.find("alias/").filter(|_| !shares.is_empty()) {
+        let request =
+            ListChangesRequest { object: args.key_id[start..].to_owned(), ..<_>::default() };
+        let moves = history::latest(session, request, 100).await.unwrap_or_default();
+        earlier.extend(moves.into_iter().flat_map(|it| it.differences).filter_map(|it| it.before));
+    }
+    shares.retain(|key_id, _| !was_shared || earlier.contains(key_id));
+    let aliases = names::Aliases::of(session, shares.keys().cloned().collect()).await;
+    let describe = |(key_id, actions): (String, BTreeSet<String>)| {
+        format!(
+            "the team {team} still has {} on the key {}{}. `strongroom team unshare {key_id} --team {team}` ends that",
+            Vec::from_iter(actions).join(", "),
+            aliases.label(&key_id),
+            if earlier.contains(&key_id) {
+                format!(", which {} named earlier", args.key_id)
+            } else {
+                String::new()
+            }
+        )
+    };
+    Ok(shares.into_iter().map(describe).collect())
 }
 
 /// Adds the actions that new teams get to an existing team's policy, and sets whether its name
@@ -184,7 +225,7 @@ async fn warn_if_key_policy_blocks_sharing(
     session: &CommandSession,
 ) {
     let request = GetKeyPolicyRequest { key_id: key.key_id.clone() };
-    let Ok(stored) = session.client.get_key_policy(request).await else { return };
+    let Ok(Some(stored)) = workflows::look_up(&session.client, request).await else { return };
     let Ok(policy) = PolicyDocument::parse(PolicyKind::Key, stored.policy.as_bytes()) else {
         return;
     };

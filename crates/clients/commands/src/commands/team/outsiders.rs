@@ -5,10 +5,15 @@ use strongroom_admin_workflows::teams;
 use strongroom_client::proto::*;
 use strongroom_policy::Team;
 
+use strongroom_client::proto::{
+    ListGroupsRequest, ListPoliciesRequest, ListRolesRequest, ListUsersRequest,
+};
+
 use crate::{
     commands::{group, policy, role, user},
     connect::CommandSession,
     progress::all_pages,
+    workflows::may_look_up,
 };
 
 /// Returns a warning for each user, role, group, policy and alias that has the prefix of a team
@@ -17,6 +22,15 @@ pub(crate) async fn outsider_warnings(
     session: &CommandSession,
     only: Option<&Team>,
 ) -> anyhow::Result<Vec<String>> {
+    let client = &session.client;
+    anyhow::ensure!(
+        may_look_up(client, &ListPoliciesRequest::default()).await
+            && may_look_up(client, &ListUsersRequest::default()).await
+            && may_look_up(client, &ListRolesRequest::default()).await
+            && may_look_up(client, &ListGroupsRequest::default()).await
+            && may_look_up(client, &ListKeysRequest::default()).await,
+        "you may not list all policies, users, roles, groups and keys"
+    );
     let policies = policy::fetch_all_policies(session, "").await?;
     let mut wanted: Vec<_> = policies
         .iter()

@@ -63,7 +63,7 @@ pub(crate) fn merge_into_config(
     config: &str,
     settings: &[ConfigSetting],
 ) -> anyhow::Result<String> {
-    let mut document: DocumentMut = config.parse()?;
+    let mut document: DocumentMut = strongroom_files::toml_text::parse_with(config, str::parse)?;
     for ConfigSetting { key, value } in settings {
         let mut item = document.as_item_mut();
         for name in key.split('.') {

@@ -2,13 +2,15 @@
 //! user. It never reinstates a revoked certificate.
 
 use anyhow::ensure;
+use strongroom_admin_workflows::{Calls as _, optional::Optional, remaining_access::Removal};
 use strongroom_client::proto::{
     CallerCertificate, ListCertificatesRequest, SetCertificateLoginRequest,
 };
 use strongroom_operations::Reason;
 
 use crate::{
-    commands::policy::print_success, connect::CommandSession, progress::await_change, workflows,
+    commands::policy::print_success, connect::CommandSession, progress::await_change,
+    removal::report_removal, workflows,
 };
 
 /// Sets whether a client certificate alone authenticates a user, and warns if that user's
@@ -41,10 +43,8 @@ pub(super) async fn set_certificate_login(
     };
     await_change(*output, "changing the user", client.set_certificate_login(request)).await?;
     if !allowed {
-        return print_success(
-            *output,
-            format!("{user} can't call with a client certificate alone"),
-        );
+        let text = format!("{user} can't call with a client certificate alone");
+        return report_removal(session, text, Removal::Credentials { user }).await;
     }
 
     let certificates = match allowed_certificates(session, user, certificate_id.as_deref()).await {
@@ -80,12 +80,11 @@ async fn allowed_certificates(
     user: &str,
     id: Option<&str>,
 ) -> anyhow::Result<Vec<CallerCertificate>> {
-    let mut certificates = match session.client.list_certificates(ListCertificatesRequest {}).await
-    {
+    let mut certificates = match Optional(session).call(ListCertificatesRequest {}).await {
         // A cluster that is too old for this request has no revoked certificates.
         Err(error)
             if matches!(
-                Reason::of(error.reason()),
+                CommandSession::reason(&error),
                 Reason::MemberTooOld | Reason::Unimplemented
             ) =>
         {

@@ -70,18 +70,19 @@ fn empty_identity_provider(ctx: &DecisionContext<'_>, issuer: &str) -> IdentityP
         tags: BTreeMap::new(),
         thumbprints: Vec::new(),
         extended_names: ctx.cluster.version >= crate::ClusterInfo::VERSION_WITH_EXTENDED_NAMES,
+        required_claims: BTreeSet::new(),
     }
 }
 
 /// Creates an identity provider, or replaces its settings. `keys` and the certificates in `ca` must
-/// have been validated already.
+/// have been validated already. The last two settings stay as they are if they are `None`.
 pub fn put_identity_provider(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
     (name, issuer): (&str, &str),
     audiences: &BTreeSet<String>,
     (keys, ca): (&str, &str),
-    extended_names: Option<bool>,
+    (extended_names, required_claims): (Option<bool>, Option<&BTreeSet<String>>),
 ) -> Result<DecisionOutcome<()>, ReadError> {
     const OPERATION: Operation = Operation::PutIdentityProvider;
     let event = EventDraft::by_caller(caller, OPERATION).parameter(PROVIDER_PARAMETER, name);
@@ -95,6 +96,7 @@ pub fn put_identity_provider(
         keys: keys.to_owned(),
         ca: ca.to_owned(),
         extended_names: extended_names.unwrap_or(before.extended_names),
+        required_claims: required_claims.unwrap_or(&before.required_claims).clone(),
         ..before
     };
     let request = ChangeRequest::new(OPERATION)
@@ -102,7 +104,11 @@ pub fn put_identity_provider(
         .with("audiences", Vec::from_iter(audiences.iter().map(String::as_str)).join(", "))
         .with("keys", keys)
         .with("ca", ca)
-        .with_each("extended_names", extended_names);
+        .with_each("extended_names", extended_names)
+        .with_each(
+            "required_claims",
+            required_claims.map(|all| Vec::from_iter(all.clone()).join(", ")),
+        );
     write_provider(reader, proof, caller, event, request, name, provider)
 }
 

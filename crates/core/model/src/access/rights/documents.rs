@@ -81,7 +81,8 @@ pub(crate) struct CallerPolicies {
 
 /// One of a caller's policies, wherever it came from: a row, the built-in policies, or a
 /// simulation's draft.
-enum LoadedPolicy {
+#[derive(Clone)]
+pub(crate) enum LoadedPolicy {
     Stored(FoundRow<ManagedPolicy>),
     Inline(FoundRow<InlinePolicy>),
     BuiltIn(&'static ParsedBuiltInPolicy),
@@ -105,7 +106,7 @@ impl DraftPolicies {
 }
 
 /// A built-in policy, parsed, with its full name (`strongroom/...`).
-struct ParsedBuiltInPolicy {
+pub(crate) struct ParsedBuiltInPolicy {
     /// The built-in policy's full name, which starts with `strongroom/`.
     name: String,
     document: PolicyDocument,
@@ -136,8 +137,25 @@ impl LoadedPolicy {
         reader.must_find(inline_policy_row(reader.ctx, owner, name)).map(Self::Inline)
     }
 
+    /// Appends the inline and attached policies of the group `name` to `policies`.
+    pub(crate) fn read_of_group(
+        reader: &mut DecisionReader<'_>,
+        name: &str,
+        policies: &mut Vec<Self>,
+    ) -> Result<(), ReadError> {
+        let row = group_row(reader.ctx, name);
+        let group = reader.must_find::<Group>(row)?;
+        for name in &group.inline {
+            policies.push(Self::read_inline(reader, row, name)?);
+        }
+        for name in &group.policies {
+            policies.push(Self::read(reader, name)?);
+        }
+        Ok(())
+    }
+
     /// Returns the policy's name and document, in the form that the policy evaluator takes.
-    fn as_named_policy(&self) -> NamedPolicy<'_> {
+    pub(crate) fn as_named_policy(&self) -> NamedPolicy<'_> {
         match self {
             Self::Stored(policy) => NamedPolicy { name: &policy.name, document: &policy.document },
             Self::Inline(policy) => NamedPolicy { name: &policy.label, document: &policy.document },
@@ -276,14 +294,7 @@ impl CallerPolicies {
             )?);
         }
         for group in &rules.groups {
-            let row = group_row(reader.ctx, group);
-            let group = reader.must_find::<Group>(row)?;
-            for name in &group.inline {
-                identity.push(LoadedPolicy::read_inline(reader, row, name)?);
-            }
-            for name in &group.policies {
-                identity.push(LoadedPolicy::read(reader, name)?);
-            }
+            LoadedPolicy::read_of_group(reader, group, &mut identity)?;
         }
         let permissions_boundary =
             rules.boundary.as_ref().map(|name| LoadedPolicy::read(reader, name)).transpose()?;
@@ -302,6 +313,16 @@ impl CallerPolicies {
             .collect::<Result<_, _>>()?;
         let caller_arns = CallerArns::new(reader.ctx.cluster, caller);
         Ok(Self { caller_arns, identity, permissions_boundary, session })
+    }
+
+    /// Returns the caller in the form that the policy evaluator takes.
+    pub(crate) fn policy_caller(&self) -> PolicyCaller<'_> {
+        self.caller_arns.as_policy_caller()
+    }
+
+    /// Returns the identity-based policies of the caller's fixed role, principal and groups.
+    pub(crate) fn identity(&self) -> &[LoadedPolicy] {
+        &self.identity
     }
 
     /// Returns whether an identity-based policy allows `action` for at least some resources or

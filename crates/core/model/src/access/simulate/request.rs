@@ -350,7 +350,7 @@ impl<'a> ResolvedSimulation<'a> {
 }
 
 /// Returns an operation that requires `action`.
-fn operation_of(action: Action) -> Option<Operation> {
+pub(crate) fn operation_of(action: Action) -> Option<Operation> {
     match action {
         _ if let [counterpart, ..] = action.counterparts() => operation_of(*counterpart),
         Action::GetCallerIdentity => Some(Operation::WhoAmI),

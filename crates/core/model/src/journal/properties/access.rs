@@ -234,11 +234,15 @@ impl PropertySet {
             tags,
             thumbprints,
             extended_names,
+            required_claims,
         } = provider;
         self.current_object = ObjectKind::Provider.object(issuer);
         self.set_exists_on_path("");
         let switch = if *extended_names { "on" } else { "off" };
-        let settings = json!({ "audience": audiences, "keys": keys, "extended-names": switch });
+        let settings = json!({
+            "audience": audiences, "keys": keys, "extended-names": switch,
+            "required-claims": Some(required_claims).filter(|all| !all.is_empty()),
+        });
         self.set(JournalProperty::Settings, format_options(settings));
         // The CA file is hidden, because people often save a private key in the same file.
         self.set_hidden(JournalProperty::Secret, "CA file", ca.as_bytes());

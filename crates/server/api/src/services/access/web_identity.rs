@@ -191,7 +191,9 @@ async fn authenticate_web_identity(
     let identity = verify_token(keys, caller, token, &settings, core.clock.now()).await?;
 
     let warning = identity.claims.warning();
-    let TokenClaims { flat: mut claims, nested, mut withheld } = identity.claims;
+    let missing_claim =
+        settings.required_claims.iter().find(|it| !identity.claims.mentions(it)).cloned();
+    let TokenClaims { flat: mut claims, nested, mut withheld, .. } = identity.claims;
     let labels = SessionLabels::from_claims(&claims);
     if settings.extended_names {
         claims.extend(nested);
@@ -208,6 +210,12 @@ async fn authenticate_web_identity(
         labels: SessionLabels::default(),
         address: caller.source_address,
     };
+    if let Some(claim) = missing_claim {
+        let problem = format!("the token lacks the required claim {claim}");
+        record_refusal(core, caller, &applicant, &problem).await;
+        let advice = "sign in with the scope that adds it, such as `--scope groups`";
+        return Err(invalid_identity_token_error(&format!("{problem}: {advice}")));
+    }
     if let Err(refusal) = &labels {
         record_refusal(core, caller, &applicant, &refusal.to_string()).await;
     }

@@ -1,5 +1,5 @@
 //! Access reviews: searches for the holders of a policy, the members of a group, a principal's
-//! grants, and the users of a key.
+//! grants, the users of a key, and the caller's own rights.
 
 use std::sync::Arc;
 
@@ -10,14 +10,18 @@ use strongroom_model::{
     RowTable,
 };
 use strongroom_node::{
-    commit::{attempt::search, caller::UnverifiedCaller},
+    commit::{
+        attempt::{read, search},
+        caller::UnverifiedCaller,
+        errors,
+    },
     core::NodeCore,
 };
 use strongroom_wire::v1;
 use tonic::Status;
 
 use crate::services::{
-    convert::page_of_ids,
+    convert::{page_of_ids, parse_optional_key},
     keys::access::grant_list_entry,
     markers::MarkerCodec,
     policies::{
@@ -29,6 +33,8 @@ use crate::services::{
 
 /// Maximum number of users and roles whose access one page of `ListKeyUsers` simulates.
 const SIMULATED_PRINCIPALS_MAX: usize = 500;
+/// Maximum number of look-ups in one `CheckOwnRights` request.
+const LOOK_UPS_MAX: usize = 100;
 /// The marker position before the first group. Row ids of groups are 32-byte hashes and those of
 /// principals are shorter, so the length tells which table a position is in.
 const BEFORE_FIRST_GROUP: [u8; 32] = [0; 32];
@@ -219,4 +225,33 @@ fn key_user_message(view: KeyUserView) -> v1::KeyUser {
         decisions: decisions.collect(),
         trust_policy: view.trust_policy.unwrap_or_default(),
     }
+}
+
+/// Handles `CheckOwnRights`: says which look-ups of the caller would be denied.
+pub(super) async fn check_own_rights(
+    core: &NodeCore,
+    caller: &UnverifiedCaller,
+    request: v1::CheckOwnRightsRequest,
+) -> Result<v1::CheckOwnRightsResponse, Status> {
+    if request.look_ups.len() > LOOK_UPS_MAX {
+        let problem = format!("must have at most {LOOK_UPS_MAX} items");
+        return Err(errors::invalid_argument("look_ups", &problem));
+    }
+    let mut look_ups = Vec::new();
+    for v1::LookUp { operation, key_id, name } in request.look_ups {
+        let only_reads = |it: &Operation| {
+            it.call().is_some_and(|call| call.effect == strongroom_operations::CallEffect::Reads)
+        };
+        let operation = Operation::from_name(&operation).filter(only_reads).ok_or_else(|| {
+            errors::invalid_argument("operation", "must be an operation that only reads")
+        })?;
+        look_ups.push((operation, parse_optional_key("key_id", &key_id)?, name));
+    }
+    let denied = read(core, caller, Operation::WhoAmI, None, |ctx, by| {
+        let each = look_ups.iter().map(|(operation, key, name)| {
+            strongroom_model::would_deny_read(ctx, by, *operation, key.as_ref(), name)
+        });
+        each.collect::<Result<_, _>>().map(Ok)
+    });
+    Ok(v1::CheckOwnRightsResponse { denied: denied.await? })
 }

@@ -29,7 +29,10 @@ pub(super) async fn put_identity_provider(
     provider: Option<v1::IdentityProvider>,
 ) -> Result<v1::PutIdentityProviderResponse, Status> {
     let provider = provider.ok_or_else(|| errors::invalid_argument("provider", "is required"))?;
-    let v1::IdentityProvider { url, audiences, keys, ca, extended_names, .. } = provider;
+    let v1::IdentityProvider { url, audiences, keys, ca, extended_names, required_claims, .. } =
+        provider;
+    let required_claims =
+        required_claims.map(|it| parse_required_claims(core, it.names)).transpose()?;
     if extended_names == Some(true) {
         strongroom_node::membership::versions::require_extended_names(&core.replica)?;
     }
@@ -78,11 +81,31 @@ pub(super) async fn put_identity_provider(
             (&name, &url),
             &audiences,
             (&keys, &ca),
-            extended_names,
+            (extended_names, required_claims.as_ref()),
         )
     })
     .await?;
     Ok(v1::PutIdentityProviderResponse { unchanged: caller.changed_nothing(), problem })
+}
+
+/// Validates the names of the claims that an identity provider's tokens must have.
+fn parse_required_claims(core: &NodeCore, names: Vec<String>) -> Result<BTreeSet<String>, Status> {
+    const CLAIMS_MAX: usize = 16;
+    const NAME_BYTES_MAX: usize = 256;
+    let fits = |name: &String| {
+        (1..=NAME_BYTES_MAX).contains(&name.len())
+            && !name.contains(|c: char| c == ',' || c.is_whitespace())
+    };
+    if names.len() > CLAIMS_MAX || !names.iter().all(fits) {
+        let problem = format!(
+            "must be at most {CLAIMS_MAX} names of 1 to {NAME_BYTES_MAX} bytes, without commas and spaces"
+        );
+        return Err(errors::invalid_argument("required_claims", &problem));
+    }
+    if !names.is_empty() {
+        strongroom_node::membership::versions::require_required_claims(&core.replica)?;
+    }
+    Ok(names.into_iter().collect())
 }
 
 /// Validates the number and lengths of the audiences that an identity provider's tokens may have.

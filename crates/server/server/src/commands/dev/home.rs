@@ -141,7 +141,8 @@ impl DevDirectory {
             // If the file is lost, the node itself compares the setting with its data.
             if let Ok(text) = fs::read_to_string(self.node_config_path()) {
                 let earlier: toml::Table =
-                    text.parse().context("node.toml is damaged: delete it")?;
+                    strongroom_files::toml_text::parse_with(&text, str::parse)
+                        .context("node.toml is damaged: delete it")?;
                 let earlier =
                     earlier.get("cluster").and_then(|cluster| cluster.get(name)?.as_str());
                 earlier.unwrap_or(default).clone_into(&mut value);

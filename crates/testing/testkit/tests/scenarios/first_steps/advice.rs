@@ -113,7 +113,7 @@ async fn an_administrator_learns_how_to_revoke_its_own_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_generated_policy_gets_no_advice() {
-    run(r#"$ strongroom key allow orders --user app --token-out app
+    run(r#"$ strongroom token create --user app --role user --token-out app
         $ strongroom --token-file app data-key --key-id orders
         $ strongroom policy generate app > policy.json
         $ grep 'alias/\*' policy.json

@@ -43,15 +43,22 @@ async fn what_stays_keeps_whom_it_names() {
         said.lines().filter_map(|line| Some(line.split_once(": delete")?.0)).collect();
     assert_eq!(
         deleted,
-        ["user by_hand", "user denied", "user mentioned", "provider https://unused.example"],
+        [
+            "user by_hand",
+            "user denied",
+            "user mentioned",
+            "user trusted",
+            "provider https://unused.example"
+        ],
         "{said}"
     );
+    assert!(said.contains("role in_session: end its sessions"), "{said}");
     site.shell().expect_output("apply file.json --prune --check", 3, "It keeps its access");
     assert!(apply(&other).contains("Nothing to change"));
 
     apply(
         &json!({ "owner": "other", "keys": { "orders": { "policy": key_policy(deny("kms:Sign")) } } }),
     );
-    assert!(apply(&rest).contains("Changes made: 5"));
+    assert!(apply(&rest).contains("Changes made: 4"));
     site.finish().await;
 }

@@ -3,30 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_client::{Error, ErrorKind, proto::*};
+use strongroom_client::{ErrorKind, proto::*};
 use strongroom_policy::PolicyKind;
 
-use super::references::{PrincipalReferences, ReferenceSource};
+use super::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
 use crate::{
     commands::apply::{ApplyPlan, file::full_alias_name, grants, keys::describe_key_if_exists},
     connect::CommandSession,
     progress::all_pages,
+    workflows::{look_up, may_look_up},
 };
-
-/// Turns an access denial into `None`, and prints a note about it.
-fn none_if_denied<T>(
-    response: Result<T, Error>,
-    what: &str,
-    key_id: &str,
-) -> Result<Option<T>, Error> {
-    match response {
-        Err(error) if error.kind() == ErrorKind::Denied => {
-            eprintln!("note: you may not {what} of the key {key_id}");
-            Ok(None)
-        }
-        response => response.map(Some),
-    }
-}
 
 impl ApplyPlan<'_> {
     /// Plans the revocation of grants that were removed from the file, and returns the references
@@ -37,7 +23,7 @@ impl ApplyPlan<'_> {
     pub(super) async fn prune_grants(
         &mut self,
         session: &CommandSession,
-        mut reads_policies: bool,
+        reads_policies: bool,
     ) -> anyhow::Result<PrincipalReferences> {
         let client = self.client;
         let mut references = PrincipalReferences::new(&self.caller.arn);
@@ -69,27 +55,16 @@ impl ApplyPlan<'_> {
             let page = client.list_keys(ListKeysRequest { marker, ..<_>::default() }).await?;
             Ok((page.keys, page.next_marker))
         });
-        let mut denials = 0;
         for KeyListEntry { key_id, .. } in keys.await? {
             self.subject = format!("key {key_id}");
             if reads_policies && !with_new_policy.contains(&key_id) {
-                let response =
-                    client.get_key_policy(GetKeyPolicyRequest { key_id: key_id.clone() }).await;
-                match none_if_denied(response, "read the policy", &key_id)? {
+                match look_up(client, GetKeyPolicyRequest { key_id: key_id.clone() }).await? {
                     Some(stored) => references.add_document(
                         PolicyKind::Key,
                         &stored.policy,
                         &ReferenceSource::outside_file(format!("the policy of the key {key_id}")),
                     )?,
-                    None => denials += 1,
-                }
-                // More denials would hit the cluster's rate limit for denials, and the changes
-                // would be refused too.
-                if denials == strongroom_base::limits::DENIALS_PER_SECOND / 2 {
-                    eprintln!(
-                        "note: no further key policies are read, so users that they name can be pruned"
-                    );
-                    reads_policies = false;
+                    None => eprintln!("note: you may not read the policy of the key {key_id}"),
                 }
             }
             let wanted = wanted_grants.remove(&key_id).unwrap_or_default();
@@ -106,14 +81,19 @@ impl ApplyPlan<'_> {
         wanted: &BTreeSet<&str>,
         references: &mut PrincipalReferences,
     ) -> anyhow::Result<()> {
-        let present = none_if_denied(
-            grants::list_all_grants(self.client, key_id).await,
-            "list the grants",
-            key_id,
-        )?;
-        for GrantListEntry { name, grant_id, grantee_principal, .. } in
-            present.into_iter().flatten()
-        {
+        let request = ListGrantsRequest { key_id: key_id.to_owned(), ..<_>::default() };
+        let present = match may_look_up(self.client, &request).await {
+            true => Some(grants::list_all_grants(self.client, key_id).await),
+            false => None,
+        };
+        // An older node does not say beforehand what it denies.
+        let Some(present) =
+            present.filter(|it| !it.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied))
+        else {
+            eprintln!("note: you may not list the grants of the key {key_id}");
+            return Ok(());
+        };
+        for GrantListEntry { name, grant_id, grantee_principal, .. } in present? {
             // A grant that no apply file created does not protect its grantee from pruning.
             let Some((owner, short_name)) =
                 name.strip_prefix("apply:").and_then(|rest| rest.split_once(':'))
@@ -134,7 +114,10 @@ impl ApplyPlan<'_> {
             } else {
                 references.add(
                     &grantee_principal,
-                    &ReferenceSource::outside_file(format!("the grant {name} on the key {key_id}")),
+                    &ReferenceSource {
+                        description: format!("the grant {name} on the key {key_id}"),
+                        origin: ReferenceOrigin::OtherOwner,
+                    },
                 );
             }
         }

@@ -12,27 +12,38 @@ pub(super) struct ReferenceSource {
     /// Names the grant or policy in a note about why something is not pruned, such as
     /// `the trust policy of role/ci`.
     pub(super) description: String,
-    /// Whether the referring grant or policy is declared in the apply file.
-    pub(super) is_in_file: bool,
+    /// Where the referring grant or policy is declared.
+    pub(super) origin: ReferenceOrigin,
+}
+
+/// Where a reference comes from. A later variant protects its principal more.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum ReferenceOrigin {
+    /// A key policy or trust policy in the cluster that the apply file does not declare.
+    Outside,
+    /// A grant that another apply file has made.
+    OtherOwner,
+    /// The apply file itself.
+    ThisFile,
 }
 
 impl ReferenceSource {
     /// Describes a grant or policy that the apply file declares.
     pub(super) fn in_file(description: String) -> Self {
-        Self { description, is_in_file: true }
+        Self { description, origin: ReferenceOrigin::ThisFile }
     }
 
-    /// Describes a grant or policy that exists in the cluster, but is not in the apply file.
+    /// Describes a policy that exists in the cluster, but is not in the apply file.
     pub(super) fn outside_file(description: String) -> Self {
-        Self { description, is_in_file: false }
+        Self { description, origin: ReferenceOrigin::Outside }
     }
 }
 
 /// The users, roles and providers that are still referred to, and must therefore not be pruned.
 #[derive(Default)]
 pub(super) struct PrincipalReferences {
-    /// For each `NAME`, `role/NAME` or ARN, one source that refers to it. A source in the apply
-    /// file is preferred.
+    /// For each `NAME`, `role/NAME` or ARN, one source that refers to it. It is the one that
+    /// protects most.
     by_name: BTreeMap<String, ReferenceSource>,
     /// The trust policies, which are the only documents that can refer to a provider other than by
     /// its ARN.
@@ -61,7 +72,7 @@ impl PrincipalReferences {
                 Some((role, _)) => format!("role/{role}"),
                 None => names::principal(name.trim_start_matches("user/")),
             };
-        if source.is_in_file || !self.by_name.contains_key(&name) {
+        if self.by_name.get(&name).is_none_or(|known| known.origin < source.origin) {
             self.by_name.insert(name, source.clone());
         }
     }
@@ -76,7 +87,11 @@ impl PrincipalReferences {
     ) -> anyhow::Result<()> {
         let document = PolicyDocument::parse(kind, text.as_bytes())?;
         // A `Deny` from outside the file loses nothing if the principal that it names is deleted.
-        let document = if source.is_in_file { document } else { document.without_denials() };
+        let document = if source.origin == ReferenceOrigin::ThisFile {
+            document
+        } else {
+            document.without_denials()
+        };
         let compared = document.compared_names();
         for name in document.principal_arns().chain(compared.iter().map(String::as_str)) {
             self.add(name, source);
@@ -93,7 +108,7 @@ impl PrincipalReferences {
         name: &str,
         id: &str,
     ) -> Option<&ReferenceSource> {
-        self.by_name.get(name).or(self.by_name.get(id))
+        [id, name].into_iter().filter_map(|it| self.by_name.get(it)).max_by_key(|it| it.origin)
     }
 
     /// Returns a policy that names this identity provider, which prevents its pruning.

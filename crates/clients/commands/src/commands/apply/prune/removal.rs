@@ -12,7 +12,27 @@ use crate::connect::CommandSession;
 
 /// The trust policy that `apply --prune` gives a role before deleting it, so that nobody can begin
 /// a new session.
-const DENY_ALL_TRUST_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:*"}}"#;
+pub(super) const DENY_ALL_TRUST_POLICY: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Principal":{"AWS":"*"},"Action":"sts:*"}}"#;
+
+/// Revokes a user's credentials, or ends a role's sessions and lets nobody begin another.
+pub(super) async fn revoke_credentials(
+    session: &CommandSession,
+    principal: User,
+) -> anyhow::Result<()> {
+    if !principal.arn.contains(":role/") {
+        return credentials::revoke_all(session, &principal).await.map(drop);
+    }
+    let (client, id) = (&session.client, || principal.principal_id.clone());
+    let present = client.get_role(GetRoleRequest { role: id() }).await?.role.unwrap_or_default();
+    if present.trust_policy != DENY_ALL_TRUST_POLICY {
+        let trust_policy = Some(DENY_ALL_TRUST_POLICY.to_owned());
+        client
+            .update_role(UpdateRoleRequest { role: id(), trust_policy, ..<_>::default() })
+            .await?;
+    }
+    client.revoke_sessions(RevokeSessionsRequest { role: id(), ..<_>::default() }).await?;
+    Ok(())
+}
 
 /// Deletes a user or role. Its credentials are revoked first, before it loses any `Deny`.
 /// `pruned_by` is the owner of the apply file.
@@ -24,18 +44,8 @@ pub(super) async fn delete_principal(
     let client = &session.client;
     let id = || principal.principal_id.clone();
     let is_role = principal.arn.contains(":role/");
-    if is_role {
-        let present =
-            client.get_role(GetRoleRequest { role: id() }).await?.role.unwrap_or_default();
-        if present.trust_policy != DENY_ALL_TRUST_POLICY {
-            let trust_policy = Some(DENY_ALL_TRUST_POLICY.to_owned());
-            client
-                .update_role(UpdateRoleRequest { role: id(), trust_policy, ..<_>::default() })
-                .await?;
-        }
-        client.revoke_sessions(RevokeSessionsRequest { role: id(), ..<_>::default() }).await?;
-    } else {
-        credentials::revoke_all(session, &principal).await?;
+    revoke_credentials(session, principal.clone()).await?;
+    if !is_role {
         let keys = client.list_access_keys(ListAccessKeysRequest { principal: id() }).await?;
         for AccessKeyMetadata { access_key_id, .. } in keys.access_keys {
             client.delete_access_key(DeleteAccessKeyRequest { access_key_id }).await?;

@@ -23,6 +23,7 @@ use crate::{
     connect::CommandSession,
     names,
     progress::{all_pages, with_spinner},
+    workflows::look_up,
 };
 
 /// The number of key policies that are requested concurrently.
@@ -120,9 +121,9 @@ pub(super) async fn lint_cluster_policies(
     session: &CommandSession,
 ) -> anyhow::Result<PolicyLintFindings> {
     let CommandSession { client, output, .. } = session;
-    let strict = client.get_strict_permissions(GetStrictPermissionsRequest {});
+    let strict = look_up(client, GetStrictPermissionsRequest {});
     // An older cluster does not implement this request. Any other error shows up again below.
-    let switches = with_spinner(*output, "asking", strict).await.unwrap_or_default();
+    let switches = with_spinner(*output, "asking", strict).await.ok().flatten().unwrap_or_default();
     let is_upgrading = !switches.enabled;
     let caller = client.who_am_i(<_>::default()).await?;
     let arn_part = |index| caller.arn.split(':').nth(index).unwrap_or_default();
@@ -236,16 +237,16 @@ async fn lint_key_policies(
         Ok((page.keys.into_iter().map(|key| key.key_id).collect(), page.next_marker))
     });
     let policies = stream::iter(keys.await?).map(|key_id: String| async move {
-        (key_id.clone(), client.get_key_policy(GetKeyPolicyRequest { key_id }).await)
+        (key_id.clone(), look_up(client, GetKeyPolicyRequest { key_id }).await)
     });
     let mut policies = policies.buffered(CONCURRENT_REQUESTS);
     let check_all = async {
         while let Some((key_id, response)) = policies.next().await {
             let subject = format!("policy of the key {key_id}");
             match response {
-                Ok(response) => linter.check_key_policy(&subject, &key_id, &response.policy),
+                Ok(Some(response)) => linter.check_key_policy(&subject, &key_id, &response.policy),
                 Err(error) if error.code() == Code::NotFound => {}
-                Err(error) if error.code() == Code::PermissionDenied => {
+                Ok(None) => {
                     linter.findings.push(format!("{subject}: not checked: you may not read it"));
                 }
                 Err(error) => return Err(error),

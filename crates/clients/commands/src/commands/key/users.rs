@@ -1,0 +1,111 @@
+//! `strongroom key users`: lists who can use a key, and who can get that access in one step.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+use strongroom_admin_workflows::key_users::{self, KeyUser};
+
+use crate::{
+    connect::CommandSession,
+    output::{CellTone, Output, printable},
+    progress::with_spinner,
+    workflows,
+};
+
+/// The number of characters at which a list of operations is wrapped.
+const OPERATIONS_WIDTH: usize = 72;
+const ADMINISTRATOR_STEP: &str = "as an administrator, who can give this right to anybody";
+
+/// Runs `key users`: prints each user and role that can use a key, with its access paths and
+/// operations.
+pub(super) async fn show_key_users(key_id: &str, session: &CommandSession) -> anyhow::Result<()> {
+    let (output, key) = (session.output, workflows::describe_key(session, key_id).await?);
+    let (mut all, mut unchecked, mut marker) = (Vec::new(), BTreeSet::new(), String::new());
+    let needs_approval = loop {
+        let page = key_users::page(session, &key, &marker);
+        let page = with_spinner(output, "checking users and roles", page).await?;
+        all.extend(page.users);
+        unchecked.extend(page.unchecked);
+        marker = page.next_marker;
+        if marker.is_empty() {
+            break page.needs_approval;
+        }
+    };
+    // Scripts take each entry of `users`, and each row of the table, for somebody who has access.
+    let (users, others): (Vec<_>, Vec<_>) = all.iter().partition(|user| !user.ways.is_empty());
+    if output.is_json() {
+        return output.json(&json!({
+            "key_id": key.key_id, "users": users, "one_step_away": others, "unchecked": unchecked,
+        }));
+    }
+    if output.is_terminal() {
+        users.iter().chain(&others).try_for_each(|user| print_block(output, user))?;
+    } else {
+        print_table(output, &users)?;
+        for user in &all {
+            let mut notes = Vec::from_iter(user.credential_problem.map(str::to_owned));
+            notes.extend(steps(user).map(|(step, operations)| match operations.as_slice() {
+                [] => format!("can get access {step}"),
+                _ => format!("can call {} {step}", operations.join(", ")),
+            }));
+            notes.iter().for_each(|note| {
+                eprintln!("note: {}", printable(&format!("{} {note}", user.name)))
+            });
+        }
+    }
+    if needs_approval {
+        eprintln!("note: a step that changes something needs a second person");
+    }
+    unchecked.iter().for_each(|what| eprintln!("note: not checked: {}", printable(what)));
+    Ok(())
+}
+
+/// Returns each of a user's access paths to the key with its operations, and for a role a line
+/// about who can assume it.
+fn access_paths(user: &KeyUser) -> impl Iterator<Item = (String, Vec<String>)> {
+    let assumed = Vec::from_iter(user.assumed_by.iter().map(String::as_str)).join(", ");
+    let assumed = (!assumed.is_empty())
+        .then(|| (format!("the role can be assumed by {assumed}"), Vec::new()));
+    user.ways.clone().into_iter().chain(assumed)
+}
+
+/// Returns each step with which a user can get access, with the operations that it gains.
+fn steps(user: &KeyUser) -> impl Iterator<Item = (String, Vec<String>)> {
+    let as_administrator =
+        user.is_administrator.then(|| (ADMINISTRATOR_STEP.to_owned(), Vec::new()));
+    user.steps.clone().into_iter().chain(as_administrator)
+}
+
+/// Prints one row for each access path, for programs.
+fn print_table(output: Output, users: &[&KeyUser]) -> anyhow::Result<()> {
+    let mut table = output.table(["WHO", "BY", "OPERATIONS"]);
+    for user in users {
+        for (access_path, operations) in access_paths(user) {
+            let row = [&user.name, &access_path, &operations.join(", ")];
+            table.add_row(row.map(|it| output.cell(it, CellTone::Plain)));
+        }
+    }
+    output.show(&table)
+}
+
+/// Prints a block for one user, for a terminal. A table row could be 300 characters wide.
+fn print_block(output: Output, user: &KeyUser) -> anyhow::Result<()> {
+    let problem =
+        user.credential_problem.map(|problem| format!(" ({problem})")).unwrap_or_default();
+    output.print_text(format!("{}{problem}", printable(&user.name)))?;
+    let steps = steps(user).map(|(step, operations)| (format!("in one step: {step}"), operations));
+    for (access_path, operations) in access_paths(user).chain(steps) {
+        output.print_text(format!("  {}", printable(&access_path)))?;
+        let mut lines: Vec<String> = Vec::new();
+        for operation in operations {
+            match lines.last_mut() {
+                Some(line) if line.len() + operation.len() < OPERATIONS_WIDTH => {
+                    *line = format!("{line}, {operation}");
+                }
+                _ => lines.push(operation),
+            }
+        }
+        lines.iter().try_for_each(|line| output.print_text(format!("    {}", printable(line))))?;
+    }
+    Ok(())
+}

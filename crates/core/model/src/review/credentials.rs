@@ -1,0 +1,79 @@
+//! Finds the credentials with which a user can authenticate now.
+//!
+//! Sessions are not stored, so they are not among them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use strongroom_base::PrincipalId;
+
+use super::ListRows;
+use crate::{
+    Role,
+    access::{access_key_row, authenticate_token},
+    decision_context::DecisionContext,
+    rows::{
+        Principal, TokenRecord, UserAccessKey,
+        read::{ReadError, ReadSet},
+        tables::{RowId, RowTable},
+    },
+};
+
+/// A kind of credential that a user has, and that would be accepted.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct WorkingCredential {
+    /// The kind as people read it, such as "an access key".
+    pub(super) description: String,
+    /// The fixed role of a token, or `Role::Policy`.
+    pub(super) role: Role,
+    /// Whether nobody else can have a copy, as approving a change requires.
+    pub(super) sole_holder: bool,
+}
+
+/// The unexpired tokens of each user. No stored row leads from a user to its tokens.
+pub(super) struct TokenIndex(BTreeMap<PrincipalId, Vec<RowId>>);
+
+impl TokenIndex {
+    /// Reads all tokens.
+    pub(super) fn read(
+        ctx: &DecisionContext<'_>,
+        list_rows: ListRows<'_>,
+    ) -> Result<Self, ReadError> {
+        let mut by_user = BTreeMap::<_, Vec<_>>::new();
+        for row in list_rows(RowTable::Tokens)? {
+            let token = ReadSet::default().find::<TokenRecord>(ctx.rows, row)?;
+            if let Some(token) = token.filter(|token| !token.is_expired(ctx.cluster_time)) {
+                by_user.entry(token.principal).or_default().push(row);
+            }
+        }
+        Ok(Self(by_user))
+    }
+
+    /// Returns the kinds of credential of `user` that would be accepted.
+    pub(super) fn working_credentials(
+        &self,
+        ctx: &DecisionContext<'_>,
+        user: &Principal,
+    ) -> Result<BTreeSet<WorkingCredential>, ReadError> {
+        let mut found = BTreeSet::new();
+        let mut add = |description, role, sole_holder| {
+            found.insert(WorkingCredential { description, role, sole_holder });
+        };
+        for row in self.0.get(&user.id).into_iter().flatten() {
+            if let Ok(token) = authenticate_token(&mut ReadSet::default(), ctx, *row)? {
+                add(format!("a token of the role {}", token.role), token.role, token.sole_holder);
+            }
+        }
+        for id in &user.access_keys {
+            let key =
+                ReadSet::default().find::<UserAccessKey>(ctx.rows, access_key_row(ctx, *id))?;
+            if let Some(key) = key.filter(|key| key.is_accepted_for(user)) {
+                add("an access key".to_owned(), Role::Policy, key.sole_holder);
+            }
+        }
+        let admits_any = user.allowed_certificates.as_ref().is_none_or(|only| !only.is_empty());
+        if user.certificate_login && admits_any && !user.locked {
+            add("a client certificate".to_owned(), Role::Policy, true);
+        }
+        Ok(found)
+    }
+}
