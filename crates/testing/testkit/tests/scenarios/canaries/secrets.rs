@@ -132,7 +132,8 @@ pub(super) fn inside(cluster: &Cluster, disk: &Disk) -> Vec<Canary> {
     for name in ["the index key", "the batch key"] {
         canaries.push(Canary::new(name, take(&mut rest, 32)));
     }
-    for _ in 0..number(&mut rest) {
+    let has_session_keys = keyring.expose()[0] == 0x52;
+    for _ in 0..if has_session_keys { number(&mut rest) } else { 0 } {
         // An epoch precedes each session key, and an expiry follows it.
         canaries.push(Canary::new("a session key", &take(&mut rest, 4 + 32 + 8)[4..4 + 32]));
     }

@@ -16,7 +16,9 @@ const OPEN: &[&str] = &[
     "Cluster/Diagnose",
     "Cluster/NodeStatus",
     "Crypto/GenerateRandom",
+    "Iam/CheckOwnRights",
     "Iam/ListAssumableRoles",
+    "Iam/ListEffectiveAccess",
     "Seal/SealStatus",
 ];
 
