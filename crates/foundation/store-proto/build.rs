@@ -47,6 +47,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         // In a fixed order: stored bytes are the same everywhere.
         .btree_map(["."])
         .skip_debug(REDACTED)
+        .type_attribute(".strongroom.store.v1.BackupFindings", "#[derive(Eq)]")
         .compile_fds(compiler.file_descriptor_set())?;
     Ok(())
 }

@@ -102,6 +102,8 @@ pub async fn investigate<C: Calls>(
         .report
         .warnings
         .extend(journal.is_none().then(|| history::NO_JOURNAL_WARNING.to_owned()));
+    let gaps = journal.iter().flat_map(|journal| &journal.gaps);
+    investigation.search.gaps.extend(gaps.map(|gap| gap.message.clone()));
     let journal = journal.unwrap_or_default().changes;
     investigation.trails.journaled_attempt_ids = journal
         .iter()

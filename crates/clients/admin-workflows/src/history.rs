@@ -3,6 +3,7 @@
 
 pub(crate) mod caution;
 mod entry;
+mod lost;
 pub(crate) mod plan;
 pub(crate) mod steps;
 mod successors;
@@ -14,7 +15,7 @@ use strongroom_operations::{ObjectKind, Operation, Reason};
 
 pub(crate) use self::entry::short_change_id;
 pub use self::entry::{ChangeHistoryEntry, PropertyChange};
-pub use self::plan::PlannedStep;
+pub use self::{lost::LostChanges, plan::PlannedStep};
 use self::{plan::ReplayDirection, steps::RemediationStep, successors::StaleNames};
 use crate::{
     Calls,
@@ -104,21 +105,6 @@ impl History {
         history
     }
 
-    /// Lists the changes that a restore to `time_ms` would lose, with the commands that make them
-    /// again.
-    #[must_use]
-    pub fn lost_by_restore(mut later: ListChangesResponse, time_ms: u64) -> Self {
-        later.changes.reverse();
-        let runs = plan::group_into_runs(&later.changes, ReplayDirection::Repeat);
-        let mut history =
-            Self::of(&later.changes, plan::steps(&runs, ReplayDirection::Repeat, Vec::new()));
-        if time_ms < later.complete_from_ms {
-            history.complete = false;
-            history.warnings.insert("the journal does not reach back to that point: only the events above list the earlier changes".to_owned());
-        }
-        history
-    }
-
     /// Reads the newest `changes_max` changes that match `request`, with their undo commands. Audit
     /// events fill in what the journal does not cover.
     ///
@@ -136,6 +122,9 @@ impl History {
         let is_cut_short = found.as_ref().is_some_and(|found| !found.next_marker.is_empty());
         let to_undo = if is_cut_short { Vec::new() } else { changes.to_vec() };
         let mut history = Self::of(changes, plan_undo(calls, &request, to_undo).await?);
+        history
+            .warnings
+            .extend(found.iter().flat_map(|it| &it.gaps).map(|gap| gap.message.clone()));
         match found {
             Some(_) if is_cut_short => {
                 history.warnings.insert(format!("these are only the latest {changes_max} changes: `strongroom changes` has all, and the commands"));

@@ -15,19 +15,21 @@ pub(crate) struct AuditLogSearch<'a, C> {
     to_ms: u64,
     /// Warnings about events that could not be searched.
     pub(crate) gaps: BTreeSet<String>,
+    /// Whether a page has shown that the node reports restores and forks itself.
+    reports_gaps: bool,
 }
 
 impl<'a, C: Calls> AuditLogSearch<'a, C> {
     /// Creates a search that covers the audit log up to its newest event at this moment.
     pub(crate) async fn begin(calls: &'a C) -> Result<Self, C::Error> {
-        let newest =
-            calls.events_page(ListEventsRequest { limit: 1, ..<_>::default() }).await?.events.pop();
-        Ok(Self::until(calls, newest.map_or(0, |event| event.committed_ms + 1)))
+        let page = calls.events_page(ListEventsRequest { limit: 1, ..<_>::default() }).await?;
+        let to_ms = page.events.last().map_or(0, |event| event.committed_ms + 1);
+        Ok(Self { reports_gaps: page.reports_gaps, ..Self::until(calls, to_ms) })
     }
 
     /// Creates a search that covers the audit events before `to_ms`.
     pub(crate) fn until(calls: &'a C, to_ms: u64) -> Self {
-        Self { calls, to_ms, gaps: BTreeSet::new() }
+        Self { calls, to_ms, gaps: BTreeSet::new(), reports_gaps: false }
     }
 
     /// Calls `visit` for each event that matches `filter`, oldest first.
@@ -55,8 +57,12 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
         }
     }
 
-    /// Adds a warning for each restore that may have lost events after `since_ms`.
+    /// Adds a warning for each restore that may have lost events after `since_ms`, if the node is too
+    /// old to report them with its pages.
     pub(crate) async fn note_restores(&mut self, since_ms: u64) -> Result<(), C::Error> {
+        if self.reports_gaps {
+            return Ok(());
+        }
         let filter = EventFilter {
             operations: vec![Op::RestoreBackup.name().to_owned()],
             without_archive: true,
@@ -86,7 +92,7 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
     }
 
     /// Adds a warning if a page of results reports audit events that were pruned, are unreadable,
-    /// or were left out by a restore.
+    /// or were left out by a restore or a fork.
     fn note_gaps(&mut self, page: &ListEventsResponse) {
         if page.lacks_events {
             self.gaps
@@ -95,6 +101,7 @@ impl<'a, C: Calls> AuditLogSearch<'a, C> {
         if page.unreadable_events > 0 || page.events.iter().any(|event| !event.complete) {
             self.gaps.insert("some events can't be decrypted, or are too old to name their token or certificate: search by user, too".to_owned());
         }
+        self.gaps.extend(page.gaps.iter().map(|gap| gap.message.clone()));
         for history in &page.lost_histories {
             self.gaps.insert(format!("a restore left out later events: see `strongroom audit list --lost-history {history}`"));
         }

@@ -37,6 +37,8 @@ pub struct EventTail {
     /// The position in the audit log at which the next stream starts. It advances with each
     /// response.
     from: TailStart,
+    /// Identifies the log up to `from`, so that a node notices if a restore has replaced it.
+    position: Vec<u8>,
     /// The open stream of audit events from a node, or `None` before the first read and after a
     /// failure.
     stream: Option<OpenTailStream>,
@@ -44,14 +46,15 @@ pub struct EventTail {
 
 impl EventTail {
     pub(crate) fn new(client: Client, filter: EventFilter, from: TailStart) -> Self {
-        Self { client, filter, from, stream: None }
+        Self { client, filter, from, position: Vec::new(), stream: None }
     }
 
     /// Waits for the next response in the stream, which may contain no events. There is no timeout
     /// while the log is idle. Cancelling the returned future loses no event.
     ///
     /// If a tail started at the end of the log and broke before its first response, it starts at
-    /// the new end.
+    /// the new end. After a restore or a rollback of the cluster, it goes back to the first new event,
+    /// and the response has a gap.
     ///
     /// # Errors
     ///
@@ -65,6 +68,7 @@ impl EventTail {
             let error = match self.receive_next().await {
                 Ok(response) => {
                     self.from = TailStart::Sequence(response.next_sequence);
+                    self.position.clone_from(&response.position);
                     return Ok(response);
                 }
                 Err(error) => error,
@@ -93,7 +97,8 @@ impl EventTail {
         let (stream, presence) = match &mut self.stream {
             Some(open) => open,
             None => {
-                self.stream.insert(open_tail_stream(&self.client, &self.filter, self.from).await?)
+                let open = open_tail_stream(&self.client, &self.filter, self.from, &self.position);
+                self.stream.insert(open.await?)
             }
         };
         let message = tokio::select! {
@@ -116,12 +121,18 @@ async fn open_tail_stream(
     client: &Client,
     filter: &EventFilter,
     from: TailStart,
+    position: &[u8],
 ) -> Result<OpenTailStream, Error> {
     let (from_sequence, from_end) = match from {
         TailStart::Sequence(sequence) => (sequence, false),
         TailStart::End => (0, true),
     };
-    let message = TailEventsRequest { filter: Some(filter.clone()), from_sequence, from_end };
+    let message = TailEventsRequest {
+        filter: Some(filter.clone()),
+        from_sequence,
+        from_end,
+        position: position.to_vec(),
+    };
     let send = |attempt: Attempt| {
         // The request has no deadline, because that would apply to the whole stream.
         let request = client.credentials().request(message.clone(), attempt.request_id);

@@ -100,7 +100,7 @@ pub(crate) fn run(
         Command::Chart(args) => without_session(chart::run(args, environment, local(), serve)),
         Command::Key(key::KeyCommand::Restore(args)) => {
             with_session(global, environment, |session| {
-                backup::key_restore::run(args, session, environment, serve)
+                backup::key_restore::run(args, session, (global, environment), serve)
             })
         }
         Command::Key(command) => {

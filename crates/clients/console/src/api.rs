@@ -102,7 +102,7 @@ impl ConsoleApiClient {
         from: u64,
     ) -> Result<TailEventsResponse, Status> {
         let message =
-            TailEventsRequest { filter: Some(filter), from_sequence: from, from_end: false };
+            TailEventsRequest { filter: Some(filter), from_sequence: from, ..<_>::default() };
         let request = self.request(message)?;
         let mut client = audit_client::AuditClient::new(self.services.clone());
         let mut parts = client.tail_events(request).await?.into_inner();

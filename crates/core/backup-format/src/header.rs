@@ -120,6 +120,13 @@ impl BackupFileHeader {
         self.forks.last().map_or(first_branch(&self.history), |fork| &fork.branch)
     }
 
+    /// Returns when the backup was created, in Unix milliseconds, or 0 if the header has no valid time.
+    #[must_use]
+    pub fn created_ms(&self) -> u64 {
+        let created = self.created.parse::<jiff::Timestamp>().unwrap_or_default();
+        created.as_millisecond().try_into().unwrap_or(0)
+    }
+
     /// Encodes the format line and the header line.
     pub(crate) fn lines(&self) -> Vec<u8> {
         let mut lines = FORMAT_LINE.to_vec();

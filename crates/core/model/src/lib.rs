@@ -137,7 +137,9 @@ pub use cluster::backup_progress::{
 pub use cluster::backup_settings::{
     BackupScheduleChange, UpdateBackupSchedule, update_backup_schedule,
 };
-pub use cluster::backup_timelines::{BackupTimelines, DetectedFork, acknowledge_fork};
+pub use cluster::backup_timelines::{
+    BackupTimelines, DetectedFork, acknowledge_fork, acknowledge_loss,
+};
 pub use cluster::backups::{
     BackupAttemptOutcome, ScheduledBackups, SetBackupSchedule, back_up_now,
     highest_backed_up_seal_epoch, record_backup_run, record_first_backup, remove_backup_schedule,

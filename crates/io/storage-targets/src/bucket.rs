@@ -7,12 +7,12 @@
 //! Parts are sent with a checksum, which buckets with Object Lock require. If an object store
 //! refuses checksums, they are sent without.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use futures::{StreamExt as _, TryStreamExt as _};
 use object_store::{
-    BackoffConfig, GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _,
-    PutMode, PutPayload, RetryConfig,
+    GetOptions, GetRange, MultipartUpload, ObjectStore as _, ObjectStoreExt as _, PutMode,
+    PutPayload,
     aws::{AmazonS3, AmazonS3Builder, AwsCredential, Checksum},
     client::StaticCredentialProvider,
     list::{PaginatedListOptions, PaginatedListStore as _},
@@ -26,15 +26,11 @@ use crate::{
     archive::{FILES_MAX, FileChunks, LocationListing},
     error::{StorageLocationError, format_error_chain},
     head::ListedFile,
-    http::SingleServerClient,
+    http::{SingleServerClient, retry_config},
     probe,
     versions::ObjectVersionLister,
 };
 
-/// A failed request is retried for this long.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
-/// Longest pause between two attempts.
-const BACKOFF_MAX: Duration = Duration::from_secs(3);
 /// The size of an upload's parts, unless the backup would then have too many.
 const PART_BYTES: usize = 16 * 1024 * 1024;
 /// Maximum number of parts that an object store accepts for one object.
@@ -69,7 +65,6 @@ impl BucketLocation {
         let credentials = Arc::new(StaticCredentialProvider::new(credential));
         let http_client = SingleServerClient::new(settings)?;
         let endpoint = settings.endpoint()?.to_string();
-        let backoff = BackoffConfig { max_backoff: BACKOFF_MAX, ..BackoffConfig::default() };
         let builder = AmazonS3Builder::new()
             .with_endpoint(endpoint.trim_end_matches('/'))
             .with_region(settings.region()?)
@@ -78,11 +73,7 @@ impl BucketLocation {
             .with_disable_bulk_delete(true)
             .with_credentials(credentials)
             .with_http_connector(http_client.clone())
-            .with_retry(RetryConfig {
-                max_retries: usize::MAX,
-                retry_timeout: RETRY_TIMEOUT,
-                backoff,
-            });
+            .with_retry(retry_config());
         let build = |builder: AmazonS3Builder| {
             builder.build().map_err(|_| ObjectStoreConfigError::Endpoint)
         };

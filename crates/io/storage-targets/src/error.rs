@@ -27,7 +27,10 @@ pub enum StorageLocationError {
     /// The file system reported an error.
     #[error("the file system reports: {0}")]
     File(io::Error),
-    /// The object store refused, or did not respond.
+    /// The object store denies the request, or does not support it.
+    #[error("{0}")]
+    Refused(String),
+    /// The object store failed, or did not respond.
     #[error("{0}")]
     Store(String),
     /// The backup that was read back differs from what was written.
@@ -68,11 +71,14 @@ impl StorageLocationError {
             Store::PermissionDenied { .. } | Store::Unauthenticated { .. }
                 if s3_error_code(&format_error_chain(error)).is_none() =>
             {
-                Self::Store(
+                Self::Refused(
                     "the object store refuses: it does not know the access key, or the access key \
                      has no right to do this"
                         .to_owned(),
                 )
+            }
+            Store::PermissionDenied { .. } | Store::Unauthenticated { .. } => {
+                Self::Refused(to_user_message(&format_error_chain(error)))
             }
             error => Self::Store(to_user_message(&format_error_chain(error))),
         }

@@ -15,7 +15,7 @@ use http::{
     header::{CONTENT_LENGTH, IF_NONE_MATCH},
 };
 use object_store::{
-    ClientOptions,
+    BackoffConfig, ClientOptions, RetryConfig,
     client::{
         HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
     },
@@ -32,6 +32,35 @@ use crate::{
 const STORE_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an object store may be silent. This includes the time for uploading a part.
 const READ_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Returns how every request to an object store is retried.
+pub(crate) fn retry_config() -> RetryConfig {
+    RetryConfig {
+        max_retries: usize::MAX,
+        retry_timeout: Duration::from_secs(30),
+        backoff: BackoffConfig { max_backoff: Duration::from_secs(3), ..BackoffConfig::default() },
+    }
+}
+
+/// The error for a listing that is cut off, or that announces more without saying where it goes on.
+#[derive(Debug, thiserror::Error)]
+#[error("a listing ended early")]
+pub(crate) struct ListingEndedEarlyError;
+
+/// Returns whether an XML listing ends with its root element, and has the element `marker` if more
+/// pages follow. The parsers would take a page that fails this for the last one.
+pub(crate) fn is_whole_page(listing: &str, root: &str, marker: &str) -> bool {
+    let text_of = |name: &str| {
+        let (_, rest) = listing.split_once(&format!("<{name}>"))?;
+        rest.split('<').next().map(str::trim)
+    };
+    let last_tag = listing.trim_end().rsplit('<').next().unwrap_or_default();
+    let is_closed =
+        last_tag == format!("/{root}>") || (last_tag.starts_with(root) && last_tag.ends_with("/>"));
+    is_closed
+        && (text_of("IsTruncated") != Some("true")
+            || text_of(marker).is_some_and(|it| !it.is_empty()))
+}
 
 /// An HTTP client that sends requests only to the configured object store.
 #[derive(Clone, Debug)]
@@ -116,6 +145,11 @@ impl HttpService for SingleServerClient {
             let (mut parts, body) = self.send(request).await?.into_parts();
             parts.headers.remove(CONTENT_LENGTH);
             let listing = remove_unparsable_names(&String::from_utf8_lossy(&body.bytes().await?));
+            if parts.status.is_success()
+                && !is_whole_page(&listing, "ListBucketResult", "NextContinuationToken")
+            {
+                return Err(HttpError::new(HttpErrorKind::Interrupted, ListingEndedEarlyError));
+            }
             return Ok(HttpResponse::from_parts(parts, listing.into()));
         }
         if !completes_upload(request.method(), request.uri()) {
@@ -170,6 +204,22 @@ fn completes_upload(method: &Method, uri: &Uri) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_page_that_is_cut_off_or_does_not_say_where_it_goes_on_is_not_whole() {
+        for (listing, is_whole) in [
+            ("<R><IsTruncated>false</IsTruncated></R>\n", true),
+            ("<?xml?><R xmlns=\"x\"/>", true),
+            ("<R><IsTruncated>true</IsTruncated><M>a</M></R>", true),
+            ("<R><IsTruncated>true</IsTruncated><M></M></R>", false),
+            ("<R><IsTruncated>true</IsTruncated></R>", false),
+            ("<R><Contents></Contents>", false),
+            ("<Error></Error>", false),
+            ("", false),
+        ] {
+            assert_eq!(is_whole_page(listing, "R", "M"), is_whole, "{listing}");
+        }
+    }
 
     #[test]
     fn only_the_last_request_of_an_upload_completes_it() {

@@ -3,12 +3,12 @@
 //!
 //! The `object_store` crate can read a version, but lacks `ListObjectVersions`.
 
-use std::{collections::BTreeMap, sync::Mutex};
+use std::{collections::BTreeMap, sync::Mutex, time::Instant};
 
 use http::{Request, StatusCode};
 use object_store::{
     aws::{AwsAuthorizer, AwsCredential},
-    client::{HttpRequestBody, HttpService as _},
+    client::{HttpErrorKind, HttpRequestBody, HttpService as _},
 };
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -17,7 +17,7 @@ use crate::{
     ListedFile, StorageLocationError,
     archive::FILES_MAX,
     error::{format_error_chain, to_user_message},
-    http::SingleServerClient,
+    http::{ListingEndedEarlyError, SingleServerClient, is_whole_page, retry_config},
 };
 
 /// The characters that must be percent-encoded in a signed query.
@@ -118,7 +118,8 @@ impl ObjectVersionLister {
         Err(StorageLocationError::TooMany { max: FILES_MAX })
     }
 
-    /// Sends a signed `ListObjectVersions` request for the page that follows `previous`.
+    /// Requests the page that follows `previous`, and retries as `object_store` does with the other
+    /// requests.
     async fn fetch_next_page(
         &self,
         credential: &AwsCredential,
@@ -135,23 +136,64 @@ impl ObjectVersionLister {
                 url += &format!("&{name}={}", utf8_percent_encode(value, RESERVED));
             }
         }
+        let (retry, began) = (retry_config(), Instant::now());
+        let mut pause = retry.backoff.init_backoff;
+        loop {
+            match self.request_page(credential, &url).await? {
+                Err(_) if began.elapsed() < retry.retry_timeout => tokio::time::sleep(pause).await,
+                outcome => return outcome,
+            }
+            pause = pause.mul_f64(retry.backoff.base).min(retry.backoff.max_backoff);
+        }
+    }
+
+    /// Sends one signed `ListObjectVersions` request. A retry may mend the inner error, but not the
+    /// outer one.
+    async fn request_page(
+        &self,
+        credential: &AwsCredential,
+        url: &str,
+    ) -> Result<Result<VersionsPage, StorageLocationError>, StorageLocationError> {
         let mut request =
             Request::get(url).body(HttpRequestBody::empty()).map_err(to_location_error)?;
         let signer = AwsAuthorizer::new(credential, "s3", &self.region);
         signer.try_authorize(&mut request, None).map_err(to_location_error)?;
 
-        let (response, body) =
-            self.http_client.call(request).await.map_err(to_location_error)?.into_parts();
-        let body = body.bytes().await.map_err(to_location_error)?;
-        let text = String::from_utf8_lossy(&body);
-        match response.status {
-            StatusCode::OK => quick_xml::de::from_str(&text).map_err(to_location_error),
-            // An object store without versioning has no delete markers.
-            _ if text.contains("<Code>NotImplemented</Code>") => Ok(VersionsPage::default()),
-            status => {
-                Err(StorageLocationError::Store(to_user_message(&format!("{status}: {text}"))))
+        let response = async {
+            let (response, body) = self.http_client.call(request).await?.into_parts();
+            body.bytes().await.map(|body| (response.status, body))
+        };
+        let (status, body) = match response.await {
+            Err(error) if error.kind() == HttpErrorKind::Unknown => {
+                return Err(to_location_error(error));
             }
-        }
+            Err(error) => return Ok(Err(to_location_error(error))),
+            Ok(response) => response,
+        };
+        let text = String::from_utf8_lossy(&body);
+        let message = || to_user_message(&format!("{status}: {text}"));
+        Ok(match status {
+            // An object store without versioning has no delete markers. Some list the objects instead.
+            _ if text.contains("<Code>NotImplemented</Code>") => Ok(VersionsPage::default()),
+            StatusCode::OK if text.contains("<ListBucketResult") && !text.contains("<Version>") => {
+                Ok(VersionsPage::default())
+            }
+            StatusCode::OK
+                if ["ListVersionsResult", "ListBucketResult"]
+                    .iter()
+                    .any(|root| is_whole_page(&text, root, "NextKeyMarker")) =>
+            {
+                quick_xml::de::from_str(&text).map_err(to_location_error)
+            }
+            StatusCode::OK => Err(to_location_error(ListingEndedEarlyError)),
+            StatusCode::REQUEST_TIMEOUT | StatusCode::TOO_MANY_REQUESTS => {
+                Err(StorageLocationError::Store(message()))
+            }
+            _ if status.is_server_error() || text.contains("<Code>RequestTimeout</Code>") => {
+                Err(StorageLocationError::Store(message()))
+            }
+            _ => return Err(StorageLocationError::Refused(message())),
+        })
     }
 }
 

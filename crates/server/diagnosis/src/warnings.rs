@@ -166,6 +166,23 @@ fn backup_location_warnings(progress: &BackupProgress) -> Vec<(Kind, String)> {
         );
         warnings.push((Kind::BackupForked, message));
     }
+    let findings = &progress.findings;
+    if !findings.other_writer.is_empty() {
+        let message = format!(
+            "another cluster writes the branch {} in the place of the backups, so no restore has \
+             everything. Stop it or give it another place, and run `strongroom backup acknowledge-fork`",
+            findings.other_writer
+        );
+        warnings.push((Kind::BackupOtherWriter, message));
+    }
+    if findings.vanished_restore_points > 0 {
+        let message = format!(
+            "restore points have disappeared from the place of the backups before their time: {}. \
+             Find out who deleted them, and run `strongroom backup acknowledge-loss`",
+            findings.vanished_restore_points
+        );
+        warnings.push((Kind::BackupVanished, message));
+    }
     if !progress.is_copying_log() && (progress.unreachable || progress.has_gap()) {
         let message = format!(
             "the newest scheduled backup is missing or can't be read: {SHOW_BACKUP_SCHEDULE_ADVICE}"

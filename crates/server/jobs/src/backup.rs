@@ -17,7 +17,9 @@ pub mod exposure;
 mod forks;
 mod inspection;
 mod later_changes;
+mod other_writers;
 pub mod probe;
+mod restore_points;
 mod retention;
 mod scheduled;
 mod store;
@@ -31,6 +33,7 @@ pub use comparison::find_restore_drill_problem;
 pub use copier::{copy_before_exit, run as copy_log};
 pub use create::{BackupRequirements, confirm_backup, create_backup};
 pub use inspection::run as inspect_place;
+pub use restore_points::oldest_restore_point_ms;
 pub use scheduled::{
     list_stored_backups, run as run_schedule, sample_backup_schedule as sample_schedule,
 };

@@ -47,7 +47,7 @@ pub struct SealParts {
     /// A rekey that was begun here.
     pub(crate) rekeying: RekeySlot,
     /// A handover that was begun here.
-    pub(crate) handover: handover::HandoverSlot,
+    pub(crate) handover: handover::WaitingHandovers,
     /// The other members that have proved that they are unsealed.
     pub(crate) presence: presence::UnsealedMembers,
     /// The cached status of share holders and unsealers.

@@ -44,6 +44,8 @@ pub enum ObjectStoreFault {
     TakesName,
     /// The store responds to every request with 503.
     Busy,
+    /// The store responds to so many further listings of versions with 503.
+    FailsVersionListings(u32),
     /// The store deletes no object.
     KeepsObjects,
     /// The store refuses every part of a multipart upload.
@@ -248,6 +250,12 @@ fn handle_request(
     let upload = asked.query.get("uploadId");
     match (content.mishap, &asked.method, upload) {
         (Some(ObjectStoreFault::Busy), ..) => {
+            return Err((StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
+        }
+        (Some(ObjectStoreFault::FailsVersionListings(left @ 1..)), ..)
+            if asked.query.contains_key("versions") =>
+        {
+            content.mishap = Some(ObjectStoreFault::FailsVersionListings(left - 1));
             return Err((StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
         }
         (Some(ObjectStoreFault::Unconditional), ..) if asked.conditional => {

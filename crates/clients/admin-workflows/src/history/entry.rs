@@ -57,11 +57,16 @@ impl ChangeHistoryEntry {
     /// Formats the caller, followed by the person behind it if that is somebody else.
     #[must_use]
     pub fn author(&self) -> String {
-        if self.person.is_empty() || self.person == self.caller {
-            self.caller.clone()
-        } else {
-            format!("{} ({})", self.caller, self.person)
-        }
+        author(&self.caller, &self.person)
+    }
+}
+
+/// Formats a caller, followed by the person behind it if that is somebody else.
+pub(super) fn author(caller: &str, person: &str) -> String {
+    if person.is_empty() || person == caller {
+        caller.to_owned()
+    } else {
+        format!("{caller} ({person})")
     }
 }
 

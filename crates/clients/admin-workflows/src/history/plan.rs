@@ -7,6 +7,7 @@ use strongroom_operations::{JournalProperty, ObjectKind, Operation};
 
 use super::{
     PropertyChange,
+    entry::author,
     steps::{PropertyGoal, RemediationStep},
 };
 use crate::{
@@ -356,6 +357,8 @@ pub struct PlannedStep {
     /// Why the command needs a person's consent, or the advice if there is no command. `None` for a
     /// command that only takes access away.
     pub caution: Option<String>,
+    /// Who made the changes that the step undoes or repeats.
+    pub authors: BTreeSet<String>,
 }
 
 impl PlannedStep {
@@ -367,7 +370,7 @@ impl PlannedStep {
             RemediationStep::Review(command, reason) => (Some(command), Some(reason.to_owned())),
             RemediationStep::Manual(advice) => (None, Some(advice)),
         };
-        Some(Self { subject: subject.to_owned(), command, caution })
+        Some(Self { subject: subject.to_owned(), command, caution, authors: BTreeSet::new() })
     }
 
     /// Renders the step as lines of a shell script. A command that needs consent is a comment.
@@ -392,7 +395,9 @@ pub(super) fn steps(
             steps.append(&mut further);
         }
         let both = [run.step.clone(), run.step_after_cancelled_deletion(direction)];
-        steps.extend(both.into_iter().filter_map(|step| PlannedStep::new(&run.subject(), step)));
+        let authors = || run.changes.iter().map(|it| author(&it.caller, &it.person)).collect();
+        let planned = both.into_iter().filter_map(|step| PlannedStep::new(&run.subject(), step));
+        steps.extend(planned.map(|step| PlannedStep { authors: authors(), ..step }));
     }
     steps.append(&mut further);
     let mut seen = BTreeSet::new();

@@ -11,7 +11,11 @@ mod signed;
 mod terminal;
 mod watch;
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::IpAddr,
+    sync::{Mutex, PoisonError},
+};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
@@ -20,7 +24,7 @@ use strongroom_admin_workflows::{csv, events, names};
 use strongroom_audit_export::JsonEvent;
 use strongroom_client::{
     EventTail, limits,
-    proto::{Event, EventFilter, ListEventsRequest},
+    proto::{AuditGap, Event, EventFilter, ListEventsRequest},
 };
 
 pub(crate) use self::proofs::verify;
@@ -280,6 +284,8 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
         next_page_token: &'a str,
         /// `false` if some events that may match could not be searched.
         complete: bool,
+        /// The restores and forks in the searched part of the log, and where their events can be read.
+        gaps: BTreeSet<String>,
     }
     let output = session.output;
     anyhow::ensure!(!(args.csv && output.is_json()), "choose either --csv or --output json");
@@ -289,7 +295,7 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
         filter.message_digests = signed::candidate_digests(file)?;
     }
     let (mut events, mut page_token) = (Vec::new(), args.page_token);
-    let mut complete = true;
+    let (mut complete, mut gaps) = (true, BTreeSet::new());
     // A page may contain fewer events than requested, and still be followed by another.
     loop {
         let left = wanted - events.len();
@@ -313,7 +319,9 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
         complete &= page.searched_items
             && !page.lacks_events
             && page.unreadable_events == 0
-            && page.lost_histories.is_empty();
+            && page.lost_histories.is_empty()
+            && page.gaps.is_empty();
+        gaps.extend(page.gaps.into_iter().map(|gap| gap.message));
         let is_past_request = is_by_request && page.events.is_empty() && !events.is_empty();
         events.extend(page.events);
         page_token = page.next_page_token;
@@ -334,7 +342,12 @@ async fn list_audit_events(args: ListArgs, session: &CommandSession) -> anyhow::
     }
     if output.is_json() {
         let events = events.iter().map(Into::into).collect();
-        return output.json(&EventPageView { events, next_page_token: &page_token, complete });
+        return output.json(&EventPageView {
+            events,
+            next_page_token: &page_token,
+            complete,
+            gaps,
+        });
     }
     if args.csv {
         let lines: String = events.iter().map(csv::line).collect();
@@ -357,7 +370,7 @@ fn warn_of_gaps(page: &strongroom_client::proto::ListEventsResponse) {
             "warning: this node is older than version 0.10.0, and does not search the items of batches"
         );
     }
-    warn_once_of_pruned_events(page.lacks_events);
+    warn_of_missing_events(page.lacks_events, &page.gaps);
     warn_of_unreadable_events(page.unreadable_events);
     for history in &page.lost_histories {
         eprintln!(
@@ -378,14 +391,16 @@ fn warn_of_unreadable_events(count: u32) {
     }
 }
 
-/// Warns, at most once per process, that an audit search lacks events which were pruned and not
-/// archived.
-fn warn_once_of_pruned_events(lacks_events: bool) {
-    static WARNED: std::sync::Once = std::sync::Once::new();
-    if lacks_events {
-        WARNED.call_once(|| {
-            eprintln!("warning: some events of this time were pruned, and are in no archive")
-        });
+/// Warns that an audit search lacks events: because they were pruned and not archived, or because of a
+/// restore or a fork. Each warning is printed once per process.
+fn warn_of_missing_events(lacks_events: bool, gaps: &[AuditGap]) {
+    static PRINTED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    let pruned =
+        lacks_events.then_some("some events of this time were pruned, and are in no archive");
+    for warning in pruned.into_iter().chain(gaps.iter().map(|gap| &*gap.message)) {
+        if PRINTED.lock().unwrap_or_else(PoisonError::into_inner).insert(warning.to_owned()) {
+            eprintln!("warning: {}", printable(warning));
+        }
     }
 }
 
@@ -488,6 +503,12 @@ async fn tail_audit_events(args: TailArgs, session: &CommandSession) -> anyhow::
     } else {
         let from = args.from.unwrap_or(0);
         let end = audit_size(session).await?;
+        if from > end {
+            eprintln!(
+                "warning: the log has only {end} events. If it had more, the cluster was restored or \
+                 rolled back: `strongroom audit list --all` says where"
+            );
+        }
         if from >= end {
             return Ok(());
         }
@@ -524,7 +545,7 @@ async fn audit_size(session: &CommandSession) -> anyhow::Result<u64> {
 async fn print_tail(tail: &mut EventTail, end: Option<u64>, output: Output) -> anyhow::Result<()> {
     loop {
         let part = tail.next().await?;
-        warn_once_of_pruned_events(part.lacks_events);
+        warn_of_missing_events(part.lacks_events, &part.gaps);
         warn_of_unreadable_events(part.unreadable_events);
         for event in &part.events {
             if end.is_some_and(|end| event.sequence >= end) {

@@ -12,6 +12,7 @@ mod preview;
 pub(crate) mod remove_branch;
 mod replay;
 mod restore;
+mod restore_point;
 pub(crate) mod schedule;
 mod timelines;
 mod tree;
@@ -30,6 +31,9 @@ use crate::{
     commands::EXIT_SUCCESS, connect::CommandSession, environment::Environment, output::Output,
 };
 
+/// The exit code if a listing of the backup location has failed, or if part of the work is left.
+const EXIT_INCOMPLETE: u8 = 3;
+
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
     /// Write a backup of the whole cluster to a file, a directory or an object store
@@ -45,9 +49,11 @@ pub(crate) enum BackupCommand {
     /// Have the cluster create backups automatically
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// End the alert that the backups have forked; deletes nothing
+    /// End the alert that the backups have forked, or that another cluster writes them; deletes nothing
     AcknowledgeFork,
-    /// Delete a dead branch, after showing the key versions that only it has; needs no cluster
+    /// End the warning that restore points have disappeared
+    AcknowledgeLoss,
+    /// Delete a dead branch, after showing the key versions and changes that only it has; needs no cluster
     RemoveBranch(remove_branch::RemoveArgs),
 }
 
@@ -63,6 +69,7 @@ pub(crate) async fn run(
             unreachable!("it needs no session")
         }
         BackupCommand::AcknowledgeFork => schedule::acknowledge_fork(&session).await?,
+        BackupCommand::AcknowledgeLoss => schedule::acknowledge_loss(&session).await?,
         BackupCommand::List(args) => return list(&args, environment, session.output).await,
         BackupCommand::Restore(args) => {
             restore::restore_cluster(&args, &session, environment).await?

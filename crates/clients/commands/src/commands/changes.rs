@@ -1,6 +1,7 @@
 //! `strongroom changes`: shows the journal of administrative changes, and the commands that undo
 //! them.
 
+pub(crate) mod steps;
 mod undo;
 
 use anyhow::ensure;
@@ -26,7 +27,8 @@ const EXIT_INCOMPLETE: u8 = 3;
     subcommand_negates_reqs = true,
     after_help = "\
 This changes nothing. The cluster keeps every change for 90 days. A command that can give access or
-stop an application is printed as a comment. The exit code is 3 if changes or values are missing.
+stop an application is printed as a comment. The exit code is 3 if changes or values are missing,
+as after a restore or a fork.
 
 Examples:
   strongroom changes --since 2d
@@ -100,7 +102,13 @@ pub(crate) async fn run(
     } else if args.commands {
         history.commands.iter().try_for_each(|line| output.print_text(line))?;
     } else {
-        print_changes_and_commands(output, &history, "To undo them")?;
+        print_changes(output, &history)?;
+        if !history.commands.is_empty() {
+            output.print_text(format!(
+                "\nTo undo them (weigh each command after a # first):\n{}",
+                history.commands.join("\n")
+            ))?;
+        }
     }
     print_change_history_warnings(&history);
     Ok(if history.complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
@@ -110,12 +118,8 @@ pub(crate) fn print_change_history_warnings(history: &History) {
     history.warnings.iter().for_each(|warning| eprintln!("warning: {}", printable(warning)));
 }
 
-/// Prints the changes, followed by their commands under the heading `purpose`.
-pub(crate) fn print_changes_and_commands(
-    output: Output,
-    history: &History,
-    purpose: &str,
-) -> anyhow::Result<()> {
+/// Prints each change with its author and its properties.
+pub(crate) fn print_changes(output: Output, history: &History) -> anyhow::Result<()> {
     if history.changes.is_empty() {
         return output.print_text("No change was found.");
     }
@@ -125,12 +129,6 @@ pub(crate) fn print_changes_and_commands(
         if !entry.missing.is_empty() {
             output.print_text(format!("    {}", printable(&entry.missing)))?;
         }
-    }
-    if !history.commands.is_empty() {
-        output.print_text(format!(
-            "\n{purpose} (weigh each command after a # first):\n{}",
-            history.commands.join("\n")
-        ))?;
     }
     Ok(())
 }

@@ -244,6 +244,7 @@ pub(super) async fn search(
         found.lacks_events |= page.lacks_events;
         found.unreadable_events += page.unreadable_events;
         found.lost_histories.extend(page.lost_histories);
+        found.gaps.extend(page.gaps);
         found.next_page_token = page.next_page_token;
         found.remaining_events = page.remaining_events;
         if found.next_page_token.is_empty()
@@ -304,6 +305,9 @@ impl AuditLogPage {
             && let Some(warning) = names::describe_unknown_filter_name(api, &filter).await
         {
             self.problem = format!("Check the spelling: {warning}.");
+        }
+        if let Some(gap) = found.gaps.last() {
+            self.problem = format!("This search is incomplete, because {}.", gap.message);
         }
         if let Some(history) = found.lost_histories.first() {
             self.problem = format!(
@@ -370,8 +374,10 @@ pub(crate) async fn export(visitor: Visitor, uri: Uri) -> PageResult {
     loop {
         let found = search(&visitor.api, &filter, &page, CHARTED_EVENTS_MAX).await?;
         text.extend(found.events.iter().map(csv::line));
-        has_gaps |=
-            found.lacks_events || found.unreadable_events > 0 || !found.lost_histories.is_empty();
+        has_gaps |= found.lacks_events
+            || found.unreadable_events > 0
+            || !found.lost_histories.is_empty()
+            || !found.gaps.is_empty();
         page = found.next_page_token;
         if text.len() > EXPORT_MAX.0 || (!page.is_empty() && began.elapsed() > EXPORT_MAX.1) {
             let text = "Too many events match. Narrow the search, or use: strongroom audit list --all --csv";

@@ -99,6 +99,11 @@ pub struct BackupProgress {
     /// Whether every member can read `manual_backup_index`, `unreachable` and `timelines`. Not
     /// stored.
     pub supports_timelines: bool,
+    /// What the leader has found in the backup location, besides the present state of the chain.
+    pub findings: store::BackupFindings,
+    /// Whether every member can read `findings`, and the restore points of the backup runs. Not
+    /// stored.
+    pub supports_findings: bool,
 }
 
 impl BackupProgress {
@@ -228,6 +233,8 @@ impl BackupProgress {
             saved_by_hand: self.supports_timelines.then_some(self.manual_backup_index.0),
             unreachable: self.supports_timelines && self.unreachable,
             branches: self.timelines.encode(),
+            findings: Some(self.findings.clone())
+                .filter(|it| self.supports_findings && *it != store::BackupFindings::default()),
         })
     }
 
@@ -254,6 +261,11 @@ impl BackupProgress {
             cluster.earlier_histories.last().map_or(0, |earlier| earlier.last_revision.0);
         // Earlier versions stored a single index for scheduled and manual backups.
         let beyond_schedule = if record.saved > record.base_index { record.saved } else { 0 };
+
+        let mut findings = record.findings.unwrap_or_default();
+        if history != Some(cluster.history) {
+            findings = store::BackupFindings { fork_gaps: findings.fork_gaps, ..<_>::default() };
+        }
 
         Ok(Self {
             options: ContinuousBackupOptions {
@@ -282,6 +294,8 @@ impl BackupProgress {
             unreachable: record.unreachable && history == Some(cluster.history),
             timelines: BackupTimelines::decode(record.branches, cluster.history),
             supports_timelines: cluster.version >= ClusterInfo::VERSION_WITH_BRANCHES,
+            findings,
+            supports_findings: cluster.version >= ClusterInfo::VERSION_WITH_BACKUP_FINDINGS,
         })
     }
 }

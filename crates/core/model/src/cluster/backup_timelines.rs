@@ -4,13 +4,19 @@
 //! same identity, it raises an alert, and forks a new timeline if that cluster has written to its
 //! own.
 
+use std::ops::Range;
+
 use strongroom_audit::Operation;
-use strongroom_base::{HistoryId, LogIndex};
+use strongroom_base::{HistoryId, LogIndex, UnixMillis};
 use strongroom_store_proto::store::{self, BackupFork};
 
 use super::backup_progress::BackupProgress;
 use crate::{
-    access::{AuthenticatedCaller, rights::permit_on_account},
+    access::{
+        AuthenticatedCaller,
+        approvals::{ChangeRequest, require_approval},
+        rights::permit_on_account,
+    },
     decision::{ApprovalStatus, DecisionOutcome, DecisionReader, or_refuse},
     decision_context::DecisionContext,
     errors::{FieldProblem, Refusal},
@@ -24,6 +30,9 @@ const FORKS_MAX: usize = 16;
 /// The maximum number of other timelines that are remembered. If a backup location has more, the
 /// alert keeps being raised.
 const OTHER_TIMELINES_MAX: usize = 4_096;
+/// The maximum number of forks that are remembered as separate gaps of the audit log. Older ones are
+/// merged.
+const FORK_GAPS_MAX: usize = 16;
 
 /// The backup timelines that this cluster knows of since it was initialised or last restored: its
 /// own, and those of other clusters.
@@ -53,6 +62,9 @@ pub struct DetectedFork {
     pub next_timeline_id: Option<u32>,
     /// The last log index up to which the current timeline's files are this cluster's own.
     pub shared_through: LogIndex,
+    /// The part of the audit log beside which the other side can have events: from the last backup that
+    /// both share, to the present end.
+    pub events: Range<u64>,
 }
 
 impl BackupTimelines {
@@ -74,7 +86,7 @@ impl BackupTimelines {
 
     /// Raises the fork alert and remembers the other timelines. Starts a new timeline if another
     /// cluster has written to this one's.
-    pub(super) fn record_fork(&mut self, fork: &DetectedFork) {
+    fn record_fork(&mut self, fork: &DetectedFork) {
         self.has_unacknowledged_fork = true;
         self.reported_timelines.extend(fork.new_timelines.iter().cloned());
         if let Some(id) = fork.next_timeline_id {
@@ -115,7 +127,37 @@ impl BackupTimelines {
     }
 }
 
-/// Clears the alert about a forked backup timeline. This deletes no files, so it needs no approval.
+impl BackupProgress {
+    /// Records a fork: in the timelines, and as a gap of the audit log.
+    pub(super) fn record_fork(&mut self, fork: &DetectedFork, now: UnixMillis) {
+        let other = fork.new_timelines.first().cloned();
+        let gaps = &mut self.findings.fork_gaps;
+        gaps.push(store::ForkGap {
+            first_sequence: fork.events.start,
+            last_sequence: fork.events.end,
+            until_ms: now.0,
+            branch: other.unwrap_or_else(|| self.timelines.own_timeline_id()),
+        });
+        if gaps.len() > FORK_GAPS_MAX {
+            let oldest = gaps.remove(0);
+            gaps[0].first_sequence = gaps[0].first_sequence.min(oldest.first_sequence);
+        }
+        self.timelines.record_fork(fork);
+    }
+
+    /// Records that another timeline has advanced. If it forked from this history, the gap of the
+    /// latest fork now reaches to the audit log's present size.
+    pub(super) fn record_other_writer(&mut self, timeline: &str, audit_size: u64, now: UnixMillis) {
+        timeline.clone_into(&mut self.findings.other_writer);
+        let latest = self.findings.fork_gaps.last_mut();
+        if let Some(gap) = latest.filter(|_| self.timelines.is_reported(timeline)) {
+            (gap.last_sequence, gap.until_ms) = (audit_size, now.0);
+        }
+    }
+}
+
+/// Clears the warnings about a fork and about another writer. This deletes no files, so it needs no
+/// approval.
 pub fn acknowledge_fork(
     ctx: &DecisionContext<'_>,
     caller: &AuthenticatedCaller,
@@ -124,10 +166,12 @@ pub fn acknowledge_fork(
     let event = EventDraft::by_caller(caller, operation).parameter("acknowledge_fork", "true");
     let mut reader = DecisionReader::for_caller(ctx, caller);
     let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, operation)?);
-    let progress = BackupProgress::read(&mut reader)?;
-    let Some(mut progress) =
-        progress.filter(|progress| !progress.timelines.reported_timelines.is_empty())
-    else {
+    let has_found_any = |progress: &BackupProgress| {
+        !progress.timelines.reported_timelines.is_empty()
+            || !progress.findings.other_writer.is_empty()
+            || progress.findings.acknowledged_ms > 0
+    };
+    let Some(mut progress) = BackupProgress::read(&mut reader)?.filter(has_found_any) else {
         let problem = FieldProblem::Malformed("used after a fork, but this cluster has found none");
         return Ok(reader.refuse(event, Refusal::invalid("acknowledge_fork", problem)));
     };
@@ -135,6 +179,34 @@ pub fn acknowledge_fork(
     reader.set_approval(ApprovalStatus::NotRequired);
     let mut writer = reader.finish_reading(proof);
     progress.timelines.has_unacknowledged_fork = false;
+    progress.findings.other_writer.clear();
+    progress.findings.acknowledged_ms = ctx.cluster_time.0;
+    progress.write(&mut writer);
+    Ok(writer.allow(event, ()))
+}
+
+/// Clears the warning that restore points have disappeared. Whoever deleted them must not be able to
+/// hide that alone, so it needs approval.
+pub fn acknowledge_loss(
+    ctx: &DecisionContext<'_>,
+    caller: &AuthenticatedCaller,
+) -> Result<DecisionOutcome<()>, ReadError> {
+    let operation = Operation::SetBackupSchedule;
+    let event = EventDraft::by_caller(caller, operation).parameter("acknowledge_loss", "true");
+    let mut reader = DecisionReader::for_caller(ctx, caller);
+    let proof = or_refuse!(reader, event, permit_on_account(&mut reader, caller, operation)?);
+    let progress = BackupProgress::read(&mut reader)?;
+    let Some(mut progress) = progress.filter(|it| it.findings.vanished_restore_points > 0) else {
+        let problem =
+            FieldProblem::Malformed("used after restore points have disappeared, but none has");
+        return Ok(reader.refuse(event, Refusal::invalid("acknowledge_loss", problem)));
+    };
+    let count = std::mem::take(&mut progress.findings.vanished_restore_points);
+    let request = ChangeRequest::new(operation).with("acknowledge_lost_restore_points", count);
+    if let Err(refusal) = require_approval(&mut reader, caller, request)? {
+        return Ok(reader.refuse(event, refusal));
+    }
+    let mut writer = reader.finish_reading(proof);
     progress.write(&mut writer);
     Ok(writer.allow(event, ()))
 }

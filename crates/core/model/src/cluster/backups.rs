@@ -333,8 +333,8 @@ pub enum BackupAttemptOutcome {
         /// Whether the backup was made only because of a gap or for continuous backup. Such a
         /// backup does not shift the schedule.
         is_extra: bool,
-        /// The number of older backups that were deleted.
-        deleted: u64,
+        /// The names of the older backups that were deleted.
+        deleted: Vec<String>,
         /// Why further old backups could not be deleted, or empty if none are left. Contains no
         /// secret.
         deletion_problem: String,
@@ -371,9 +371,10 @@ pub fn record_backup_run(
             deletion_problem,
             unerased,
             has_replaced_secrets,
-            ..
+            timeline,
         } => {
-            let event = event.fact(facts::log_index(*index)).fact(facts::count(*deleted));
+            let event =
+                event.fact(facts::log_index(*index)).fact(facts::count(deleted.len() as u64));
             let event = event.parameter(BACKUP_PARAMETER, &backup.name);
             // Older versions know neither the additional fields nor the reason `BackupsNotDeleted`.
             let supports_warnings = ctx.cluster.version >= ClusterInfo::VERSION_WITH_WARNINGS;
@@ -408,6 +409,17 @@ pub fn record_backup_run(
                     && ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL,
                 ..before.without_failures()
             };
+            let mut points = runs.restore_points.clone();
+            points.retain(|name| !deleted.contains(name) && *name != backup.name);
+            points.extend(
+                progress
+                    .iter()
+                    .filter(|it| {
+                        it.supports_findings && it.timelines.own_timeline_id() == *timeline
+                    })
+                    .map(|_| backup.name.clone()),
+            );
+            let runs = runs.with_restore_points(points);
             if runs.deletion_problem.is_empty() {
                 (runs, event)
             } else {

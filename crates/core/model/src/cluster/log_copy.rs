@@ -1,7 +1,7 @@
 //! Decisions about continuous backup, which copies the Raft log: its options and its progress.
 
 use strongroom_audit::{Operation, Reason};
-use strongroom_base::{HistoryId, LogIndex, NodeId};
+use strongroom_base::{HistoryId, LogIndex, NodeId, UnixMillis};
 
 use super::{
     backup_progress::{BackupProgress, BaseBackup, ContinuousBackupOptions, ExtraBackupReason},
@@ -122,7 +122,13 @@ impl BackupProgress {
 
     /// Applies a step that the leader took based on the progress `seen`. Returns `false` if the
     /// step is outdated.
-    fn apply_step(&mut self, step: &LogCopyStep, seen: &Self, now: LogIndex) -> bool {
+    fn apply_step(
+        &mut self,
+        step: &LogCopyStep,
+        seen: &Self,
+        now: LogIndex,
+        time: UnixMillis,
+    ) -> bool {
         let is_same_copy = self.is_copying_log() && self.copied == seen.copied;
         let is_same_base = self.base == seen.base;
         match step {
@@ -136,9 +142,10 @@ impl BackupProgress {
                 self.copied = now;
                 self.require_backup(ExtraBackupReason::Gap, now);
             }
-            LogCopyStep::Gap { reached, .. }
+            LogCopyStep::Gap { reached, is_log_deleted, .. }
                 if is_same_base && (!self.has_gap() || *reached < self.restorable) =>
             {
+                self.findings.vanished_restore_points += u64::from(*is_log_deleted);
                 self.restorable = *reached;
                 self.unreachable = false;
                 self.require_backup(ExtraBackupReason::Gap, now);
@@ -156,11 +163,21 @@ impl BackupProgress {
             LogCopyStep::Fork(found)
                 if self.supports_timelines && self.timelines == seen.timelines =>
             {
-                self.timelines.record_fork(found);
+                self.record_fork(found, time);
                 if found.next_timeline_id.is_some() {
                     self.failing = false;
                     self.start_over(ExtraBackupReason::Gap, now);
                 }
+            }
+            LogCopyStep::RestorePoints { vanished, .. }
+                if self.supports_findings && is_same_base =>
+            {
+                self.findings.vanished_restore_points += vanished.len() as u64;
+            }
+            LogCopyStep::OtherWriter { timeline, audit_size }
+                if self.supports_findings && self.findings == seen.findings =>
+            {
+                self.record_other_writer(timeline, *audit_size, time);
             }
             _ => return false,
         }
@@ -190,6 +207,8 @@ pub enum LogCopyStep {
         reached: LogIndex,
         /// A message that names the missing file.
         problem: String,
+        /// Whether log segments are no longer listed, so that the times in them can't be restored.
+        is_log_deleted: bool,
     },
     /// Replaying the copied log would take much longer than restoring a backup.
     LogTooLong,
@@ -199,6 +218,20 @@ pub enum LogCopyStep {
     Listed(BaseBackup),
     /// Another cluster with the same identity has written to the backup location.
     Fork(DetectedFork),
+    /// The automatic backups in the location differ from the recorded restore points.
+    RestorePoints {
+        /// The names of those that are there, oldest first.
+        present: Vec<String>,
+        /// The names of the recorded ones that are gone, although retention has not deleted them.
+        vanished: Vec<String>,
+    },
+    /// Another timeline has advanced after this cluster's own began.
+    OtherWriter {
+        /// The id of that timeline.
+        timeline: String,
+        /// The present size of this cluster's audit log.
+        audit_size: u64,
+    },
 }
 
 impl LogCopyStep {
@@ -211,7 +244,11 @@ impl LogCopyStep {
             }
             Self::Fork(found) => Some(&found.problem),
             Self::Purged => Some("the leader no longer has entries that were not copied"),
-            Self::Copied(_) | Self::LogTooLong | Self::Listed(_) => None,
+            Self::Copied(_)
+            | Self::LogTooLong
+            | Self::Listed(_)
+            | Self::RestorePoints { .. }
+            | Self::OtherWriter { .. } => None,
         }
     }
 }
@@ -245,20 +282,41 @@ pub fn record_log_step(
         LogCopyStep::Listed(_) => ("listed", progress.unreachable),
         _ => ("copied", progress.failing),
     };
-    if !progress.apply_step(step, seen, writer.decided_at()) {
+    if !progress.apply_step(step, seen, writer.decided_at(), ctx.cluster_time) {
         return Ok(None);
     }
 
     progress.write(&mut writer);
     let event = EventDraft::by_cluster(Operation::RunBackupSchedule).fact(facts::node(node));
-    let Some(log_problem) = step.problem().map(truncate_failure_message) else {
-        let decision = writer.finish(event.parameter("log", step_name));
-        return Ok(Some(if has_recovered { decision } else { decision.without_audit_record() }));
+    let failure = |event: EventDraft, name, text: &str| {
+        event.parameter(name, &truncate_failure_message(text)).refused_for(Reason::BackupFailed)
     };
-    let event = event.parameter("log", &log_problem).refused_for(Reason::BackupFailed);
-    let fork = if matches!(step, LogCopyStep::Fork(_)) { log_problem.clone() } else { runs.fork };
-    writer.put(RowId::singleton(), BackupRuns { log_problem, fork, ..runs });
-    Ok(Some(writer.finish(event)))
+    Ok(Some(match (step, step.problem()) {
+        (LogCopyStep::OtherWriter { timeline, .. }, _) => {
+            writer.finish(event.parameter("other_writer", timeline))
+        }
+        (LogCopyStep::RestorePoints { present, vanished }, _) => {
+            writer.put(RowId::singleton(), runs.with_restore_points(present.clone()));
+            if vanished.is_empty() {
+                writer.finish(event).without_audit_record()
+            } else {
+                writer.finish(failure(event, "vanished", &vanished.join(" ")))
+            }
+        }
+        (_, Some(problem)) => {
+            let mut runs = BackupRuns { log_problem: truncate_failure_message(problem), ..runs };
+            if let LogCopyStep::Fork(found) = step {
+                runs.fork.clone_from(&runs.log_problem);
+                runs.restore_points.retain(|_| found.next_timeline_id.is_none());
+            }
+            writer.put(RowId::singleton(), runs);
+            writer.finish(failure(event, "log", problem))
+        }
+        (_, None) => {
+            let decision = writer.finish(event.parameter("log", step_name));
+            if has_recovered { decision } else { decision.without_audit_record() }
+        }
+    }))
 }
 
 /// Records that a manual backup up to the log index `index` has been stored. Returns `None` if one

@@ -148,6 +148,8 @@ pub struct BackupRuns {
     pub unerased: String,
     /// Whether the newest backup may contain rows or records that the latest rekey replaced.
     pub has_replaced_secrets: bool,
+    /// The names of the automatic backups that should be in the backup location, oldest first.
+    pub restore_points: Vec<String>,
 }
 
 /// The latest automatic backup that was written and then read back from its location.
@@ -164,6 +166,18 @@ pub struct LastBackup {
 }
 
 impl BackupRuns {
+    /// The number of restore points that are remembered.
+    pub const RESTORE_POINTS_MAX: usize = 256;
+
+    /// Remembers these restore points, oldest first. Of too many, it keeps the oldest and the newest.
+    pub(crate) fn with_restore_points(self, mut names: Vec<String>) -> Self {
+        let half = Self::RESTORE_POINTS_MAX / 2;
+        if names.len() > Self::RESTORE_POINTS_MAX {
+            names.drain(half..names.len() - half);
+        }
+        Self { restore_points: names, ..self }
+    }
+
     /// Returns the status of automatic backups with the failure count, time and reason cleared.
     pub(crate) fn without_failures(self) -> Self {
         Self { failures: 0, last_failure_at: UnixMillis::default(), problem: String::new(), ..self }
@@ -187,6 +201,7 @@ impl BackupRuns {
             fork: self.fork.clone(),
             unerased: self.unerased.clone(),
             has_replaced_secrets: self.has_replaced_secrets,
+            restore_points: self.restore_points.clone(),
         })
     }
 
@@ -204,6 +219,7 @@ impl BackupRuns {
             fork: row.fork,
             unerased: row.unerased,
             has_replaced_secrets: row.has_replaced_secrets,
+            restore_points: row.restore_points,
             last: Some(LastBackup { started_at, name, bytes, seal_epoch })
                 .filter(|last| last.started_at.0 > 0),
             failures: row.failures,
@@ -276,6 +292,7 @@ mod tests {
             fork: "f".into(),
             unerased: "u".into(),
             has_replaced_secrets: true,
+            restore_points: vec!["r".into()],
         };
         assert!(BackupRuns::decode(&runs.encode()).is_ok_and(|read| read == runs));
         let none = BackupRuns::default();

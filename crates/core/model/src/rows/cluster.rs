@@ -181,6 +181,9 @@ impl ClusterInfo {
     /// The first cluster version in which a rekey renews the keyring, sessions have their own keys,
     /// and key versions can be retired (ADRs 0105 and 0106).
     pub const VERSION_WITH_RENEWAL: u32 = 24;
+    /// The first version that records forks as gaps of the audit log, other writers in the backup
+    /// location, and the restore points of the schedule.
+    pub const VERSION_WITH_BACKUP_FINDINGS: u32 = 24;
 
     /// Whether the cluster version has reached [`ClusterInfo::VERSION_WITH_JOURNAL`].
     #[must_use]

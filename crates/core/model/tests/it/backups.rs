@@ -50,7 +50,7 @@ fn good(began: u64) -> BackupAttemptOutcome {
         backup,
         index: LogIndex(3),
         is_extra: false,
-        deleted: 1,
+        deleted: Vec::new(),
         deletion_problem: String::new(),
     }
 }

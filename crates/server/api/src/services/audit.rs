@@ -4,12 +4,15 @@
 mod changes;
 mod feeds;
 mod filter;
+mod gaps;
 mod one_key;
 mod proof;
 mod search;
 mod settings;
 
 use std::{
+    collections::BTreeSet,
+    ops::Range,
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -76,6 +79,8 @@ struct AuditEventPage {
     next_sequence: Option<AuditSequence>,
     /// Size of the audit log that was searched.
     size: AuditSequence,
+    /// The sequence numbers that this page has searched.
+    covered: Range<u64>,
     /// Number of events that later pages still have to search.
     remaining: u64,
     /// Whether the search skipped events that no longer exist.
@@ -176,9 +181,13 @@ serve!(AuditService: audit_server::Audit {
             self.core.monitoring.metrics.count_limit_hit(NodeLimit::EventStreams);
             errors::overloaded("streams of events")
         })?;
+        let all_gaps = gaps::all_gaps(&self.core)?;
+        let seen = if request.from_end { &[][..] } else { &request.position };
+        let resumed = self.core.replica.state.read(|it| gaps::resume(it, from.0, seen, &all_gaps));
+        let (from, replaced) = resumed.map_err(|error| errors::internal(&error))?;
         let (pages, stream) = mpsc::channel(TAIL_CHANNEL_CAPACITY);
         let (core, filter) = (Arc::clone(&self.core), Arc::new(filter));
-        tokio::spawn(AuditEventTail { core, caller, filter, pages, _permit: permit }.run(from));
+        tokio::spawn(AuditEventTail { core, caller, filter, pages, _permit: permit }.run(AuditSequence(from), replaced));
         Ok(Response::new(ReceiverStream::new(stream)))
     }
 });
@@ -204,7 +213,15 @@ impl AuditService {
         let search = AuditPageRequest { order, at, limit };
         let found =
             search_audit_page(&self.core, &caller, Operation::ListEvents, &filter, search).await?;
+        let mut gaps = gaps::all_gaps(&self.core)?;
+        gaps.retain(|gap| {
+            filter.lost_history.is_none()
+                && filter.from.0 <= gap.until_ms
+                && gaps::touches(gap, found.covered.start, found.covered.end)
+        });
         Ok(Response::new(v1::ListEventsResponse {
+            gaps,
+            reports_gaps: true,
             next_page_token: found
                 .next_sequence
                 .map(|at| search::encode_page_token(at, order))
@@ -365,11 +382,11 @@ struct AuditEventTail {
 impl AuditEventTail {
     /// Streams audit events from `next` on, until the reader leaves, an error occurs, or the node
     /// is sealed or shuts down.
-    async fn run(self, next: AuditSequence) {
+    async fn run(self, next: AuditSequence, replaced: Option<v1::AuditGap>) {
         let mut phases = self.core.lifecycle.watch();
         let mut draining = self.core.draining.subscribe();
         let ended = tokio::select! {
-            ended = self.follow(next) => ended,
+            ended = self.follow(next, replaced) => ended,
             // Stop as soon as the node is sealed, whatever the stream is waiting for.
             _ = phases.wait_for(|phase| !phase.has_secrets()) => {
                 Some(errors::sealed(NodePhase::Sealed.name()))
@@ -384,8 +401,14 @@ impl AuditEventTail {
         }
     }
 
-    /// Sends pages until the reader is gone (`None`) or an error ends the stream.
-    async fn follow(&self, mut next: AuditSequence) -> Option<Status> {
+    /// Sends pages until the reader is gone (`None`) or an error ends the stream. The first one reports
+    /// the gap `replaced`.
+    async fn follow(
+        &self,
+        mut next: AuditSequence,
+        mut replaced: Option<v1::AuditGap>,
+    ) -> Option<Status> {
+        let (start, mut reported) = (next.0, BTreeSet::new());
         let mut size = self.core.replica.audit_size.subscribe();
         loop {
             // Wait for room in the channel first, so that the access check is recent when the
@@ -407,21 +430,32 @@ impl AuditEventTail {
             let found =
                 search_audit_page(&self.core, &caller, Operation::TailEvents, &self.filter, search)
                     .await;
-            let found = match found {
-                Ok(found) => found,
+            let page = found.and_then(|found| {
+                next = found.next_sequence.unwrap_or(found.size).max(next);
+                let mut gaps = gaps::all_gaps(&self.core)?;
+                gaps.retain(|it| {
+                    gaps::touches(it, start, next.0) && reported.insert(it.message.clone())
+                });
+                gaps.extend(replaced.take());
+                let position = self.core.replica.state.read(|it| gaps::position(it, next.0));
+                let page = v1::TailEventsResponse {
+                    events: found.events,
+                    next_sequence: next.0,
+                    lacks_events: found.lacks_events,
+                    unreadable_events: found.unreadable_events,
+                    gaps,
+                    position: position.map_err(|error| errors::internal(&error))?,
+                };
+                Ok((page, found.next_sequence.is_some()))
+            });
+            let (page, more) = match page {
+                Ok(page) => page,
                 Err(status) => {
                     drop(room);
                     return Some(status);
                 }
             };
-            let more = found.next_sequence.is_some();
-            next = found.next_sequence.unwrap_or(found.size).max(next);
-            room.send(Ok(v1::TailEventsResponse {
-                events: found.events,
-                next_sequence: next.0,
-                lacks_events: found.lacks_events,
-                unreadable_events: found.unreadable_events,
-            }));
+            room.send(Ok(page));
             if more {
                 continue;
             }

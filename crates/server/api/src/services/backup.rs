@@ -171,7 +171,7 @@ impl BackupService {
     }
 
     /// Handles `SetBackupSchedule`: replaces or updates the schedule of automatic backups, requests
-    /// a backup now, or acknowledges a fork.
+    /// a backup now, or acknowledges a fork or a loss.
     async fn set_backup_schedule(
         &self,
         request: Request<v1::SetBackupScheduleRequest>,
@@ -184,6 +184,7 @@ impl BackupService {
             ("update", request.update.is_some()),
             ("back_up_now", request.back_up_now),
             ("acknowledge_fork", request.acknowledge_fork),
+            ("acknowledge_loss", request.acknowledge_loss),
         ];
         if let Some((second, _)) = given.into_iter().filter(|(_, is_given)| *is_given).nth(1) {
             return Err(errors::invalid_argument(
@@ -195,6 +196,11 @@ impl BackupService {
             strongroom_node::membership::versions::require_retention(&core.replica)?;
             commit(core, &caller, RequestEffect::Schedule, |ctx, by, _| {
                 model::back_up_now(ctx, by)
+            })
+            .await?;
+        } else if request.acknowledge_loss {
+            commit(core, &caller, RequestEffect::Change, |ctx, by, _| {
+                model::acknowledge_loss(ctx, by)
             })
             .await?;
         } else if request.acknowledge_fork {

@@ -107,13 +107,13 @@ impl<'a> RestoreChain<'a> {
         let is_base = |file: &&ListedFile| file.name == base.name && file.bytes == base.bytes;
         let Some(entry) = survey.listed_files.iter().find(is_base) else {
             let problem = format!("{} is missing, or has another length", base.name);
-            return Err(LogCopyStep::Gap { reached: LogIndex(0), problem });
+            return Err(LogCopyStep::Gap { reached: LogIndex(0), problem, is_log_deleted: false });
         };
         if !survey.own_backups.contains_key(&base.name)
             && !survey.unreadable_backups.contains_key(&base.name)
         {
             let problem = format!("{} is damaged, or was replaced", base.name);
-            return Err(LogCopyStep::Gap { reached: LogIndex(0), problem });
+            return Err(LogCopyStep::Gap { reached: LogIndex(0), problem, is_log_deleted: false });
         }
         let mut links = vec![ChainFile::Backup(entry.clone())];
         if progress.has_chain() {
@@ -123,7 +123,11 @@ impl<'a> RestoreChain<'a> {
                 let next =
                     survey.segments.files.iter().find(|file| file.last > reached).unwrap_or(&end);
                 let problem = timeline.segment_folder().describe_gap(reached, *next);
-                return Err(LogCopyStep::Gap { reached: LogIndex(reached), problem });
+                return Err(LogCopyStep::Gap {
+                    reached: LogIndex(reached),
+                    problem,
+                    is_log_deleted: true,
+                });
             }
             let mut files = survey.segments.chain_after(base.index.0);
             files.retain(|file| file.first <= progress.copied.0);
@@ -211,7 +215,11 @@ impl<'a> RestoreChain<'a> {
             ChainFile::Backup(_) => LogIndex(0),
             ChainFile::Segment(file) => self.base_index.max(LogIndex(file.first - 1)),
         };
-        Ok(second_try.await.err().map(|problem| LogCopyStep::Gap { reached, problem }))
+        Ok(second_try.await.err().map(|problem| LogCopyStep::Gap {
+            reached,
+            problem,
+            is_log_deleted: false,
+        }))
     }
 
     /// Tests cheaply that a backup or log segment can still be read from the backup location.

@@ -12,7 +12,7 @@ use std::{
 
 use anyhow::{anyhow, ensure};
 use futures::{StreamExt as _, stream};
-use strongroom_backup_format::{BackupFileHeader, segment::SignedLogSegment};
+use strongroom_backup_format::{BackupFileHeader, TimelineFork, segment::SignedLogSegment};
 use strongroom_base::{LogIndex, PlantedBug, planted};
 use strongroom_model::{BackupProgress, DetectedFork, LogCopyStep};
 use strongroom_node::{core::NodeCore, entropy::random_u64, membership::restore::ancestry};
@@ -61,7 +61,7 @@ pub(super) struct ForkDetectionCache {
 #[derive(Clone)]
 enum CachedBackupHeader {
     Signed(Arc<BackupFileHeader>),
-    /// The file is not a backup, or not one that this cluster signed under its current history id.
+    /// The file is not a backup, or was not signed with this cluster's key.
     Unrelated,
     Unreadable {
         problem: String,
@@ -101,6 +101,10 @@ pub(super) struct BackupLocationSurvey {
     pub(super) segments: SegmentList,
     /// This cluster's backups on its current timeline, by name.
     pub(super) own_backups: BTreeMap<String, Arc<BackupFileHeader>>,
+    /// The newest backup of each other timeline of this cluster, in any history, by timeline id.
+    pub(super) other_timelines: BTreeMap<String, Arc<BackupFileHeader>>,
+    /// The size of this cluster's audit log when the survey began.
+    pub(super) audit_size: u64,
     /// The backups whose headers can't be read: the error, by file name.
     pub(super) unreadable_backups: BTreeMap<String, String>,
     /// The last log index and the error of each unreadable segment that may be another cluster's.
@@ -176,7 +180,15 @@ impl BackupLocationSurvey {
         let doubtful = self.foreign_files.iter().chain(&self.unreadable_tips);
         let shared =
             doubtful.map(|(index, _)| index.saturating_sub(1)).fold(self.own_through, u64::min);
+        let is_own = |fork: &&TimelineFork| {
+            progress.timelines.forks.iter().any(|own| own.branch == fork.branch)
+        };
+        let forks = self.unreported_timelines.values().flat_map(|(_, header)| &header.forks);
+        let common =
+            forks.filter(|it| !is_own(it)).map(|it| it.shared_through).fold(shared, u64::min);
+        let common_backups = self.own_backups.values().filter(|header| header.index <= common);
         Ok(Some(LogCopyStep::Fork(DetectedFork {
+            events: common_backups.map(|it| it.audit_size).max().unwrap_or(0)..self.audit_size,
             problem,
             new_timelines: self.unreported_timelines.keys().cloned().collect(),
             next_timeline_id: must_leave.then(|| (random_u64() >> 32) as u32),
@@ -199,7 +211,8 @@ impl BackupLocationSurveyor<'_> {
     /// another's.
     async fn run(&self, scope: SurveyScope) -> anyhow::Result<BackupLocationSurvey> {
         let own_through = if self.progress.is_copying_log() { self.progress.copied.0 } else { 0 };
-        let mut survey = BackupLocationSurvey { own_through, ..BackupLocationSurvey::default() };
+        let audit_size = *self.core.replica.audit_size.borrow();
+        let mut survey = BackupLocationSurvey { own_through, audit_size, ..<_>::default() };
         if scope == SurveyScope::Tail {
             survey.segments = self.list_segments(scope).await?;
         } else {
@@ -270,7 +283,14 @@ impl BackupLocationSurveyor<'_> {
                 }
             };
             if header.branch() != self.timeline.id {
-                if !self.progress.timelines.is_reported(header.branch()) {
+                let newest = survey.other_timelines.entry(header.branch().to_owned());
+                let newest = newest.or_insert_with(|| Arc::clone(&header));
+                if newest.index < header.index {
+                    *newest = Arc::clone(&header);
+                }
+                if self.timeline.is_of_own_history(&header)
+                    && !self.progress.timelines.is_reported(header.branch())
+                {
                     survey.unreported_timelines.insert(header.branch().to_owned(), (name, header));
                 }
             } else if planted(PlantedBug::ForkIgnored) || self.is_own_backup(&name, &header).await?
@@ -299,7 +319,7 @@ impl BackupLocationSurveyor<'_> {
             None => Instant::now(),
         };
         match with_small_read_timeout(self.timeline.location.read_preamble(entry)).await {
-            Ok(opening) if self.timeline.has_signed(&opening) => {
+            Ok(opening) if self.timeline.has_signed_in_any_history(&opening) => {
                 CachedBackupHeader::Signed(Arc::new(opening.header))
             }
             Ok(_) | Err(StorageLocationError::Damaged(_)) => CachedBackupHeader::Unrelated,

@@ -8,7 +8,9 @@ use std::{
 
 use anyhow::Context as _;
 use strongroom_base::{LogIndex, PlantedBug, planted};
-use strongroom_model::{self as model, BackupProgress, BaseBackup, LastBackup, LogCopyStep};
+use strongroom_model::{
+    self as model, BackupProgress, BackupRuns, BaseBackup, LastBackup, LogCopyStep,
+};
 use strongroom_node::{commit::internal_transactions, core::NodeCore};
 use tokio::time::{sleep, timeout};
 
@@ -16,6 +18,8 @@ use super::{
     chain::RestoreChain,
     copier::record_log_copy_step,
     forks::{self, BackupLocationSurvey, SurveyScope},
+    other_writers::find_other_writer,
+    restore_points::compare_restore_points,
     store::{OwnTimeline, SharedBackupLocation},
 };
 
@@ -105,7 +109,8 @@ impl BackupLocationInspector {
             internal_transactions::decide_on(core, &secrets, model::scheduled_backups).ok()?
         });
         // Before the first backup there is nothing to inspect, and the schedule reports its own failures.
-        let Some(last) = scheduled.filter(|it| !it.is_paused).and_then(|it| it.runs.last) else {
+        let runs = scheduled.filter(|it| !it.is_paused).map(|it| (it.schedule.keep, it.runs));
+        let Some((keep, BackupRuns { last: Some(last), restore_points, .. })) = runs else {
             return;
         };
         if self.last_written.0 != progress.last_index_in_location() {
@@ -135,7 +140,22 @@ impl BackupLocationInspector {
             self.inspected_timeline = Arc::downgrade(&timeline);
             self.listed_file_count = survey.listed_files.len() + survey.segments.files.len();
             let reread_share = if is_known { elapsed.div_duration_f64(interval) } else { 0.0 };
-            self.inspect(&timeline, &survey, &progress, &last, reread_share).await
+            if let Some(fork) = survey.fork_step(&progress)? {
+                return Ok(Some(fork));
+            }
+            let being_written = timeline.fork_detection.lock().newest_backup.clone();
+            let points =
+                compare_restore_points(&survey, &restore_points, keep, being_written.as_deref());
+            if points.is_some() && progress.supports_findings {
+                return Ok(points);
+            }
+            match self.inspect(&timeline, &survey, &progress, &last, reread_share).await? {
+                None => {
+                    let other = find_other_writer(core, &timeline, &survey, &progress);
+                    timeout(INSPECTION_TIMEOUT, other).await.context("it does not respond")?
+                }
+                step => Ok(step),
+            }
         };
         let outcome = outcome.await;
         if let Some(step) = self.step_to_record(outcome, &progress) {
@@ -158,7 +178,7 @@ impl BackupLocationInspector {
         idle_inspection_interval(self.last_written.1.elapsed(), self.listed_file_count)
     }
 
-    /// Checks a survey for forks and gaps, and returns the step to record. `reread_share` is the
+    /// Checks a survey for gaps, and returns the step to record. `reread_share` is the
     /// fraction of the restore chain that is due to be read again.
     async fn inspect(
         &mut self,
@@ -168,9 +188,6 @@ impl BackupLocationInspector {
         last: &LastBackup,
         reread_share: f64,
     ) -> anyhow::Result<Option<LogCopyStep>> {
-        if let Some(fork) = survey.fork_step(progress)? {
-            return Ok(Some(fork));
-        }
         let base = &progress.base;
         let reachable_again_step = progress.unreachable.then(|| LogCopyStep::Listed(base.clone()));
         if base.name.is_empty()
@@ -247,6 +264,7 @@ fn adopt_last_backup(survey: &BackupLocationSurvey, last: &LastBackup) -> LogCop
         None => LogCopyStep::Gap {
             reached: LogIndex(0),
             problem: format!("{name} is missing, or can't be read"),
+            is_log_deleted: false,
         },
     }
 }

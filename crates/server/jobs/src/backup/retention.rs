@@ -5,8 +5,9 @@
 //! clock can be wrong. The caller has just read back a newer backup completely, and that one is
 //! always kept.
 //!
-//! Extra (unscheduled) backups don't count towards the number to keep, so that heavy load can't
-//! push out older backups. They are deleted with the log around them.
+//! Extra backups, which are all that come before their time, don't count towards the number to keep.
+//! Neither load nor requests can therefore push out older backups. Extras are deleted with the log
+//! around them, or when there are more of them than that number.
 
 use std::{cmp::Reverse, ops::RangeInclusive};
 
@@ -41,7 +42,8 @@ impl BackupRetention {
 /// The result of deleting old backups.
 #[derive(Default)]
 pub(super) struct BackupPruningOutcome {
-    pub(super) deleted_backup_count: u64,
+    /// The names of the deleted backups.
+    pub(super) deleted: Vec<String>,
     /// Why some old files may not have been deleted.
     pub(super) problem: Option<String>,
 }
@@ -74,8 +76,7 @@ pub(super) async fn prune_backups(
     retention: BackupRetention,
     newest: &str,
 ) -> BackupPruningOutcome {
-    let refusal =
-        |problem| BackupPruningOutcome { deleted_backup_count: 0, problem: Some(problem) };
+    let refusal = |problem| BackupPruningOutcome { deleted: Vec::new(), problem: Some(problem) };
     if survey.has_fork() {
         return refusal("the place has files of another branch: upgrade all members".to_owned());
     }
@@ -84,7 +85,7 @@ pub(super) async fn prune_backups(
     };
 
     let mut pruned = BackupPruningOutcome {
-        deleted_backup_count: 0,
+        deleted: Vec::new(),
         problem: prune_log(timeline, survey, &plan).await,
     };
     // A node that is killed during a backup leaves an unfinished file behind.
@@ -101,7 +102,9 @@ pub(super) async fn prune_backups(
     );
     for name in names {
         match delete_from_backup_location(timeline, name).await {
-            Ok(()) => pruned.deleted_backup_count += u64::from(is_automatic_backup_name(name)),
+            Ok(()) => {
+                pruned.deleted.extend(is_automatic_backup_name(name).then(|| name.to_owned()))
+            }
             Err(problem) => _ = pruned.problem.get_or_insert(problem),
         }
     }
@@ -178,7 +181,17 @@ fn plan_backup_deletions<'a>(
     let is_passed = |(index, name): &(u64, &str)| {
         plan.may_delete_log_through(index + 1, name::backup_name_time_ms(name).unwrap_or(0))
     };
-    outdated.extend(extras.into_iter().filter(is_passed));
+    // A surplus extra stays if it is the only way to the log after it, as after a gap.
+    let is_needed = |index: u64| {
+        let reach = |from| survey.segments.last_reachable_index(from);
+        let earlier = scheduled.iter().map(|it| it.0).filter(|earlier| *earlier < index).max();
+        reach(index) > index && earlier.is_none_or(|earlier| reach(earlier) < index)
+    };
+    for (position, extra) in extras.iter().enumerate() {
+        if is_passed(extra) || (position >= count && !is_needed(extra.0)) {
+            outdated.push(*extra);
+        }
+    }
     outdated.retain(|(index, _)| !plan.is_in_uncertain_range(*index));
     plan.backups = outdated.into_iter().map(|(_, name)| name).collect();
     Some(plan)
@@ -269,7 +282,7 @@ pub(super) fn is_automatic_backup_name(name: &str) -> bool {
         || (name.starts_with(name::EXTRA_PREFIX) && name.ends_with(name::EXTENSION))
 }
 
-fn is_scheduled_backup_name(name: &str) -> bool {
+pub(super) fn is_scheduled_backup_name(name: &str) -> bool {
     name.starts_with(name::SCHEDULED_PREFIX) && name.ends_with(name::EXTENSION)
 }
 
@@ -318,6 +331,23 @@ mod tests {
         assert_eq!(on_day_9(&survey, 0, None).backups, [7, 5, 3].map(of_day));
         assert_eq!(on_day_9(&survey, 2, None).backups, [5, 3].map(of_day));
         assert!(on_day_9(&survey, 4, None).backups.is_empty());
+    }
+
+    #[test]
+    fn early_backups_push_out_only_each_other_and_never_one_that_follows_a_gap() {
+        let mut survey = place(&[1, 2], &[]);
+        let extra = |day| name::new_backup_name(name::EXTRA_PREFIX, day * DAY_MS, [0; 4]);
+        for day in 3..=6 {
+            let header = BackupFileHeader { index: day * 10, ..<_>::default() };
+            survey.own_backups.insert(extra(day), header.into());
+        }
+        let retention = BackupRetention { backups: Some(2), log_hours: None, now: UnixMillis(0) };
+        let deleted = |survey: &BackupLocationSurvey| {
+            plan_backup_deletions(survey, retention, &extra(6)).unwrap().backups.join(" ")
+        };
+        assert_eq!(deleted(&survey), [4, 3].map(extra).join(" "));
+        survey.segments.files.push(SegmentFile { first: 41, last: 60, ..<_>::default() });
+        assert_eq!(deleted(&survey), extra(3));
     }
 
     #[test]

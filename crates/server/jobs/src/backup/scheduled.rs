@@ -202,14 +202,26 @@ async fn attempt_backup<'a>(
         log_hours: scheduled.progress.options.keep_log_hours,
         now: started_at.min(core.clock.now()),
     };
+    let period_ms = u64::from(scheduled.schedule.every_hours) * 3_600_000;
+    let last = scheduled.runs.last.as_ref();
+    let is_early = last.is_some_and(|last| last.started_at.plus_ms(period_ms) > started_at);
     drop(scheduled);
-    let work = back_up_and_prune(
-        core,
-        store,
-        if is_extra { name::EXTRA_PREFIX } else { name::SCHEDULED_PREFIX },
-        retention,
-        pruning,
-    );
+    // A backup that comes early counts as scheduled only if no other of this period does.
+    let name_prefix = move |survey: Option<&BackupLocationSurvey>| {
+        let is_of_period = |name: &String| {
+            retention::is_scheduled_backup_name(name)
+                && name::backup_name_time_ms(name).is_some_and(|ms| ms + period_ms > started_at.0)
+        };
+        let has_scheduled = survey.is_none_or(|it| {
+            it.own_backups.keys().chain(it.unreadable_backups.keys()).any(is_of_period)
+        });
+        if is_extra || (is_early && has_scheduled) {
+            name::EXTRA_PREFIX
+        } else {
+            name::SCHEDULED_PREFIX
+        }
+    };
+    let work = back_up_and_prune(core, store, name_prefix, retention, pruning);
 
     tracing::info!("a scheduled backup begins");
     let mut phases = core.lifecycle.watch();
@@ -219,10 +231,10 @@ async fn attempt_backup<'a>(
         _ = phases.wait_for(|phase| !phase.has_secrets()) => Err(ScheduledBackupError::Stopped),
     };
     let problem = match result {
-        Ok((name, summary, BackupPruningOutcome { deleted_backup_count: deleted, problem })) => {
+        Ok((name, summary, BackupPruningOutcome { deleted, problem })) => {
             let (bytes, header) = (summary.bytes, &summary.preamble.header);
             let (index, seal_epoch) = (LogIndex(header.index), Some(SealEpoch(header.seal_epoch)));
-            tracing::info!(bytes, %index, deleted, "a scheduled backup is complete");
+            tracing::info!(bytes, %index, deleted = deleted.len(), "a scheduled backup is complete");
             if let Some(problem) = &problem {
                 tracing::warn!(problem, "older scheduled backups were not deleted");
             }
@@ -259,14 +271,15 @@ async fn attempt_backup<'a>(
 async fn back_up_and_prune<'a>(
     core: &Arc<NodeCore>,
     store: &'a SharedBackupLocation,
-    name_prefix: &str,
+    name_prefix: impl FnOnce(Option<&BackupLocationSurvey>) -> &'static str,
     retention: BackupRetention,
     pruning: &mut Option<MutexGuard<'a, ()>>,
 ) -> Result<(String, VerifiedBackup, BackupPruningOutcome), ScheduledBackupError> {
     let progress = core.replica.backups.progress();
     let timeline = store.open(core, &progress).map_err(ScheduledBackupError::Open)?;
     // Create the backup even if the location can't be listed.
-    drop(survey_and_record_fork(core, &timeline, SurveyScope::Chain).await?);
+    let survey = survey_and_record_fork(core, &timeline, SurveyScope::Chain).await?;
+    let name_prefix = name_prefix(survey.ok().as_ref());
     let (name, summary) = write_and_verify_backup(core, &timeline, name_prefix).await?;
 
     *pruning = Some(store.pruning.lock().await);
@@ -277,7 +290,7 @@ async fn back_up_and_prune<'a>(
         Ok(_) if retention.keeps_everything() => BackupPruningOutcome::default(),
         Ok(Ok(survey)) => retention::prune_backups(&timeline, &survey, retention, &name).await,
         Ok(Err(error)) => {
-            BackupPruningOutcome { deleted_backup_count: 0, problem: Some(format!("{error:#}")) }
+            BackupPruningOutcome { deleted: Vec::new(), problem: Some(format!("{error:#}")) }
         }
         Err(forked) => {
             // Delete the new backup: it was never recorded, and a restore of the other timeline

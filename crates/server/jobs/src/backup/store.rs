@@ -1,11 +1,11 @@
 //! Access to this cluster's timeline in the location of scheduled backups.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
 use parking_lot::Mutex;
 use strongroom_backup_format::{
-    BackupPreamble,
+    BackupFileHeader, BackupPreamble,
     segment::{ExpectedSegmentOrigin, SignedLogSegment},
 };
 use strongroom_model::BackupProgress;
@@ -44,6 +44,8 @@ pub(super) struct OwnTimeline {
     /// How far the checks of the files that the next restore needs have got, and those files'
     /// fingerprints.
     pub(super) chain_check: Mutex<ChainCheckState>,
+    /// The last segment of each other timeline that was read, and its time, by timeline id.
+    pub(super) other_logs: Mutex<BTreeMap<String, (SegmentFile, u64)>>,
     /// The id that a log segment in the backup location must have to count as this cluster's.
     cluster_id: String,
     /// The cluster's current history, which began at `init` or the last restore. Its backups and
@@ -65,9 +67,34 @@ impl OwnTimeline {
     /// Whether a backup has this cluster's current history id and a valid signature of this
     /// cluster.
     pub(super) fn has_signed(&self, backup: &BackupPreamble) -> bool {
-        backup.header.history == self.history_id
-            && strongroom_crypto::verify_backup(&self.public_key, &backup.digest, &backup.signature)
-                .is_ok()
+        self.is_of_own_history(&backup.header) && self.has_signed_in_any_history(backup)
+    }
+
+    pub(super) fn is_of_own_history(&self, header: &BackupFileHeader) -> bool {
+        header.history == self.history_id
+    }
+
+    /// Whether a backup was signed with this cluster's key, which each of its restores has too.
+    pub(super) fn has_signed_in_any_history(&self, backup: &BackupPreamble) -> bool {
+        strongroom_crypto::verify_backup(&self.public_key, &backup.digest, &backup.signature)
+            .is_ok()
+    }
+
+    /// Reads a segment of the timeline that has the backup `header`, and verifies that it was signed
+    /// with this cluster's key.
+    pub(super) async fn read_segment_beside(
+        &self,
+        header: &BackupFileHeader,
+        file: SegmentFile,
+    ) -> Result<SignedLogSegment, SegmentError> {
+        let is_cluster_key = |key: &[u8]| key == self.public_key;
+        let origin = ExpectedSegmentOrigin {
+            history: &header.history,
+            ..self.expected_segment_origin(&is_cluster_key)
+        };
+        SegmentFolder::new(&self.location, &header.history, header.branch())
+            .read(file, origin)
+            .await
     }
 
     /// Reads a segment of continuous backup, and verifies that this cluster signed it.
@@ -149,6 +176,7 @@ impl SharedBackupLocation {
             id,
             fork_detection: Mutex::default(),
             chain_check: Mutex::default(),
+            other_logs: Mutex::default(),
             cluster_id: cluster.id.to_string(),
             history_id: cluster.history.to_string(),
             public_key: cluster.batch_public_key,

@@ -4,7 +4,7 @@ use std::{io::Read, path::Path, sync::Arc};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_backup_format::BackupPreamble;
-use strongroom_barrier::{UnsealProgress, UnsealStep, Unsealed};
+use strongroom_barrier::{SealConfig, UnsealProgress, UnsealStep, Unsealed};
 use strongroom_base::{KeyId, KeyVersion, NodeId, limits};
 use strongroom_model::{ClusterInfo, Key, KeyOrigin, RowId, RowTable, TypedRow};
 use strongroom_node::{
@@ -29,6 +29,8 @@ pub struct TrialRestore {
     /// The temporary database into which the backup is restored. It is created when the first
     /// backup's header arrives.
     state: Option<StateDb>,
+    /// The seal configuration of each state whose changes were asked for.
+    compared_seals: Vec<SealConfig>,
     /// Declared last, so that the directory is removed after the database is closed.
     folder: TempDir,
 }
@@ -42,18 +44,15 @@ pub struct RestoredInventory {
 }
 
 impl TrialRestore {
-    /// Filters out the shares of a later rekey, which belong only to the later state and not to the
-    /// restored one.
+    /// Filters out the shares that belong only to the states with which the restored one was compared.
     pub fn without_later_shares<'a>(&self, shares: &[&'a str]) -> anyhow::Result<Vec<&'a str>> {
-        let own = matching_shares(&self.replayer.tables()?, shares)?;
-        let later = self
-            .replayer
-            .later_tables()
-            .map_or(Ok(Vec::new()), |later| matching_shares(&later, shares))?;
+        let own = matching_shares(&barrier_config(&self.replayer.tables()?)?, shares);
+        let is_later = |share: &str| {
+            self.compared_seals.iter().any(|seal| !matching_shares(seal, &[share]).is_empty())
+        };
         // If no share fits the restored state, keep them all: their refusal tells the user which
         // shares are needed.
-        let is_kept =
-            |share: &&str| own.is_empty() || own.contains(share) || !later.contains(share);
+        let is_kept = |share: &&str| own.is_empty() || own.contains(share) || !is_later(share);
         Ok(shares.iter().copied().filter(is_kept).collect())
     }
 
@@ -63,10 +62,15 @@ impl TrialRestore {
     /// # Errors
     ///
     /// Fails if the shares don't unlock the later state.
-    pub fn later_changes(&self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>> {
+    pub fn later_changes(
+        &mut self,
+        shares: &[&str],
+    ) -> anyhow::Result<Option<ListChangesResponse>> {
         let Some(later) = self.replayer.later_tables() else { return Ok(None) };
         let seal = records::read_from(&later)?.seal;
-        let shares = matching_shares(&later, shares)?;
+        let config = barrier_config(&later)?;
+        let shares = matching_shares(&config, shares);
+        self.compared_seals.push(config);
         ensure!(
             shares.len() >= seal.threshold.into(),
             "there was a rekey: also give {} shares of seal epoch {}",
@@ -81,6 +85,7 @@ impl TrialRestore {
         )
         .map(Some)
     }
+
     /// Starts a trial restore that has read no file yet.
     ///
     /// # Errors
@@ -89,7 +94,12 @@ impl TrialRestore {
     pub fn new() -> anyhow::Result<Self> {
         let folder =
             tempfile::tempdir().context("can't create a temporary directory: set TMPDIR")?;
-        Ok(Self { replayer: BackupReplayer::default(), state: None, folder })
+        Ok(Self {
+            replayer: BackupReplayer::default(),
+            state: None,
+            compared_seals: Vec::new(),
+            folder,
+        })
     }
 
     /// Applies one step of a restore, as a restoring node would.
@@ -245,15 +255,13 @@ fn require_versions(tables: &impl TablesReader, key: &Key) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Returns those shares that belong to the seal configuration of a state.
-fn matching_shares<'a>(
-    tables: &impl TablesReader,
-    shares: &[&'a str],
-) -> anyhow::Result<Vec<&'a str>> {
-    let config = records::barrier_config(&records::read_from(tables)?)?;
-    Ok(shares
-        .iter()
-        .copied()
-        .filter(|share| UnsealProgress::new(config.clone()).submit_text(share).is_ok())
-        .collect())
+/// Returns the seal configuration of a state.
+fn barrier_config(tables: &impl TablesReader) -> anyhow::Result<SealConfig> {
+    Ok(records::barrier_config(&records::read_from(tables)?)?)
+}
+
+/// Returns those shares that belong to a seal configuration.
+fn matching_shares<'a>(config: &SealConfig, shares: &[&'a str]) -> Vec<&'a str> {
+    let belongs = |share: &&str| UnsealProgress::new(config.clone()).submit_text(share).is_ok();
+    shares.iter().copied().filter(belongs).collect()
 }

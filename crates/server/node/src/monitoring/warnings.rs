@@ -58,6 +58,10 @@ kinds! {
     BackupLog = "backup_log",
     /// No backup was made since the last rekey.
     BackupNeedsEarlierShares = "backup_needs_earlier_shares",
+    /// Another branch in the backup location has advanced after this cluster's own began.
+    BackupOtherWriter = "backup_other_writer",
+    /// Restore points of the schedule have disappeared before their time.
+    BackupVanished = "backup_vanished",
     /// Old backups were not deleted.
     BackupsNotDeleted = "backups_not_deleted",
     /// This node's own certificate, or a CA that it trusts, is about to expire.

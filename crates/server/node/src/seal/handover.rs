@@ -40,11 +40,17 @@ use crate::{
 const CEREMONY_LIFETIME: Duration = Duration::from_secs(3600);
 /// The maximum length of a maintenance window.
 const WINDOW_SECONDS_MAX: u64 = 86_400;
+/// The number of key restores that can wait for shares on one node.
+const KEY_RESTORES_MAX: usize = 16;
 
-/// The handover ceremony that is waiting for shares on this node, if any. Sealing the node discards
-/// it.
+/// The handover ceremonies that are waiting for shares on this node: key restores, and at most one
+/// other. Sealing the node discards them.
 #[derive(Default)]
-pub(crate) struct HandoverSlot(Mutex<Option<PendingHandover>>);
+pub(crate) struct WaitingHandovers {
+    pending: Mutex<Vec<PendingHandover>>,
+    /// The id and the keys of a set whose ceremony has not begun yet.
+    pub(super) unfinished_set: Mutex<Option<(String, PendingKeyRestore)>>,
+}
 
 /// A handover ceremony that is waiting for shares.
 struct PendingHandover {
@@ -58,7 +64,7 @@ struct PendingHandover {
 
 /// What the share holders approve in a handover ceremony.
 pub(super) enum HandoverPurpose {
-    Key(Box<PendingKeyRestore>),
+    Key(PendingKeyRestore),
     Unsealer(String, UnsealerRecipient),
     /// A maintenance window. Until it is opened, `ends_ms` holds its length instead of its end.
     Window(WindowRecord),
@@ -76,26 +82,30 @@ impl HandoverPurpose {
     }
 }
 
-impl HandoverSlot {
-    /// Describes the handover ceremony that is waiting for shares, for the node's status.
-    pub(super) fn waiting(&self) -> Option<v1::WaitingCeremony> {
-        self.0
-            .lock()
-            .as_ref()
-            .map(|pending| waiting::to_waiting_ceremony(pending.purpose.kind(), &pending.shares))
+impl WaitingHandovers {
+    /// Describes the ceremonies that are waiting for shares, for the node's status.
+    pub(super) fn waiting(&self) -> Vec<v1::WaitingCeremony> {
+        let describe =
+            |it: &PendingHandover| waiting::to_waiting_ceremony(it.purpose.kind(), &it.shares);
+        self.pending.lock().iter().map(describe).collect()
     }
 
-    /// Discards the pending ceremony if it is of this kind, and returns its id.
-    pub(super) fn cancel(&self, kind: &str) -> Option<strongroom_base::ChangeId> {
-        self.0
-            .lock()
-            .take_if(|pending| pending.purpose.kind() == kind)
-            .map(|pending| pending.parameters.id)
+    /// Discards the pending ceremonies of this kind, and returns their ids.
+    pub(super) fn cancel(&self, kind: &str) -> Vec<strongroom_base::ChangeId> {
+        let mut pending = self.pending.lock();
+        pending.extract_if(.., |it| it.purpose.kind() == kind).map(|it| it.parameters.id).collect()
     }
 
-    /// Discards the pending ceremony, with the shares entered so far.
+    /// Discards all ceremonies, with the keys and shares that they have so far.
     pub(crate) fn forget(&self) {
-        drop(self.0.lock().take());
+        self.pending.lock().clear();
+        drop(self.unfinished_set.lock().take());
+    }
+}
+
+impl PendingHandover {
+    fn is_key_restore(&self) -> bool {
+        matches!(self.purpose, HandoverPurpose::Key(_))
     }
 }
 
@@ -104,7 +114,7 @@ fn handover_not_found() -> Status {
     errors::precondition(
         Reason::HandoverNotFound,
         "nothing with this id waits for shares on this node: check id and address. It may be done, which `strongroom \
-         status` shows. A node forgets it after an hour, when it is sealed or restarted, and when another one is begun",
+         status` shows. A node forgets it after an hour, and when it is sealed or restarted. A new unsealer or window replaces an earlier one",
     )
 }
 
@@ -117,7 +127,7 @@ fn too_many_unsealers() -> Status {
 }
 
 /// Begins a ceremony to add an unsealer or open a maintenance window, and discards any earlier
-/// handover on this node.
+/// one of these on this node.
 pub async fn begin(
     core: &Arc<NodeCore>,
     caller: &UnverifiedCaller,
@@ -166,17 +176,32 @@ pub(super) async fn await_shares(
     let (parameters, threshold) =
         (CeremonyParameters::new(parameters, true), config.scheme().threshold().into());
     let id = parameters.id;
+    let new = PendingHandover { parameters, purpose, shares: UnsealProgress::new(config) };
+    let handovers = &core.seal.handover.pending;
+    let key_restores = handovers.lock().iter().filter(|it| it.is_key_restore()).count();
+    if new.is_key_restore() && key_restores >= KEY_RESTORES_MAX {
+        return Err(errors::invalid_argument(
+            "about",
+            &format!(
+                "is one more than the {KEY_RESTORES_MAX} key restores that can wait for shares: finish \
+                 some, or run `strongroom key restore cancel`"
+            ),
+        ));
+    }
     core.seal
         .ceremony
         .record_with_caller(
             core,
-            &caller.with_audit_parameter("terms", parameters.audit_text()),
+            &caller.with_audit_parameter("terms", new.parameters.audit_text()),
             operation,
             &[facts::change(id)],
         )
         .await;
-    *core.seal.handover.0.lock() =
-        Some(PendingHandover { parameters, purpose, shares: UnsealProgress::new(config) });
+    {
+        let mut pending = handovers.lock();
+        pending.retain(|earlier| earlier.is_key_restore() || new.is_key_restore());
+        pending.push(new);
+    }
     // The node may have been sealed meanwhile, and a sealed node must hold no key material.
     core.lifecycle.serving_secrets().map_err(|phase| {
         core.seal.handover.forget();
@@ -186,7 +211,7 @@ pub(super) async fn await_shares(
     tokio::spawn(async move {
         tokio::time::sleep(CEREMONY_LIFETIME).await;
         if let Some(core) = weak_core.upgrade() {
-            drop(core.seal.handover.0.lock().take_if(|pending| pending.parameters.id == id));
+            core.seal.handover.pending.lock().retain(|pending| pending.parameters.id != id);
         }
     });
     Ok(v1::BeginHandoverResponse { id: id.to_string(), threshold })
@@ -266,14 +291,10 @@ async fn plan_maintenance_window(
 /// If no such ceremony is in progress on this node.
 pub fn ceremony_parameters(core: &NodeCore, id: &str) -> Result<v1::GetTermsResponse, Status> {
     let id = id.parse().map_err(|_| handover_not_found())?;
-    let own = core
-        .seal
-        .handover
-        .0
-        .lock()
-        .as_ref()
-        .filter(|it| it.parameters.id == id)
-        .map(|it| it.parameters.response.clone());
+    let pending = core.seal.handover.pending.lock();
+    let own =
+        pending.iter().find(|it| it.parameters.id == id).map(|it| it.parameters.response.clone());
+    drop(pending);
     own.or_else(|| core.seal.rekeying.ceremony_parameters(id)).ok_or_else(handover_not_found)
 }
 
@@ -295,17 +316,18 @@ pub async fn submit(
         .map_err(|error| ShareSubmitError::Share(error.into()))?
         .index();
     let (id, threshold, progress, complete) = {
-        let mut slot = core.seal.handover.0.lock();
-        let is_requested = |it: &&mut PendingHandover| {
+        let mut all = core.seal.handover.pending.lock();
+        let is_requested = |it: &PendingHandover| {
             request.id.parse().ok() == Some(it.parameters.id)
                 && it.shares.config().seal_epoch() == epoch
         };
-        let pending = slot.as_mut().filter(is_requested).ok_or_else(handover_not_found)?;
+        let position = all.iter().position(is_requested).ok_or_else(handover_not_found)?;
+        let pending = &mut all[position];
         let (id, threshold) = (pending.parameters.id, pending.shares.config().scheme().threshold());
         match pending.shares.submit_text(&request.share).map_err(ShareSubmitError::Share)? {
             UnsealStep::NeedShares { missing } => (id, threshold, threshold - missing, None),
             UnsealStep::Combine(shares) => {
-                (id, threshold, threshold, slot.take().map(|pending| (pending, shares)))
+                (id, threshold, threshold, Some((all.remove(position), shares)))
             }
         }
     };
@@ -322,9 +344,10 @@ pub async fn submit(
         && let Err(status) = commit_handover(core, caller, &pending, &shares).await
     {
         pending.shares.restore_shares(shares, index);
-        let mut slot = core.seal.handover.0.lock();
-        if core.lifecycle.phase().has_secrets() {
-            slot.get_or_insert(pending);
+        let mut all = core.seal.handover.pending.lock();
+        let is_replaced = !pending.is_key_restore() && all.iter().any(|it| !it.is_key_restore());
+        if core.lifecycle.phase().has_secrets() && !is_replaced {
+            all.push(pending);
         }
         return Err(status.into());
     }
@@ -354,7 +377,7 @@ async fn commit_handover(
     let (operation, name) = match &pending.purpose {
         HandoverPurpose::Key(offered) => {
             drop(opened);
-            return key_restore::commit_restored_key(core, &caller, offered, config.seal_epoch())
+            return key_restore::commit_restored_keys(core, &caller, offered, config.seal_epoch())
                 .await;
         }
         HandoverPurpose::Unsealer(name, receiver) => {

@@ -1,9 +1,12 @@
-//! Restores one key from a backup into this cluster, once a threshold of share holders has approved
+//! Restores keys from a backup into this cluster, once a threshold of share holders has approved
 //! (ADR 0087).
 //!
-//! The key's parcel waits in this node's memory. The module `handover` gathers the shares.
+//! The keys' parcels wait in this node's memory. The module `handover` gathers the shares.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use sha2::{Digest as _, Sha256};
 use strongroom_audit::Operation;
@@ -29,12 +32,61 @@ use crate::{
     text::hex,
 };
 
-/// A key from a backup that is waiting for the share holders' approval to be restored.
+/// The number of keys that one ceremony can restore.
+const SET_SIZE_MAX: u32 = 500;
+/// How long the keys of a set are kept if its ceremony does not begin.
+const UNFINISHED_SET_LIFETIME: Duration = Duration::from_secs(3600);
+/// The number of sentences at the end of each key's description that are about its backup.
+const SENTENCES_ABOUT_SOURCE: usize = 2;
+
+/// The keys from a backup that one ceremony restores.
+#[derive(Default)]
 pub(super) struct PendingKeyRestore {
+    keys: Vec<OfferedKey>,
+    /// Hashes the encrypted parcels, in order.
+    digest: Sha256,
+}
+
+impl PendingKeyRestore {
+    fn add(&mut self, key: OfferedKey, request: &v1::BeginKeyRestoreRequest) {
+        self.keys.push(key);
+        self.digest.update(&request.material);
+    }
+
+    fn size(&self) -> u32 {
+        self.keys.len().try_into().unwrap_or(u32::MAX)
+    }
+
+    /// Returns the sentences that share holders approve. What several keys in a row say about their
+    /// backup stands once, after them.
+    fn terms(&self) -> Vec<String> {
+        let mut terms = Vec::new();
+        if self.size() > 1 {
+            terms.push(format!("These {} keys are restored one by one.", self.size()));
+        }
+        for keys in self.keys.chunk_by(|one, next| one.sentences().1 == next.sentences().1) {
+            terms.extend(keys.iter().flat_map(|key| key.sentences().0).cloned());
+            terms.extend_from_slice(keys[0].sentences().1);
+        }
+        let digest = hex(&self.digest.clone().finalize());
+        terms.push(format!("The encrypted parcel has the SHA-256 {digest}."));
+        terms
+    }
+}
+
+/// A key from a backup that is waiting for the share holders' approval to be restored.
+struct OfferedKey {
     /// The decrypted key from the backup, with its versions.
     parcel: KeyParcel,
     /// The sentences that told the share holders what the restore does.
     description: Vec<String>,
+}
+
+impl OfferedKey {
+    /// Returns the sentences about the key, and those about its backup.
+    fn sentences(&self) -> (&[String], &[String]) {
+        self.description.split_at(self.description.len().saturating_sub(SENTENCES_ABOUT_SOURCE))
+    }
 }
 
 /// Generates the key pair for which the sender encrypts one key parcel.
@@ -49,11 +101,15 @@ pub fn prepare_key_restore(core: &NodeCore) -> Result<v1::PrepareKeyRestoreRespo
     let transfer = TransferKey::generate(&mut OsEntropy);
     let public_key = transfer.public_key().to_vec();
     core.seal.transfers.insert(id, transfer, Instant::now());
-    Ok(v1::PrepareKeyRestoreResponse { transfer_id: id.to_string(), public_key })
+    Ok(v1::PrepareKeyRestoreResponse {
+        transfer_id: id.to_string(),
+        public_key,
+        set_size_max: SET_SIZE_MAX,
+    })
 }
 
-/// Decrypts a key parcel, and begins the ceremony that gathers shares for its restore. Returns an
-/// empty response if the parcel adds nothing.
+/// Begins the ceremony that gathers shares for the restore of one key, or of a set. A request with a
+/// parcel and a set only adds to that set. The response has no id if there is nothing to restore.
 ///
 /// # Errors
 ///
@@ -65,26 +121,70 @@ pub async fn begin_key_restore(
 ) -> Result<v1::BeginKeyRestoreResponse, Status> {
     core.replica.reads.wait(caller.deadline().0).await.map_err(|_| errors::no_quorum())?;
     versions::require_key_restore(&core.replica)?;
-    let Some(pending) = decrypt_parcel(core, request)? else {
+    let mut pending = PendingKeyRestore::default();
+    if request.set_id.is_empty() {
+        decrypt_parcel(core, request)?.into_iter().for_each(|key| pending.add(key, request));
+    } else if request.transfer_id.is_empty() {
+        pending = take_set(&mut core.seal.handover.unfinished_set.lock(), request)?;
+    } else {
+        let set_size = add_to_set(core, request)?;
+        return Ok(v1::BeginKeyRestoreResponse { set_size, ..<_>::default() });
+    }
+    if pending.keys.is_empty() {
         return Ok(v1::BeginKeyRestoreResponse::default());
-    };
-    let mut description = pending.description.clone();
-    description.push(format!(
-        "The encrypted parcel has the SHA-256 {}.",
-        hex(&Sha256::digest(&request.material))
-    ));
-    let purpose = HandoverPurpose::Key(Box::new(pending));
+    }
+    let (terms, set_size) = (pending.terms(), pending.size());
+    let purpose = HandoverPurpose::Key(pending);
     let begun =
-        handover::await_shares(core, caller, Operation::BeginKeyRestore, purpose, description)
-            .await?;
-    Ok(v1::BeginKeyRestoreResponse { id: begun.id, threshold: begun.threshold })
+        handover::await_shares(core, caller, Operation::BeginKeyRestore, purpose, terms).await?;
+    Ok(v1::BeginKeyRestoreResponse { id: begun.id, threshold: begun.threshold, set_size })
+}
+
+/// Removes and returns the keys that the request's set has so far.
+fn take_set(
+    unfinished: &mut Option<(String, PendingKeyRestore)>,
+    request: &v1::BeginKeyRestoreRequest,
+) -> Result<PendingKeyRestore, Status> {
+    match unfinished.take_if(|(id, set)| *id == request.set_id && set.size() == request.set_size) {
+        Some((_, set)) => Ok(set),
+        None if request.set_size == 0 => Ok(PendingKeyRestore::default()),
+        None => Err(errors::precondition(
+            Reason::HandoverNotFound,
+            "this node no longer has the earlier keys of the set. It was sealed, or somebody else has \
+             offered a set meanwhile: begin again",
+        )),
+    }
+}
+
+/// Adds the request's key to its set, unless it brings no material. Returns the size of the set.
+fn add_to_set(core: &Arc<NodeCore>, request: &v1::BeginKeyRestoreRequest) -> Result<u32, Status> {
+    if request.set_size >= SET_SIZE_MAX {
+        return Err(errors::invalid_argument("set_size", &format!("must be below {SET_SIZE_MAX}")));
+    }
+    let Some(key) = decrypt_parcel(core, request)? else { return Ok(request.set_size) };
+    let mut unfinished = core.seal.handover.unfinished_set.lock();
+    // The node may have been sealed meanwhile, and a sealed node must hold no key material.
+    core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
+    let mut set = take_set(&mut unfinished, request)?;
+    set.add(key, request);
+    *unfinished = Some((request.set_id.clone(), set));
+    if request.set_size == 0 {
+        let (core, id) = (Arc::downgrade(core), request.set_id.clone());
+        tokio::spawn(async move {
+            tokio::time::sleep(UNFINISHED_SET_LIFETIME).await;
+            if let Some(core) = core.upgrade() {
+                drop(core.seal.handover.unfinished_set.lock().take_if(|(set, _)| *set == id));
+            }
+        });
+    }
+    Ok(request.set_size + 1)
 }
 
 /// Decrypts and checks the parcel in a request. Returns `None` if it adds nothing to the cluster.
 fn decrypt_parcel(
     core: &NodeCore,
     request: &v1::BeginKeyRestoreRequest,
-) -> Result<Option<PendingKeyRestore>, Status> {
+) -> Result<Option<OfferedKey>, Status> {
     let refused = |refusal| errors::refused(&refusal);
     let secrets = core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
     let id = request.transfer_id.parse().ok();
@@ -112,20 +212,38 @@ fn decrypt_parcel(
     let rehearsal =
         internal_transactions::decide_on(core, &secrets, |ctx| model::restore_key(ctx, &parcel));
     let rehearsal = rehearsal.map_err(|error| errors::internal(&error))?.map_err(refused)?;
-    Ok(rehearsal.map(|rehearsal| PendingKeyRestore { parcel, description: rehearsal.description }))
+    Ok(rehearsal.map(|rehearsal| OfferedKey { parcel, description: rehearsal.description }))
 }
 
-/// Commits the restored key. The caller must have checked a threshold of the shares of `epoch`.
-pub(super) async fn commit_restored_key(
+/// Commits the restored keys one by one. A key that fails does not stop the others, and another call
+/// skips those that have arrived. The caller must have checked a threshold of the shares of `epoch`.
+pub(super) async fn commit_restored_keys(
     core: &NodeCore,
     caller: &UnverifiedCaller,
     pending: &PendingKeyRestore,
     epoch: SealEpoch,
 ) -> Result<(), Status> {
     let deadline = caller.deadline().0;
+    core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
+    hold::require_backup_location_ready(core, deadline).await?;
+    let mut outcome = Ok(());
+    for key in &pending.keys {
+        outcome = outcome.and(commit_restored_key(core, caller, key, epoch).await);
+    }
+    outcome?;
+    wait_until_backed_up(core, deadline).await
+}
+
+/// Commits one restored key, if it is still as the share holders were told.
+async fn commit_restored_key(
+    core: &NodeCore,
+    caller: &UnverifiedCaller,
+    pending: &OfferedKey,
+    epoch: SealEpoch,
+) -> Result<(), Status> {
+    let deadline = caller.deadline().0;
     for _ in 0..limits::DECISIONS_MAX {
         core.replica.reads.wait(deadline).await.map_err(|_| errors::no_quorum())?;
-        hold::require_backup_location_ready(core, deadline).await?;
         let secrets =
             core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
         let are_current_shares = secrets.seal_config().seal_epoch() == epoch;
@@ -150,9 +268,7 @@ pub(super) async fn commit_restored_key(
         let verdict = internal_transactions::commit_for(core, secrets, Some(caller), decide).await;
         outcome?;
         match verdict {
-            Ok(None | Some(TransactionVerdict::Admitted)) => {
-                return wait_until_backed_up(core, deadline).await;
-            }
+            Ok(None | Some(TransactionVerdict::Admitted)) => return Ok(()),
             Ok(Some(TransactionVerdict::Malformed)) => {
                 return Err(errors::fault("a transaction was refused as malformed"));
             }
@@ -170,7 +286,7 @@ pub(super) async fn commit_restored_key(
     Err(errors::contention())
 }
 
-/// Waits until continuous backup has stored the restored key. Fails if that is not confirmed before
+/// Waits until continuous backup has stored the restored keys. Fails if that is not confirmed before
 /// `deadline`.
 async fn wait_until_backed_up(core: &NodeCore, deadline: Instant) -> Result<(), Status> {
     core.replica.reads.wait(deadline).await.map_err(|_| errors::outcome_unknown())?;

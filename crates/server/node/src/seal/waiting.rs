@@ -37,17 +37,14 @@ pub(super) fn to_waiting_ceremony(kind: &str, shares: &UnsealProgress) -> Waitin
 #[must_use]
 pub fn list(core: &NodeCore) -> Vec<WaitingCeremony> {
     let seal = &core.seal;
-    [
-        seal.rekeying.waiting_ceremony(&core.lifecycle),
-        seal.emergency.waiting(),
-        seal.handover.waiting(),
-    ]
-    .into_iter()
-    .flatten()
-    .collect()
+    [seal.rekeying.waiting_ceremony(&core.lifecycle), seal.emergency.waiting()]
+        .into_iter()
+        .flatten()
+        .chain(seal.handover.waiting())
+        .collect()
 }
 
-/// Cancels the ceremony of this kind, discards its shares, and writes an audit record. Returns
+/// Cancels the ceremonies of this kind, discards their shares, and writes audit records. Returns
 /// `false` if no such ceremony is waiting.
 ///
 /// # Errors
@@ -60,8 +57,8 @@ pub async fn cancel(
 ) -> Result<bool, Status> {
     versions::require_cancelling(&core.replica)?;
     let cancelled = match kind {
-        REKEY_CEREMONY_KIND => core.seal.rekeying.cancel(),
-        EMERGENCY_ACCESS_CEREMONY_KIND => core.seal.emergency.cancel(),
+        REKEY_CEREMONY_KIND => Vec::from_iter(core.seal.rekeying.cancel()),
+        EMERGENCY_ACCESS_CEREMONY_KIND => Vec::from_iter(core.seal.emergency.cancel()),
         UNSEALER_CEREMONY_KIND | MAINTENANCE_CEREMONY_KIND | KEY_RESTORE_CEREMONY_KIND => {
             core.seal.handover.cancel(kind)
         }
@@ -72,11 +69,12 @@ pub async fn cancel(
             ));
         }
     };
-    let Some(id) = cancelled else { return Ok(false) };
-    tracing::warn!(kind, %id, "a ceremony was cancelled");
-    core.seal
-        .ceremony
-        .record_with_caller(core, caller, Operation::CancelCeremony, &[facts::change(id)])
-        .await;
-    Ok(true)
+    for id in &cancelled {
+        tracing::warn!(kind, %id, "a ceremony was cancelled");
+        core.seal
+            .ceremony
+            .record_with_caller(core, caller, Operation::CancelCeremony, &[facts::change(*id)])
+            .await;
+    }
+    Ok(!cancelled.is_empty())
 }

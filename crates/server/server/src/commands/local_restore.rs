@@ -34,7 +34,7 @@ impl LocalRestore for InProcessRestore {
         })
     }
 
-    fn later_changes(&self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>> {
+    fn later_changes(&mut self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>> {
         self.0.later_changes(shares)
     }
 
@@ -47,6 +47,7 @@ impl LocalRestore for InProcessRestore {
         let key = self.0.decrypt_key(id, shares)?;
         Ok(KeyInBackup {
             unrestored_settings: key.left_behind.clone(),
+            is_kmip_object: key.is_kmip_object(),
             encrypt_for: Box::new(move |receiver| key.encrypt_for(receiver)),
         })
     }

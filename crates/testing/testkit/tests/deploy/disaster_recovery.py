@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+import shutil
 import time
 from pathlib import Path
 
@@ -11,12 +12,37 @@ from common import commands, fails, isolate, say, sh, start, until
 
 SCRIPTS = [it for it in commands("disaster-recovery.md") if not it.startswith("helm")]
 PREPARE, REPLACE, COMPARE, CERTIFY, RESTORE, PROTECT, MOVE, STOP_HOLDING, REKEY, NEW_CA = SCRIPTS[:10]
-CANCEL, RESTORE_KEY, SHOW_FORK, COMPARE_BRANCHES, MERGE_KEY, CLEAN_UP = SCRIPTS[10:]
+CANCEL, RESTORE_KEY, SHOW_FORK, MERGE, CLEAN_UP = SCRIPTS[10:]
 UNSEAL = "strongroom unseal --share-file share-1.txt --share-file share-2.txt"
 isolate()
 here = Path.cwd()
 nodes = {}
 blobs = []
+# Stands for two administrators: one approves what the other must wait for, who then repeats the command.
+TWO_PEOPLE = r'''#!/bin/bash
+errors=$(mktemp)
+{ "$REAL_STRONGROOM" "$@" 2>&1 >&3 | tee "$errors" >&2; code=${PIPESTATUS[0]}; } 3>&1
+change=$(grep -m1 -oP 'approval approve \K[0-9a-f-]{36}' "$errors") && [ "$code" != 0 ] || exit "$code"
+"$REAL_STRONGROOM" --token-file "$SECOND_TOKEN" approval approve "$change" >&2 && exec "$REAL_STRONGROOM" "$@"
+'''
+
+
+def with_approvals(script):
+    return f'export PATH="{here}/two-people:$PATH"; {script}'
+
+
+def make_fit_for_production():
+    """Turns on the second-person rule, and accepts only the risks that come with one machine."""
+    Path("two-people").mkdir()
+    Path("two-people/strongroom").write_text(TWO_PEOPLE)
+    Path("two-people/strongroom").chmod(0o755)
+    os.environ |= {"REAL_STRONGROOM": shutil.which("strongroom"), "SECOND_TOKEN": f"{here}/bob.token"}
+    sh("""for name in ann bob; do strongroom token create --user $name --role administrator --token-out for-$name.token
+strongroom --token-file for-$name.token token renew --token-out $name.token; done
+for number in 1 2 3; do strongroom share verify --share-file share-$number.txt; done
+for risk in backup-site ca-key audit-limit machines manual-unseal monitoring; do strongroom doctor accept $risk --reason test; done""")
+    os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/ann.token"
+    sh(with_approvals("strongroom user revoke root; strongroom approval rule on"))
 
 
 def start_node(folder, number):
@@ -63,12 +89,15 @@ sh("strongroom tls init --dir pki --addresses kms-1.example.org,kms-2.example.or
 start_site("pki")
 sh(f"strongroom --profile operator init --shares 3 --threshold 2 --share-dir shares; cp shares/share-* .; {UNSEAL}")
 os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/shares/administrator-token.txt"
-sh("strongroom cluster ca adopt pki; strongroom token create --user app --role user --token-out app.token")
+sh("strongroom cluster ca adopt pki; strongroom token create --user app --role policy --token-out app.token")
 os.environ["KEY"] = json.loads(sh("strongroom key create --output json"))["key_metadata"]["key_id"]
-assert "Everything opens" in sh(PREPARE)
+sh("strongroom key allow $KEY --user app")
+make_fit_for_production()
+assert "Everything opens" in sh(with_approvals(PREPARE))
+until("the cluster is ready for production", lambda: sh("strongroom doctor --production"))
 
 kill(2)
-sh(REPLACE)
+sh(with_approvals(REPLACE))
 start_node("node-4", 4)
 until("the new node is unsealed", lambda: sh(f"{UNSEAL} --address kms-4.example.org:7400"))
 encrypt_with_a_new_version()
@@ -81,7 +110,7 @@ sh("mkdir saved-ca; cp pki/ca.pem pki/ca-key.pem saved-ca; rm -r pki")
 fails("belongs to the cluster", sh, f"CLUSTER_ID=11111111-1111-4111-8111-111111111111; {CERTIFY}")
 sh(CERTIFY)
 start_site("new")
-sh(RESTORE + PROTECT)
+sh(with_approvals(RESTORE + PROTECT))
 sh("strongroom --ca saved-ca/ca.pem status")
 decrypt_all()
 say("the site is restored")
@@ -89,9 +118,9 @@ say("the site is restored")
 sh("rm -r $PLACE")
 fails("BACKUP_STORE_UNAVAILABLE", sh, "strongroom key create")
 decrypt_all()
-sh(STOP_HOLDING)
+sh(with_approvals(STOP_HOLDING))
 encrypt_with_a_new_version()
-sh(MOVE)
+sh(with_approvals(MOVE))
 os.environ["PLACE"] = os.environ["NEW_PLACE"]
 say("the store is replaced")
 
@@ -111,21 +140,24 @@ say("the shares are replaced")
 
 sh(f"rm new/ca-key.pem; {NEW_CA}")
 sh("cat new-ca/ca.pem >>new/ca.pem")
-until("the new CA is adopted", lambda: sh("strongroom cluster ca adopt new-ca"))
+until("the new CA is adopted", lambda: sh(with_approvals("strongroom cluster ca adopt new-ca")))
 sh("rm new-ca/ca-key.pem; cp new-ca/*.pem new/")
 until("every node has a certificate of the new CA", lambda: sh("strongroom status"))
 say("the CA is replaced")
 
 before_deletion = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
 time.sleep(2)
-sh(f"strongroom key schedule-deletion $KEY --days 7; {CANCEL}")
+sh(with_approvals(f"strongroom key schedule-deletion $KEY --days 7; {CANCEL}"))
 decrypt_all()
 imported = json.loads(sh("strongroom key create --origin external --output json"))["key_metadata"]["key_id"]
 blobs.append("of-imported")
-sh(f"""openssl rand 32 >material; strongroom key import {imported} material; rm material
+sh(with_approvals(f"""openssl rand 32 >material; strongroom key import {imported} material; rm material
+strongroom key allow {imported} --user app
 echo data | strongroom --token-file app.token encrypt --key-id {imported} --out of-imported
-strongroom key delete-material {imported}""")
-assert "Do you agree" in on_terminal(f"KEY={imported}; {RESTORE_KEY}", "y\n")
+strongroom key delete-material {imported}"""))
+restore, enable = RESTORE_KEY.splitlines()
+assert "Do you agree" in on_terminal(f"KEY={imported}; {restore}", "y\n")
+sh(with_approvals(f"KEY={imported}; {enable}"))
 decrypt_all()
 say("deleted material is back")
 
@@ -134,6 +166,7 @@ def schedule():
     return json.loads(sh("strongroom backup schedule show --output json"))
 
 
+sh(with_approvals("strongroom token create --user leaver --role auditor --token-out leaver.token"))
 os.environ["OTHER"] = schedule()["branch"]
 for disks in "cp -a data images", "rm -r data; mv images data":
     kill(1, 2, 3)
@@ -143,12 +176,15 @@ for disks in "cp -a data images", "rm -r data; mv images data":
     until("the nodes run", lambda: sh("strongroom status", check=False).count("sealed") >= 3)
     sh(UNSEAL)
     until("the log is copied", lambda: (Path("images").exists() or schedule()["fork"]) and schedule()["restorable_index"])
+    if Path("images").exists():
+        sh("strongroom lock-out user/leaver")
     encrypt_with_a_new_version()
 fails("INVALID_CIPHERTEXT", sh, f"strongroom --token-file app.token decrypt --in {blobs[-2]}")
-os.environ["LIVE"] = schedule()["branch"]
-assert f"└─ branch {os.environ['LIVE']}" in sh(SHOW_FORK)
-assert f"key {os.environ['KEY']} version" in sh(COMPARE_BRANCHES)
-on_terminal(MERGE_KEY, "y\n")
+assert f"└─ branch {schedule()['branch']}" in sh(SHOW_FORK)
+sh("strongroom --token-file leaver.token key list")
+merged = on_terminal(MERGE, "y\ny\ny\n")
+assert f"key {os.environ['KEY']} version" in merged and "by ann" in merged, merged
+fails("UNAUTHENTICATED", sh, "strongroom --token-file leaver.token key list")
 assert "Other branches have every key version" in on_terminal(CLEAN_UP, "y\n")
 decrypt_all()
 assert "forked" not in sh("strongroom status; strongroom backup verify $PLACE")

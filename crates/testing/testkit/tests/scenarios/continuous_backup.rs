@@ -4,14 +4,17 @@ pub(crate) mod damage;
 mod destroyed_keys;
 mod exposure;
 mod forks;
+mod gaps;
 mod health;
 mod holding;
 pub(crate) mod long_stores;
 mod long_upgrade_0_10;
 mod probing;
 mod rekeying;
+mod restore_points;
 mod restoring;
 mod single_keys;
+mod timelines;
 
 use std::{
     fs,
@@ -210,7 +213,12 @@ impl Site {
 
     /// The copy is not started yet.
     async fn pause_and_copy(&self, builder: ClusterBuilder) -> Self {
-        let builder = allow(builder.nodes(1).succeeding(&self.cluster), &self.folder);
+        self.pause_and_copy_for(builder, &self.folder).await
+    }
+
+    /// The copy may write to `folder`.
+    async fn pause_and_copy_for(&self, builder: ClusterBuilder, folder: &TempDir) -> Self {
+        let builder = allow(builder.nodes(1).succeeding(&self.cluster), folder);
         let cluster = builder.prepare().await.unwrap();
         self.cluster.node(1).pause().unwrap();
         DiskImages::take(&self.cluster).unwrap().restore_into(&cluster).unwrap();
@@ -229,6 +237,18 @@ impl Site {
             shown["branch"] != branch && shown["log_problem"] == ""
         })
         .await;
+    }
+
+    /// Starts an empty node beside the cluster. It may write to the same directory, which its `PLACE`
+    /// does not stand for.
+    async fn empty_neighbour(&self, folder: &TempDir) -> Self {
+        let builder = watchful("neighbour").succeeding(&self.cluster);
+        let cluster = allow(builder, folder).start().await.unwrap();
+        cluster.remember_init_secrets(self.cluster.init_secrets());
+        Self {
+            cluster,
+            props: Props { tenant: self.tenant.clone(), folder: TempDir::new().unwrap() },
+        }
     }
 
     /// Kills the cluster, and starts an empty node in its place.

@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, bail, ensure};
 use futures::{StreamExt as _, stream};
-use strongroom_backup_format::{BackupFileHeader, RestoredFrom};
+use strongroom_backup_format::BackupFileHeader;
 use strongroom_storage_targets::{
     BackupHead, ListedFile, SegmentFolder, StorageLocation, StorageLocationError, name,
 };
@@ -37,6 +37,8 @@ pub(super) struct BackupCatalog {
     pub(super) unusable_files: Vec<(ListedFile, String)>,
     /// Warnings about what else the location contains, or may contain.
     pub(super) notes: Vec<String>,
+    /// Why the location may have files that the catalog lacks: a listing failed or ended early.
+    pub(super) failed_listing: Option<String>,
 }
 
 impl BackupCatalog {
@@ -61,7 +63,7 @@ impl BackupCatalog {
         };
         let entry = archive.entries().await?.into_iter().find(|entry| entry.name == name);
         let entry = entry.with_context(|| format!("{name} does not exist"))?;
-        let mut catalog = Self::from_entries(&archive, vec![entry]).await;
+        let (mut catalog, _) = Self::from_entries(&archive, vec![entry]).await;
         if let Some(branch) = catalog.branches.first() {
             catalog
                 .notes
@@ -74,10 +76,12 @@ impl BackupCatalog {
     /// groups them into timelines.
     pub(super) async fn read(location: &StorageLocation) -> Result<Self, StorageLocationError> {
         let mut catalog = Self::from_visible_files(location, location.entries().await?).await?;
-        if let Err(error) = catalog.add_deleted(location).await {
-            catalog.notes.push(format!(
+        match catalog.add_deleted(location).await {
+            Ok(()) => {}
+            Err(error @ StorageLocationError::Refused(_)) => catalog.notes.push(format!(
                 "files behind delete markers can't be listed, which needs s3:ListBucketVersions: {error}"
-            ));
+            )),
+            Err(error) => catalog.note_failed_listing(&error),
         }
         for branch in std::mem::take(&mut catalog.branches) {
             catalog
@@ -88,13 +92,19 @@ impl BackupCatalog {
         Ok(catalog)
     }
 
+    fn note_failed_listing(&mut self, error: &StorageLocationError) {
+        self.failed_listing = Some(format!(
+            "the result is incomplete: the place may have newer files behind delete markers, but {error}"
+        ));
+    }
+
     /// Builds a catalog from these backup files and the location's log segments, ignoring files
     /// behind delete markers.
     async fn from_visible_files(
         location: &StorageLocation,
         entries: Vec<ListedFile>,
     ) -> Result<Self, StorageLocationError> {
-        let mut catalog = Self::from_entries(location, entries).await;
+        let (mut catalog, _) = Self::from_entries(location, entries).await;
         for (history, id) in SegmentFolder::branches(location).await? {
             catalog.timeline_mut(&history, &id);
         }
@@ -106,11 +116,14 @@ impl BackupCatalog {
     }
 
     /// Reads the header of each file, and sorts the files into the backups of each timeline and
-    /// unusable ones. It lists no log segments.
-    async fn from_entries(location: &StorageLocation, entries: Vec<ListedFile>) -> Self {
+    /// unusable ones. It lists no log segments. Also returns the first failure of the object store.
+    async fn from_entries(
+        location: &StorageLocation,
+        entries: Vec<ListedFile>,
+    ) -> (Self, Option<StorageLocationError>) {
         let heads =
             stream::iter(entries).map(|entry| async { (location.read_head(&entry).await, entry) });
-        let mut catalog = Self::default();
+        let (mut catalog, mut failure) = (Self::default(), None);
         for (head, entry) in heads.buffer_unordered(CONCURRENT_FILES).collect::<Vec<_>>().await {
             let problem = match head {
                 Ok(BackupHead::Backup { header, signed: is_signed }) => {
@@ -122,14 +135,19 @@ impl BackupCatalog {
                     "not a backup".to_owned()
                 }
                 Ok(BackupHead::Unusable(damage)) => damage.to_string(),
-                Err(error) => format!("can't be read: {error}"),
+                Err(error) => {
+                    let problem = format!("can't be read: {error}");
+                    failure = failure
+                        .or(matches!(error, StorageLocationError::Store(_)).then_some(error));
+                    problem
+                }
             };
             catalog.unusable_files.push((entry, problem));
         }
         for branch in &mut catalog.branches {
             branch.backups.sort_by_key(|backup| (backup.header.index, backup.is_signed));
         }
-        catalog
+        (catalog, failure)
     }
 
     /// Returns the timeline with this id in this cluster history, and adds it if it is missing.
@@ -152,7 +170,8 @@ impl BackupCatalog {
         entries.retain(|entry| entry.name.ends_with(name::EXTENSION));
         entries.sort_by_cached_key(|entry| Reverse(name::backup_name_time_ms(&entry.name)));
         entries.truncate(DELETED_BACKUPS_MAX);
-        let deleted = Self::from_entries(location, entries).await;
+        let (deleted, failure) = Self::from_entries(location, entries).await;
+        failure.iter().for_each(|error| self.note_failed_listing(error));
         if let Some((_, problem)) = deleted.damaged().next() {
             self.notes.push(format!("behind a delete marker is {problem}"));
         }
@@ -189,65 +208,63 @@ impl BackupCatalog {
         histories.map(|branches| (branches[0].history.as_str(), branches)).collect()
     }
 
-    /// Returns the newest cluster history that descends from `history` through one or more
-    /// restores.
-    pub(super) fn latest_successor<'a>(&'a self, history: &'a str) -> Option<&'a str> {
-        let histories = self.histories();
-        let parent = |id: &&str| Some(restored_from(histories.get(id)?)?.history.as_str());
-        // Headers are untrusted and may form a cycle, so limit the walk.
-        let descends = |id: &&str| {
-            std::iter::successors(parent(id), parent).take(histories.len()).any(|it| it == history)
-        };
-        let successors = histories.keys().copied().filter(|id| *id != history && descends(id));
-        successors.max_by_key(|id| newest_backup(histories[id]).map(ListedBackup::created_ms))
+    /// Returns the timelines of each cluster, with all its histories. A history without a backup names
+    /// no cluster, and counts as one of its own.
+    pub(super) fn clusters(&self) -> Vec<Vec<BackupTimeline>> {
+        let mut clusters = BTreeMap::<_, Vec<_>>::new();
+        for (id, timelines) in self.histories() {
+            let cluster = newest_backup(timelines).map_or(id, |it| &it.header.cluster);
+            clusters.entry(cluster).or_default().extend_from_slice(timelines);
+        }
+        clusters.into_values().collect()
     }
 
-    /// Returns the timelines of one cluster history: the one with this `id`, the one that contains
-    /// `branch`, or else the only one. Fails if there is none or the choice is ambiguous.
-    pub(super) fn select_history(
+    /// Returns the timelines of one cluster: the one that has this history, or else this branch, or
+    /// else the only one. Fails if there is none or the choice is ambiguous.
+    pub(super) fn select_cluster(
         &self,
-        id: Option<&str>,
+        history: Option<&str>,
         branch: Option<&str>,
-    ) -> anyhow::Result<&[BackupTimeline]> {
-        let histories = self.histories();
-        if histories.is_empty() {
+    ) -> anyhow::Result<Vec<BackupTimeline>> {
+        if self.branches.is_empty() {
             match self.damaged().next() {
                 Some((_, problem)) => bail!("there is no backup that can be restored. {problem}"),
                 None => bail!("there is no backup in this place"),
             }
         }
-        let mut all = Vec::from_iter(histories.values().copied());
+        let is_selected = |it: &BackupTimeline| match (history, branch) {
+            (Some(id), _) => it.history == id,
+            (None, Some(id)) => id.starts_with(&it.folder),
+            (None, None) => !it.is_removed,
+        };
+        let mut clusters = self.clusters();
+        clusters.retain(|timelines| timelines.iter().any(is_selected));
+        ensure!(clusters.len() < 2, self.several_histories_error(""));
+        clusters.pop().with_context(|| match history {
+            Some(_) => format!("the place has no such history, but: {}", self.describe_histories()),
+            None => "the place has no such branch: see `strongroom backup list`".to_owned(),
+        })
+    }
+
+    /// Returns the error for a place in which a person must choose. `advice` is empty, or a sentence
+    /// with a space after it.
+    pub(super) fn several_histories_error(&self, advice: &str) -> String {
+        format!(
+            "the place has several histories. Name one with --branch. {advice}The newest first: {}",
+            self.describe_histories()
+        )
+    }
+
+    fn describe_histories(&self) -> String {
+        let mut all = Vec::from_iter(self.histories().into_values());
         all.sort_by_key(|it| Reverse(newest_backup(it).map(ListedBackup::created_ms)));
-        let all = Vec::from_iter(all.into_iter().map(describe_history)).join("; ");
-        if let Some(id) = id {
-            let found = histories.get(&*id.trim().to_ascii_lowercase());
-            return found
-                .copied()
-                .with_context(|| format!("the place has no such history, but: {all}"));
-        }
-        let is_selected =
-            |it: &&BackupTimeline| branch.map_or(!it.is_removed, |id| id.starts_with(&it.folder));
-        let selected: BTreeSet<_> =
-            self.branches.iter().filter(is_selected).map(|it| &*it.history).collect();
-        match Vec::from_iter(selected)[..] {
-            [only] => Ok(histories[only]),
-            [] => bail!("the place has no such branch: see `strongroom backup list`"),
-            _ => bail!(
-                "the place has several histories. Name one with --history. The newest first: {all}"
-            ),
-        }
+        Vec::from_iter(all.into_iter().map(describe_history)).join("; ")
     }
 }
 
 /// Returns the most recently created backup on any timeline of a cluster history.
 fn newest_backup(history: &[BackupTimeline]) -> Option<&ListedBackup> {
     history.iter().flat_map(|it| &it.backups).max_by_key(|it| it.created_ms())
-}
-
-/// Returns the point that a cluster history was restored from, if it began with a restore. This
-/// comes from a header, and is not verified.
-fn restored_from(history: &[BackupTimeline]) -> Option<&RestoredFrom> {
-    newest_backup(history)?.header.restored_from.as_ref()
 }
 
 /// Describes a cluster history in a backup location: its id, its newest backup, and the point that
@@ -257,7 +274,10 @@ pub(super) fn describe_history(branches: &[BackupTimeline]) -> String {
     let Some(newest) = newest_backup(branches) else {
         return format!("{id} (a log without a backup)");
     };
-    let restored = restored_from(branches)
+    let restored = newest
+        .header
+        .restored_from
+        .as_ref()
         .map(|from| format!(", restored from {} at log index {}", from.history, from.index));
     format!(
         "{id} (cluster {}, newest backup {} of {}{})",

@@ -88,7 +88,7 @@ fn new_backup_name() -> anyhow::Result<String> {
 /// Requests a backup stream from each node in turn, because every member has the whole state. If no
 /// node can confirm that its state is complete and `allow_incomplete` is set, takes what the first
 /// responding node has.
-async fn open_backup_stream(
+pub(super) async fn open_backup_stream(
     session: &CommandSession,
     allow_incomplete: bool,
 ) -> anyhow::Result<BackupStream> {

@@ -5,20 +5,19 @@ use std::{ffi::OsString, time::Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
-use strongroom_admin_workflows::history::History;
 use strongroom_client::{
     Client,
     proto::{AuditPoint, DrillResult, GetBackupScheduleRequest},
 };
 
 use super::{
+    EXIT_INCOMPLETE,
     catalog::BackupCatalog,
-    leaf_timelines,
-    local::{DecryptedCounts, LocalRestore},
+    local::{DecryptedCounts, LocalReplayer, LocalRestore},
     location::{BackupLocationArg, StoreArgs},
-    preview::TRUNCATION_WARNING,
+    preview::{TRUNCATION_WARNING, print_warning},
     replay::{BackupFeeder, ReplayOutcome, RestorePointArgs},
-    schedule,
+    restore_point, schedule,
 };
 use crate::{
     commands::{EXIT_SUCCESS, changes},
@@ -94,25 +93,22 @@ async fn run_restore_drill(
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
-        replayer: restore,
+        replayer: LocalReplayer { restore, shares: &shares },
         allow_unsigned: args.point.allow_unsigned,
         output,
     };
-    let replayed = leaf_timelines::replay_to_restore_point(&mut feeder, &args.point).await?;
+    let replayed = restore_point::replay_to_restore_point(&mut feeder, &args.point).await?;
     let replay_seconds = began.elapsed().as_secs_f64();
     if let Some(shortfall) = replayed.shortfall() {
         bail!(shortfall);
     }
-    let decrypted = feeder.replayer.decrypt_all(&shares)?;
+    let decrypted = feeder.replayer.restore.decrypt_all(&shares)?;
     let seconds = began.elapsed().as_secs_f64();
-    // The restore itself does not need the shares of a later state, so their absence is only a
-    // warning.
-    let later = feeder.replayer.later_changes(&shares).unwrap_or_else(|error| {
-        eprintln!("warning: the changes after this point can't be shown: {error:#}");
-        None
-    });
-    let later = later.map(|later| History::lost_by_restore(later, replayed.preview.time_ms));
-    later.iter().for_each(changes::print_change_history_warnings);
+    let later = replayed.later.changes.as_ref().map(|changes| &changes.history);
+    later.into_iter().for_each(changes::print_change_history_warnings);
+    catalog.failed_listing.iter().for_each(|problem| print_warning(problem));
+    let is_complete = catalog.failed_listing.is_none();
+    let code = if is_complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE };
     if let Some(live) = live {
         live.compare(&replayed).await?;
     }
@@ -123,12 +119,20 @@ async fn run_restore_drill(
         shown["replay_seconds"] = replay_seconds.into();
         shown["seconds"] = seconds.into();
         shown["compared"] = args.compare.into();
-        shown["later_changes"] = serde_json::to_value(&later)?;
-        return output.json(&shown).map(|()| EXIT_SUCCESS);
+        shown["later_changes"] = serde_json::to_value(later)?;
+        shown["complete"] = is_complete.into();
+        return output.json(&shown).map(|()| code);
     }
     let DecryptedCounts { keys, key_versions, kmip_objects } = decrypted;
     output.print_text(replayed.summary_lines().join("\n"))?;
-    output.print_text(format!("\nEverything opens. Keys: {keys}, key versions: {key_versions}, KMIP objects: {kmip_objects}."))?;
+    let verdict = if is_complete {
+        "Everything opens"
+    } else {
+        "Incomplete: files may be missing, and only the others open"
+    };
+    output.print_text(format!(
+        "\n{verdict}. Keys: {keys}, key versions: {key_versions}, KMIP objects: {kmip_objects}."
+    ))?;
     output.print_text(format!(
         "The drill took {seconds:.1} s, of which the replay took {replay_seconds:.1} s."
     ))?;
@@ -137,11 +141,22 @@ async fn run_restore_drill(
     } else {
         eprintln!("{TRUNCATION_WARNING} --compare does that.");
     }
-    if let Some(later) = &later {
-        output.print_text("\nChanges after this point:")?;
-        changes::print_changes_and_commands(output, later, "To repeat them after the restore")?;
+    for comparison in [&replayed.later].into_iter().chain(&replayed.other_ends) {
+        let Some(lost) = &comparison.changes else { continue };
+        let branch = &comparison.branch;
+        output.print_text(if *branch == replayed.branch {
+            "\nChanges after this point:".to_owned()
+        } else {
+            format!("\nChanges of branch {branch}:")
+        })?;
+        changes::print_changes(output, &lost.history)?;
+        if !lost.history.steps.is_empty() {
+            eprintln!(
+                "After a restore, `strongroom key restore --missing --branch {branch}` offers to repeat each of them."
+            );
+        }
     }
-    Ok(EXIT_SUCCESS)
+    Ok(code)
 }
 
 /// The running cluster that a drill is compared with, and how far it had backed up just before the

@@ -1,40 +1,44 @@
-//! `strongroom key restore`: restores one key or KMIP object from a backup into a running cluster
-//! (ADR 0087).
+//! `strongroom key restore`: restores keys and KMIP objects from a backup into a running cluster (ADRs
+//! 0087 and 0108).
+
+mod ceremony;
+mod search;
 
 use std::{
+    collections::BTreeSet,
     ffi::OsString,
     io::{self, IsTerminal as _},
 };
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::ensure;
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_base::KeyId;
-use strongroom_client::{
-    Code, Node,
-    proto::{
-        BeginKeyRestoreRequest, PrepareKeyRestoreRequest, PrepareKeyRestoreResponse,
-        SubmitHandoverShareRequest,
-    },
-};
-use strongroom_crypto::Share;
 
+use self::{ceremony::KeyCeremony, search::KeySearch};
 use super::{
+    EXIT_INCOMPLETE,
     catalog::BackupCatalog,
     leaf_timelines::VerifiedTimelines,
-    local::{self, KeyInBackup, LocalRestore},
+    local::{self, KeyInBackup, LocalReplayer},
     location::{BackupLocationArg, StoreArgs},
     preview::print_warning,
-    replay::{BackupFeeder, ReplayOutcome, RestoreLimit, RestorePointArgs},
-    timelines::BackupTimeline,
+    replay::{BackupFeeder, RestorePointArgs, TimelineComparison},
 };
 use crate::{
-    commands::{EXIT_SUCCESS, ServerCommand, cancel_ceremony, unsealer},
-    connect::{CommandSession, on_first_available_node},
+    commands::{
+        EXIT_SUCCESS, ServerCommand, cancel_ceremony,
+        changes::{
+            print_change_history_warnings,
+            steps::{self, Step},
+        },
+        unsealer,
+    },
+    connect::CommandSession,
     environment::Environment,
-    output::printable,
-    progress::with_spinner,
-    shares::{self, ShareInputArgs},
+    global_args::GlobalArgs,
+    output::{Output, printable},
+    shares::{ShareInputArgs, confirm_on_terminal},
 };
 
 /// The hint that is printed after `strongroom key restore`, which says to enable the restored key.
@@ -47,22 +51,31 @@ const NEXT_STEP_HINT: &str = "What was missing arrives disabled. Decide who may 
     subcommand_negates_reqs = true,
     after_help = "\
 This needs an operator certificate, and a threshold of the shares that open the backup. They rebuild
-its root key in this process, so run it on a machine that you trust as much as a node. The key travels
-encrypted for the cluster, and arrives once a threshold of that cluster's shares has agreed.
+its root key in this process, so run it on a machine that you trust as much as a node. The keys travel
+encrypted for the cluster, and arrive once a threshold of that cluster's shares has agreed. If that is
+interrupted, run the command again. The exit code is 3 if a key or a selected step is left.
 
 A deleted key is taken from the last point that has it, and arrives disabled. A key that exists gains
 the versions that it lacks, which only decrypt.
 
-Example:
+Examples:
   strongroom --profile operator key restore KEY-ID --from s3://backups/strongroom \\
-      --share-file share-1.txt --share-file share-2.txt"
+      --share-file share-1.txt --share-file share-2.txt
+  strongroom --profile operator key restore --missing --from s3://backups/strongroom \\
+      --branch 5af677c1 --share-file share-1.txt --share-file share-2.txt"
 )]
 pub(crate) struct RestoreArgs {
     #[command(subcommand)]
     step: Option<KeyRestoreSubcommand>,
-    /// Id or ARN of the key, or id of the KMIP object
-    #[arg(value_name = "KEY_ID", required = true, value_parser = parse_key_id)]
-    wanted: Option<KeyId>,
+    /// Ids or ARNs of keys, or ids of KMIP objects
+    #[arg(value_name = "KEY_ID", required_unless_present = "missing", value_parser = parse_key_id)]
+    wanted: Vec<KeyId>,
+    /// Restore all keys that the cluster lacks and neither side has deleted. Then offer the other side's changes as a plan. Also needs an administrator's token
+    #[arg(long, conflicts_with = "until")]
+    missing: bool,
+    /// Run the steps of the plan that have these ids
+    #[arg(long, value_name = "ID", value_delimiter = ',', requires = "missing")]
+    allow: Vec<String>,
     /// Directory or s3://BUCKET/PREFIX, or one backup
     #[arg(long, value_name = "PLACE", required = true)]
     from: Option<OsString>,
@@ -84,7 +97,7 @@ pub(crate) struct RestoreArgs {
 enum KeyRestoreSubcommand {
     /// Agree with one share of the live cluster, on the same node
     Share(unsealer::ShareArgs),
-    /// Cancel it while it waits for shares; needs an operator certificate
+    /// Cancel those that wait for shares; needs an operator certificate
     Cancel,
 }
 
@@ -97,12 +110,18 @@ fn parse_key_id(text: &str) -> Result<KeyId, &'static str> {
     })
 }
 
-/// Runs `strongroom key restore`: finds a key in the backups, decrypts it with their shares, and
-/// offers it to the running cluster.
+impl RestoreArgs {
+    fn names_one_key(&self) -> bool {
+        self.wanted.len() == 1 && !self.missing
+    }
+}
+
+/// Runs `strongroom key restore`: finds keys in the backups, decrypts them with their shares, and offers
+/// them to the running cluster.
 pub(crate) async fn run(
     args: RestoreArgs,
     session: CommandSession,
-    environment: &Environment,
+    (global, environment): (&GlobalArgs, &Environment),
     serve: impl FnOnce(ServerCommand) -> anyhow::Result<u8>,
 ) -> anyhow::Result<u8> {
     match &args.step {
@@ -114,7 +133,7 @@ pub(crate) async fn run(
         }
         None => {}
     }
-    let (id, from) = args.wanted.zip(args.from.as_ref()).expect("they are required without a step");
+    let from = args.from.as_ref().expect("it is required without a step");
     ensure!(
         session.settings.identity.is_some(),
         "a restore needs an operator certificate: give --cert and --key"
@@ -125,190 +144,122 @@ pub(crate) async fn run(
     );
     let shares = args.shares.read()?;
     let shares: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
-    let replayer = local::open(serve)?;
-    // Find out before a long replay whether the cluster can accept the key at all.
-    find_receiving_node(&session).await?;
+    let (output, restore) = (session.output, local::open(serve)?);
+    // Find out before a long replay whether the cluster can accept keys at all.
+    ceremony::find_receiving_node(&session).await?;
 
     let (location, catalog) =
         BackupCatalog::open(BackupLocationArg::resolve(from, &args.store, environment)?).await?;
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
-        replayer,
+        replayer: LocalReplayer { restore, shares: &[] },
         allow_unsigned: args.point.allow_unsigned,
-        output: session.output,
+        output,
     };
-    let replayed = replay_to_point_with_key(&mut feeder, id, &args.point).await?;
-    eprintln!(
-        "{}",
-        printable(&format!(
-            "Found in {}, restored until {}.",
-            replayed.backup,
-            replayed.describe_point()
-        ))
-    );
-    let key = feeder.replayer.decrypt_key(id, &shares)?;
-    send_key_to_cluster(&session, &args, id, &key, &shares).await
-}
+    let (timelines, branch) = VerifiedTimelines::choose(&mut feeder, &args.point).await?;
+    let notes = catalog.notes.iter().chain(&catalog.failed_listing).chain(&timelines.notes);
+    notes.for_each(|note| print_warning(note));
+    let mut search = KeySearch { feeder, timelines, branch, until: args.point.until };
 
-/// Finds a node that can accept a key from a backup, and returns it with the public key to encrypt
-/// that key to.
-async fn find_receiving_node(
-    session: &CommandSession,
-) -> anyhow::Result<(Node, PrepareKeyRestoreResponse)> {
-    let prepared = on_first_available_node(&session.client, async |node| {
-        node.prepare_key_restore(PrepareKeyRestoreRequest {}).await.map(|receiver| (node, receiver))
-    });
-    match with_spinner(session.output, "asking the nodes", prepared).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            bail!("the node's program can't restore a key: upgrade all nodes")
-        }
-        prepared => Ok(prepared?),
+    let named = BTreeSet::from_iter(args.wanted.iter().copied());
+    let (mut comparison, mut missing) = (TimelineComparison::default(), BTreeSet::new());
+    if args.missing {
+        search.feeder.replayer.shares = &shares;
+        comparison = search.compare_with_cluster(&session).await?;
+        search.feeder.replayer.shares = &[];
+        missing = show_missing_keys(&comparison, &named)?;
     }
-}
-
-/// Replays the backups to the point that the arguments select. Without `--until`, that is the last
-/// point at which the key exists with all its material.
-async fn replay_to_point_with_key(
-    feeder: &mut BackupFeeder<'_, Box<dyn LocalRestore>>,
-    id: KeyId,
-    args: &RestorePointArgs,
-) -> anyhow::Result<ReplayOutcome> {
-    let catalog = feeder.catalog;
-    let timelines = VerifiedTimelines::discover(
-        feeder,
-        catalog.select_history(args.history.as_deref(), args.branch.as_deref())?,
-    )
-    .await;
-    let mut branch = timelines.choose(feeder, args).await?;
-    catalog.notes.iter().chain(&timelines.notes).for_each(|note| print_warning(note));
-    let mut until = args.until;
-    let mut incomplete = None;
-    let mut is_before_deletion = false;
-    while let Some(earlier) = timelines.leading_to(&branch, until) {
-        branch = earlier;
-        let replayed = feeder.restore(&branch, until, &[]).await?;
-        for problem in replayed.problems.iter().chain(&replayed.warnings) {
-            print_warning(&format!("the place may have further versions: {problem}"));
-        }
-        let presence = feeder.replayer.find_key(id)?;
-        if presence.has_all_material || (presence.exists && args.until.is_some()) {
-            if let Some(event) = presence.deleted_by {
-                let before = event.saturating_sub(1);
-                print_warning(&format!(
-                    "event {event} deleted material of this key. To look before it, give --until {before}"
-                ));
-            }
-            let mut later = replayed.preview.lost_versions.iter();
-            if later.any(|lost| lost.key_id == id.to_string()) {
-                print_warning("later points have further versions of this key");
-            }
-            return Ok(replayed);
-        }
-        if presence.exists && (incomplete.is_none() || is_before_deletion) {
-            incomplete = Some((branch.clone(), until));
-        }
-        is_before_deletion = presence.deleted_by.is_some();
-        if let Some(event) = presence.deleted_by.filter(|_| args.until.is_none()) {
-            eprintln!("Looking before the deletion in audit event {event}.");
-        }
-        // The deletion's audit event may be pruned, or belong to an earlier cluster history. In
-        // that case, try each earlier backup.
-        let records = presence.deleted_by.or_else(|| {
-            audit_size_of_earlier_backup(&timelines, &branch, replayed.preview.audit_size)
-        });
-        match records.and_then(|records| records.checked_sub(1)) {
-            Some(last) if args.until.is_none() => until = Some(RestoreLimit::Event(last)),
-            _ => break,
-        }
-    }
-    let (branch, until) = incomplete.with_context(|| format!(
-        "{id} is not in these backups. Check the id, or name another backup, --history, --branch or --until"
-    ))?;
-    print_warning("no point of these backups has all the material of this key");
-    feeder.restore(&branch, until, &[]).await
-}
-
-/// Returns the number of audit records in the newest backup that has fewer than `records`.
-fn audit_size_of_earlier_backup(
-    timelines: &VerifiedTimelines,
-    branch: &BackupTimeline,
-    records: u64,
-) -> Option<u64> {
-    let branch =
-        timelines.leading_to(branch, Some(RestoreLimit::Event(records.checked_sub(2)?)))?;
-    branch
-        .backups
-        .iter()
-        .map(|backup| backup.header.audit_size)
-        .filter(|size| *size < records)
-        .max()
-}
-
-/// Offers a key from a backup to the cluster, and approves the restore with the given shares, or
-/// prints how share holders can.
-async fn send_key_to_cluster(
-    session: &CommandSession,
-    args: &RestoreArgs,
-    key_id: KeyId,
-    key: &KeyInBackup,
-    shares: &[&str],
-) -> anyhow::Result<u8> {
-    let output = session.output;
-    let (node, receiver) = find_receiving_node(session).await?;
-    let owner = args.owner.clone().unwrap_or_default();
-    let request = BeginKeyRestoreRequest { owner, ..(key.encrypt_for)(&receiver)? };
-    let begun = with_spinner(output, "offering the key", node.begin_key_restore(request)).await?;
-    let (id, address) = (&begun.id, node.address().to_string());
-
-    let mut parameters = Vec::new();
-    let mut is_done = true;
-    if id.is_empty() {
-        output.print_text(format!(
-            "The cluster already has all unexpired material that this backup has of {key_id}."
-        ))?;
+    let keys = search.decrypt(&named, &missing, &shares).await?;
+    keys.iter()
+        .filter(|(id, _)| named.contains(id))
+        .for_each(|(id, key)| show_unrestored_settings(*id, key));
+    let restored = if keys.is_empty() {
+        KeyCeremony::without_keys()
     } else {
-        show_unrestored_settings(key);
-        parameters = shares::show_ceremony_parameters(&node, id).await?.terms;
-        is_done = approve_with_backup_shares(&node, id, &parameters, shares, args.yes).await?;
-        if is_done {
-            output.print_text(format!("{key_id} is restored."))?;
-            eprintln!("{NEXT_STEP_HINT}");
-        } else {
-            output.print_text(format!("id:  {id}"))?;
-            eprintln!(
-                "Nothing has changed yet. Holders of the cluster's present shares (threshold: {}) run this, within an hour:\n  \
-                 strongroom key restore share --id {id} --address {address} --confirm",
-                begun.threshold
-            );
-        }
-    }
+        ceremony::restore_keys(&session, &args, &keys, &shares).await?
+    };
+    let plan = offer_changes(&comparison, &args, output, global).await?;
+
+    let losses = &comparison.losses;
+    let is_complete = restored.left_out.is_empty()
+        && !plan.iter().any(Step::is_unfinished)
+        && (!args.missing
+            || (catalog.failed_listing.is_none()
+                && comparison.problems.is_empty()
+                && comparison.changes.is_some()
+                && losses.lost_version_count == losses.lost_versions.len() as u64));
     if output.is_json() {
-        let of = |kind| {
-            Vec::from_iter(key.unrestored_settings.iter().filter(|it| it.0 == kind).map(|it| &it.1))
-        };
-        output.json(&json!({
-            "key_id": key_id.to_string(),
-            "done": is_done,
-            "id": id,
-            "threshold": begun.threshold,
-            "address": address,
-            "terms": parameters,
-            "policy": of("policy").first(),
-            "aliases": of("alias"),
-            "tags": of("tag"),
-        }))?;
+        let mut shown = serde_json::to_value(&restored)?;
+        if let Some((id, key)) = keys.first_key_value().filter(|_| args.names_one_key()) {
+            let of = |kind| {
+                Vec::from_iter(
+                    key.unrestored_settings.iter().filter(|it| it.0 == kind).map(|it| &it.1),
+                )
+            };
+            shown["key_id"] = id.to_string().into();
+            shown["policy"] = json!(of("policy").first());
+            shown["aliases"] = json!(of("alias"));
+            shown["tags"] = json!(of("tag"));
+        }
+        shown["steps"] = json!(plan);
+        shown["complete"] = is_complete.into();
+        output.json(&shown)?;
     }
-    Ok(EXIT_SUCCESS)
+    Ok(if is_complete { EXIT_SUCCESS } else { EXIT_INCOMPLETE })
+}
+
+/// Prints what the cluster lacks, and returns the keys among that which it has not deleted itself.
+fn show_missing_keys(
+    comparison: &TimelineComparison,
+    named: &BTreeSet<KeyId>,
+) -> anyhow::Result<BTreeSet<KeyId>> {
+    let lines = comparison.lines_lacking_in("The cluster");
+    lines.iter().for_each(|line| eprintln!("{}", printable(line)));
+    eprintln!();
+    let (mut missing, mut deleted) = (BTreeSet::new(), BTreeSet::new());
+    for lost in &comparison.losses.lost_versions {
+        if lost.deleted { &mut deleted } else { &mut missing }.insert(lost.key_id.parse()?);
+    }
+    for id in deleted.difference(named) {
+        print_warning(&format!(
+            "{id} comes only if you name it, because the cluster has deleted material of it, or has \
+             pruned the events that would tell"
+        ));
+    }
+    Ok(missing)
+}
+
+/// Shows the other side's changes as a plan, and runs the steps that a person selects.
+async fn offer_changes(
+    comparison: &TimelineComparison,
+    args: &RestoreArgs,
+    output: Output,
+    global: &GlobalArgs,
+) -> anyhow::Result<Vec<Step>> {
+    let Some(changes) = &comparison.changes else { return Ok(Vec::new()) };
+    let mut plan =
+        Vec::from_iter(changes.steps_after_key_restore().into_iter().map(Step::from_other_branch));
+    print_change_history_warnings(&changes.history);
+    let heading = "\nThese steps repeat the other side's changes. Check who made each:";
+    steps::print_steps(output, heading, &plan)?;
+    let can_ask = !args.yes && args.allow.is_empty() && io::stdin().is_terminal();
+    let asks = can_ask
+        && !plan.is_empty()
+        && confirm_on_terminal(&[], "\nGo through the steps one by one?")?;
+    steps::collect_consent(&mut plan, asks, &args.allow)?;
+    steps::execute(&mut plan, output, global).await?;
+    if !asks && args.allow.is_empty() && !plan.is_empty() {
+        eprintln!("\nNo step has run. To run some, repeat this command with --allow ID,ID.");
+    }
+    Ok(plan)
 }
 
 /// Prints the policy, aliases and tags that a key has in the backup, which `strongroom key restore`
 /// does not bring back.
-fn show_unrestored_settings(key: &KeyInBackup) {
+fn show_unrestored_settings(id: KeyId, key: &KeyInBackup) {
     if !key.unrestored_settings.is_empty() {
-        eprintln!(
-            "The backup also has this of the key. It is not restored; set again what you want:"
-        );
+        eprintln!("The backup also has this of {id}. It is not restored; set again what you want:");
     }
     for (kind, text) in &key.unrestored_settings {
         eprintln!("  {kind}: {}", printable(text));
@@ -318,43 +269,4 @@ fn show_unrestored_settings(key: &KeyInBackup) {
             "Until `strongroom key policy put`, the policies of users alone decide about a key that was missing."
         );
     }
-}
-
-/// Approves the key restore with the shares that decrypted the backup, if they are the cluster's
-/// current shares and the user agrees. Returns `true` if the threshold was reached and the key is
-/// restored.
-async fn approve_with_backup_shares(
-    node: &Node,
-    id: &str,
-    parameters: &[String],
-    shares: &[&str],
-    yes: bool,
-) -> anyhow::Result<bool> {
-    let status = node.seal_status().await?;
-    // A different cluster must never receive the backup's shares.
-    let are_present = shares.iter().all(|share| {
-        Share::parse(share).is_ok_and(|it| {
-            it.cluster().to_string() == status.cluster_id && it.seal_epoch().0 == status.seal_epoch
-        })
-    });
-    if !are_present {
-        eprintln!(
-            "The given shares open the backup, but are not the present ones of this cluster."
-        );
-        return Ok(false);
-    }
-    if !(yes
-        || (io::stderr().is_terminal()
-            && shares::confirm_on_terminal(parameters, "Do you agree, with the given shares?")?))
-    {
-        return Ok(false);
-    }
-    for share in shares {
-        let request = SubmitHandoverShareRequest { id: id.to_owned(), share: (*share).to_owned() };
-        let entered = node.submit_handover_share(request).await?;
-        if entered.progress == entered.threshold {
-            return Ok(true);
-        }
-    }
-    Ok(false)
 }

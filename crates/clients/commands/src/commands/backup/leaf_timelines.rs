@@ -1,9 +1,8 @@
-//! Finds the leaf timelines of a cluster history by replaying them, and makes the user choose if
-//! there are several (ADR 0086).
+//! Confirms the tree of a cluster's timelines by replaying its ends (ADRs 0086 and 0108).
 //!
-//! Headers name a new timeline only if a cluster noticed the fork. Each leaf is therefore replayed,
-//! and its audit log must contain the audit log of every other file in its timeline. A file that is
-//! not contained belongs to a further leaf.
+//! Headers name a new timeline only if a cluster noticed the fork. Each end is therefore replayed,
+//! and its audit log must contain the audit log of every file that leads to it. A file that is not
+//! contained belongs to a further end.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -13,10 +12,7 @@ use strongroom_client::proto::{Ancestry, AuditPoint};
 use strongroom_storage_targets::{SegmentFile, name};
 
 use super::{
-    catalog::describe_history,
-    replay::{
-        BackupFeeder, LogDivergesError, ReplayOutcome, Replayer, RestoreLimit, RestorePointArgs,
-    },
+    replay::{BackupFeeder, LogDivergesError, ReplayOutcome, Replayer, RestoreLimit},
     timelines::BackupTimeline,
 };
 
@@ -37,29 +33,29 @@ struct AncestryProbe {
     log_from: Option<u64>,
 }
 
-/// The timelines of one cluster history, as confirmed or discovered by replaying them.
+/// The timelines of one cluster, as confirmed or discovered by replaying them.
 pub(super) struct VerifiedTimelines {
-    /// All timelines of the cluster history, including those that only the replay revealed.
+    /// All timelines of the cluster, including those that only the replay revealed.
     pub(super) branches: Vec<BackupTimeline>,
     /// Warnings about files and timelines whose ancestry could not be determined.
     pub(super) notes: Vec<String>,
     /// The most recent replay, whose state the replayer still holds.
-    last_replay: Option<ReplayOutcome>,
+    pub(super) last_replay: Option<ReplayOutcome>,
     /// The ids of the leaf timelines whose replay failed. Their files must not spoil the restore of
     /// another leaf.
-    unreplayable: Vec<String>,
+    pub(super) unreplayable: Vec<String>,
 }
 
 impl VerifiedTimelines {
-    /// Replays each leaf of `by_headers`, the timelines according to the headers, and splits off a
+    /// Replays each end of `by_headers`, the timelines according to the headers, and splits off a
     /// new timeline for each file that turns out not to belong.
     pub(super) async fn discover(
         feeder: &mut BackupFeeder<'_, impl Replayer>,
         by_headers: &[BackupTimeline],
     ) -> Self {
         let (mut to_replay, others): (VecDeque<_>, _) =
-            by_headers.iter().cloned().partition(BackupTimeline::is_leaf);
-        to_replay.make_contiguous().sort_by_key(BackupTimeline::last_index);
+            by_headers.iter().cloned().partition(BackupTimeline::is_end);
+        to_replay.make_contiguous().sort_by_key(|it| (it.history_start(), it.last_index()));
         let mut verified = Self {
             branches: others.into(),
             notes: Vec::new(),
@@ -78,9 +74,9 @@ impl VerifiedTimelines {
         let mut points: Vec<_> = probes.iter().map(|(_, probe)| probe.point.clone()).collect();
 
         let mut roots = BTreeSet::new();
-        // The indexes in `verified.branches` of the leaves that were replayed completely. In
-        // `points`, their audit points follow those of the probes.
-        let mut complete: Vec<usize> = Vec::new();
+        // The ids of the ends that were replayed completely. In `points`, their audit points follow
+        // those of the probes.
+        let mut complete = Vec::new();
         let (mut placed, mut foreign, mut undecided) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(mut branch) = to_replay.pop_front().or_else(|| {
@@ -95,8 +91,16 @@ impl VerifiedTimelines {
             for (number, (of, probe)) in probes.iter().enumerate() {
                 // A file beyond the index reached can't be judged, and the replay has already
                 // reported a damaged file.
-                let is_expected = probe.index <= reached && branch.should_contain(of, probe.index);
-                match ancestries.get(number) {
+                let is_ancestor = branch.should_contain(of, probe.index);
+                let is_expected = probe.index <= reached && is_ancestor;
+                let ancestry = ancestries.get(number);
+                if is_ancestor
+                    && !complete.contains(&of.id)
+                    && ancestry.is_none_or(|it| *it == Ancestry::Foreign)
+                {
+                    to_replay.extend(verified.take_restored(&of.id));
+                }
+                match ancestry {
                     Some(Ancestry::Contained) => _ = placed.insert(number),
                     _ if dropped.contains(&probe.path) => _ = foreign.insert(number),
                     Some(Ancestry::Foreign) if is_expected => {
@@ -108,18 +112,15 @@ impl VerifiedTimelines {
                 }
             }
             if replayed.as_ref().is_none_or(|it| roots.insert(it.preview.state_hash.clone())) {
-                for (position, ancestry) in
-                    complete.iter().zip(ancestries.iter().skip(probes.len()))
-                {
+                for (id, ancestry) in complete.iter().zip(ancestries.iter().skip(probes.len())) {
                     if *ancestry == Ancestry::Contained {
-                        let continued = &mut verified.branches[*position];
-                        continued.shared_through = continued.last_index();
+                        verified.mark_continued(id, &mut branch);
                     }
                 }
                 if let Some(ReplayOutcome { preview, .. }) = &replayed
                     && reached == branch.last_index()
                 {
-                    complete.push(verified.branches.len());
+                    complete.push(branch.id.clone());
                     points.push(AuditPoint {
                         audit_size: preview.audit_size,
                         audit_root: preview.audit_root.clone(),
@@ -136,6 +137,27 @@ impl VerifiedTimelines {
             );
         }
         verified
+    }
+
+    /// Removes and returns a timeline that only a header says a restore has continued, so that it can be
+    /// replayed as an end.
+    fn take_restored(&mut self, id: &str) -> Option<BackupTimeline> {
+        let is_restored = |it: &BackupTimeline| it.id == id && it.is_leaf() && !it.is_end();
+        let timeline = self.branches.remove(self.branches.iter().position(is_restored)?);
+        Some(BackupTimeline { restored_through: 0, ..timeline })
+    }
+
+    /// Records that `later` contains all that the timeline `id` has.
+    fn mark_continued(&mut self, id: &str, later: &mut BackupTimeline) {
+        for earlier in self.branches.iter_mut().filter(|it| it.id == id) {
+            let last = earlier.last_index();
+            if earlier.history == later.history {
+                earlier.shared_through = last;
+            } else {
+                earlier.restored_through = last;
+                later.ancestors.push((earlier.folder.clone(), last));
+            }
+        }
     }
 
     /// Replays a timeline to its last entry. Also returns the backups that were removed from it
@@ -190,7 +212,7 @@ impl VerifiedTimelines {
         let newest = probes.last().map_or(0, |newest| newest.index);
         for (first, file) in contiguous_runs(&branch.log_segments.files)
             .into_iter()
-            .filter(|(_, last)| last.last <= newest || !branch.is_leaf())
+            .filter(|(_, last)| last.last <= newest || !branch.is_end())
         {
             let path = branch.segment_folder(feeder.location).path(file);
             match audit_point_after(feeder, branch, file).await {
@@ -216,16 +238,21 @@ impl VerifiedTimelines {
         ));
     }
 
-    /// Returns the timelines that no other timeline continues.
+    /// Returns the timelines that no other timeline of their history continues.
     pub(super) fn leaves(&self) -> impl Iterator<Item = &BackupTimeline> {
         self.branches.iter().filter(|branch| branch.is_leaf())
+    }
+
+    /// Returns the timelines that no other timeline contains.
+    pub(super) fn ends(&self) -> impl Iterator<Item = &BackupTimeline> {
+        self.branches.iter().filter(|branch| branch.is_end())
     }
 
     /// Returns the timeline with this id, or an error that lists the existing ones.
     pub(super) fn find_by_id(&self, id: &str) -> anyhow::Result<&BackupTimeline> {
         let ids = || self.branches.iter().map(|it| &*it.id).collect::<Vec<_>>().join(", ");
         let found = self.branches.iter().find(|branch| branch.id == id);
-        found.with_context(|| format!("the history has no such branch, but: {}", ids()))
+        found.with_context(|| format!("the place has no such branch, but: {}", ids()))
     }
 
     /// Returns `branch` or its nearest ancestor that has a backup from before `until`.
@@ -241,124 +268,21 @@ impl VerifiedTimelines {
         })
     }
 
-    /// Returns the parent timeline of `branch`, with only the files from before the fork.
+    /// Returns the parent timeline of `branch`, with only the files from before the fork or the restore.
     fn parent_until_fork(&self, branch: &BackupTimeline) -> Option<BackupTimeline> {
-        let (fork, parent) = branch
-            .forks()
-            .iter()
-            .rev()
-            .find_map(|fork| Some((fork, self.find_by_id(&fork.parent).ok()?)))?;
+        let mut forks = branch.forks().iter().rev();
+        let forked =
+            forks.find_map(|it| Some((self.find_by_id(&it.parent).ok()?, it.shared_through)));
+        let restored = || {
+            Some((&self.branches[branch.find_restored(&self.branches)?], branch.history_start()))
+        };
+        let (parent, last) = forked.or_else(restored)?;
         let parent = BackupTimeline {
             id: format!("{} before the fork", parent.id),
-            ..parent.truncated_to(fork.shared_through)
+            ..parent.truncated_to(last)
         };
         Some(parent).filter(|it| !it.backups.is_empty() && it.last_index() < branch.last_index())
     }
-
-    /// Returns the timeline that `--branch` names, or else the only leaf. If there are several
-    /// leaves, prints what each lacks, and fails.
-    pub(super) async fn choose(
-        &self,
-        feeder: &mut BackupFeeder<'_, impl Replayer>,
-        args: &RestorePointArgs,
-    ) -> anyhow::Result<BackupTimeline> {
-        if let Some(id) = &args.branch {
-            return self.find_by_id(id).cloned();
-        }
-        let leaves: Vec<_> = self.leaves().collect();
-        if let ([only], _) | ([], [only]) = (&leaves[..], &Vec::from_iter(&self.branches)[..]) {
-            return Ok((*only).clone());
-        }
-        for leaf in &leaves {
-            match feeder.restore(leaf, None, &[]).await {
-                Ok(mut replayed) => {
-                    self.compare(feeder, &mut replayed).await?;
-                    replayed.later_problems.append(&mut replayed.problems);
-                    eprintln!("{}\n", replayed.summary_lines().join("\n"));
-                }
-                Err(error) => {
-                    super::preview::print_warning(&format!(
-                        "branch {} can't be restored: {error:#}",
-                        leaf.id
-                    ));
-                }
-            }
-        }
-        let ids = leaves.iter().map(|leaf| &*leaf.id).collect::<Vec<_>>().join(", ");
-        bail!(
-            "the history has forked, and has {} ends: {ids}. Choose one with --branch. `strongroom key restore` \
-             then brings keys over from the others",
-            leaves.len()
-        )
-    }
-
-    /// Adds to `replayed` what each other leaf timeline has that the replay lacks.
-    async fn compare(
-        &self,
-        feeder: &mut BackupFeeder<'_, impl Replayer>,
-        replayed: &mut ReplayOutcome,
-    ) -> anyhow::Result<()> {
-        for other in self
-            .leaves()
-            .filter(|other| other.id != replayed.branch && !self.unreplayable.contains(&other.id))
-        {
-            replayed.other_leaves.push(feeder.compare(other).await?);
-        }
-        Ok(())
-    }
-}
-
-/// Replays up to the restore point that the arguments select, and collects everything that the
-/// backup location has beyond that point.
-pub(super) async fn replay_to_restore_point(
-    feeder: &mut BackupFeeder<'_, impl Replayer>,
-    args: &RestorePointArgs,
-) -> anyhow::Result<ReplayOutcome> {
-    let catalog = feeder.catalog;
-    let mut timelines = VerifiedTimelines::discover(
-        feeder,
-        catalog.select_history(args.history.as_deref(), args.branch.as_deref())?,
-    )
-    .await;
-    let chosen = timelines.choose(feeder, args).await?;
-    let branch = timelines.leading_to(&chosen, args.until).unwrap_or(chosen);
-    let mut replayed = match timelines
-        .last_replay
-        .take()
-        .filter(|last| last.branch == branch.id && args.until.is_none())
-    {
-        Some(replayed) => replayed,
-        None => feeder.restore(&branch, args.until, &[]).await?,
-    };
-    if args.branch.is_none() && args.until.is_none() && timelines.unreplayable.contains(&branch.id)
-    {
-        bail!("{}. A second replay worked: run this again", timelines.notes.join("; "));
-    }
-    timelines.compare(feeder, &mut replayed).await?;
-
-    replayed.warnings.extend(catalog.notes.iter().chain(&timelines.notes).cloned());
-    replayed.warnings.extend(branch.delete_marker_warning());
-    let removed = timelines.branches.iter().filter(|it| it.is_removed && it.id != branch.id);
-    replayed.warnings.extend(removed.map(|it| {
-        format!("the deleted branch {} is not used. It is still behind delete markers", it.id)
-    }));
-    let others = catalog.histories().into_values().filter(|it| it[0].history != branch.history);
-    replayed.warnings.extend(others.map(|it| {
-        format!(
-            "another history is not used, and can have further keys and revocations: {}",
-            describe_history(it)
-        )
-    }));
-    replayed.warnings.extend(catalog.latest_successor(&branch.history).map(|later| {
-        format!(
-            "this history is out of date: the unverified headers in this place say that it was \
-             restored before, and continued as {later}. Later keys are missing here, and \
-             credentials that were revoked since work again. If that restore was yours, \
-             use --history {later}"
-        )
-    }));
-    replayed.warnings.iter().for_each(|warning| super::preview::print_warning(warning));
-    Ok(replayed)
 }
 
 impl AncestryProbe {
@@ -371,6 +295,7 @@ impl AncestryProbe {
         leaf.log_segments.files.retain(|_| self.log_from.is_some());
         BackupTimeline {
             shared_through: leaf.shared_through.min(self.index.saturating_sub(1)),
+            restored_through: 0,
             ..leaf
         }
     }

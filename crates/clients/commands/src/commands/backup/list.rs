@@ -9,6 +9,7 @@ use serde::Serialize;
 use strongroom_storage_targets::StorageLocation;
 
 use super::{
+    EXIT_INCOMPLETE,
     catalog::BackupCatalog,
     location::{BackupLocationArg, StoreArgs},
     preview::print_warning,
@@ -165,8 +166,10 @@ pub(crate) async fn list(
         other.created_at().cmp(&one.created_at()).then_with(|| one.name.cmp(&other.name))
     });
     print_backup_list(output, &listed)?;
+    catalog.failed_listing.iter().for_each(|problem| print_warning(problem));
+    let code = if catalog.failed_listing.is_some() { EXIT_INCOMPLETE } else { EXIT_SUCCESS };
     if output.is_json() {
-        return Ok(EXIT_SUCCESS);
+        return Ok(code);
     }
     if catalog.branches.len() > 1
         || catalog.branches.iter().any(|it| !it.log_segments.files.is_empty())
@@ -185,7 +188,7 @@ pub(crate) async fn list(
             "note: backups of earlier versions name no branch. `strongroom backup verify` finds a fork among them"
         );
     }
-    Ok(EXIT_SUCCESS)
+    Ok(code)
 }
 
 /// Adds the backups of a timeline to `listed`, and returns lines that describe the times to which

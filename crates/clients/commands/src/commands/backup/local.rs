@@ -42,6 +42,8 @@ pub struct KeyInBackup {
     /// The key's policy, aliases and tags, which are not restored. Each is labelled `policy`,
     /// `alias` or `tag`.
     pub unrestored_settings: Vec<(&'static str, String)>,
+    /// Whether this is a KMIP object, which has an owner.
+    pub is_kmip_object: bool,
     /// Builds the request that offers the key to the cluster.
     pub encrypt_for: Box<KeyRestoreRequestBuilder>,
 }
@@ -69,13 +71,13 @@ pub trait LocalRestore {
     /// Fails at the first item that can't be decrypted.
     fn decrypt_all(&self, shares: &[&str]) -> anyhow::Result<DecryptedCounts>;
 
-    /// Returns the journal's changes after the restored point, or `None` if the backups contain
-    /// nothing later.
+    /// Returns the journal's changes that the last compared state has and the restored one lacks, or
+    /// `None` if nothing was compared.
     ///
     /// # Errors
     ///
     /// Fails if the shares can't decrypt the later state.
-    fn later_changes(&self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>>;
+    fn later_changes(&mut self, shares: &[&str]) -> anyhow::Result<Option<ListChangesResponse>>;
 
     /// Looks for a key or KMIP object in the restored state. This needs no shares.
     fn find_key(&self, id: KeyId) -> anyhow::Result<KeyPresence>;
@@ -88,9 +90,16 @@ pub trait LocalRestore {
     fn decrypt_key(&self, id: KeyId, shares: &[&str]) -> anyhow::Result<KeyInBackup>;
 }
 
-impl Replayer for Box<dyn LocalRestore> {
+/// A local restore, with the shares that the command has.
+pub(super) struct LocalReplayer<'a> {
+    pub(super) restore: Box<dyn LocalRestore>,
+    /// Empty if the command takes no shares.
+    pub(super) shares: &'a [&'a str],
+}
+
+impl Replayer for LocalReplayer<'_> {
     async fn begin(&mut self) -> anyhow::Result<()> {
-        self.clear()
+        self.restore.clear()
     }
 
     async fn replay_step(
@@ -98,7 +107,11 @@ impl Replayer for Box<dyn LocalRestore> {
         step: ReplayStep,
         data: &[u8],
     ) -> anyhow::Result<ReplayProgress> {
-        self.replay(&step, data)
+        self.restore.replay(&step, data)
+    }
+
+    fn later_changes(&mut self) -> anyhow::Result<Option<ListChangesResponse>> {
+        if self.shares.is_empty() { Ok(None) } else { self.restore.later_changes(self.shares) }
     }
 }
 

@@ -4,9 +4,9 @@ use std::io::{self, IsTerminal as _};
 
 use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
-use strongroom_client::proto::{LostRevocation, LostVersion, RestorePreview};
+use strongroom_client::proto::{LostRevocation, LostVersion};
 
-use super::replay::ReplayOutcome;
+use super::replay::{ReplayOutcome, TimelineComparison};
 use crate::{output::printable, times::time_text};
 
 /// A reminder that nothing in a backup location proves where its log really ends.
@@ -43,7 +43,7 @@ impl ReplayOutcome {
     pub(super) fn summary_lines(&self) -> Vec<String> {
         let point = &self.preview;
         let mut lines = Vec::new();
-        if !self.other_leaves.is_empty() {
+        if !self.other_ends.is_empty() {
             lines.push(format!("branch:         {}", self.branch));
         }
         lines.extend([
@@ -59,17 +59,9 @@ impl ReplayOutcome {
             "These key versions would be lost, with all data under them:",
             "These revocations and other changes would be undone:",
         ];
-        lines.extend(loss_lines(point, titles.map(str::to_owned), &self.later_problems));
-        for other in &self.other_leaves {
-            let lacks =
-                |what| format!("Branch {} lacks {what} of branch {}", self.branch, other.branch);
-            let titles = ["these key versions", "these revocations and other changes"];
-            let losses =
-                loss_lines(&other.losses, titles.map(|it| lacks(it) + ":"), &other.problems);
-            if losses.is_empty() {
-                lines.extend([String::new(), lacks("no key version and no change") + "."]);
-            }
-            lines.extend(losses);
+        lines.extend(self.later.lines(titles.map(str::to_owned)));
+        for other in &self.other_ends {
+            lines.extend(other.lines_lacking_in(&format!("Branch {}", self.branch)));
         }
         lines.iter().map(|line| printable(line)).collect()
     }
@@ -100,9 +92,8 @@ impl ReplayOutcome {
     /// Returns the point that a restore would reach and what it would lose, as JSON output.
     pub(super) fn to_json(&self) -> Value {
         let point = &self.preview;
-        let others = self.other_leaves.iter().map(|other| {
-            add_losses_to_json(json!({ "branch": other.branch }), &other.losses, &other.problems)
-        });
+        let others =
+            self.other_ends.iter().map(|it| it.add_to_json(json!({ "branch": it.branch })));
         let shown = json!({
             "backup": self.backup,
             "index": point.index,
@@ -114,70 +105,88 @@ impl ReplayOutcome {
             "other_ends": others.collect::<Value>(),
             "warnings": self.warnings,
         });
-        add_losses_to_json(shown, point, &self.later_problems)
+        self.later.add_to_json(shown)
     }
 }
 
-/// Names a key version that a restore or deletion would lose. Version 0 stands for a KMIP object.
-pub(super) fn key_version_label(key_id: &str, version: u32) -> String {
-    match version {
-        0 => format!("KMIP object {key_id}"),
-        _ => format!("key {key_id} version {version}"),
+impl TimelineComparison {
+    /// Formats what `who` lacks of this timeline.
+    pub(super) fn lines_lacking_in(&self, who: &str) -> Vec<String> {
+        let lacks = |what| format!("{who} lacks {what} of branch {}", self.branch);
+        let titles = ["these key versions", "these revocations and other changes"];
+        let lines = self.lines(titles.map(|it| lacks(it) + ":"));
+        if lines.is_empty() {
+            vec![String::new(), lacks("no key version and no change") + "."]
+        } else {
+            lines
+        }
     }
-}
 
-/// Formats what a restore would lose. `titles` are the headings for lost key versions and for
-/// undone changes.
-fn loss_lines(losses: &RestorePreview, titles: [String; 2], problems: &[String]) -> Vec<String> {
-    let versions =
-        losses.lost_versions.iter().map(|lost| key_version_label(&lost.key_id, lost.version));
-    let revocations = losses.lost_revocations.iter().map(|event| {
-        let LostRevocation { sequence, committed_ms, operation, subjects } = event;
-        format!(
-            "event {sequence}, {}: {operation} {}",
-            time_text(*committed_ms),
-            subjects.join(", ")
-        )
-    });
-    let mut lines = titled_list(&titles[0], versions, losses.lost_version_count);
-    lines.extend(titled_list(&titles[1], revocations, losses.lost_revocation_count));
-    let settings = &losses.lost_settings;
-    lines.extend(titled_list(
-        "Among them are these, which need no share to read:",
-        settings.iter().cloned(),
-        settings.len() as u64,
-    ));
-    if losses.pruned_events > 0 {
-        lines.push(format!(
-            "{} later events were pruned, so their revocations are not listed.",
-            losses.pruned_events
+    /// Formats the losses. `titles` are the headings for key versions and for changes.
+    pub(super) fn lines(&self, titles: [String; 2]) -> Vec<String> {
+        let losses = &self.losses;
+        let versions =
+            losses.lost_versions.iter().map(|LostVersion { key_id, version, .. }| match version {
+                0 => format!("KMIP object {key_id}"),
+                _ => format!("key {key_id} version {version}"),
+            });
+        let changes = losses.lost_revocations.iter().map(|event| {
+            let LostRevocation { sequence, committed_ms, operation, subjects, .. } = event;
+            let (time, subjects) = (time_text(*committed_ms), subjects.join(", "));
+            let by = self.author(event).map(|author| format!(", by {author}")).unwrap_or_default();
+            format!(
+                "event {sequence}, {time}: {}{by}",
+                format!("{operation} {subjects}").trim_end()
+            )
+        });
+        let mut lines = titled_list(&titles[0], versions, losses.lost_version_count);
+        lines.extend(titled_list(&titles[1], changes, losses.lost_revocation_count));
+        let settings = &losses.lost_settings;
+        lines.extend(titled_list(
+            "Among them are these, which need no share to read:",
+            settings.iter().cloned(),
+            settings.len() as u64,
         ));
+        if losses.pruned_events > 0 {
+            lines.push(format!(
+                "{} later events were pruned, so their revocations are not listed.",
+                losses.pruned_events
+            ));
+        }
+        lines.extend(
+            self.problems.iter().map(|it| format!("More may be lost than is listed: {it}")),
+        );
+        lines
     }
-    lines.extend(
-        problems.iter().map(|problem| format!("More may be lost than is listed: {problem}")),
-    );
-    lines
-}
 
-/// Adds the key versions, revocations and settings that a restore would lose to a JSON object.
-fn add_losses_to_json(mut shown: Value, losses: &RestorePreview, problems: &[String]) -> Value {
-    let version = |LostVersion { key_id, version }: &LostVersion| json!({ "key_id": key_id, "version": version });
-    let revocations = losses.lost_revocations.iter().map(|event| {
-        json!({
-            "sequence": event.sequence,
-            "committed_ms": event.committed_ms,
-            "operation": event.operation,
-            "subjects": event.subjects,
-        })
-    });
-    shown["lost_versions"] = losses.lost_versions.iter().map(version).collect();
-    shown["lost_version_count"] = losses.lost_version_count.into();
-    shown["lost_revocations"] = revocations.collect();
-    shown["lost_revocation_count"] = losses.lost_revocation_count.into();
-    shown["pruned_events"] = losses.pruned_events.into();
-    shown["lost_settings"] = losses.lost_settings.as_slice().into();
-    shown["later_problems"] = problems.into();
-    shown
+    /// Returns who made a change: the name in the journal, or else the id in the public part of the log.
+    fn author(&self, event: &LostRevocation) -> Option<String> {
+        let named = self.changes.as_ref().and_then(|changes| changes.author_of(&event.attempt_id));
+        named.or_else(|| Some(event.principal_id.clone()).filter(|id| !id.is_empty()))
+    }
+
+    /// Adds the key versions, changes and settings to a JSON object.
+    pub(super) fn add_to_json(&self, mut shown: Value) -> Value {
+        let losses = &self.losses;
+        let version = |it: &LostVersion| json!({ "key_id": it.key_id, "version": it.version });
+        let revocations = losses.lost_revocations.iter().map(|event| {
+            json!({
+                "sequence": event.sequence,
+                "committed_ms": event.committed_ms,
+                "operation": event.operation,
+                "subjects": event.subjects,
+                "author": self.author(event),
+            })
+        });
+        shown["lost_versions"] = losses.lost_versions.iter().map(version).collect();
+        shown["lost_version_count"] = losses.lost_version_count.into();
+        shown["lost_revocations"] = revocations.collect();
+        shown["lost_revocation_count"] = losses.lost_revocation_count.into();
+        shown["pruned_events"] = losses.pruned_events.into();
+        shown["lost_settings"] = losses.lost_settings.as_slice().into();
+        shown["later_problems"] = self.problems.as_slice().into();
+        shown
+    }
 }
 
 /// Formats a heading with its indented items, and "and N more" if `count` is greater. Returns

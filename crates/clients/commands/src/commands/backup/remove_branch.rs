@@ -6,25 +6,29 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
+use strongroom_client::proto::{LostVersion, RestorePreview};
 use strongroom_operations::Operation;
 use strongroom_storage_targets::StorageLocation;
 
 use super::{
     catalog::{BackupCatalog, CONCURRENT_FILES},
     leaf_timelines::VerifiedTimelines,
-    local::LocalRestore,
+    local::{LocalReplayer, LocalRestore},
     location::{BackupLocationArg, StoreArgs},
-    preview::{confirm_loss, key_version_label, print_warning},
-    replay::{BackupFeeder, Replayer, parse_branch_id},
+    preview::{confirm_loss, print_warning},
+    replay::{BackupFeeder, Replayer, TimelineComparison, parse_branch_id},
     timelines::BackupTimeline,
 };
 use crate::{
-    commands::EXIT_SUCCESS, environment::Environment, output::Output, progress::with_spinner,
+    commands::EXIT_SUCCESS,
+    environment::Environment,
+    output::{Output, printable},
+    progress::with_spinner,
 };
 
 #[derive(Args)]
 #[command(after_help = "\
-First bring over the keys that you need, with `strongroom key restore`. Don't remove the branch that
+First bring over what you need, with `strongroom key restore --missing`. Don't remove the branch that
 `strongroom backup schedule show` names: the live cluster writes it.
 
 The files from before the fork stay, because another branch continues them. No schedule deletes them:
@@ -39,18 +43,15 @@ pub(crate) struct RemoveArgs {
     /// The branch to delete; `strongroom backup list` shows them
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     branch: String,
-    /// Delete without asking, even if key versions are lost
+    /// Delete without asking, even if key versions or revocations are lost
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
     store: StoreArgs,
 }
 
-/// The id of a key or KMIP object, and a version number.
-type KeyVersionRef = (String, u32);
-
-/// Runs `strongroom backup remove-branch`: shows which key versions only this timeline has, and
-/// deletes its files after confirmation.
+/// Runs `strongroom backup remove-branch`: shows which key versions and changes only this timeline has,
+/// and deletes its files after confirmation.
 pub(crate) async fn run(
     args: &RemoveArgs,
     environment: &Environment,
@@ -65,33 +66,38 @@ pub(crate) async fn run(
     let id = &args.branch;
     let catalog =
         with_spinner(output, "reading the backups", BackupCatalog::read(&location)).await?;
+    if let Some(problem) = &catalog.failed_listing {
+        bail!("nothing was deleted, because {problem}");
+    }
     let mut feeder = BackupFeeder {
         location: &location,
         catalog: &catalog,
-        replayer: restore,
+        replayer: LocalReplayer { restore, shares: &[] },
         allow_unsigned: true,
         output,
     };
     let timelines =
-        VerifiedTimelines::discover(&mut feeder, catalog.select_history(None, Some(id))?).await;
+        VerifiedTimelines::discover(&mut feeder, &catalog.select_cluster(None, Some(id))?).await;
     let branch = timelines.find_by_id(id)?;
     let to_delete = paths_to_delete(&location, &timelines, branch);
     ensure!(!to_delete.is_empty(), "branch {id} has no visible file of its own");
 
     let mut uncertainties = [&catalog.notes[..], &timelines.notes].concat();
     uncertainties.extend(catalog.damaged().map(|(_, problem)| problem));
-    let lost =
-        versions_only_in(&mut feeder, &timelines, branch, &to_delete, &mut uncertainties).await?;
-    if !lost.is_empty() {
-        eprintln!("Only branch {id} has these key versions. All data under them would be lost:");
-        lost.iter().for_each(|(key, version)| eprintln!("  {}", key_version_label(key, *version)));
-    } else if uncertainties.is_empty() {
+    let losses = only_in(&mut feeder, &timelines, branch, &to_delete, &mut uncertainties).await?;
+    let lost = TimelineComparison { branch: id.clone(), losses, ..<_>::default() };
+    if lost.losses.lost_versions.is_empty() && uncertainties.is_empty() {
         eprintln!("Other branches have every key version of branch {id}.");
     }
+    let titles = [
+        format!("Only branch {id} has these key versions. All data under them would be lost:"),
+        format!("Only branch {id} has the record of these revocations and other changes:"),
+    ];
+    lost.lines(titles).iter().for_each(|line| eprintln!("{}", printable(line)));
     BTreeSet::from_iter(uncertainties)
         .iter()
         .for_each(|it| print_warning(&format!("more may be lost than is listed: {it}")));
-    if !branch.is_leaf() {
+    if !branch.is_end() {
         print_warning(
             "another branch continues this one. Without its files, points before the fork can't be restored",
         );
@@ -105,12 +111,8 @@ pub(crate) async fn run(
     with_spinner(output, "deleting", deletions.buffered(CONCURRENT_FILES).try_collect::<()>())
         .await?;
     if output.is_json() {
-        let lost = Vec::from_iter(
-            lost.iter().map(|(key, version)| json!({ "key_id": key, "version": version })),
-        );
-        output.json(
-            &json!({ "branch": id, "deleted_files": to_delete.len(), "lost_versions": lost }),
-        )?;
+        output
+            .json(&lost.add_to_json(json!({ "branch": id, "deleted_files": to_delete.len() })))?;
     }
     output.print_text(format!("Deleted {} files of branch {id}.", to_delete.len()))?;
     if branch.is_leaf()
@@ -170,22 +172,25 @@ fn paths_newest_first(location: &StorageLocation, branch: &BackupTimeline) -> Ve
     files.into_iter().rev().map(|(_, path)| path).collect()
 }
 
-/// Returns the key versions that would be lost: those in the last state of `branch` or in one of
-/// the backups to be deleted, and in no other leaf timeline.
-async fn versions_only_in(
+/// Returns what would be lost: the changes of `branch`, and the key versions in its last state or in
+/// one of the backups to be deleted, as far as no other leaf timeline has them.
+async fn only_in(
     feeder: &mut BackupFeeder<'_, impl Replayer>,
     timelines: &VerifiedTimelines,
     branch: &BackupTimeline,
     to_delete: &[String],
     uncertainties: &mut Vec<String>,
-) -> anyhow::Result<BTreeSet<KeyVersionRef>> {
+) -> anyhow::Result<RestorePreview> {
+    let is_among = |version: &LostVersion, all: &BTreeSet<(String, u32)>| {
+        all.contains(&(version.key_id.clone(), version.version))
+    };
+    let ids = |losses: &RestorePreview| {
+        BTreeSet::from_iter(losses.lost_versions.iter().map(|it| (it.key_id.clone(), it.version)))
+    };
     // An earlier backup can only add versions that the timeline has deleted since.
     let mut deleted = Vec::new();
-    let can_replay = feeder
-        .restore(branch, None, &[])
-        .await
-        .inspect_err(|it| uncertainties.push(format!("{it:#}")))
-        .is_ok();
+    let replayed = feeder.restore(branch, None, &[]).await;
+    let can_replay = replayed.inspect_err(|it| uncertainties.push(format!("{it:#}"))).is_ok();
     for backup in
         branch.backups.iter().filter(|it| can_replay && to_delete.contains(&it.entry.name))
     {
@@ -194,41 +199,55 @@ async fn versions_only_in(
             log_segments: <_>::default(),
             ..branch.clone()
         };
-        let versions = versions_missing_from_replay(feeder, &earlier, uncertainties).await?;
+        let versions = ids(&missing_from_replay(feeder, &earlier, uncertainties).await?);
         if !versions.is_empty() {
             deleted.push((earlier, versions));
         }
     }
 
-    let mut only = None::<BTreeSet<KeyVersionRef>>;
+    let mut only = None::<RestorePreview>;
     for other in timelines.leaves().filter(|other| other.id != branch.id) {
         if feeder.restore(other, None, &[]).await.is_err() {
             continue;
         }
-        let mut lacks = if can_replay {
-            versions_missing_from_replay(feeder, branch, uncertainties).await?
-        } else {
-            BTreeSet::new()
-        };
-        for (earlier, versions) in &deleted {
-            lacks.extend(
-                &versions_missing_from_replay(feeder, earlier, uncertainties).await? & versions,
-            );
+        let mut lacks = RestorePreview::default();
+        if can_replay {
+            lacks = missing_from_replay(feeder, branch, uncertainties).await?;
         }
-        only = Some(only.map_or_else(|| lacks.clone(), |only| &only & &lacks));
+        for (earlier, versions) in &deleted {
+            let (further, known) =
+                (missing_from_replay(feeder, earlier, uncertainties).await?, ids(&lacks));
+            let further = further.lost_versions.into_iter();
+            lacks
+                .lost_versions
+                .extend(further.filter(|it| is_among(it, versions) && !is_among(it, &known)));
+        }
+        if let Some(so_far) = only {
+            let versions = ids(&so_far);
+            let events = BTreeSet::from_iter(so_far.lost_revocations.iter().map(|it| it.sequence));
+            lacks.lost_versions.retain(|it| is_among(it, &versions));
+            lacks.lost_revocations.retain(|it| events.contains(&it.sequence));
+        }
+        only = Some(RestorePreview {
+            lost_version_count: lacks.lost_versions.len() as u64,
+            lost_revocation_count: lacks.lost_revocations.len() as u64,
+            lost_versions: lacks.lost_versions,
+            lost_revocations: lacks.lost_revocations,
+            ..<_>::default()
+        });
     }
-    only.context("nothing was deleted, because no other branch of this history can be restored")
+    only.context("nothing was deleted, because no other branch of this cluster can be restored")
 }
 
-/// Returns the key versions of `branch` that the last replay lacks.
-async fn versions_missing_from_replay(
+/// Returns the key versions and changes of `branch` that the last replay lacks.
+async fn missing_from_replay(
     feeder: &mut BackupFeeder<'_, impl Replayer>,
     branch: &BackupTimeline,
     uncertainties: &mut Vec<String>,
-) -> anyhow::Result<BTreeSet<KeyVersionRef>> {
-    let comparison = feeder.compare(branch).await?;
-    uncertainties.extend(comparison.problems);
-    let deletions = comparison.losses.lost_revocations.iter().filter(|change| {
+) -> anyhow::Result<RestorePreview> {
+    let TimelineComparison { losses, problems, .. } = feeder.compare(branch).await?;
+    uncertainties.extend(problems);
+    let deletions = losses.lost_revocations.iter().filter(|change| {
         matches!(
             Operation::from_name(&change.operation),
             Some(Operation::DeleteKey | Operation::DeleteImportedKeyMaterial)
@@ -241,15 +260,17 @@ async fn versions_missing_from_replay(
             it.subjects.join(", ")
         )
     }));
-    let count = comparison.losses.lost_version_count;
-    if count > comparison.losses.lost_versions.len() as u64 {
-        uncertainties
-            .push(format!("another branch lacks {count} versions, which are too many to list"));
+    for (what, count, listed) in [
+        ("versions", losses.lost_version_count, losses.lost_versions.len()),
+        ("changes", losses.lost_revocation_count, losses.lost_revocations.len()),
+    ] {
+        if count > listed as u64 {
+            uncertainties
+                .push(format!("another branch lacks {count} {what}, which are too many to list"));
+        }
     }
-    Ok(comparison
-        .losses
-        .lost_versions
-        .into_iter()
-        .map(|lost| (lost.key_id, lost.version))
-        .collect())
+    if losses.pruned_events > 0 {
+        uncertainties.push("events that may be revocations were pruned".to_owned());
+    }
+    Ok(losses)
 }

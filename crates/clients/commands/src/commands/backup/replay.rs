@@ -5,16 +5,20 @@ use std::fmt;
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use strongroom_admin_workflows::history::LostChanges;
 use strongroom_backup_format::BackupPreamble;
-use strongroom_base::{PlantedBug, planted};
+use strongroom_base::{HistoryId, PlantedBug, planted};
 use strongroom_client::{
     limits::RESTORE_BYTES_MAX,
-    proto::{AuditPoint, ReplayAction, ReplayProgress, ReplayStep, RestorePreview},
+    proto::{
+        AuditPoint, ListChangesResponse, ReplayAction, ReplayProgress, ReplayStep, RestorePreview,
+    },
 };
 use strongroom_storage_targets::{SegmentError, StorageLocation, StorageLocationError, name};
 
 use super::{
     catalog::{BackupCatalog, CONCURRENT_FILES},
+    preview::print_warning,
     timelines::{BackupTimeline, ListedBackup},
 };
 use crate::{
@@ -29,15 +33,25 @@ pub(super) struct RestorePointArgs {
     /// Restore nothing after this time (2026-11-23T18:00:00Z, or 2h ago as 2h), or after the audit event with this sequence number
     #[arg(long, value_name = "TIME|EVENT", value_parser = parse_until)]
     pub(super) until: Option<RestoreLimit>,
-    /// The history to restore, if the place has several; `strongroom backup list` shows them
-    #[arg(long, value_name = "ID")]
+    /// An earlier spelling of --branch, for the id of a history
+    #[arg(long, value_name = "ID", value_parser = parse_branch_id, hide = true)]
     pub(super) history: Option<String>,
-    /// The branch to restore, if the history has forked; `strongroom backup list` shows them
+    /// The branch to restore, if the place has several; `strongroom backup list` shows them
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     pub(super) branch: Option<String>,
     /// Accept a backup without a signature, which a sealed node created
     #[arg(long)]
     pub(super) allow_unsigned: bool,
+}
+
+impl RestorePointArgs {
+    /// Returns the ids of the selected history and timeline. `--branch` takes either.
+    pub(super) fn history_and_branch(&self) -> (Option<&str>, Option<&str>) {
+        match (self.history.as_deref(), self.branch.as_deref()) {
+            (None, Some(id)) if id.parse::<HistoryId>().is_ok() => (Some(id), None),
+            both => both,
+        }
+    }
 }
 
 /// The point at which a restore stops: a Unix time in milliseconds, or the sequence number of the
@@ -87,6 +101,12 @@ pub(super) trait Replayer {
         step: ReplayStep,
         data: &[u8],
     ) -> anyhow::Result<ReplayProgress>;
+
+    /// Returns the journal's changes that the last compared state has and the restored one lacks, if
+    /// this replayer can decrypt them.
+    fn later_changes(&mut self) -> anyhow::Result<Option<ListChangesResponse>> {
+        Ok(None)
+    }
 }
 
 /// The outcome of replaying a timeline: the point that was reached, and what lies beyond it.
@@ -97,28 +117,35 @@ pub(super) struct ReplayOutcome {
     pub(super) branch: String,
     /// The name of the backup that the replay started from.
     pub(super) backup: String,
-    /// The time, log index and state hash that the replay reached, and what a restore to that point
-    /// would lose.
+    /// The time, log index and state hash that the replay reached.
     pub(super) preview: RestorePreview,
     /// Why the replay stopped short of the requested point. Empty if it reached that point.
     pub(super) problems: Vec<String>,
-    /// Why the preview's list of losses may be incomplete.
-    pub(super) later_problems: Vec<String>,
     /// Other things that the user should know about the backup location.
     pub(super) warnings: Vec<String>,
-    /// For each other leaf timeline, the key versions and changes that it has and this replay
-    /// lacks.
-    pub(super) other_leaves: Vec<TimelineComparison>,
+    /// What the replayed timeline has after that point.
+    pub(super) later: TimelineComparison,
+    /// What each other end of the tree has, and this replay lacks.
+    pub(super) other_ends: Vec<TimelineComparison>,
 }
 
-/// The key versions and changes that another timeline has, and a replay lacks.
+/// The key versions and changes that the end of a timeline has, and a replay lacks.
+#[derive(Default)]
 pub(super) struct TimelineComparison {
-    /// The id of the other timeline.
+    /// The id of that timeline.
     pub(super) branch: String,
-    /// The key versions and revocations of the other timeline that a restore would lose.
+    /// What the public part of its audit log shows, and the ids of its rows.
     pub(super) losses: RestorePreview,
+    /// The changes according to its journal, if shares were given that decrypt it.
+    pub(super) changes: Option<LostChanges>,
     /// Why `losses` may be incomplete.
     pub(super) problems: Vec<String>,
+}
+
+impl TimelineComparison {
+    pub(super) fn failed(branch: &str, problem: String) -> Self {
+        Self { branch: branch.to_owned(), problems: vec![problem], ..Self::default() }
+    }
 }
 
 /// The error that the log after a backup does not continue it, because another cluster wrote that
@@ -293,24 +320,19 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
             history: self.branch.history.clone(),
             branch: self.branch.id.clone(),
             backup: backup.entry.name.clone(),
+            later: self.build_comparison(preview.clone(), later_problems),
             preview,
             problems,
-            later_problems,
             warnings: std::mem::take(&mut self.warnings),
-            other_leaves: Vec::new(),
+            other_ends: Vec::new(),
         })
     }
 
     /// Sends this timeline's newest backup and log for comparison, and returns what the last replay
     /// lacks of them.
     async fn compare(&mut self, catalog: &BackupCatalog) -> anyhow::Result<TimelineComparison> {
-        let branch = self.branch.id.clone();
         let Some((backup, opening)) = self.newest_usable_backup(|_| true).await? else {
-            return Ok(TimelineComparison {
-                branch,
-                losses: <_>::default(),
-                problems: vec![self.why_no_backup(catalog)],
-            });
+            return Ok(TimelineComparison::failed(&self.branch.id, self.why_no_backup(catalog)));
         };
         self.send_backup(backup, ReplayAction::LaterFile).await?;
         let end = self.send_log(&opening, backup.header.index, ReplayAction::LaterFile).await?;
@@ -320,7 +342,24 @@ impl<'a, R: Replayer> ReplayPass<'a, R> {
         if losses.audit_root.is_empty() {
             problems.push("the node's program can't compare branches: upgrade it".to_owned());
         }
-        Ok(TimelineComparison { branch, losses, problems })
+        Ok(self.build_comparison(losses, problems))
+    }
+
+    /// Adds the journal's changes to what the last preview has found.
+    fn build_comparison(
+        &mut self,
+        losses: RestorePreview,
+        problems: Vec<String>,
+    ) -> TimelineComparison {
+        // A restore does not need the shares of another state, so their absence is only a warning.
+        let journal = self.replayer.later_changes().unwrap_or_else(|error| {
+            print_warning(&format!("the changes after this point can't be shown: {error:#}"));
+            None
+        });
+        let since_ms =
+            losses.lost_revocations.iter().map(|it| it.committed_ms).fold(losses.time_ms, u64::min);
+        let changes = journal.map(|journal| LostChanges::new(journal, since_ms));
+        TimelineComparison { branch: self.branch.id.clone(), losses, changes, problems }
     }
 
     /// Asks the replayer which point it has reached, and what a restore to that point would lose.

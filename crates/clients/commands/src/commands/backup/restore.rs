@@ -20,10 +20,10 @@ use strongroom_storage_targets::{BackupStreamVerifier, StorageLocation};
 
 use super::{
     catalog::{BackupCatalog, more_in_location_warning, parent_directory_location},
-    leaf_timelines,
     location::{BackupLocationArg, StoreArgs},
     preview::{self, TRUNCATION_WARNING},
     replay::{BackupFeeder, Replayer as _, RestorePointArgs},
+    restore_point,
     upload::RestoreUpload,
     verify::{verify_archived, verify_file},
 };
@@ -44,7 +44,7 @@ the old cluster. Afterwards the nodes are sealed: unseal them with the shares of
 Make sure that no node of the old cluster is still running: it would go on as a cluster of its own.
 
 From a place, this takes the newest backup and replays the log after it. A file that you name is
-restored alone. If the history has forked, this shows what each end lacks, and you choose a --branch.
+restored alone. If the place has several branches, this shows what each end lacks, and you choose a --branch.
 
 Examples:
   strongroom --profile operator backup restore s3://backups/strongroom
@@ -56,7 +56,7 @@ pub(crate) struct RestoreArgs {
     file: OsString,
     #[command(flatten)]
     point: RestorePointArgs,
-    /// If files are missing or damaged, restore what is before them
+    /// If files are missing or damaged, or can't be listed, restore what there is
     #[arg(long)]
     allow_incomplete: bool,
     /// With --until: give up what came later without asking
@@ -212,12 +212,15 @@ async fn restore_from_location(
         allow_unsigned: args.point.allow_unsigned,
         output,
     };
-    let replayed = leaf_timelines::replay_to_restore_point(&mut feeder, &args.point)
+    let replayed = restore_point::replay_to_restore_point(&mut feeder, &args.point)
         .await
         .context("no cluster was formed")?;
     let mut upload = feeder.replayer;
     eprintln!("{}\n\n{TRUNCATION_WARNING}\n", replayed.summary_lines().join("\n"));
 
+    if let Some(problem) = &catalog.failed_listing {
+        confirm_lossy_restore(problem, args.allow_incomplete, "--allow-incomplete")?;
+    }
     if let Some(shortfall) = replayed.shortfall() {
         let warning = format!("{shortfall}. Later keys and revocations are lost");
         confirm_lossy_restore(&warning, args.allow_incomplete, "--allow-incomplete")?;

@@ -373,15 +373,25 @@ pub(super) async fn acknowledge_fork(session: &CommandSession) -> anyhow::Result
     )
 }
 
+/// Runs `backup acknowledge-loss`, which clears the warning that restore points have disappeared.
+pub(super) async fn acknowledge_loss(session: &CommandSession) -> anyhow::Result<()> {
+    send_if_supported(
+        session,
+        SetBackupScheduleRequest { acknowledge_loss: true, ..<_>::default() },
+    )
+    .await?;
+    session.output.print_text("The warning has ended.")
+}
+
 /// Sends a schedule request only if the node is recent enough, because an older node would treat it
 /// as an empty request.
 async fn send_if_supported(
     session: &CommandSession,
     request: SetBackupScheduleRequest,
 ) -> anyhow::Result<SetBackupScheduleResponse> {
-    const VERSION_WITH_SCHEDULE_UPDATES: u32 = 20;
+    let needed_version = if request.acknowledge_loss { 24 } else { 20 };
     let sent = on_first_available_node(&session.client, async |node| {
-        if node.seal_status().await?.cluster_version_max < VERSION_WITH_SCHEDULE_UPDATES {
+        if node.seal_status().await?.cluster_version_max < needed_version {
             return Ok(None);
         }
         node.set_backup_schedule(request.clone()).await.map(Some)

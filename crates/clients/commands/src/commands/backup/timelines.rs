@@ -1,12 +1,10 @@
-//! The timelines in a backup location, and which of them are leaves that no other timeline
-//! continues (ADR 0086).
+//! The tree of timelines in a backup location, according to the headers of its files (ADR 0108).
 //!
-//! A cluster history begins at `init` or at a restore. Each fork within it starts a new timeline,
-//! which the command line calls a "branch".
+//! A cluster history begins at `init` or at a restore, with its first timeline. Each fork within it
+//! starts a further one. The command line calls a timeline a "branch".
 
-use jiff::Timestamp;
 use strongroom_backup_format::{
-    BackupFileHeader, BackupPreamble, TimelineFork,
+    BackupFileHeader, BackupPreamble, RestoredFrom, TimelineFork,
     segment::{ExpectedSegmentOrigin, SignedLogSegment},
 };
 use strongroom_base::{PlantedBug, planted};
@@ -25,8 +23,7 @@ pub(super) struct ListedBackup {
 
 impl ListedBackup {
     pub(super) fn created_ms(&self) -> u64 {
-        let created = self.header.created.parse::<Timestamp>().unwrap_or_default();
-        created.as_millisecond().try_into().unwrap_or(0)
+        self.header.created_ms()
     }
 
     /// Returns whether the cluster that wrote this backup was recent enough to start a new timeline
@@ -56,8 +53,14 @@ pub(super) struct BackupTimeline {
     /// The last log index that is reached without the files behind delete markers, or `None` if the
     /// markers can't be listed.
     pub(super) visible_through: Option<u64>,
-    /// The last log index that another timeline shares with this one, and continues from.
+    /// The last log index that another timeline of this history shares with this one, and continues
+    /// from.
     pub(super) shared_through: u64,
+    /// The last log index of this timeline from which a restore has begun another history.
+    pub(super) restored_through: u64,
+    /// The timelines that lead to this one, through forks and restores: the `folder` of each, and the
+    /// last log index that this one has of it.
+    pub(super) ancestors: Vec<(String, u64)>,
     /// Whether the timeline was removed: all files that only it has are behind delete markers, and
     /// the location has received a backup since.
     pub(super) is_removed: bool,
@@ -91,15 +94,50 @@ impl BackupTimeline {
     /// Returns whether, according to the headers, the log entry `index` of `other` is in this
     /// timeline's past.
     pub(super) fn should_contain(&self, other: &Self, index: u64) -> bool {
-        let is_shared =
-            |fork: &TimelineFork| fork.parent == other.folder && index <= fork.shared_through;
-        self.folder == other.folder || self.forks().iter().any(is_shared)
+        let is_shared = |(folder, last): &(String, u64)| *folder == other.folder && index <= *last;
+        self.folder == other.folder || self.ancestors.iter().any(is_shared)
     }
 
-    /// Returns whether this timeline has log entries that no other timeline continues, and was not
-    /// removed.
+    /// Returns whether this timeline has log entries that no other timeline of its history continues,
+    /// and was not removed.
     pub(super) fn is_leaf(&self) -> bool {
         self.last_index() > self.shared_through && !self.is_removed
+    }
+
+    /// Returns whether this is a leaf that no restore continues either. No other timeline then has all
+    /// that this one has.
+    pub(super) fn is_end(&self) -> bool {
+        self.is_leaf() && self.last_index() > self.restored_through
+    }
+
+    /// Returns the point from which this timeline's history was restored, if it began with a restore.
+    pub(super) fn restored_from(&self) -> Option<&RestoredFrom> {
+        self.backups.last()?.header.restored_from.as_ref()
+    }
+
+    /// Returns the log index at which this timeline's history began. A restored history has a higher
+    /// one than those before it.
+    pub(super) fn history_start(&self) -> u64 {
+        self.restored_from().map_or(0, |origin| origin.index)
+    }
+
+    /// Returns the position of the timeline from which this one's history was restored. A header names
+    /// only the history and the log index, so this is `None` if several timelines fit.
+    pub(super) fn find_restored(&self, timelines: &[Self]) -> Option<usize> {
+        let origin = self.restored_from()?;
+        let fits = |it: &Self| {
+            it.history == origin.history
+                && it.history_start() < origin.index
+                && it.forks().last().is_none_or(|fork| fork.shared_through < origin.index)
+                && it.last_index() >= origin.index
+        };
+        let all = Vec::from_iter((0..timelines.len()).filter(|it| fits(&timelines[*it])));
+        let ending =
+            Vec::from_iter(all.iter().filter(|it| timelines[**it].last_index() == origin.index));
+        match (&all[..], &ending[..]) {
+            ([only], _) | (_, &[only]) => Some(*only),
+            _ => None,
+        }
     }
 
     /// Returns the highest log index in any of the timeline's files.
@@ -186,11 +224,26 @@ pub(super) fn link_timelines(timelines: &mut Vec<BackupTimeline>) {
             *history == timeline.history && fork.parent == timeline.folder
         });
         timeline.shared_through = children.map(|(_, fork)| fork.shared_through).max().unwrap_or(0);
+        timeline.ancestors = timeline
+            .forks()
+            .iter()
+            .map(|fork| (fork.parent.clone(), fork.shared_through))
+            .collect();
         // `backup remove-branch` also leaves delete markers. Commands still mention such a
         // timeline.
         timeline.is_removed = !timeline.behind_delete_markers.is_empty()
             && timeline.visible_through.is_some_and(|index| index <= timeline.shared_through)
             && timeline.backups.iter().all(|backup| backup.created_ms() < newest_visible_ms);
+    }
+    let mut parents_first = Vec::from_iter(0..timelines.len());
+    parents_first.sort_by_key(|it| timelines[*it].history_start());
+    for child in parents_first {
+        let Some(parent) = timelines[child].find_restored(timelines) else { continue };
+        let (index, is_removed) = (timelines[child].history_start(), timelines[child].is_removed);
+        let parent = &mut timelines[parent];
+        parent.restored_through = parent.restored_through.max(if is_removed { 0 } else { index });
+        let inherited = [&parent.ancestors[..], &[(parent.folder.clone(), index)]].concat();
+        timelines[child].ancestors.extend(inherited);
     }
     if planted(PlantedBug::HighestBranchTaken) {
         timelines.sort_by_key(BackupTimeline::last_index);

@@ -44,14 +44,10 @@ fn find_parent_timeline(timelines: &[BackupTimeline], timeline: &BackupTimeline)
     if timeline.id != timeline.folder {
         return named(&timeline.folder);
     }
-    timeline.forks().iter().rev().find_map(|fork| named(&fork.parent)).or_else(|| {
-        let origin = timeline.backups.last()?.header.restored_from.as_ref()?;
-        let earlier = timelines.iter().enumerate().filter(|(_, it)| it.history == origin.history);
-        // A header does not name the timeline that was restored. Prefer one whose last index is
-        // exactly the restored index.
-        let nearest =
-            earlier.min_by_key(|(_, it)| (it.last_index() != origin.index, it.forks().len()));
-        nearest.map(|(position, _)| position)
+    let forked = timeline.forks().iter().rev().find_map(|fork| named(&fork.parent));
+    forked.or_else(|| timeline.find_restored(timelines)).or_else(|| {
+        let origin = timeline.restored_from()?;
+        timelines.iter().position(|it| it.history == origin.history)
     })
 }
 
@@ -60,13 +56,11 @@ fn timeline_label(timeline: &BackupTimeline, parent: Option<&BackupTimeline>) ->
     let mut label = format!("branch {}", timeline.id);
     if parent.is_none_or(|parent| parent.history != timeline.history) {
         label = format!("history {}, {label}", timeline.history);
-        if let Some(origin) =
-            timeline.backups.last().and_then(|it| it.header.restored_from.as_ref())
-        {
+        if let Some(origin) = timeline.restored_from() {
             label += &format!(", restored at log index {}", origin.index);
         }
     }
-    let state = match (timeline.is_removed, timeline.is_leaf()) {
+    let state = match (timeline.is_removed, timeline.is_end()) {
         (true, _) => "deleted, but behind delete markers up to",
         (false, true) => "ends at",
         (false, false) => "continued after",

@@ -11,11 +11,12 @@ use strongroom_backup_format::{
 use strongroom_storage_targets::{SegmentError, SegmentFile, SegmentFolder, StorageLocation};
 
 use super::{
+    EXIT_INCOMPLETE,
     catalog::{BackupCatalog, CONCURRENT_FILES},
     leaf_timelines::VerifiedTimelines,
-    local::LocalRestore,
-    preview::TRUNCATION_WARNING,
-    replay::BackupFeeder,
+    local::{LocalReplayer, LocalRestore},
+    preview::{TRUNCATION_WARNING, print_warning},
+    replay::{BackupFeeder, ReplayOutcome},
     timelines::BackupTimeline,
 };
 use crate::{
@@ -65,21 +66,28 @@ pub(super) async fn verify_backup_location(
 ) -> anyhow::Result<u8> {
     let mut catalog =
         with_spinner(output, "reading the backups", BackupCatalog::read(location)).await?;
+    let mut comparisons = Vec::new();
     match restore {
-        Ok(replayer) => {
+        Ok(restore) => {
             let mut feeder = BackupFeeder {
                 location,
                 catalog: &catalog,
-                replayer,
+                replayer: LocalReplayer { restore, shares: &[] },
                 allow_unsigned: true,
                 output,
             };
             let mut found = Vec::new();
-            for timelines in catalog.histories().into_values() {
-                found.push(VerifiedTimelines::discover(&mut feeder, timelines).await);
+            for timelines in catalog.clusters() {
+                let mut verified = VerifiedTimelines::discover(&mut feeder, &timelines).await;
+                let ends = Vec::from_iter(verified.ends().cloned());
+                if ends.len() > 1 {
+                    comparisons.extend(verified.print_comparisons(&mut feeder, &ends).await?);
+                }
+                found.push(verified);
             }
             catalog.notes.extend(found.iter().flat_map(|verified| verified.notes.clone()));
             catalog.branches = found.into_iter().flat_map(|verified| verified.branches).collect();
+            catalog.branches.sort_by(|one, other| one.history.cmp(&other.history));
         }
         Err(_) if output.is_json() => {}
         Err(error) => eprintln!(
@@ -110,7 +118,13 @@ pub(super) async fn verify_backup_location(
     progress_bar.finish();
 
     if output.is_json() {
-        output.json(&json!({ "histories": histories, "problems": problems, "notes": notes }))?;
+        output.json(&json!({
+            "histories": histories,
+            "problems": problems,
+            "notes": notes,
+            "complete": catalog.failed_listing.is_none(),
+            "comparisons": Vec::from_iter(comparisons.iter().map(ReplayOutcome::to_json)),
+        }))?;
     } else {
         for VerifiedTimelineView {
             history,
@@ -138,9 +152,13 @@ pub(super) async fn verify_backup_location(
             .try_for_each(|note| output.print_text(format!("note: {}", printable(note))))?;
         problems.iter().try_for_each(|problem| output.print_text(printable(problem)))?;
     }
+    catalog.failed_listing.iter().for_each(|problem| print_warning(problem));
     if let Some(first) = problems.first() {
         ensure!(is_damaged, "{first}");
         anyhow::bail!("the place is damaged; problem 1 of {}: {first}", problems.len());
+    }
+    if catalog.failed_listing.is_some() {
+        return Ok(EXIT_INCOMPLETE);
     }
     ensure!(!histories.is_empty(), "there is no backup in this place");
     eprintln!("{TRUNCATION_WARNING}");

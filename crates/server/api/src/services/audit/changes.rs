@@ -72,7 +72,10 @@ impl AuditService {
             })
             .await?;
         let next_marker = listing.next_marker(&self.core, page.resume_after.as_deref())?;
+        let mut gaps = super::gaps::all_gaps(&self.core)?;
+        gaps.retain(|gap| request.from_ms <= gap.until_ms);
         Ok(Response::new(v1::ListChangesResponse {
+            gaps,
             changes: page.entries,
             next_marker,
             complete_from_ms,

@@ -223,6 +223,7 @@ pub(super) fn search_audit_events(
         events: Vec::new(),
         next_sequence: None,
         size,
+        covered: 0..0,
         remaining: 0,
         lacks_events: false,
         unreadable_events: 0,
@@ -265,7 +266,12 @@ pub(super) fn search_audit_events(
         }
     }
     page_search.count_remaining(&range);
-    page_search.report_lost_histories(archive, range);
+    page_search.page.covered = match (page_search.page.next_sequence, page_request.order) {
+        (Some(next), ScanOrder::Ascending) => range.start..next.0,
+        (Some(next), ScanOrder::Descending) => next.0..range.end,
+        (None, _) => range,
+    };
+    page_search.report_lost_histories(archive);
     Ok(page_search.page)
 }
 

@@ -269,6 +269,9 @@ pub(super) fn schedule_response(
                 deleted => deleted.to_owned(),
             },
             stored_index: progress.last_index_in_location().0,
+            oldest_ms: strongroom_jobs::backup::oldest_restore_point_ms(runs).unwrap_or(0),
+            vanished_restore_points: progress.findings.vanished_restore_points,
+            other_writer: progress.findings.other_writer.clone(),
         }),
         ..Default::default()
     }

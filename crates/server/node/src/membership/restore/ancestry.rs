@@ -4,7 +4,8 @@
 //! But every change has an audit record with a random id.
 
 use strongroom_audit::{AuditLeaf, Hash, LeafOutcome, MerkleFrontier, MerkleNodeSource};
-use strongroom_base::AuditSequence;
+use strongroom_base::{AuditSequence, UnixMillis};
+use strongroom_model::EarlierHistory;
 use strongroom_state::{StoredAuditTree, TablesError, TablesReader};
 use strongroom_wire::v1::Ancestry;
 
@@ -48,6 +49,17 @@ pub(super) fn shared_records(
         if agree(middle)? { low = middle } else { high = middle - 1 }
     }
     Ok(Some(low))
+}
+
+/// Returns when the restore that ended an earlier history took place, by the clock of its node. The
+/// time of its event is that of the restored point.
+pub fn restored_at(
+    tables: &impl TablesReader,
+    earlier: &EarlierHistory,
+) -> Result<UnixMillis, TablesError> {
+    let stored = strongroom_state::audit_leaf(tables, AuditSequence(earlier.audit_size))?;
+    let leaf = stored.and_then(|stored| AuditLeaf::decode(&stored.leaf).ok());
+    Ok(leaf.map(|leaf| leaf.node_time).unwrap_or_default())
 }
 
 /// Returns the leaf (the public part) of an audit record, if it is stored and its operation

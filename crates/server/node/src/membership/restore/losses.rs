@@ -3,11 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use anyhow::Context as _;
 use strongroom_audit::{AuditFact, AuditLeaf, FactName, LeafOutcome, Operation};
 use strongroom_base::{AuditSequence, KeyId};
 use strongroom_model::{ClusterInfo, EventView, RowTable, journal};
 use strongroom_operations::{JournalProperty, SideEffect};
-use strongroom_state::{ScanOrder, StoredLeaf, StoredRow, TablesReader, window};
+use strongroom_state::{ScanOrder, StoredRow, TablesReader, window};
 use strongroom_storage::StateView;
 use strongroom_store_proto::store::PlainName;
 use strongroom_wire::v1::{LostRevocation, LostVersion, RestorePreview};
@@ -26,9 +27,10 @@ pub const MATERIAL_TABLES: [RowTable; 2] = [RowTable::KeyMaterials, RowTable::Km
 
 /// The maximum number of lost key versions that a preview lists, so that it fits into one response.
 const VERSIONS_MAX: usize = 10_000;
-/// The maximum number of lost changes that a restore preview lists. Any change counts as a possible
-/// revocation.
-const LISTED_REVOCATIONS_MAX: usize = 2_000;
+/// The maximum number of lost changes that a preview lists, so that it fits into one response.
+const LISTED_CHANGES_MAX: usize = 8_000;
+/// The maximum number of changes among them that only give access.
+const LISTED_ADDITIONS_MAX: usize = 2_000;
 /// The number of rows or leaves that are read at a time.
 const PAGE_SIZE: usize = 1_024;
 
@@ -67,7 +69,8 @@ pub(super) fn add_to_preview(
     // Both timelines may have used the same version number for different material. Track the lowest
     // such version of each key.
     let mut renumbered = BTreeMap::new();
-    each_success(other, first, |sequence, stored, leaf| {
+    let mut changes = BTreeMap::<_, Vec<_>>::new();
+    each_success(other, first, |sequence, leaf| {
         let side_effects = leaf.operation.side_effects();
         let brings_material = side_effects
             .iter()
@@ -83,12 +86,17 @@ pub(super) fn add_to_preview(
         }
         // Any change can revoke access: a tag can meet a condition, and a group can have a `Deny`.
         if side_effects.contains(&SideEffect::Change) {
-            add_lost_change(preview, sequence, stored, leaf)?;
+            preview.lost_revocation_count += 1;
+            let listed = changes.entry(leaf.operation).or_default();
+            listed.extend((listed.len() < LISTED_CHANGES_MAX).then_some(sequence));
         }
-        Ok(())
     })?;
+    for sequence in select_changes(changes) {
+        preview.lost_revocations.push(describe_change(other, sequence)?);
+    }
 
-    let brought_back = individually_restored_keys(restored, other, first)?;
+    let OwnKeyEvents { brought_back, deleted } = OwnKeyEvents::read(restored, other, first)?;
+    let may_have_deleted = window::first_unpruned(restored)? > first;
     for table in MATERIAL_TABLES {
         each_row(other, table, |id, row| {
             let (key, version) = parse_material_row_id(table, id)?;
@@ -104,7 +112,12 @@ pub(super) fn add_to_preview(
             if is_lost && !brought_back.contains(&key) {
                 preview.lost_version_count += 1;
                 if preview.lost_versions.len() < VERSIONS_MAX {
-                    preview.lost_versions.push(LostVersion { key_id: key.to_string(), version });
+                    let deleted = may_have_deleted || deleted.contains(&key);
+                    preview.lost_versions.push(LostVersion {
+                        key_id: key.to_string(),
+                        version,
+                        deleted,
+                    });
                 }
             }
             Ok(())
@@ -123,35 +136,42 @@ fn parse_material_row_id(table: RowTable, id: &[u8]) -> anyhow::Result<(KeyId, u
     })
 }
 
-/// Returns the keys that `key restore` has copied from exactly the state `other`, and that have
-/// lost no material since.
-fn individually_restored_keys(
-    restored: &impl TablesReader,
-    other: &impl TablesReader,
-    first: u64,
-) -> anyhow::Result<BTreeSet<KeyId>> {
-    let source = AuditFact::Id(
-        FactName::SourceState,
-        strongroom_state::state_hash(other)?.0[..16].try_into()?,
-    );
-    let mut keys = BTreeSet::new();
-    each_success(restored, first, |_, _, leaf| {
-        if leaf.operation == Operation::RestoreKey && leaf.detail.facts().contains(&source) {
-            keys.extend(leaf.key);
-        } else if let Some(key) = leaf.key.filter(|_| MATERIAL_DELETIONS.contains(&leaf.operation))
-        {
-            keys.remove(&key);
-        }
-        Ok(())
-    })?;
-    Ok(keys)
+/// What the restored state has done with keys since it parted from the other one.
+#[derive(Default)]
+struct OwnKeyEvents {
+    /// The keys that `key restore` has copied from exactly the other state, and that have lost no
+    /// material since.
+    brought_back: BTreeSet<KeyId>,
+    /// The keys and KMIP objects whose material was deleted.
+    deleted: BTreeSet<KeyId>,
+}
+
+impl OwnKeyEvents {
+    fn read(
+        restored: &impl TablesReader,
+        other: &impl TablesReader,
+        first: u64,
+    ) -> anyhow::Result<Self> {
+        let state = strongroom_state::state_hash(other)?.0[..16].try_into()?;
+        let (source, mut found) = (AuditFact::Id(FactName::SourceState, state), Self::default());
+        each_success(restored, first, |_, leaf| {
+            let Some(key) = leaf.key else { return };
+            if leaf.operation == Operation::RestoreKey && leaf.detail.facts().contains(&source) {
+                found.brought_back.insert(key);
+            } else if MATERIAL_DELETIONS.contains(&leaf.operation) {
+                found.brought_back.remove(&key);
+                found.deleted.insert(key);
+            }
+        })?;
+        Ok(found)
+    }
 }
 
 /// Calls `visit` with each stored audit record from `first` on whose operation succeeded.
 fn each_success(
     tables: &impl TablesReader,
     first: u64,
-    mut visit: impl FnMut(AuditSequence, &StoredLeaf, &AuditLeaf) -> anyhow::Result<()>,
+    mut visit: impl FnMut(AuditSequence, &AuditLeaf),
 ) -> anyhow::Result<()> {
     let end = AuditSequence(strongroom_state::audit_size(tables)?);
     let mut next = AuditSequence(first);
@@ -162,33 +182,98 @@ fn each_success(
         for (sequence, stored) in page {
             let leaf = AuditLeaf::decode(&stored.leaf)?;
             if leaf.outcome == LeafOutcome::Success {
-                visit(sequence, &stored, &leaf)?;
+                visit(sequence, &leaf);
             }
         }
     }
     Ok(())
 }
 
-/// Counts an audited change that a restore would undo, and lists it in the preview if there is
-/// room.
-fn add_lost_change(
-    preview: &mut RestorePreview,
-    sequence: AuditSequence,
-    stored: &StoredLeaf,
-    leaf: &AuditLeaf,
-) -> anyhow::Result<()> {
-    preview.lost_revocation_count += 1;
-    if preview.lost_revocations.len() < LISTED_REVOCATIONS_MAX {
-        let facts = EventView::new(&stored.leaf, None)?.detail.into_iter();
-        let subjects = leaf.key.map(|key| ("key", key.to_string())).into_iter().chain(facts);
-        preview.lost_revocations.push(LostRevocation {
-            sequence: sequence.0,
-            committed_ms: stored.committed_at.0,
-            operation: leaf.operation.name().to_owned(),
-            subjects: subjects.map(|(name, value)| format!("{name} {value}")).collect(),
-        });
+/// How an operation affects access, in the order in which a preview lists changes.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum AccessEffect {
+    Revokes,
+    MayRevoke,
+    OnlyGives,
+}
+
+impl AccessEffect {
+    fn of(operation: Operation) -> Self {
+        use Operation as Op;
+        match operation {
+            Op::LockOut
+            | Op::RevokeToken
+            | Op::RevokeSessions
+            | Op::RevokeCertificate
+            | Op::RevokeGrant
+            | Op::RetireGrant
+            | Op::UpdateAccessKey
+            | Op::DeleteAccessKey
+            | Op::DeleteUser
+            | Op::DeleteRole
+            | Op::DeleteIdentityProvider
+            | Op::DetachRole
+            | Op::DetachPolicy
+            | Op::DeleteInlinePolicy
+            | Op::RemoveUserFromGroup
+            | Op::DisableKey
+            | Op::ScheduleKeyDeletion
+            | Op::DeleteKey
+            | Op::DeleteImportedKeyMaterial
+            | Op::RetireKeyVersions
+            | Op::KmipRevoke
+            | Op::KmipDestroy
+            | Op::RemoveMember
+            | Op::RemoveUnsealer
+            | Op::Rekey => Self::Revokes,
+            Op::CreateGrant
+            | Op::CreateToken
+            | Op::CreateAccessKey
+            | Op::CreateUser
+            | Op::CreateRole
+            | Op::CreateGroup
+            | Op::CreatePolicy
+            | Op::EnableKey => Self::OnlyGives,
+            _ => Self::MayRevoke,
+        }
     }
-    Ok(())
+}
+
+/// Returns the changes to list, revocations first. The operations take turns, so that many changes of
+/// one kind can't hide another.
+fn select_changes(changes: BTreeMap<Operation, Vec<AuditSequence>>) -> Vec<AuditSequence> {
+    let mut all = Vec::new();
+    for (operation, sequences) in changes {
+        let effect = AccessEffect::of(operation);
+        let is_addition = effect == AccessEffect::OnlyGives;
+        all.extend(
+            sequences.into_iter().enumerate().map(|(turn, it)| (is_addition, turn, effect, it)),
+        );
+    }
+    all.sort_unstable();
+    let others = all.partition_point(|(is_addition, ..)| !is_addition);
+    all.truncate(LISTED_CHANGES_MAX.min(others + LISTED_ADDITIONS_MAX));
+    all.sort_unstable_by_key(|(.., effect, sequence)| (*effect, *sequence));
+    all.into_iter().map(|(.., sequence)| sequence).collect()
+}
+
+/// Describes an audited change by the public part of its event.
+fn describe_change(
+    tables: &impl TablesReader,
+    sequence: AuditSequence,
+) -> anyhow::Result<LostRevocation> {
+    let stored = strongroom_state::audit_leaf(tables, sequence)?.context("an event is missing")?;
+    let leaf = AuditLeaf::decode(&stored.leaf)?;
+    let facts = EventView::new(&stored.leaf, None)?.detail.into_iter();
+    let subjects = leaf.key.map(|key| ("key", key.to_string())).into_iter().chain(facts);
+    Ok(LostRevocation {
+        sequence: sequence.0,
+        committed_ms: stored.committed_at.0,
+        operation: leaf.operation.name().to_owned(),
+        subjects: subjects.map(|(name, value)| format!("{name} {value}")).collect(),
+        principal_id: leaf.principal.map(|id| id.to_string()).unwrap_or_default(),
+        attempt_id: leaf.attempt.to_string(),
+    })
 }
 
 /// Describes the settings that a restore would lose: one line for each property of the plain
@@ -221,4 +306,22 @@ pub(super) fn lost_settings(
         }
     }
     Ok(lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_number_of_other_changes_hides_a_revocation() {
+        let events = |range: std::ops::Range<u64>| Vec::from_iter(range.map(AuditSequence));
+        let listed = select_changes(BTreeMap::from([
+            (Operation::CreateGrant, events(0..8_000)),
+            (Operation::RetireGrant, events(8_000..16_000)),
+            (Operation::PutPolicy, events(16_000..16_001)),
+            (Operation::LockOut, events(16_001..16_002)),
+        ]));
+        assert_eq!(listed.len(), LISTED_CHANGES_MAX);
+        assert_eq!(listed[LISTED_CHANGES_MAX - 2..], [16_001, 16_000].map(AuditSequence));
+    }
 }

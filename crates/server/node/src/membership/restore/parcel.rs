@@ -47,6 +47,11 @@ pub struct DecryptedBackupKey {
 }
 
 impl DecryptedBackupKey {
+    #[must_use]
+    pub fn is_kmip_object(&self) -> bool {
+        self.parcel.rows.iter().any(|row| row.table == RowTable::KmipObjects.number())
+    }
+
     /// Builds the restore request, with the key material encrypted for the receiving node's public
     /// key.
     ///
@@ -63,7 +68,7 @@ impl DecryptedBackupKey {
             wrap_for_transfer(&receiver.public_key, nonces, &about, self.plaintexts.expose())
                 .context("the node sent no public key")?;
         let transfer_id = receiver.transfer_id.clone();
-        Ok(v1::BeginKeyRestoreRequest { transfer_id, about, material, owner: String::new() })
+        Ok(v1::BeginKeyRestoreRequest { transfer_id, about, material, ..<_>::default() })
     }
 }
 

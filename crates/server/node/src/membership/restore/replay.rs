@@ -40,8 +40,6 @@ pub struct BackupReplayer {
     /// A state after the restore point, or on another timeline, from which the preview computes
     /// what would be lost.
     later: Option<ReplayedState>,
-    /// The later state of the same timeline, kept once another timeline has replaced it in `later`.
-    continued: Option<ReplayedState>,
     /// What is reported to the caller: whether the limit was reached, whether the log diverges, and
     /// the preview.
     progress: ReplayProgress,
@@ -126,16 +124,9 @@ impl BackupReplayer {
             .map_err(|error| backup_unusable_error(&error))
     }
 
-    /// Whether the last preview compared with a later state of the restored timeline, rather than
-    /// of another one.
-    fn is_later_previewed_as_own(&self) -> bool {
-        self.previewed.action() == ReplayAction::Preview && !self.previewed.other_branch
-    }
-
-    /// Returns the state at the end of the restored timeline, if the restore stops before that.
+    /// Returns the state with which the restored one was last compared.
     pub fn later_tables(&self) -> Option<StateView> {
-        let own = self.later.as_ref().filter(|_| self.is_later_previewed_as_own());
-        own.or(self.continued.as_ref()).map(ReplayedState::tables)
+        self.later.as_ref().map(ReplayedState::tables)
     }
 
     /// Returns the state that is being restored. Fails if no backup has arrived yet.
@@ -143,20 +134,17 @@ impl BackupReplayer {
         self.restored.as_ref().context("a backup must come first")
     }
 
-    /// Adopts a complete backup: as the state to restore, or as a later state of the same history
+    /// Adopts a complete backup: as the state to restore, or as another state of the same cluster
     /// to compare with.
     fn accept_backup(&mut self, step: &ReplayStep, backup: UnpackedBackup) -> anyhow::Result<()> {
         let audit_size = backup.contents.audit_size;
         let new = ReplayedState::new(backup)?;
         if step.action() == ReplayAction::LaterFile {
             let first = &self.restored()?.cluster;
-            let is_same = first.history == new.cluster.history
+            let is_same = first.id == new.cluster.id
                 && first.batch_public_key == new.cluster.batch_public_key;
-            ensure!(is_same, "it is not of the same history as the backup that is restored");
-            let replaced = self.later.replace(new);
-            if self.is_later_previewed_as_own() {
-                self.continued = self.continued.take().or(replaced);
-            }
+            ensure!(is_same, "it is not of the same cluster as the backup that is restored");
+            self.later = Some(new);
             return Ok(());
         }
 
@@ -234,8 +222,13 @@ impl BackupReplayer {
         }
         if let Some(later) = &self.later {
             losses::add_to_preview(&mut preview, &tables, &later.tables(), !step.other_branch)?;
-            preview.lost_settings =
-                losses::lost_settings(&contents.cluster, &tables, &later.tables())?;
+            // Across a restore, the settings differ without any change.
+            if later.cluster.history == contents.cluster.history
+                || preview.lost_revocation_count > 0
+            {
+                preview.lost_settings =
+                    losses::lost_settings(&contents.cluster, &tables, &later.tables())?;
+            }
         }
         Ok(preview)
     }

@@ -37,22 +37,6 @@ async fn a_scheduled_backup_counts_only_while_it_is_seen() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_backup_in_cold_storage_stays_and_the_log_is_pruned_all_the_same() {
-    let store = FakeObjectStore::start().await.unwrap();
-    let site = Site::new(Cluster::builder("cold-backup").nodes(1)).await;
-    let cold = "bucket/kms/strongroom-scheduled-2020-01-01T00-00-00Z-00000000.srb";
-    store.put(cold, "nobody can read this");
-    store.freeze([cold.to_owned()]);
-    damage::fill(&site.store_shell(), &format!("{} --keep 1", store.location_arguments()));
-    let segments = named(&store, ".srl");
-    site.back_up().await;
-    assert!(segments.iter().all(|name| store.object(name).is_none()));
-    assert!(store.object(cold).is_some());
-    site.says("backup schedule show", 0, "cold storage");
-    site.cluster.finish().await.unwrap();
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn a_clean_stop_of_all_nodes_copies_the_last_change() {
     let site = Site::new(Cluster::builder("clean-stop")).await;
     site.protect("PLACE");
@@ -70,7 +54,38 @@ async fn a_clean_stop_of_all_nodes_copies_the_last_change() {
 }
 
 mod extended {
+    use strongroom_testkit::{SkewedClock, skip};
+
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn an_old_backup_in_cold_storage_stays_and_the_log_is_pruned_all_the_same() {
+        let store = FakeObjectStore::start().await.unwrap();
+        let folder = TempDir::new().unwrap();
+        let Some(clock) = SkewedClock::create(folder.path().join("clock")).unwrap() else {
+            return skip("libfaketime is not installed");
+        };
+        let mut builder = Cluster::builder("cold-backup").nodes(1);
+        for (name, value) in clock.environment() {
+            builder = builder.environment(1, name, value);
+        }
+        let site = Site::new(builder).await;
+        let cold = "bucket/kms/strongroom-scheduled-2020-01-01T00-00-00Z-00000000.srb";
+        store.put(cold, "nobody can read this");
+        store.freeze([cold.to_owned()]);
+        damage::fill(
+            &site.store_shell(),
+            &format!("{} --every 1h --keep 1", store.location_arguments()),
+        );
+        let segments = named(&store, ".srl");
+        let first = site.schedule()["last_ms"].take();
+        clock.set(3700).unwrap();
+        until("the next scheduled backup", async || site.schedule()["last_ms"] != first).await;
+        assert!(segments.iter().all(|name| store.object(name).is_none()));
+        assert!(store.object(cold).is_some());
+        site.says("backup schedule show", 0, "cold storage");
+        site.cluster.finish().await.unwrap();
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn damage_while_the_cluster_was_down_is_found_at_its_start() {

@@ -60,8 +60,13 @@ async fn a_drill_names_what_an_earlier_point_undoes_and_the_commands_that_repeat
     for part in ["TagResource", "AddUserToGroup", &format!("certificate/{certificate}, revoked")] {
         assert!(said.contains(part), "{part}: {said}");
     }
-    let said =
-        site.with_shares(&line, 0, &format!("\nstrongroom certificate revoke {certificate}"));
+    let said = site.with_shares(&line, 0, "key restore --missing");
+    assert!(!said.contains("strongroom lock-out"), "a thief's change would look the same: {said}");
+    let said = site.with_shares(
+        &format!("{line} --output json"),
+        0,
+        &format!("\"strongroom certificate revoke {certificate}"),
+    );
     for command in repeated {
         assert!(
             said.replace('\'', "").contains(&format!("strongroom {command}")),
@@ -74,6 +79,18 @@ async fn a_drill_names_what_an_earlier_point_undoes_and_the_commands_that_repeat
 
 mod extended {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_listing_of_versions_that_fails_twice_is_repeated() {
+        let store = FakeObjectStore::start().await.unwrap();
+        let site = Site::new(Cluster::builder("versions-retried").nodes(1)).await;
+        let place = store.location_arguments();
+        site.says(&format!("backup create {place}"), 0, "");
+        store.set_fault(Some(ObjectStoreFault::FailsVersionListings(2)));
+        let verified = site.try_json(&format!("backup verify {place}")).unwrap();
+        assert_eq!([&verified["complete"], &verified["notes"]], [&json!(true), &json!([])]);
+        site.cluster.finish().await.unwrap();
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn keys_revocations_and_events_after_the_last_backup_come_back() {
@@ -110,7 +127,9 @@ mod extended {
         assert_eq!(site.files(""), files);
         site.protect("PLACE");
         site.cluster.node(1).wait_warning("backup_log", false).await.unwrap();
-        assert!(site.drill("PLACE").unwrap_err().to_string().contains("--history"));
+        assert!(
+            site.drill("PLACE").unwrap_err().to_string().contains("contains all that the others")
+        );
         site.says("backup verify PLACE", 0, "--history");
 
         // The earlier history lacks later revocations, so nobody may choose it by accident.
@@ -123,9 +142,9 @@ mod extended {
         let drill =
             |id| format!("backup drill PLACE --history {id} {}", share_flags(&site.cluster));
         site.says(&drill(&earlier), 0, "this history is out of date");
-        site.says(&drill(&earlier), 0, &format!("use --history {later}"));
-        let warnings = site.says(&drill(&later), 0, "another history is not used");
-        assert!(!warnings.contains("out of date"), "{warnings}");
+        site.says(&drill(&earlier), 0, &format!("use --branch {later:.8}"));
+        let warnings = site.says(&drill(&later), 0, "Everything opens");
+        assert!(!warnings.contains("history"), "{warnings}");
         site.cluster.finish().await.unwrap();
     }
 
@@ -168,6 +187,27 @@ mod extended {
 
 mod long_continuous_backup {
     use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn while_versions_can_not_be_listed_each_verdict_is_incomplete_and_a_restore_asks() {
+        let store = FakeObjectStore::start().await.unwrap();
+        let site = Site::new(Cluster::builder("versions-fail").nodes(1)).await;
+        let place = store.location_arguments();
+        site.says(&format!("backup create {place}"), 0, "");
+        let site = site.lose().await;
+        store.set_fault(Some(ObjectStoreFault::FailsVersionListings(u32::MAX)));
+        let drill = format!("backup drill {place} {}", share_flags(&site.cluster));
+        std::thread::scope(|scope| {
+            scope.spawn(|| site.says(&format!("backup verify {place}"), 3, "incomplete"));
+            scope.spawn(|| site.says(&format!("backup list {place}"), 3, "incomplete"));
+            scope.spawn(|| {
+                assert!(!site.says(&drill, 3, "Incomplete").contains("Everything opens"))
+            });
+            site.says(&format!("backup restore {place}"), 1, "add --allow-incomplete");
+        });
+        site.says(&format!("backup restore {place} --allow-incomplete"), 0, "incomplete");
+        site.cluster.finish().await.unwrap();
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn the_replayed_state_has_the_hash_of_the_cluster_across_a_rekey_a_rotation_and_a_new_member()

@@ -60,8 +60,10 @@ async fn a_rekey_makes_a_backup_due_and_what_is_left_undone_is_shown() {
     store.set_fault(Some(ObjectStoreFault::KeepsObjects));
     rekey(&cluster, 3, 3).await;
     backups_come_to(&store, 2).await;
-    node.wait_warning("backups_not_deleted", true).await.unwrap();
     node.wait_warning(EARLIER, false).await.unwrap();
+    // The backup after the rekey is an extra, which only another extra pushes out.
+    shell.expect_output("backup schedule run", 0, "");
+    node.wait_warning("backups_not_deleted", true).await.unwrap();
     shell.expect_output("backup schedule show", 0, "old backups not deleted");
     let listed =
         shell.expect_output(&format!("backup list {place}"), 0, "3 of 3 shares, seal epoch 3");

@@ -9,73 +9,81 @@ use crate::{
     times::time_text,
 };
 
+/// The JSON output of `strongroom backup schedule show`: the schedule's settings and the state
+/// of its backups.
+#[derive(Serialize)]
+struct BackupScheduleView<'a> {
+    /// The backup location: `s3://BUCKET/PREFIX`, or a directory.
+    destination: &'a str,
+    every_hours: u32,
+    /// The number of scheduled backups to keep, or 0 to keep all.
+    keep: u32,
+    /// The URL of the object store that receives the backups, or `None` for a directory.
+    endpoint: Option<&'a str>,
+    /// The region of the object store that receives the backups, or `None` for a directory.
+    region: Option<&'a str>,
+    /// The access key with which the cluster writes backups to the object store.
+    access_key_id: Option<&'a str>,
+    /// When the latest successful backup began, in Unix milliseconds, or 0 if there is none.
+    last_ms: u64,
+    /// The file name of the latest successful backup.
+    last_name: &'a str,
+    /// The size of the latest successful backup.
+    last_bytes: u64,
+    /// The number of failed attempts since the latest successful backup.
+    failures: u32,
+    /// When a backup last failed, in Unix milliseconds, or 0 if none has since the latest
+    /// successful one.
+    failed_ms: u64,
+    /// Why the latest attempt at a backup failed.
+    problem: &'a str,
+    /// When the next backup is due, in Unix milliseconds, or 0 if a restore has paused the
+    /// schedule.
+    next_ms: u64,
+    /// The seal epoch of the shares that can restore the latest successful backup, or 0 if
+    /// unknown.
+    last_seal_epoch: u64,
+    /// Whether a rekey replaced the shares after the latest successful backup, so that only the
+    /// old shares can restore it.
+    last_needs_earlier_shares: bool,
+    /// Why older backups could not be deleted after the latest successful one. Empty if they
+    /// were.
+    not_deleted: &'a str,
+    /// Whether the leader also copies the Raft log to the backup location.
+    continuous: bool,
+    /// Whether new key material is used only after it is stored in the backup location.
+    hold_new_material: bool,
+    /// How long the copied Raft log is kept, or 0 for as long as the backups.
+    keep_log_hours: u32,
+    /// With continuous backup, the last Raft log index that a restore can reach, or 0 if a full
+    /// backup is needed first.
+    restorable_index: u64,
+    /// Why the Raft log is not being copied, or which file a restore would lack. Empty if all
+    /// is well.
+    log_problem: &'a str,
+    /// The last `log_problem`, after it has been resolved.
+    mended_problem: &'a str,
+    /// The id of the backup timeline that the cluster writes to.
+    branch: &'a str,
+    /// The file that revealed a fork of the backups. Empty if there is no fork, or if it was
+    /// acknowledged.
+    fork: &'a str,
+    /// Describes deleted key material that the newest backup may still contain. Empty if there
+    /// is none.
+    unerased: &'a str,
+    /// The oldest time that the schedule can restore, in Unix milliseconds, or 0 if it is not known.
+    oldest_ms: u64,
+    /// How many restore points have disappeared early, and were not acknowledged.
+    vanished_restore_points: u64,
+    /// The id of another timeline that has advanced. Empty if there is none, or if it was
+    /// acknowledged.
+    other_writer: &'a str,
+}
+
 pub(super) fn print_backup_schedule(
     output: Output,
     response: &GetBackupScheduleResponse,
 ) -> anyhow::Result<()> {
-    /// The JSON output of `strongroom backup schedule show`: the schedule's settings and the state
-    /// of its backups.
-    #[derive(Serialize)]
-    struct BackupScheduleView<'a> {
-        /// The backup location: `s3://BUCKET/PREFIX`, or a directory.
-        destination: &'a str,
-        every_hours: u32,
-        /// The number of scheduled backups to keep, or 0 to keep all.
-        keep: u32,
-        /// The URL of the object store that receives the backups, or `None` for a directory.
-        endpoint: Option<&'a str>,
-        /// The region of the object store that receives the backups, or `None` for a directory.
-        region: Option<&'a str>,
-        /// The access key with which the cluster writes backups to the object store.
-        access_key_id: Option<&'a str>,
-        /// When the latest successful backup began, in Unix milliseconds, or 0 if there is none.
-        last_ms: u64,
-        /// The file name of the latest successful backup.
-        last_name: &'a str,
-        /// The size of the latest successful backup.
-        last_bytes: u64,
-        /// The number of failed attempts since the latest successful backup.
-        failures: u32,
-        /// When a backup last failed, in Unix milliseconds, or 0 if none has since the latest
-        /// successful one.
-        failed_ms: u64,
-        /// Why the latest attempt at a backup failed.
-        problem: &'a str,
-        /// When the next backup is due, in Unix milliseconds, or 0 if a restore has paused the
-        /// schedule.
-        next_ms: u64,
-        /// The seal epoch of the shares that can restore the latest successful backup, or 0 if
-        /// unknown.
-        last_seal_epoch: u64,
-        /// Whether a rekey replaced the shares after the latest successful backup, so that only the
-        /// old shares can restore it.
-        last_needs_earlier_shares: bool,
-        /// Why older backups could not be deleted after the latest successful one. Empty if they
-        /// were.
-        not_deleted: &'a str,
-        /// Whether the leader also copies the Raft log to the backup location.
-        continuous: bool,
-        /// Whether new key material is used only after it is stored in the backup location.
-        hold_new_material: bool,
-        /// How long the copied Raft log is kept, or 0 for as long as the backups.
-        keep_log_hours: u32,
-        /// With continuous backup, the last Raft log index that a restore can reach, or 0 if a full
-        /// backup is needed first.
-        restorable_index: u64,
-        /// Why the Raft log is not being copied, or which file a restore would lack. Empty if all
-        /// is well.
-        log_problem: &'a str,
-        /// The last `log_problem`, after it has been resolved.
-        mended_problem: &'a str,
-        /// The id of the backup timeline that the cluster writes to.
-        branch: &'a str,
-        /// The file that revealed a fork of the backups. Empty if there is no fork, or if it was
-        /// acknowledged.
-        fork: &'a str,
-        /// Describes deleted key material that the newest backup may still contain. Empty if there
-        /// is none.
-        unerased: &'a str,
-    }
     let Some(schedule) = &response.schedule else {
         return if output.is_json() {
             output.json(&serde_json::Value::Null)
@@ -113,6 +121,9 @@ pub(super) fn print_backup_schedule(
             branch: &backups.branch,
             fork: &backups.fork,
             unerased: &backups.unerased,
+            oldest_ms: backups.oldest_ms,
+            vanished_restore_points: backups.vanished_restore_points,
+            other_writer: &backups.other_writer,
         });
     }
     let cell = |text: String| output.cell(text, CellTone::Plain);
@@ -141,7 +152,7 @@ pub(super) fn print_backup_schedule(
     if !backups.fork.is_empty() {
         eprintln!(
             "\nNothing of the other branch is deleted. `strongroom backup drill` shows what this one lacks, and \
-             `strongroom key restore` brings keys over. Then run `strongroom backup acknowledge-fork`."
+             `strongroom key restore --missing` brings it over. Then run `strongroom backup acknowledge-fork`."
         );
     }
     Ok(())
@@ -153,12 +164,19 @@ fn location_rows(
     schedule: &BackupSchedule,
     backups: &ScheduledBackups,
 ) -> Vec<(&'static str, comfy_table::Cell)> {
+    let unless_zero = |number: u64, text: String| if number == 0 { String::new() } else { text };
+    let oldest = unless_zero(backups.oldest_ms, time_text(backups.oldest_ms));
+    let vanished = backups.vanished_restore_points;
+    let vanished = unless_zero(vanished, vanished.to_string());
     let rows = [
         ("problem", if schedule.continuous() { "" } else { &backups.log_problem }, CellTone::Bad),
         ("last problem, now over", &backups.mended_problem, CellTone::Plain),
         ("newest backup", &backups.unerased, CellTone::Warning),
         ("branch", &backups.branch, CellTone::Plain),
         ("fork", &backups.fork, CellTone::Bad),
+        ("also written", &backups.other_writer, CellTone::Bad),
+        ("oldest restore point", &oldest, CellTone::Plain),
+        ("vanished restore points", &vanished, CellTone::Bad),
     ];
     let shown = rows.into_iter().filter(|(_, text, _)| !text.is_empty());
     shown.map(|(title, text, tone)| (title, output.cell(text, tone))).collect()

@@ -14,19 +14,13 @@ use strongroom_state::{ScanOrder, TablesReader, window::ArchivedSegment};
 use super::{AuditPageSearch, SEGMENT_COST, first_in_order, in_scan_order};
 
 impl<T: TablesReader> AuditPageSearch<'_, T> {
-    /// Adds to the page each earlier history that has lost events, if the restore lies in the part
-    /// of `range` that this page has covered.
-    pub(super) fn report_lost_histories(
-        &mut self,
-        archive: &ArchiveReader<'_>,
-        mut range: Range<u64>,
-    ) {
-        match (self.page.next_sequence, self.page_request.order) {
-            _ if self.filter.without_archive => return,
-            (Some(next), ScanOrder::Ascending) => range.end = next.0,
-            (Some(next), ScanOrder::Descending) => range.start = next.0,
-            (None, _) => {}
+    /// Adds to the page each earlier history that has lost events, if the restore lies in the part of
+    /// the log that this page has covered.
+    pub(super) fn report_lost_histories(&mut self, archive: &ArchiveReader<'_>) {
+        if self.filter.without_archive {
+            return;
         }
+        let range = self.page.covered.clone();
         for EarlierHistory { history, audit_size, .. } in &self.resolved_filter.earlier_histories {
             // A restore's event has the time of the restored point, so the lost events belong
             // directly after it.

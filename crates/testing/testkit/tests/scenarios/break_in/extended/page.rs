@@ -4,11 +4,51 @@ use super::*;
 
 const PAGE: &str = include_str!("../../../../../../../docs/incident-response.md");
 
-/// Runs the commands of a section in a shell. Returns what each has printed.
-fn run_section(site: &Site, title: &str, variables: &str) -> Vec<String> {
+/// Runs the commands of a section in a shell, as the first of two administrators. The other one approves
+/// what a command waits for. Returns what each command has printed.
+fn run_section(site: &Site, [ann, bob]: &[String; 2], title: &str, variables: &str) -> Vec<String> {
     let section = PAGE.split("\n## ").find(|section| section.starts_with(title)).expect(title);
-    let run = |line| site.script(&format!("{variables}; {line}"));
+    let run = |line| run_approved(site, [ann, bob], &format!("{variables}; {line}"));
     section.lines().filter_map(|line| line.strip_prefix("$ ")).map(run).collect()
+}
+
+/// Runs a script with the first token, and again after the second has approved what it waits for.
+fn run_approved(site: &Site, [ann, bob]: [&str; 2], line: &str) -> String {
+    let mut output = site.try_script(ann, line);
+    let errors = String::from_utf8_lossy(&output.stderr).into_owned();
+    let waiting = Vec::from_iter(errors.split("approval approve ").skip(1).map(|it| &it[..36]));
+    waiting.iter().for_each(|id| site.run_as(bob, &format!("approval approve {id}")));
+    if !waiting.is_empty() {
+        output = site.try_script(ann, line);
+    }
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// Turns on the second-person rule, accepts the risks of a test, and returns the tokens of two
+/// administrators.
+async fn make_fit_for_production(site: &Site, backups: &Path) -> [String; 2] {
+    let tokens = ["ann", "bob"].map(|name| {
+        let renew =
+            format!("strongroom token renew --token-out {name}.token >&2; cat {name}.token");
+        let output = site.try_script(&site.new_token(name, "administrator"), &renew);
+        String::from_utf8(output.stdout).unwrap().trim().to_owned()
+    });
+    site.run(&format!("backup schedule set {}", backups.display()));
+    let report = site.try_script(&tokens[0], "strongroom doctor --output json").stdout;
+    for risk in list(&serde_json::from_slice::<Value>(&report).unwrap()["risks"]) {
+        if risk["state"] == "open" && risk["id"] != "second-person" {
+            site.run(&format!("doctor accept {} --reason test", text(&risk["id"])));
+        }
+    }
+    run_approved(site, [&tokens[0], &tokens[1]], "strongroom approval rule on");
+    let passes = || async {
+        let output = site.try_script(&tokens[0], "strongroom doctor --production");
+        anyhow::ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
+        Ok(())
+    };
+    strongroom_testkit::wait::until("the cluster is ready", PATIENCE, passes).await.unwrap();
+    tokens
 }
 
 /// Returns the credentials that the intruder has made. `guest` is an account without rights that it has, too.
@@ -60,7 +100,9 @@ async fn intrude(site: &Site, thief: &Caller, guest: &Caller) -> Vec<Caller> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_steps_find_and_end_all_that_an_intruder_did_while_others_keep_working() {
-    let site = Site::new(Cluster::builder("incident")).await;
+    let backups = tempfile::tempdir().unwrap();
+    let directory = backups.path().to_str().unwrap();
+    let site = Site::new(Cluster::builder("incident").set("backup", "directory", directory)).await;
     let root = site.administrator();
     site.prepare_role().await;
     call(
@@ -86,7 +128,8 @@ async fn the_steps_find_and_end_all_that_an_intruder_did_while_others_keep_worki
     let thief = certified.clone().with_token(text(&stolen["token"]));
     let made = intrude(&site, &thief, &guest).await;
     let variables = format!("ACCESS_KEY={}", text(&stolen["access_key_id"]));
-    let run = |title| run_section(&site, title, &variables);
+    let administrators = make_fit_for_production(&site, backups.path()).await;
+    let run = |title| run_section(&site, &administrators, title, &variables);
 
     run("1.");
     assert!(site.is_locked_out(&site.caller(text(&stolen["token"]))).await);
@@ -133,7 +176,10 @@ async fn the_steps_find_and_end_all_that_an_intruder_did_while_others_keep_worki
     for (caller, has_ended) in made.iter().zip([false, false, true, true, false]) {
         assert_eq!(site.is_locked_out(caller).await, has_ended);
     }
-    assert_eq!(run("3.")[2], "");
+    // The script fails at each command that waits for an approval, or that an earlier round has made.
+    let round =
+        |_| run_section(&site, &administrators, "3.", r#"sh() { command sh "$@" || true; }"#);
+    assert!((0..4).map(round).any(|printed| printed[2].is_empty()));
     site.shell().expect_output(
         "audit exposure --user deploy --since 2d --fail-if-open",
         4,
@@ -141,12 +187,18 @@ async fn the_steps_find_and_end_all_that_an_intruder_did_while_others_keep_worki
     );
     let open = site.json("audit exposure --user deploy --since 2d")["open"].take();
     let accepted = format!("IDS={}", column(&open, "id").replace(' ', ","));
-    assert!(run_section(&site, "4.", &accepted)[0].contains("The report is clean"));
+    assert!(
+        run_section(&site, &administrators, "4.", &accepted)[0].contains("The report is clean")
+    );
     for caller in &made {
         assert!(site.is_locked_out(caller).await);
     }
     assert!(!site.shell().expect_output("grant list orders", 0, "").contains("backdoor"));
     assert!(!site.is_locked_out(&shop).await && !site.is_locked_out(&shop_session).await);
+
+    let printed = run_section(&site, &administrators, "5.", "export STRONGROOM_OUTPUT=json");
+    let new = site.caller(text(&printed[1].parse::<Value>().unwrap()["token"]));
+    decrypt(&new, site.items("acme", 1).await).await;
 
     run("Stop everything");
     site.cluster.node(3).wait_seal("sealed").await.unwrap();
