@@ -206,6 +206,10 @@ pub(crate) fn run(
             backup::BackupCommand::Drill(args) => {
                 backup::drill::run(&args, global, environment, local(), backup::local::open(serve)?)
             }
+            backup::BackupCommand::ReplaceSecrets(args) => {
+                let restore = backup::local::open(serve)?;
+                without_session(backup::replace_secrets::run(&args, environment, local(), restore))
+            }
             backup::BackupCommand::RemoveBranch(args) => {
                 without_session(backup::remove_branch::run(
                     &args,

@@ -31,7 +31,8 @@
 use std::collections::BTreeMap;
 
 use strongroom_base::{
-    BarrierEpoch, HistoryId, Revision, UnixMillis, limits::LEGACY_KEYRING_EPOCHS_MAX,
+    BarrierEpoch, HistoryId, Revision, UnixMillis,
+    limits::{KEYRING_EPOCHS_MAX, LEGACY_KEYRING_EPOCHS_MAX},
 };
 use strongroom_crypto::{
     AuditKey, BATCH_PUBLIC_KEY_BYTES, BarrierKey, BatchKey, BatchSignature, DecryptionError,
@@ -152,6 +153,32 @@ impl Keyring {
     /// [`KeyringFull`] if there is no room for a barrier key.
     pub fn rotate(&self, entropy: &mut impl Entropy) -> Result<Self, KeyringFull> {
         self.with_next_epochs(LEGACY_KEYRING_EPOCHS_MAX, entropy)
+    }
+
+    /// Returns the keyring of a cluster that recovers from a compromise. It has a new barrier key,
+    /// audit key, session key and batch key, whose epochs continue those of this keyring.
+    ///
+    /// Only the audit keys, which still decrypt earlier events, and the index key, on which all row
+    /// ids depend, are kept.
+    ///
+    /// # Errors
+    ///
+    /// [`KeyringFull`] if there is no room for an audit key.
+    pub fn with_new_secrets(&self, entropy: &mut impl Entropy) -> Result<Self, KeyringFull> {
+        if self.audit_keys.len() >= KEYRING_EPOCHS_MAX {
+            return Err(KeyringFull);
+        }
+        let Self { mut audit_keys, session_keys, index_key, barrier_keys: _, batch_key: _ } =
+            self.duplicate();
+        audit_keys.insert(self.audit_epoch().next(), AuditKey::generate(entropy));
+        let barrier_key = (self.barrier_epoch().next(), BarrierKey::generate(entropy));
+        Ok(Self {
+            barrier_keys: BTreeMap::from([barrier_key]),
+            audit_keys,
+            session_keys: session_keys.without_grace(entropy),
+            index_key,
+            batch_key: BatchKey::generate(entropy),
+        })
     }
 
     /// Whether [`Keyring::renew`] with this limit would add a key of every kind.

@@ -473,6 +473,7 @@ pub fn create_key(
         has_grants: false,
         restoration: None,
         records_digests: false,
+        exposed_through: None,
         min_decryption_version: KeyVersion::FIRST,
         multi_region: request
             .multi_region

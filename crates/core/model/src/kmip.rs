@@ -68,7 +68,7 @@ impl KmipObject {
 
     /// Returns the task that announces or performs the object's deletion, or `None` if no deletion
     /// is scheduled.
-    fn next_scheduled_task(&self) -> Option<ScheduledKeyTask> {
+    pub(crate) fn next_scheduled_task(&self) -> Option<ScheduledKeyTask> {
         let (task, due) = self.deletion?.next_task();
         Some(ScheduledKeyTask { task, key: self.id, due, kmip_owner: Some(self.owner) })
     }

@@ -21,6 +21,7 @@ pub mod journal;
 mod keys;
 pub mod kmip;
 mod objects;
+pub mod recovery;
 mod references;
 mod review;
 mod rows;
@@ -232,7 +233,7 @@ pub use rows::read::{
     DecryptedRow, FoundRow, ObservedRowVersion, ReadError, ReadSet, RowInconsistency, RowSource,
 };
 pub use rows::tables::{RowId, RowIdError, RowTable};
-pub use rows::{AcceptedRisks, RiskAcceptance};
+pub use rows::{AcceptedRisks, ExposedCredentials, RiskAcceptance};
 pub use rows::{
     AccessKeyLastUse, Alias, ApprovalRule, Approver, AttachedPolicies, AttachmentCount,
     AuditArchive, AuditFeed, AuditRetentionLimits, AuditSettings, BackupRuns, BackupSchedule,

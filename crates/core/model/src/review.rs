@@ -2,7 +2,7 @@
 //! Each search checks the caller's access once, and then examines rows one at a time.
 
 pub(crate) mod approvers;
-mod credentials;
+pub(crate) mod credentials;
 pub(crate) mod effective;
 mod identity;
 pub(crate) mod own_rights;

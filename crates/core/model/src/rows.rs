@@ -9,6 +9,7 @@ mod audit;
 mod backups;
 mod certificates;
 pub(crate) mod cluster;
+mod exposed;
 mod feeds;
 mod grants;
 mod iam;
@@ -38,6 +39,7 @@ pub use approvals::{ApprovalRule, Approver, PendingChange, PendingChanges};
 pub use audit::{AuditArchive, AuditRetentionLimits, AuditSettings};
 pub use backups::{BackupRuns, BackupSchedule, LastBackup, ObjectStoreAccess};
 pub use certificates::{CallerCertificate, CertificateAuthority, NodeInvitation};
+pub use exposed::ExposedCredentials;
 pub use feeds::{AuditFeed, FeedProgress, FeedTarget};
 pub use grants::{Grant, GranteeGrants, KeyGrants};
 pub use iam::{IamPermissions, InlinePolicy, NameGeneration, PolicyDetails, PolicyVersion};
@@ -125,6 +127,7 @@ pub enum TypedRow {
     Lock(LockOutRecord),
     EndedCredential(DeletedCredential),
     AcceptedRisks(AcceptedRisks),
+    ExposedCredentials(ExposedCredentials),
 }
 
 /// A type that represents the rows of one table, and converts to and from `TypedRow`.
@@ -222,6 +225,7 @@ rows! {
     LockOutRecord => Lock of Locks,
     DeletedCredential => EndedCredential of EndedCredentials,
     AcceptedRisks => AcceptedRisks of AcceptedRisks,
+    ExposedCredentials => ExposedCredentials of ExposedCredentials,
 }
 
 impl TypedRow {
@@ -291,6 +295,9 @@ impl TypedRow {
             RowTable::InlinePolicies => Self::InlinePolicy(InlinePolicy::decode(plaintext)?),
             RowTable::Journal => Self::JournalEntry(JournalEntry::decode(plaintext)?),
             RowTable::AcceptedRisks => Self::AcceptedRisks(AcceptedRisks::decode(plaintext)?),
+            RowTable::ExposedCredentials => {
+                Self::ExposedCredentials(ExposedCredentials::decode(plaintext)?)
+            }
             RowTable::Locks => Self::Lock(LockOutRecord::decode(plaintext)?),
             RowTable::EndedCredentials => {
                 Self::EndedCredential(DeletedCredential::decode(plaintext)?)
@@ -339,6 +346,7 @@ impl TypedRow {
             Self::InlinePolicy(row) => SecretBytes::take_from(row.encode()),
             Self::JournalEntry(row) => SecretBytes::take_from(row.encode()),
             Self::AcceptedRisks(row) => SecretBytes::take_from(row.encode()),
+            Self::ExposedCredentials(row) => SecretBytes::take_from(row.encode()),
             Self::Lock(row) => SecretBytes::take_from(row.encode()),
             Self::EndedCredential(row) => SecretBytes::take_from(row.encode()),
             Self::KmipCount(row) => SecretBytes::take_from(row.encode()),

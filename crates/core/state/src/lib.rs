@@ -23,6 +23,7 @@ mod outcome;
 mod provenance;
 mod prune;
 mod read;
+mod rebuild;
 mod refound;
 mod rows;
 mod scrub;
@@ -47,6 +48,7 @@ pub use read::{
     first_leaf_not_before, inclusion_proof, leaves_by_key, leaves_by_principal, leaves_page,
     membership, put_membership, read_plain_record, row, rows_between, rows_page, tree_root,
 };
+pub use rebuild::StateBuilder;
 pub use refound::{RestoredClusterSetup, set_up_restored_cluster};
 pub use rows::last_deletion;
 pub use scrub::{

@@ -149,7 +149,9 @@ fn retain_from_leaves(
             return Ok(());
         };
         match step.operation {
-            Operation::RestoreBackup => _ = references.insert(sequence, 1),
+            Operation::RestoreBackup | Operation::ReplaceSecrets => {
+                _ = references.insert(sequence, 1)
+            }
             Operation::SubmitShare | Operation::SubmitRekeyShare => {
                 let facts = [FactName::SealEpoch, FactName::ShareIndex];
                 let share = facts.map(|name| step.detail.number(name).unwrap_or(0).to_be_bytes());

@@ -789,6 +789,9 @@ operations! {
     /// Lists who can use or change keys, and who can get that access in one step.
     ListEffectiveAccess = 381: Administration, Kms, [],
         roles(READERS), any_node("Iam/ListEffectiveAccess", Reads);
+    /// Replaces all secrets of the cluster in a backup, after a compromise.
+    ReplaceSecrets = 382: Ceremony, Kms, [Change],
+        SHARES, NO_CALL;
 }
 
 /// The calls that are not recorded in the audit log.

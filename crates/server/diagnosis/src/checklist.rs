@@ -2,10 +2,11 @@
 
 mod access;
 mod cluster;
+mod recovery;
 
 use std::collections::BTreeSet;
 
-use strongroom_model::{self as model, AcceptedRisks, DecisionContext, ReadError};
+use strongroom_model::{self as model, AcceptedRisks, ClusterInfo, DecisionContext, ReadError};
 use strongroom_node::{
     commit::internal_transactions, core::NodeCore, membership::installation::id,
 };
@@ -44,7 +45,7 @@ const fn restricted_checklist_item(
 
 /// The production checklist. Risks of losing keys come first, then risks of leaking them, then
 /// risks of an outage.
-pub static CHECKLIST: [ChecklistItem; 17] = [
+static CHECKLIST: [ChecklistItem; 17] = [
     public_checklist_item("backups", cluster::check_backups_scheduled),
     public_checklist_item(id::BACKUP_SITE, cluster::check_backup_site),
     public_checklist_item("new-keys", cluster::check_new_material_held),
@@ -64,6 +65,12 @@ pub static CHECKLIST: [ChecklistItem; 17] = [
     restricted_checklist_item(id::MONITORING, cluster::check_metrics_scraped),
 ];
 
+/// Returns the items that apply to a cluster. After a compromise, the steps of the recovery come first.
+pub fn items(cluster: &ClusterInfo) -> impl Iterator<Item = &'static ChecklistItem> + use<> {
+    let steps: &[ChecklistItem] = if cluster.has_recovered() { &recovery::STEPS } else { &[] };
+    steps.iter().chain(&CHECKLIST)
+}
+
 /// The result of one checklist item's check, before any acceptance of the risk is taken into
 /// account.
 #[derive(Clone)]
@@ -76,12 +83,29 @@ pub struct CheckOutcome {
     advice: &'static str,
     /// The users and roles that the risk concerns.
     pub subjects: BTreeSet<String>,
+    /// A line for each thing that a step of a recovery still concerns.
+    remaining: Vec<String>,
+    /// Whether the risk can't be accepted in its present state.
+    is_blocking: bool,
 }
 
 impl CheckOutcome {
+    /// Returns why the risk can't be accepted now, if it can't.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<&str> {
+        self.is_blocking.then_some(&self.message)
+    }
+
     /// Creates the outcome of a production checklist item whose risk is present.
     fn at_risk(message: impl Into<String>, advice: &'static str) -> Self {
-        Self { state: RiskState::Open, message: message.into(), advice, subjects: BTreeSet::new() }
+        Self {
+            state: RiskState::Open,
+            message: message.into(),
+            advice,
+            subjects: BTreeSet::new(),
+            remaining: Vec::new(),
+            is_blocking: false,
+        }
     }
 
     /// Creates the outcome of a production checklist item that found no risk.
@@ -107,12 +131,13 @@ impl ChecklistItem {
 
     /// Combines a check's outcome with any acceptance of its risk into the `Risk` that callers see.
     pub fn to_risk(&self, outcome: CheckOutcome, accepted: &AcceptedRisks) -> Risk {
-        let CheckOutcome { state, message, advice, subjects } = outcome;
+        let CheckOutcome { state, message, advice, subjects, remaining, is_blocking } = outcome;
         let mut risk = Risk {
             id: self.id.to_owned(),
             state: state.into(),
             message,
             advice: advice.to_owned(),
+            remaining,
             ..Risk::default()
         };
         if let Some(acceptance) = accepted.0.get(self.id) {
@@ -123,7 +148,9 @@ impl ChecklistItem {
                 Some(new) => {
                     risk.message = format!("{}. It was not accepted for {new}", risk.message)
                 }
-                None if state == RiskState::Open => risk.set_state(RiskState::Accepted),
+                None if state == RiskState::Open && !is_blocking => {
+                    risk.set_state(RiskState::Accepted)
+                }
                 None => {}
             }
         }
@@ -134,7 +161,12 @@ impl ChecklistItem {
 /// Runs the whole checklist, for a caller who may see every result.
 pub fn check_all(core: &NodeCore, ctx: &DecisionContext<'_>) -> Result<Vec<Risk>, ReadError> {
     let accepted = model::read_checklist_settings(ctx)?.accepted;
-    CHECKLIST.iter().map(|item| Ok(item.to_risk(item.check(core, ctx)?, &accepted))).collect()
+    let risks = items(ctx.cluster).map(|item| Ok(item.to_risk(item.check(core, ctx)?, &accepted)));
+    let mut risks = risks.collect::<Result<Vec<_>, ReadError>>()?;
+    if ctx.cluster.has_recovered() {
+        risks.insert(0, recovery::conclusion(&risks[..recovery::STEPS.len()]));
+    }
+    Ok(risks)
 }
 
 /// Runs the checklist for a caller who is not logged in. Omits whatever would help an attacker, and
@@ -165,17 +197,25 @@ pub(super) fn check_without_login(core: &NodeCore) -> Vec<Risk> {
             Err(_) => unknown("the state can't be read", "try again"),
         }
     };
-    CHECKLIST.iter().map(shown).collect()
+    match &secrets {
+        Some(secrets) => items(&secrets.cluster).map(shown).collect(),
+        None => CHECKLIST.iter().map(shown).collect(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn the_manual_lists_exactly_these_points() {
-        let manual = include_str!("../../../../docs/production.md");
-        let (_, table) = manual.split_once("| risk |").unwrap();
-        let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
-        let listed: Vec<_> = rows.map(|row| row.split('`').nth(1).unwrap()).collect();
-        assert_eq!(listed, super::CHECKLIST.each_ref().map(|item| item.id));
+        let production = include_str!("../../../../docs/production.md");
+        let recovery = include_str!("../../../../docs/compromise.md");
+        for (manual, items) in
+            [(production, &super::CHECKLIST[..]), (recovery, &super::recovery::STEPS)]
+        {
+            let (_, table) = manual.split_once("| risk |").unwrap();
+            let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
+            let listed: Vec<_> = rows.map(|row| row.split('`').nth(1).unwrap()).collect();
+            assert_eq!(listed, Vec::from_iter(items.iter().map(|item| item.id)));
+        }
     }
 }

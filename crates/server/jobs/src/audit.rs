@@ -47,7 +47,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// log.
 #[must_use]
 pub fn verifier_key(secrets: &Secrets, history: HistoryId) -> VerifierKey {
-    let (public_key, _) = secrets.audit_keys().sign_note("");
+    let current = || secrets.audit_keys().sign_note("").0;
+    let public_key = secrets.cluster.exposed_audit_key(history).unwrap_or_else(current);
     VerifierKey { name: format!("strongroom/{}/{history}", secrets.cluster.id), public_key }
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use prost::Message as _;
 use strongroom_base::{LogIndex, UnixMillis};
-use strongroom_state::{AppliedEffects, ProposerPolicy, StateTable, Tables as _, TablesReader};
+use strongroom_state::{AppliedEffects, ProposerPolicy, StateTable, Tables, TablesReader};
 use strongroom_storage::{RaftLog, ScratchState, SnapshotDir, StateDb};
 use strongroom_store_proto::store;
 
@@ -40,6 +40,23 @@ impl EntryId {
 pub fn last_applied(tables: &impl TablesReader) -> Result<EntryId, RaftError> {
     let (last, _) = applied_state(tables).map_err(to_storage_error)?;
     Ok(last.map(EntryId::from_log_id).unwrap_or_default())
+}
+
+/// Records in `tables` that one more entry was applied than in `earlier`, so that what is written
+/// there is newer than everything in `earlier`.
+pub fn count_one_more_entry(
+    earlier: &impl TablesReader,
+    tables: &mut impl Tables,
+) -> Result<(), RaftError> {
+    let (last, _) = applied_state(earlier).map_err(to_storage_error)?;
+    let next = last.map(|last| LogId { index: last.index + 1, ..last });
+    let mut put = |id| tables.put(StateTable::Raft, LAST_APPLIED, &codec::encode(&id));
+    next.map_or(Ok(()), &mut put).map_err(to_storage_error)
+}
+
+/// Returns Raft's description of a state, which a snapshot of it must carry.
+pub fn describe_for_snapshot(tables: &impl TablesReader) -> Result<Vec<u8>, RaftError> {
+    Ok(codec::encode(&snapshot_meta(tables).map_err(to_storage_error)?))
 }
 
 /// Returns the id of an encoded log entry, or `None` if the bytes are not an entry.
@@ -179,7 +196,7 @@ impl LogReplay {
 
     /// Takes a snapshot of the state with the entries replayed so far.
     pub fn snapshot(&self) -> Result<SnapshotDir, RaftError> {
-        let meta = snapshot_meta(&self.scratch.view()).map_err(to_storage_error)?;
-        self.scratch.snapshot(codec::encode(&meta)).map_err(to_storage_error)
+        let description = describe_for_snapshot(&self.scratch.view())?;
+        self.scratch.snapshot(description).map_err(to_storage_error)
     }
 }

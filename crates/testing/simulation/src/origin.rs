@@ -90,6 +90,7 @@ impl Origin {
             skipped_aws_event_names: false,
             journal_since_ms: 0,
             renewal: None,
+            exposed_ca_ids: Vec::new(),
             cluster_id: CLUSTER.as_bytes().to_vec(),
             history_id: self.history().as_bytes().to_vec(),
             account: "000000000000".to_owned(),

@@ -10,6 +10,7 @@ pub mod local;
 pub(super) mod location;
 mod preview;
 pub(crate) mod remove_branch;
+pub(crate) mod replace_secrets;
 mod replay;
 mod restore;
 mod restore_point;
@@ -46,6 +47,8 @@ pub(crate) enum BackupCommand {
     List(list::ListArgs),
     /// Form a new cluster of empty nodes from a backup, and the log after it
     Restore(restore::RestoreArgs),
+    /// After a node was compromised: turn a backup into one with new secrets and new shares; needs no cluster
+    ReplaceSecrets(replace_secrets::ReplaceSecretsArgs),
     /// Have the cluster create backups automatically
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
@@ -65,7 +68,10 @@ pub(crate) async fn run(
 ) -> anyhow::Result<u8> {
     match command {
         BackupCommand::Create(args) => create::create_backup(&args, &session, environment).await?,
-        BackupCommand::Verify(_) | BackupCommand::Drill(_) | BackupCommand::RemoveBranch(_) => {
+        BackupCommand::Verify(_)
+        | BackupCommand::Drill(_)
+        | BackupCommand::RemoveBranch(_)
+        | BackupCommand::ReplaceSecrets(_) => {
             unreachable!("it needs no session")
         }
         BackupCommand::AcknowledgeFork => schedule::acknowledge_fork(&session).await?,

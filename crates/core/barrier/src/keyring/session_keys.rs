@@ -60,6 +60,13 @@ impl SessionKeys {
         );
     }
 
+    /// Returns a new key alone, so that no earlier session is accepted.
+    pub(super) fn without_grace(&self, entropy: &mut impl Entropy) -> Self {
+        let epoch = newest_epoch_and_key(&self.0).0.next();
+        let key = ExpiringSessionKey { key: SessionKey::generate(entropy), expires: None };
+        Self(BTreeMap::from([(epoch, key)]))
+    }
+
     pub(super) fn encrypt(&self, nonces: Nonces, record: &[u8]) -> Vec<u8> {
         let (epoch, newest) = newest_epoch_and_key(&self.0);
         encrypt_session(&newest.key, *epoch, nonces, record)

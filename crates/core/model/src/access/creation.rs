@@ -197,6 +197,7 @@ impl NewPrincipal {
             deleted: false,
             predecessor: None,
             name_generation: 0,
+            lost_credentials: false,
         };
         Self { principal }
     }

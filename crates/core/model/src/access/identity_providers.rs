@@ -160,7 +160,7 @@ pub(crate) fn authenticate_web_identity(
 ) -> Result<Result<VerifiedCredentials, AuthenticationFailure>, ReadError> {
     let provider = reads
         .find::<IdentityProvider>(ctx.rows, identity_provider_row_id(ctx, &identity.provider))?;
-    if provider.is_none_or(|provider| *provider != identity.settings) {
+    if provider.is_none_or(|provider| provider.unconfirmed || *provider != identity.settings) {
         return Ok(Err(AuthenticationFailure::Unknown));
     }
     if super::locks::find_lock(reads, ctx, identity.holder_id())?.is_some_and(|lock| lock.locked) {

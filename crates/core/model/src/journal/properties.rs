@@ -162,6 +162,7 @@ impl PropertySet {
             // Indexes and counts.
             | TypedRow::ClientToken(ClientToken { operation: _, request_digest: _, created_key: _, created_at: _ })
             | TypedRow::EndedCredential(DeletedCredential { account: _, principal: _, deleted_at: _ })
+            | TypedRow::ExposedCredentials(_)
             | TypedRow::JournalEntry(JournalEntry(_))
             | TypedRow::KeyAliases(KeyAliases(_))
             | TypedRow::KeyGrants(KeyGrants(_))

@@ -111,6 +111,7 @@ mod tests {
             skipped_aws_event_names: false,
             journal_since_ms: 0,
             renewal: None,
+            exposed_cas: Vec::new(),
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -155,6 +155,7 @@ fn create_service_key(
         has_grants: false,
         restoration: None,
         records_digests: false,
+        exposed_through: None,
         min_decryption_version: KeyVersion::FIRST,
         multi_region: None,
     };

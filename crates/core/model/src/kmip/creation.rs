@@ -118,6 +118,7 @@ fn new_object_rows(
             deletion: None,
             withdrawal: None,
             restoration: None,
+            exposed: false,
         },
         KmipSecret(secret),
     )

@@ -20,7 +20,7 @@ use crate::{
 
 /// A kind of credential that a user has, and that would be accepted.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct WorkingCredential {
+pub(crate) struct WorkingCredential {
     /// The kind as people read it, such as "an access key".
     pub(super) description: String,
     /// The fixed role of a token, or `Role::Policy`.
@@ -30,11 +30,11 @@ pub(super) struct WorkingCredential {
 }
 
 /// The unexpired tokens of each user. No stored row leads from a user to its tokens.
-pub(super) struct TokenIndex(BTreeMap<PrincipalId, Vec<RowId>>);
+pub(crate) struct TokenIndex(BTreeMap<PrincipalId, Vec<RowId>>);
 
 impl TokenIndex {
     /// Reads all tokens.
-    pub(super) fn read(
+    pub(crate) fn read(
         ctx: &DecisionContext<'_>,
         list_rows: ListRows<'_>,
     ) -> Result<Self, ReadError> {
@@ -49,7 +49,7 @@ impl TokenIndex {
     }
 
     /// Returns the kinds of credential of `user` that would be accepted.
-    pub(super) fn working_credentials(
+    pub(crate) fn working_credentials(
         &self,
         ctx: &DecisionContext<'_>,
         user: &Principal,

@@ -55,6 +55,8 @@ pub struct Principal {
     /// Policies and grants from an older name generation refer to a predecessor with this name, not
     /// to this principal.
     pub name_generation: u64,
+    /// Whether a recovery from a compromise has ended credentials of this user.
+    pub lost_credentials: bool,
 }
 
 /// Whether a principal is a user or an IAM role.
@@ -104,6 +106,7 @@ impl Principal {
             lock_outs: self.lock_out_count,
             predecessor_id: self.predecessor.map(|id| id.as_bytes().to_vec()).unwrap_or_default(),
             name_generation: self.name_generation,
+            lost_credentials: self.lost_credentials,
         })
     }
 
@@ -135,6 +138,7 @@ impl Principal {
                 id => Some(format::principal_id("predecessor_id", id)?),
             },
             name_generation: row.name_generation,
+            lost_credentials: row.lost_credentials,
         })
     }
 }

@@ -6,8 +6,8 @@
 use std::fmt::Write as _;
 
 use strongroom_base::{
-    AccountId, AuditSequence, BarrierEpoch, ClusterId, HistoryId, KeyId, Region, Revision,
-    SealEpoch, UnixMillis,
+    AccountId, AuditSequence, BarrierEpoch, CertificateId, ClusterId, HistoryId, KeyId, Region,
+    Revision, SealEpoch, UnixMillis,
 };
 use strongroom_operations::EventNames;
 use strongroom_store_proto as format;
@@ -44,6 +44,8 @@ pub struct ClusterInfo {
     pub journal_since_ms: u64,
     /// The new internal keys that followed the latest rekey, if there were any.
     pub renewal: Option<KeyringRenewal>,
+    /// The CAs that were in use when the cluster was compromised. No restore accepts them.
+    pub exposed_cas: Vec<CertificateId>,
 }
 
 /// Records that the barrier key, the audit key and the session key were replaced at a rekey, or
@@ -71,6 +73,9 @@ pub struct EarlierHistory {
     pub audit_size: u64,
     /// The highest node id among the history's last members, or 0 if it is not known.
     pub highest_node: u64,
+    /// The public key of the history's audit log, if a recovery from a compromise has replaced it.
+    /// It proves only what the state has a digest of, because the attacker can sign with it.
+    pub exposed_audit_key: Option<[u8; 32]>,
 }
 
 /// Why a plain record or a row can't be decoded. Either another version wrote it, or it is invalid.
@@ -253,6 +258,7 @@ impl ClusterInfo {
             last_revision,
             audit_size,
             highest_node,
+            exposed_audit_key: None,
         });
         Self {
             history: new_history,
@@ -356,6 +362,7 @@ impl ClusterInfo {
                 .copied()
                 .map(EarlierHistory::to_stored)
                 .collect(),
+            exposed_ca_ids: self.exposed_cas.iter().map(|id| id.0).collect(),
             sealed_ms: self.sealed_ms,
             journal_since_ms: self.journal_since_ms,
             skipped_aws_event_names: self.skipped_aws_event_names,
@@ -377,6 +384,7 @@ impl ClusterInfo {
         let field = |field| RecordError::Field { record: RECORD, field };
         let earlier = record.earlier.iter().map(EarlierHistory::from_stored);
         Ok(Self {
+            exposed_cas: record.exposed_ca_ids.iter().copied().map(CertificateId).collect(),
             sealed_ms: record.sealed_ms,
             journal_since_ms: record.journal_since_ms,
             skipped_aws_event_names: record.skipped_aws_event_names,
@@ -438,6 +446,7 @@ impl EarlierHistory {
             last_revision: self.last_revision.0,
             audit_size: self.audit_size,
             highest_node_id: self.highest_node,
+            exposed_audit_key: self.exposed_audit_key.map(Vec::from).unwrap_or_default(),
         }
     }
 
@@ -448,6 +457,13 @@ impl EarlierHistory {
             last_revision: Revision(stored.last_revision),
             audit_size: stored.audit_size,
             highest_node: stored.highest_node_id,
+            exposed_audit_key: match &stored.exposed_audit_key[..] {
+                [] => None,
+                key => Some(key.try_into().map_err(|_| RecordError::Field {
+                    record: "EarlierHistory",
+                    field: "exposed_audit_key",
+                })?),
+            },
         })
     }
 }
@@ -467,6 +483,7 @@ mod tests {
             skipped_aws_event_names: false,
             journal_since_ms: 0,
             renewal: None,
+            exposed_cas: Vec::new(),
             account: "000000000000".parse().unwrap(),
             region: Region::new("local").unwrap(),
             partition: Partition::default(),

@@ -116,6 +116,9 @@ pub struct IdentityProvider {
     pub extended_names: bool,
     /// The claims without which a token is refused.
     pub required_claims: BTreeSet<String>,
+    /// Whether the provider is off, because an attacker may have created or changed it. Replacing its
+    /// settings turns it on again.
+    pub unconfirmed: bool,
 }
 
 impl IdentityProvider {
@@ -137,6 +140,7 @@ impl IdentityProvider {
             tags: stored_tags(&self.tags),
             thumbprints: self.thumbprints.clone(),
             extended_names: self.extended_names,
+            unconfirmed: self.unconfirmed,
             required_claims: self.required_claims.iter().cloned().collect(),
             created_ms: self.created.0,
         })
@@ -153,6 +157,7 @@ impl IdentityProvider {
             tags: decode_tags(ROW, row.tags)?,
             thumbprints: row.thumbprints,
             extended_names: row.extended_names,
+            unconfirmed: row.unconfirmed,
             required_claims: decode_sorted_names(ROW, "required_claims", row.required_claims)?,
             created: UnixMillis(row.created_ms),
         })

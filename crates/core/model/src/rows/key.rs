@@ -167,6 +167,9 @@ pub struct Key {
     pub restoration: Option<Box<RestorationInfo>>,
     /// Whether audit events include the digests of the messages that the key signs.
     pub records_digests: bool,
+    /// The highest version that existed when the cluster was compromised, and that an attacker may
+    /// therefore have.
+    pub exposed_through: Option<KeyVersion>,
 }
 
 impl Key {
@@ -208,6 +211,7 @@ impl Key {
             has_policy: self.has_policy,
             has_grants: self.has_grants,
             records_digests: self.records_digests,
+            exposed_through: self.exposed_through.map_or(0, |version| version.0),
             multi_region: self.multi_region.as_ref().map(MultiRegionState::encode),
             restoration: self.restoration.as_deref().map(RestorationInfo::encode),
         })
@@ -262,6 +266,7 @@ impl Key {
             has_policy: row.has_policy,
             has_grants: row.has_grants,
             records_digests: row.records_digests,
+            exposed_through: (row.exposed_through != 0).then_some(KeyVersion(row.exposed_through)),
             multi_region: row.multi_region.map(MultiRegionState::decode).transpose()?,
             restoration: row.restoration.map(RestorationInfo::decode).transpose()?,
         })
@@ -316,6 +321,7 @@ mod tests {
     fn key() -> Key {
         Key {
             records_digests: false,
+            exposed_through: None,
             min_decryption_version: KeyVersion::FIRST,
             id: KeyId::from_bytes([1; 16]),
             account: "000000000000".parse().unwrap(),

@@ -25,6 +25,8 @@ pub struct KmipObject {
     pub withdrawal: Option<KmipWithdrawal>,
     /// Set if the object was restored from a backup.
     pub restoration: Option<Box<RestorationInfo>>,
+    /// Whether the object existed when the cluster was compromised.
+    pub exposed: bool,
 }
 
 /// Marks a KMIP object that its client no longer sees, but whose deletion is not scheduled yet
@@ -42,6 +44,7 @@ impl KmipObject {
             owner: self.owner.as_bytes().to_vec(),
             content: self.content.encode(),
             disabled: self.disabled,
+            exposed: self.exposed,
             deletion_ms: self.deletion.map_or(0, |deletion| deletion.date.0),
             deletion_announced: self.deletion.is_some_and(|deletion| deletion.announced),
             restoration: self.restoration.as_deref().map(RestorationInfo::encode),
@@ -69,6 +72,7 @@ impl KmipObject {
             content: KmipObjectMetadata::decode(&row.content)
                 .map_err(|_| invalid_field(ROW, "content"))?,
             disabled: row.disabled,
+            exposed: row.exposed,
             restoration: row.restoration.map(RestorationInfo::decode).transpose()?,
             deletion: (row.deletion_ms != 0).then_some(deletion),
             withdrawal: row.withdrawn.then_some(KmipWithdrawal { change }),

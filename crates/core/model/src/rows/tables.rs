@@ -123,11 +123,14 @@ pub enum RowTable {
     EndedCredentials = 60,
     /// Accepted risks of the production checklist; one row: [`RowId::singleton`].
     AcceptedRisks = 61,
+    /// The credentials for other systems that were exposed in a compromise; one row:
+    /// [`RowId::singleton`].
+    ExposedCredentials = 62,
 }
 
 impl RowTable {
     /// Every table, by ascending number.
-    pub const ALL: [Self; 52] = [
+    pub const ALL: [Self; 53] = [
         Self::Keys,
         Self::KeyMaterials,
         Self::Principals,
@@ -180,6 +183,7 @@ impl RowTable {
         Self::Locks,
         Self::EndedCredentials,
         Self::AcceptedRisks,
+        Self::ExposedCredentials,
     ];
 
     /// The tables that contain key material. Their deleted rows are also erased from the database
@@ -257,6 +261,7 @@ impl RowTable {
             Self::Journal => "the journal of changes",
             Self::Locks => "lock-outs",
             Self::AcceptedRisks => "accepted risks",
+            Self::ExposedCredentials => "exposed credentials",
             Self::EndedCredentials => "ended credentials",
         }
     }

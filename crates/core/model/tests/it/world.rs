@@ -258,6 +258,7 @@ impl World {
                 skipped_aws_event_names: false,
                 journal_since_ms: 0,
                 renewal: None,
+                exposed_cas: Vec::new(),
                 partition: Partition::default(),
                 version: 1,
                 batch_public_key: [0xb1; 32],

@@ -132,6 +132,15 @@ async fn search_audit_page(
             "must be the history in an event RestoreBackup",
         ));
     }
+    let is_exposed = |it: &model::EarlierHistory| {
+        Some(it.history) == filter.lost_history && it.exposed_audit_key.is_some()
+    };
+    if found.earlier_histories.iter().any(is_exposed) {
+        return Err(errors::invalid_argument(
+            "filter.lost_history",
+            "must not be a history from before a compromise, because the attacker can sign its events",
+        ));
+    }
     let (searching, filter) = (Arc::clone(core), Arc::clone(filter));
     let (deadline, runtime) = (caller.deadline().0, Handle::current());
     let page = search_slot

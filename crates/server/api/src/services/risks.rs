@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use strongroom_audit::Operation;
 use strongroom_base::fields::{RISK_REASON_RULE, is_risk_reason};
-use strongroom_diagnosis::checklist::{self, CHECKLIST};
+use strongroom_diagnosis::checklist::{self, CheckOutcome};
 use strongroom_model as model;
 use strongroom_node::{
     commit::{
@@ -47,19 +47,27 @@ pub(super) async fn accept_risk(
     /// The operation as which `AcceptRisk` is authorised.
     const OPERATION: Operation = Operation::AcceptRisk;
     require_checklist(&core.replica, "the production checklist")?;
-    let item = CHECKLIST.iter().find(|item| item.id == request.risk_id).ok_or_else(|| {
-        let ids = CHECKLIST.each_ref().map(|item| item.id).join(", ");
-        errors::invalid_argument("risk_id", &format!("must be one of {ids}"))
-    })?;
+    let cluster = core.lifecycle.serving_cluster().map_err(|phase| errors::sealed(phase.name()))?;
+    let item =
+        checklist::items(&cluster).find(|item| item.id == request.risk_id).ok_or_else(|| {
+            let ids = Vec::from_iter(checklist::items(&cluster).map(|item| item.id)).join(", ");
+            errors::invalid_argument("risk_id", &format!("must be one of {ids}"))
+        })?;
     let reason = parse_risk_acceptance_reason(request)
         .map_err(|problem| errors::invalid_argument("reason", problem))?;
     let node = Arc::clone(core);
-    let outcome = search(core, caller, OPERATION, move |ctx, by| {
+    let outcome: CheckOutcome = search(core, caller, OPERATION, move |ctx, by| {
         if_allowed(model::check_operation_allowed(ctx, by, OPERATION, None), |()| {
             item.check(&node, ctx)
         })
     })
     .await?;
+    if let Some(obstacle) = outcome.obstacle().filter(|_| reason.is_some()) {
+        return Err(errors::invalid_argument(
+            "risk_id",
+            &format!("can't be accepted yet: {obstacle}"),
+        ));
+    }
     let accepted = commit(core, caller, RequestEffect::Change, |ctx, by, _| {
         model::accept_risk(ctx, by, item.id, reason, &outcome.subjects)
     })

@@ -17,6 +17,24 @@ const NAMES_SHOWN: usize = 10;
 /// Maximum number of names stored when a risk is accepted. A digest stands for the rest.
 const NAMES_STORED: usize = 100;
 
+/// Lists the first few names for a risk's message, and counts the others.
+pub(super) fn first_names(all: &[String]) -> String {
+    let shown = all[..all.len().min(NAMES_SHOWN)].join(", ");
+    match all.len().saturating_sub(NAMES_SHOWN) {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
+
+/// Returns the names in the form in which an acceptance stores them.
+pub(super) fn to_subjects(mut all: Vec<String>) -> BTreeSet<String> {
+    if all.len() > NAMES_STORED {
+        let digest = Sha256::digest(all.split_off(NAMES_STORED).join("\n"));
+        all.push(format!("the further users with the digest {}", hex(&digest)));
+    }
+    all.into_iter().collect()
+}
+
 /// Checks whether a node has an unsealer's key file on the same file system as its data, so that
 /// one stolen disk reveals the root key.
 pub(super) fn check_unsealer_key_location(core: &NodeCore, _: &DecisionContext<'_>) -> CheckResult {
@@ -89,22 +107,15 @@ pub(super) fn check_access_to_all_keys(core: &NodeCore, ctx: &DecisionContext<'_
         return timed_out_check_result();
     };
     let by_token = by_token.iter().map(|name| format!("{name} (a token of the role user)"));
-    let mut all: Vec<_> =
+    let all: Vec<_> =
         by_token.chain(by_policy.iter().map(|name| format!("{name} (a policy)"))).collect();
     if all.is_empty() {
         return Ok(CheckOutcome::passed("no token and no policy is for every key"));
     }
-    let mut shown = all[..all.len().min(NAMES_SHOWN)].join(", ");
-    if all.len() > NAMES_SHOWN {
-        shown = format!("{shown} and {} more", all.len() - NAMES_SHOWN);
-    }
-    if all.len() > NAMES_STORED {
-        let digest = Sha256::digest(all.split_off(NAMES_STORED).join("\n"));
-        all.push(format!("the further users with the digest {}", hex(&digest)));
-    }
+    let shown = first_names(&all);
     let advice = "give each only its keys (`strongroom key allow --help`), then revoke the token or detach the policy";
     let outcome = CheckOutcome::at_risk(format!("every key can be used by {shown}"), advice);
-    Ok(CheckOutcome { subjects: all.into_iter().collect(), ..outcome })
+    Ok(CheckOutcome { subjects: to_subjects(all), ..outcome })
 }
 
 /// Checks whether the first administrator, whose audit events name no person, still has a token.

@@ -39,7 +39,7 @@ pub(super) fn check_member_reports(
 
 /// Returns the checklist outcome "not checked" if a member has not reported how it is installed, or
 /// `None` if all have.
-fn outcome_if_reports_missing(core: &NodeCore) -> Option<CheckOutcome> {
+pub(super) fn outcome_if_reports_missing(core: &NodeCore) -> Option<CheckOutcome> {
     let mut members = setup::setup_by_member(core);
     members.retain(|_, setup| setup.is_none());
     (!members.is_empty()).then(|| {

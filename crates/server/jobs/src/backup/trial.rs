@@ -1,11 +1,14 @@
 //! Trial restores into a temporary directory, without a cluster: no listener, no Raft and no jobs.
 
+mod new_secrets;
+mod new_state;
+
 use std::{io::Read, path::Path, sync::Arc};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use strongroom_backup_format::BackupPreamble;
 use strongroom_barrier::{SealConfig, UnsealProgress, UnsealStep, Unsealed};
-use strongroom_base::{KeyId, KeyVersion, NodeId, limits};
+use strongroom_base::{ClusterId, KeyId, KeyVersion, NodeId, limits};
 use strongroom_model::{ClusterInfo, Key, KeyOrigin, RowId, RowTable, TypedRow};
 use strongroom_node::{
     commit::errors,
@@ -20,6 +23,7 @@ use strongroom_storage::{DataDir, StateDb, StateOptions};
 use strongroom_wire::v1::{ListChangesResponse, ReplayAction, ReplayProgress, ReplayStep};
 use tempfile::TempDir;
 
+pub use self::new_secrets::{NewBackup, NewSecretsRequest};
 pub use strongroom_node::membership::restore::parcel::{DecryptedBackupKey, KeyPresenceInState};
 
 /// A restore into a temporary directory, to test or inspect a backup without forming a cluster.
@@ -109,10 +113,10 @@ impl TrialRestore {
     /// Returns the reason for which such a node would refuse the step.
     pub fn apply_step(&mut self, step: &ReplayStep, data: &[u8]) -> anyhow::Result<ReplayProgress> {
         let mut admit = |preamble: &BackupPreamble| {
-            let state = self
-                .state
-                .take()
-                .map_or_else(|| create_empty_trial_state(self.folder.path(), preamble), Ok);
+            let state = self.state.take().map_or_else(
+                || create_empty_state(self.folder.path(), preamble.header.cluster.parse()?),
+                Ok,
+            );
             let state = state.map_err(|error| {
                 errors::precondition(Reason::BackupUnusable, format!("{error:#}"))
             })?;
@@ -181,6 +185,12 @@ impl TrialRestore {
 /// Fails if the backup is damaged or forged, a share does not belong to it, or there are too few
 /// shares.
 pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Result<()> {
+    let trial = unpack(backup)?;
+    unwrap_backup_keyring(&trial.replayer.tables()?, shares).map(drop)
+}
+
+/// Restores a single backup into a temporary directory.
+fn unpack(backup: &mut dyn Read) -> anyhow::Result<TrialRestore> {
     let mut trial = TrialRestore::new()?;
     let mut buffer = vec![0; limits::RESTORE_BYTES_MAX];
     let mut step = ReplayStep {
@@ -193,14 +203,12 @@ pub fn open_with_shares(backup: &mut dyn Read, shares: &[&str]) -> anyhow::Resul
         step.file_ends = length == 0;
         trial.apply_step(&step, &buffer[..length])?;
     }
-    let tables = trial.replayer.tables()?;
-    unwrap_backup_keyring(&tables, shares).map(drop)
+    Ok(trial)
 }
 
 /// Creates an empty database in `folder`, into which a trial restore unpacks a backup.
-fn create_empty_trial_state(folder: &Path, preamble: &BackupPreamble) -> anyhow::Result<StateDb> {
-    let data =
-        DataDir::open(folder, preamble.header.cluster.parse()?, NodeId::new(1)?, random_id())?;
+fn create_empty_state(folder: &Path, cluster: ClusterId) -> anyhow::Result<StateDb> {
+    let data = DataDir::open(folder, cluster, NodeId::new(1)?, random_id())?;
     Ok(StateDb::open(&data, StateOptions::default(), Arc::new(|_| ()))?)
 }
 

@@ -356,12 +356,26 @@ fn check_header(
     Ok(())
 }
 
+/// Refuses a node that trusts a CA with which an attacker could pose as a member or an operator.
+fn require_new_ca(core: &NodeCore, cluster: &ClusterInfo) -> Result<(), Status> {
+    let credentials = core.cluster.certificates.current();
+    let Some(ca) = cluster.first_exposed_ca(credentials.ca_ids()) else { return Ok(()) };
+    Err(errors::precondition(
+        Reason::BackupUnusable,
+        format!(
+            "this node trusts the CA {ca}, which was in use when the cluster was compromised: give all \
+             nodes certificates of a new CA, and take the old one out of tls.ca"
+        ),
+    ))
+}
+
 /// Forms the cluster from a complete backup.
 async fn form_cluster(
     core: &Arc<NodeCore>,
     metadata: AttemptMetadata,
     UnpackedBackup { snapshot, contents, state }: UnpackedBackup,
 ) -> Result<RestoredCluster, Status> {
+    require_new_ca(core, &contents.cluster)?;
     let members = form::collect_members(core, false).await?;
     wait_for_recall(&core.cluster).await;
     if versions::supported_by_all(core).await < ClusterInfo::VERSION_KNOWN {

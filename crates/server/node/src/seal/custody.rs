@@ -71,7 +71,8 @@ pub(super) fn parse_request_holders(
 }
 
 /// Returns what the cluster stores about each holder: the name and the key's fingerprint.
-pub(super) fn to_holder_records(holders: &[ShareRecipient]) -> Vec<HolderRecord> {
+#[must_use]
+pub fn to_holder_records(holders: &[ShareRecipient]) -> Vec<HolderRecord> {
     let record = |it: &ShareRecipient| HolderRecord {
         name: it.name.clone(),
         fingerprint: it.recipient.fingerprint().to_owned(),
@@ -82,7 +83,8 @@ pub(super) fn to_holder_records(holders: &[ShareRecipient]) -> Vec<HolderRecord>
 
 /// Returns the shares as the texts that leave this node: each encrypted for its holder, or in the
 /// clear if there are no holders.
-pub(super) fn hand_out(shares: &[Share], holders: &[ShareRecipient]) -> Vec<String> {
+#[must_use]
+pub fn hand_out(shares: &[Share], holders: &[ShareRecipient]) -> Vec<String> {
     let text = |(at, share): (usize, &Share)| match (holders.get(at), share.expose_text()) {
         (Some(holder), text) => holder.recipient.encrypt(text.expose()),
         (None, text) => text.expose().to_owned(),

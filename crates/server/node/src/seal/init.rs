@@ -194,6 +194,7 @@ fn prepare_init(
         skipped_aws_event_names: false,
         journal_since_ms: 0,
         renewal: None,
+        exposed_cas: Vec::new(),
         account: core.config.cluster.account.clone(),
         region: Region::new(core.config.cluster.region.clone())
             .map_err(|error| errors::internal(&error))?,

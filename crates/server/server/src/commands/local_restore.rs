@@ -1,13 +1,15 @@
 //! Provides the node's restore code to commands such as `strongroom backup drill`.
 
-use std::sync::mpsc::Sender;
+use std::{sync::mpsc::Sender, time::UNIX_EPOCH};
 
 use anyhow::anyhow;
-use strongroom_base::KeyId;
+use strongroom_base::{KeyId, UnixMillis};
 use strongroom_commands::commands::backup::local::{
-    DecryptedCounts, KeyInBackup, KeyPresence, LocalRestore,
+    BackupWithNewSecrets, DecryptedCounts, KeyInBackup, KeyPresence, LocalRestore, NewSecrets,
 };
-use strongroom_jobs::backup::trial::{KeyPresenceInState, RestoredInventory, TrialRestore};
+use strongroom_jobs::backup::trial::{
+    KeyPresenceInState, NewBackup, NewSecretsRequest, RestoredInventory, TrialRestore,
+};
 use strongroom_wire::v1::{ListChangesResponse, ReplayProgress, ReplayStep};
 
 /// Restores a backup inside this process with the node's code, for commands such as
@@ -49,6 +51,31 @@ impl LocalRestore for InProcessRestore {
             unrestored_settings: key.left_behind.clone(),
             is_kmip_object: key.is_kmip_object(),
             encrypt_for: Box::new(move |receiver| key.encrypt_for(receiver)),
+        })
+    }
+
+    fn replace_secrets(
+        &self,
+        shares: &[&str],
+        new: &NewSecrets,
+    ) -> anyhow::Result<BackupWithNewSecrets> {
+        let request = NewSecretsRequest {
+            shares: new.shares,
+            threshold: new.threshold,
+            holders: &new.holders,
+            exposed_cas: &new.exposed_cas,
+            lost_versions: &new.lost_versions,
+            now: UnixMillis(UNIX_EPOCH.elapsed()?.as_millis().try_into()?),
+        };
+        let NewBackup { file, shares, findings } =
+            self.0.replace_secrets(&self.0.without_later_shares(shares)?, &request)?;
+        Ok(BackupWithNewSecrets {
+            file,
+            shares,
+            rotated_keys: findings.keys.rotated,
+            other_keys: findings.keys.not_rotated,
+            credentials_to_revoke: findings.credentials.0.into_iter().collect(),
+            access: findings.access.into_iter().collect(),
         })
     }
 }

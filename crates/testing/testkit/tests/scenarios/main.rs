@@ -64,6 +64,7 @@ mod web_identities;
 mod extended {
     mod authorise_at_commit;
     mod certificates;
+    mod compromise;
     pub(crate) mod deleted_material;
     mod failover;
     mod former_holders;

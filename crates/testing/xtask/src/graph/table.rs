@@ -228,6 +228,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "node",
             "operations",
             "raft",
+            "share-encryption",
             "state",
             "storage",
             "storage-targets",

@@ -1,12 +1,16 @@
 //! Restoring a backup inside the command's own process, without a node. The `server` crate provides
 //! the database.
 
+use std::fs::File;
+
 use serde::Serialize;
-use strongroom_base::KeyId;
+use strongroom_base::{CertificateId, KeyId, KeyVersion};
 use strongroom_client::proto::{
     BeginKeyRestoreRequest, ListChangesResponse, PrepareKeyRestoreResponse, ReplayProgress,
     ReplayStep,
 };
+use strongroom_share_encryption::ShareRecipient;
+use zeroize::Zeroizing;
 
 use super::replay::Replayer;
 use crate::commands::ServerCommand;
@@ -46,6 +50,39 @@ pub struct KeyInBackup {
     pub is_kmip_object: bool,
     /// Builds the request that offers the key to the cluster.
     pub encrypt_for: Box<KeyRestoreRequestBuilder>,
+}
+
+/// How the secrets of a restored state are replaced.
+pub struct NewSecrets {
+    /// The number of new shares.
+    pub shares: u32,
+    /// The number of new shares that unseal a node.
+    pub threshold: u32,
+    /// The holder of each new share, or none if the shares are not encrypted.
+    pub holders: Vec<ShareRecipient>,
+    /// The CAs of the compromised cluster.
+    pub exposed_cas: Vec<CertificateId>,
+    /// The key versions that only a later state, or another timeline, has.
+    pub lost_versions: Vec<(KeyId, KeyVersion)>,
+}
+
+/// A backup with new secrets, which the new shares are known to open.
+#[derive(Serialize)]
+pub struct BackupWithNewSecrets {
+    /// The backup, in a temporary file.
+    #[serde(skip)]
+    pub file: File,
+    /// The new shares, each encrypted for its holder if there are holders.
+    #[serde(skip)]
+    pub shares: Vec<Zeroizing<String>>,
+    /// The number of keys that have got a new version.
+    pub rotated_keys: u64,
+    /// The number of keys and KMIP objects whose current material is still exposed.
+    pub other_keys: u64,
+    /// The credentials that must be revoked at other systems.
+    pub credentials_to_revoke: Vec<String>,
+    /// The rules that give access, one line for each.
+    pub access: Vec<String>,
 }
 
 /// Restores backups into a temporary database in this process, and inspects the result.
@@ -88,6 +125,17 @@ pub trait LocalRestore {
     ///
     /// Fails if the shares can't decrypt it.
     fn decrypt_key(&self, id: KeyId, shares: &[&str]) -> anyhow::Result<KeyInBackup>;
+
+    /// Creates a backup of the restored state with new secrets, in which every credential has ended.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the shares can't decrypt everything.
+    fn replace_secrets(
+        &self,
+        shares: &[&str],
+        new: &NewSecrets,
+    ) -> anyhow::Result<BackupWithNewSecrets>;
 }
 
 /// A local restore, with the shares that the command has.

@@ -6,7 +6,10 @@ use anyhow::{Context as _, ensure};
 use serde_json::{Value, json};
 use strongroom_client::proto::{LostRevocation, LostVersion};
 
-use super::replay::{ReplayOutcome, TimelineComparison};
+use super::{
+    catalog::BackupCatalog,
+    replay::{ReplayOutcome, RestorePointArgs, TimelineComparison},
+};
 use crate::{output::printable, times::time_text};
 
 /// A reminder that nothing in a backup location proves where its log really ends.
@@ -37,7 +40,37 @@ pub(super) fn confirm_loss(
     Ok(())
 }
 
+/// The losses that the user has accepted with flags.
+#[derive(Clone, Copy)]
+pub(super) struct AcceptedLosses {
+    /// `--allow-incomplete`: files of the location are missing or damaged.
+    pub(super) incomplete: bool,
+    /// `--yes`: what came after `--until` is given up.
+    pub(super) until: bool,
+}
+
 impl ReplayOutcome {
+    /// Prints the point that was reached, and requires the user to accept each loss.
+    pub(super) fn confirm(
+        &self,
+        catalog: &BackupCatalog,
+        point: &RestorePointArgs,
+        accepted: AcceptedLosses,
+        question: &str,
+    ) -> anyhow::Result<()> {
+        eprintln!("{}\n\n{TRUNCATION_WARNING}\n", self.summary_lines().join("\n"));
+        let shortfall =
+            self.shortfall().map(|it| format!("{it}. Later keys and revocations are lost"));
+        for problem in catalog.failed_listing.iter().chain(&shortfall) {
+            confirm_loss(problem, question, accepted.incomplete, "--allow-incomplete")?;
+        }
+        if point.until.is_some() {
+            let warning = format!("everything after {} is given up", self.describe_point());
+            confirm_loss(&warning, question, accepted.until, "--yes")?;
+        }
+        Ok(())
+    }
+
     /// Formats the point that a restore would reach, and the key versions and revocations that it
     /// would lose.
     pub(super) fn summary_lines(&self) -> Vec<String> {

@@ -21,7 +21,7 @@ use strongroom_storage_targets::{BackupStreamVerifier, StorageLocation};
 use super::{
     catalog::{BackupCatalog, more_in_location_warning, parent_directory_location},
     location::{BackupLocationArg, StoreArgs},
-    preview::{self, TRUNCATION_WARNING},
+    preview::{self, AcceptedLosses},
     replay::{BackupFeeder, Replayer as _, RestorePointArgs},
     restore_point,
     upload::RestoreUpload,
@@ -216,22 +216,10 @@ async fn restore_from_location(
         .await
         .context("no cluster was formed")?;
     let mut upload = feeder.replayer;
-    eprintln!("{}\n\n{TRUNCATION_WARNING}\n", replayed.summary_lines().join("\n"));
-
-    if let Some(problem) = &catalog.failed_listing {
-        confirm_lossy_restore(problem, args.allow_incomplete, "--allow-incomplete")?;
-    }
-    if let Some(shortfall) = replayed.shortfall() {
-        let warning = format!("{shortfall}. Later keys and revocations are lost");
-        confirm_lossy_restore(&warning, args.allow_incomplete, "--allow-incomplete")?;
-    }
-    if args.point.until.is_some() {
-        confirm_lossy_restore(
-            &format!("everything after {} is given up", replayed.describe_point()),
-            args.yes,
-            "--yes",
-        )?;
-    }
+    let accepted = AcceptedLosses { incomplete: args.allow_incomplete, until: args.yes };
+    replayed
+        .confirm(&catalog, &args.point, accepted, "Restore?")
+        .context("no cluster was formed")?;
     let form = ReplayStep { action: ReplayAction::Form.into(), ..ReplayStep::default() };
     loop {
         let response = with_spinner(
@@ -244,11 +232,6 @@ async fn restore_from_location(
             return Ok(restored);
         }
     }
-}
-
-/// Requires the user to accept a loss before the restore, with `flag` or at the terminal.
-fn confirm_lossy_restore(warning: &str, has_flag: bool, flag: &str) -> anyhow::Result<()> {
-    preview::confirm_loss(warning, "Restore?", has_flag, flag).context("no cluster was formed")
 }
 
 /// Forms a cluster from a single backup, without replaying any log.

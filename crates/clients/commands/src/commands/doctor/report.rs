@@ -214,6 +214,7 @@ pub(super) fn risk_json(risk: &Risk) -> Value {
         "reason": risk.reason,
         "accepted_by": risk.accepted_by,
         "accepted_ms": risk.accepted_ms,
+        "remaining": risk.remaining,
     })
 }
 

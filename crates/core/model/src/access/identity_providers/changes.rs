@@ -71,6 +71,7 @@ fn empty_identity_provider(ctx: &DecisionContext<'_>, issuer: &str) -> IdentityP
         thumbprints: Vec::new(),
         extended_names: ctx.cluster.version >= crate::ClusterInfo::VERSION_WITH_EXTENDED_NAMES,
         required_claims: BTreeSet::new(),
+        unconfirmed: false,
     }
 }
 
@@ -97,6 +98,7 @@ pub fn put_identity_provider(
         ca: ca.to_owned(),
         extended_names: extended_names.unwrap_or(before.extended_names),
         required_claims: required_claims.unwrap_or(&before.required_claims).clone(),
+        unconfirmed: false,
         ..before
     };
     let request = ChangeRequest::new(OPERATION)

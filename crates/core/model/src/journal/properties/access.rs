@@ -37,6 +37,7 @@ impl PropertySet {
             deleted,
             predecessor: _,
             name_generation: _,
+            lost_credentials: _,
         } = principal;
         if *deleted {
             return;
@@ -235,6 +236,7 @@ impl PropertySet {
             thumbprints,
             extended_names,
             required_claims,
+            unconfirmed,
         } = provider;
         self.current_object = ObjectKind::Provider.object(issuer);
         self.set_exists_on_path("");
@@ -246,6 +248,10 @@ impl PropertySet {
         self.set(JournalProperty::Settings, format_options(settings));
         // The CA file is hidden, because people often save a private key in the same file.
         self.set_hidden(JournalProperty::Secret, "CA file", ca.as_bytes());
+        // Confirming a provider can't be undone, so the journal shows only that something has changed.
+        if *unconfirmed {
+            self.set_hidden(JournalProperty::Secret, "confirmation", b"pending");
+        }
         self.set_text(JournalProperty::Thumbprints, &thumbprints.join(" "));
         self.set_tags(tags);
     }

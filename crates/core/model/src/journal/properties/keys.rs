@@ -36,6 +36,7 @@ impl PropertySet {
             multi_region,
             restoration,
             records_digests,
+            exposed_through: _,
         } = key;
         self.current_object = ObjectKind::Key.object(id);
         let origin = if *origin == KeyOrigin::External { ", imported" } else { "" };
@@ -164,7 +165,16 @@ impl PropertySet {
     /// Adds the journalled properties of a KMIP object: its type, owner, state, names and deletion
     /// date. Its attributes are only compared.
     pub(super) fn add_kmip_object(&mut self, object: &KmipObject) {
-        let KmipObject { id, owner, content, disabled, deletion, withdrawal, restoration } = object;
+        let KmipObject {
+            id,
+            owner,
+            content,
+            disabled,
+            deletion,
+            withdrawal,
+            restoration,
+            exposed: _,
+        } = object;
         self.current_object = ObjectKind::Kmip.object(id);
         self.set(
             JournalProperty::Exists,

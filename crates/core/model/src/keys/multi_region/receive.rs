@@ -404,6 +404,7 @@ fn create_replica(
         has_grants: false,
         restoration: None,
         records_digests: false,
+        exposed_through: None,
         min_decryption_version: KeyVersion::FIRST,
         multi_region: Some(received.resulting_regions(None, last > current, ctx.cluster_time)),
     };

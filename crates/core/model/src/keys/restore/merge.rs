@@ -335,6 +335,9 @@ fn new_restored_key(ctx: &DecisionContext<'_>, source: &Key) -> Key {
             KeyVersion::FIRST
         },
         records_digests: source.records_digests && ctx.cluster.has_journal(),
+        exposed_through: source
+            .exposed_through
+            .filter(|_| ctx.cluster.version >= ClusterInfo::VERSION_WITH_RENEWAL),
         ..source.clone()
     }
 }

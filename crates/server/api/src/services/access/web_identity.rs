@@ -183,6 +183,11 @@ async fn authenticate_web_identity(
     };
     let name = model::provider_name("iss", &issuer).map_err(|_| unknown())?;
     let settings = find_provider(core, caller, &name).await?.ok_or_else(unknown)?;
+    if settings.unconfirmed {
+        return Err(invalid_identity_token_error(
+            "the provider is off until an administrator sets it again: see `strongroom doctor`",
+        ));
+    }
     if issuer != settings.issuer {
         return Err(invalid_identity_token_error(&format!(
             "the provider's URL in the cluster must be exactly {issuer}"

@@ -14,8 +14,19 @@ use super::search::locate_time;
 pub(super) fn all_gaps(core: &NodeCore) -> Result<Vec<AuditGap>, Status> {
     let secrets = core.lifecycle.serving_secrets().map_err(|phase| errors::sealed(phase.name()))?;
     let earlier = &secrets.cluster.earlier_histories;
+    // The history that a recovery begins has only its own event, and is ended by the restore.
+    let follows_recovery = |it: &EarlierHistory| {
+        earlier.iter().any(|before| {
+            before.audit_size + 1 == it.audit_size
+                && before.exposed_audit_key != it.exposed_audit_key
+        })
+    };
     let restores = core.replica.state.read(|tables| {
-        earlier.iter().map(|it| restore_gap(tables, it)).collect::<Result<Vec<_>, _>>()
+        earlier
+            .iter()
+            .filter(|it| !follows_recovery(it))
+            .map(|it| restore_gap(tables, it))
+            .collect::<Result<Vec<_>, _>>()
     });
     let mut gaps = restores.map_err(|error| errors::internal(&error))?;
 
@@ -58,15 +69,23 @@ fn restore_gap(
     let EarlierHistory { history, audit_size: sequence, .. } = *earlier;
     let next = strongroom_state::audit_leaf(tables, AuditSequence(sequence + 1))?;
     let until = ancestry::restored_at(tables, earlier)?;
+    let message = if earlier.exposed_audit_key.is_some() {
+        format!(
+            "the cluster was restored at event {sequence}, and all events up to there are from before \
+             its recovery from a compromise: the attacker can have added events, or acted without any"
+        )
+    } else {
+        format!(
+            "the cluster was restored at event {sequence}: calls that are newer than its backup can be \
+             missing. Those that were archived are in `strongroom audit list --lost-history {history}`. \
+             If the backups of that history go further, restore them into a separate cluster"
+        )
+    };
     Ok(AuditGap {
         first_sequence: sequence,
         last_sequence: sequence,
         until_ms: next.map_or(until, |leaf| leaf.committed_at.max(until)).0,
-        message: format!(
-            "the cluster was restored at event {sequence}: calls that are newer than its backup can be \
-             missing. Those that were archived are in `strongroom audit list --lost-history {history}`. \
-             If the backups of that history go further, restore them into a separate cluster"
-        ),
+        message,
     })
 }
 

@@ -33,7 +33,7 @@ impl BackupStateSummary {
     /// # Errors
     ///
     /// [`RecordsError::NotFormed`] if the cluster was never unsealed, and so has no keys yet.
-    pub(crate) fn read(tables: &impl TablesReader, index: u64) -> Result<Self, RecordsError> {
+    pub fn read(tables: &impl TablesReader, index: u64) -> Result<Self, RecordsError> {
         let required = |name| {
             strongroom_state::read_plain_record(tables, name)?.ok_or(RecordsError::NotFormed)
         };
@@ -120,7 +120,8 @@ impl BackupStateSummary {
 
     /// Returns the cluster record for a cluster restored from this state, with a new history id
     /// made from the random bytes `history`.
-    pub(super) fn restored_cluster(&self, history: [u8; 16]) -> ClusterInfo {
+    #[must_use]
+    pub fn restored_cluster(&self, history: [u8; 16]) -> ClusterInfo {
         let history = strongroom_base::HistoryId::from_random(history);
         // A new journal starts just after this state's time: each row in the state was decided
         // before the entry that contains it.

@@ -225,6 +225,7 @@ mod tests {
             has_grants: false,
             restoration: None,
             records_digests: false,
+            exposed_through: None,
             min_decryption_version: KeyVersion::FIRST,
             multi_region: None,
         })

@@ -42,6 +42,7 @@ fn opened(made: &Initialised, shares: &[Share], generation: u64) -> Secrets {
         skipped_aws_event_names: false,
         journal_since_ms: 0,
         renewal: None,
+        exposed_cas: Vec::new(),
         account: "000000000000".parse().unwrap(),
         region: Region::new("local").unwrap(),
         partition: Partition::default(),

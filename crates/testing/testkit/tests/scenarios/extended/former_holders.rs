@@ -1,6 +1,6 @@
 //! Once a rekey is finished, the earlier shares open nothing new.
 
-mod thief;
+pub(super) mod thief;
 
 use std::time::Duration;
 

@@ -21,7 +21,10 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
             return;
         }
         let range = self.page.covered.clone();
-        for EarlierHistory { history, audit_size, .. } in &self.resolved_filter.earlier_histories {
+        let earlier = self.resolved_filter.earlier_histories.iter();
+        for EarlierHistory { history, audit_size, .. } in
+            earlier.filter(|it| it.exposed_audit_key.is_none())
+        {
             // A restore's event has the time of the restored point, so the lost events belong
             // directly after it.
             let is_passed = range.start <= audit_size + 1 && *audit_size <= range.end;

@@ -31,11 +31,11 @@ const MATERIAL_BYTES: usize = 65;
 type Key = [u8; 32];
 
 /// The decoded contents of stolen files.
-pub(super) struct Loot(Vec<Vec<u8>>);
+pub(crate) struct Loot(Vec<Vec<u8>>);
 
 impl Loot {
     /// Reads a backup, or all files of a data directory whose node is down.
-    pub(super) fn of(path: &Path) -> Self {
+    pub(crate) fn of(path: &Path) -> Self {
         let files = if path.is_dir() { files_under(path).unwrap() } else { vec![path.to_owned()] };
         let mut parts = Vec::new();
         for file in files {
@@ -47,7 +47,7 @@ impl Loot {
         Self(parts)
     }
 
-    pub(super) fn contains(&self, bytes: &[u8]) -> bool {
+    pub(crate) fn contains(&self, bytes: &[u8]) -> bool {
         self.starting_with(bytes).next().is_some()
     }
 
@@ -76,7 +76,7 @@ fn unpack_backup(file: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Somebody with enough shares of one root key, and all keys that they have found with it.
-pub(super) struct Thief {
+pub(crate) struct Thief {
     root_key: Key,
     /// The start of a keyring record under that root key: format, cluster id and seal epoch.
     keyring_prefix: Vec<u8>,
@@ -85,7 +85,7 @@ pub(super) struct Thief {
 }
 
 impl Thief {
-    pub(super) fn with_shares(texts: &[String]) -> Self {
+    pub(crate) fn with_shares(texts: &[String]) -> Self {
         let shares: Vec<_> = texts.iter().map(|text| Share::parse(text).unwrap()).collect();
         let (cluster, seal_epoch) = (shares[0].cluster(), shares[0].seal_epoch().0.to_be_bytes());
         Self {
@@ -98,7 +98,7 @@ impl Thief {
 
     /// Decrypts the keyring records that the root key opens, and keeps their keys. Returns how many
     /// there were.
-    pub(super) fn open_keyrings(&mut self, loot: &Loot) -> usize {
+    pub(crate) fn open_keyrings(&mut self, loot: &Loot) -> usize {
         let records = loot.starting_with(&self.keyring_prefix);
         let keyrings: Vec<_> = records.filter_map(|record| self.decrypt_keyring(record)).collect();
         for keyring in &keyrings {
@@ -118,7 +118,7 @@ impl Thief {
     }
 
     /// Opens the key material that the known keys allow, and returns the material ids.
-    pub(super) fn open_material(&mut self, loot: &Loot) -> BTreeSet<String> {
+    pub(crate) fn open_material(&mut self, loot: &Loot) -> BTreeSet<String> {
         self.open_keyrings(loot);
         let mut ids = BTreeSet::new();
         for (epoch, barrier_key) in &self.barrier_keys {
@@ -139,7 +139,7 @@ impl Thief {
 
     /// Turns a session's token into one that lasts for ten years. Returns `None` if the index key
     /// does not decrypt the session.
-    pub(super) fn forge_session(&self, token: &str) -> Option<String> {
+    pub(crate) fn forge_session(&self, token: &str) -> Option<String> {
         let (access_key, session) = token.rsplit_once('.').unwrap();
         let session = BASE64URL_NOPAD.decode(session.as_bytes()).unwrap();
         let (header, ciphertext) = session.split_at(BOX_HEADER_BYTES);
