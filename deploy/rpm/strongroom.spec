@@ -55,6 +55,7 @@ fi
 /usr/share/zsh/site-functions/*
 /usr/share/doc/strongroom
 /usr/share/man/man1/*
+%config(noreplace) /etc/needrestart/conf.d/strongroom.conf
 %dir %attr(750, root, strongroom) /etc/strongroom
 %config(noreplace) %attr(640, root, strongroom) /etc/strongroom/strongroom.toml
 %dir %attr(750, root, strongroom-front) /etc/strongroom-front

@@ -60,6 +60,8 @@ pub(crate) enum Command {
     S3(commands::s3::S3Args),
     /// Run one unsealed node for development; never for production
     Dev(commands::dev::DevArgs),
+    /// Take the next step from a file that describes a cluster to a cluster that is ready for production
+    Setup(commands::setup::SetupArgs),
     /// Form the cluster: create its root key and split it into shares
     Init(commands::init::InitArgs),
     /// Enter one share on every node
@@ -88,7 +90,7 @@ pub(crate) enum Command {
     /// Collect data for a bug report, or change the log level
     #[command(subcommand)]
     Debug(commands::debug::DebugCommand),
-    /// Ask a node, front or gateway on this machine whether it is ready: for health checks of containers
+    /// Ask a node, front or gateway on this machine whether it is ready, or ask a node whether it may stop
     Health(commands::health::HealthArgs),
     /// Make keys, policies, users, roles and settings as a file describes them
     Apply(commands::apply::ApplyArgs),
@@ -195,7 +197,7 @@ pub(crate) enum Command {
     /// Maintain the cluster: members, leader, epochs, snapshots
     #[command(subcommand)]
     Cluster(commands::cluster::ClusterCommand),
-    /// Create certificate and configuration of a new node from its invitation
+    /// Create certificate and configuration of a new node from its invitation; with --install, also start it
     Join(commands::join::JoinArgs),
     /// Create, verify, list and restore backups, and schedule them
     #[command(subcommand)]

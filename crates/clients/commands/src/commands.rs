@@ -45,6 +45,7 @@ pub(crate) mod role;
 pub mod s3;
 pub(crate) mod seal;
 pub mod server;
+pub(crate) mod setup;
 pub(crate) mod share;
 pub(crate) mod sign;
 pub(crate) mod ssh;

@@ -19,6 +19,26 @@ use crate::{
     settings,
 };
 
+/// Returns the shares that a holder's command sends to the cluster, and whether the holder confirms the
+/// destination in their file without being asked.
+fn shares_for_cluster(command: &Command) -> Option<(&crate::shares::ShareInputArgs, bool)> {
+    match command {
+        Command::Unseal(args) => Some((&args.files, args.yes)),
+        Command::Share(share::ShareCommand::Verify(args)) if !args.offline => {
+            Some((&args.files, args.yes))
+        }
+        Command::EmergencyAccess(emergency_access::EmergencyAccessCommand::Share(args)) => {
+            Some((&args.files, false))
+        }
+        Command::Rekey(rekey::RekeyCommand::Share(args)) => Some((&args.files, false)),
+        Command::Unsealer(unsealer::UnsealerCommand::Share(args))
+        | Command::Maintenance(unsealer::MaintenanceCommand::Share(args)) => {
+            Some((&args.files, false))
+        }
+        _ => None,
+    }
+}
+
 /// Runs the command, and returns its exit code.
 #[expect(clippy::too_many_lines, reason = "a list")]
 pub(crate) fn run(
@@ -27,7 +47,11 @@ pub(crate) fn run(
     environment: &Environment,
     run_server: ServerCommandRunner,
 ) -> anyhow::Result<u8> {
-    let global = &cli.global;
+    let holder = match shares_for_cluster(&cli.command) {
+        Some((files, is_confirmed)) => files.holder_connection(&cli.global, is_confirmed)?,
+        None => None,
+    };
+    let global = holder.as_ref().map_or(&cli.global, |(global, _ca_file)| global);
     // The output for commands that call no cluster, which read no profile.
     let local = || Output::new(settings::format_before_profile(global, environment));
     let serve = |command| run_server(command, global, environment, local());
@@ -77,6 +101,7 @@ pub(crate) fn run(
         Command::Status(args) => {
             with_session(global, environment, |session| status::run(args, session, environment))
         }
+        Command::Setup(args) => without_session(crate::commands::setup::run(&args, local())),
         Command::Health(args) => health::run(&args, local()),
         Command::Apply(args) => {
             with_session(global, environment, |session| apply::run(args, session, environment))
@@ -100,7 +125,7 @@ pub(crate) fn run(
         Command::Chart(args) => without_session(chart::run(args, environment, local(), serve)),
         Command::Key(key::KeyCommand::Restore(args)) => {
             with_session(global, environment, |session| {
-                backup::key_restore::run(args, session, (global, environment), serve)
+                backup::key_restore::run(*args, session, (global, environment), serve)
             })
         }
         Command::Key(command) => {

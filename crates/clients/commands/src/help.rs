@@ -24,7 +24,7 @@ const ALL_COMMANDS: &[(&str, &str)] = &[
         "Access and audit",
         "login logout whoami team user group role policy grant token access-key certificate identity-provider approval lock-out changes audit",
     ),
-    ("Cluster", "status doctor cluster backup tls join recover health debug"),
+    ("Cluster", "setup status doctor cluster backup tls join recover health debug"),
     ("Shares and unsealing", "init unseal seal share unsealer maintenance rekey emergency-access"),
     ("Servers", "dev server front s3"),
     ("Hosts, databases and Kubernetes", "ssh ssh-agent kmip luks credential k8s-kms"),

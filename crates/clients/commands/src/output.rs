@@ -7,9 +7,15 @@ use std::{
 
 use anstream::ColorChoice;
 use anyhow::Context as _;
-use comfy_table::{Attribute, Cell, CellAlignment, Color, ContentArrangement, Table, presets};
+use comfy_table::{
+    Attribute, Cell, CellAlignment, Color, ColumnConstraint, ContentArrangement, Table, presets,
+};
 use serde::Serialize;
+use unicode_width::UnicodeWidthStr as _;
 use zeroize::Zeroizing;
+
+/// The width of a terminal that does not tell its own.
+const TERMINAL_WIDTH_DEFAULT: usize = 80;
 
 /// Whether the next JSON document gets the field `unchanged`. A global is enough, because a process
 /// runs only one command.
@@ -127,6 +133,38 @@ impl Output {
         write_all(lines.as_bytes())
     }
 
+    /// Returns the number of columns, if standard output is a terminal.
+    fn terminal_width(self) -> Option<usize> {
+        let width = self.borderless_table().width().filter(|width| *width > 0);
+        self.is_terminal.then(|| width.map_or(TERMINAL_WIDTH_DEFAULT, usize::from))
+    }
+
+    /// Prints a table. On a terminal, the `optional` columns are left out in this order until it fits.
+    pub(crate) fn show_fitted(self, mut table: Table, optional: &[usize]) -> anyhow::Result<()> {
+        let width = self.terminal_width().unwrap_or(usize::MAX);
+        let mut widths = table.column_max_content_widths();
+        for &index in optional {
+            if widths.iter().filter(|it| **it > 0).map(|it| usize::from(*it) + 2).sum::<usize>()
+                <= width
+            {
+                break;
+            }
+            widths[index] = 0;
+            table.column_mut(index).map(|it| it.set_constraint(ColumnConstraint::Hidden));
+        }
+        self.show(&table)
+    }
+
+    /// Like [`Output::print_text`], but breaks a line that is wider than the terminal between words.
+    pub(crate) fn print_wrapped(self, line: impl AsRef<str>) -> anyhow::Result<()> {
+        self.print_text(self.wrapped(line.as_ref()))
+    }
+
+    /// Returns the line as [`Output::print_wrapped`] prints it.
+    pub(crate) fn wrapped(self, line: &str) -> String {
+        self.terminal_width().map_or_else(|| line.to_owned(), |width| wrap(line, width))
+    }
+
     /// Reports that the command found nothing to change, by a note or a JSON field. The result line
     /// stays the same, for scripts.
     pub(crate) fn note_unchanged(self) {
@@ -167,6 +205,35 @@ impl Output {
         }
         write_all(format!("{}\n", text.as_ref()).as_bytes())
     }
+}
+
+/// Breaks a line between words, and indents the later parts. A command in backquotes stays whole if it
+/// can, so that it can be copied.
+fn wrap(line: &str, width: usize) -> String {
+    let indent = " ".repeat((line.len() - line.trim_start().len()).min(4) + 4);
+    let mut words = Vec::<String>::new();
+    for word in line.split_inclusive(' ') {
+        match words.last_mut() {
+            Some(last)
+                if last.matches('`').count() % 2 == 1
+                    && indent.len() + last.width() + word.width() <= width =>
+            {
+                last.push_str(word)
+            }
+            _ => words.push(word.to_owned()),
+        }
+    }
+    let mut lines = vec![String::new()];
+    for word in words {
+        let last = lines.last_mut().expect("there is a first line");
+        if last.width() + word.trim_end().width() > width && !last.trim().is_empty() && word != " "
+        {
+            lines.push(format!("{indent}{word}"));
+        } else {
+            last.push_str(&word);
+        }
+    }
+    Vec::from_iter(lines.iter().map(|line| line.trim_end())).join("\n")
 }
 
 /// Puts two spaces between columns, and none before the first.
@@ -238,5 +305,17 @@ mod tests {
         let mut table = piped().table(["NAME", "TEXT"]);
         table.add_row(["a".to_owned(), "x ".repeat(500)]);
         assert_eq!(table.to_string().lines().count(), 2);
+    }
+
+    #[test]
+    fn a_wrapped_line_fits_and_keeps_its_words_and_commands_whole() {
+        let line = "     -> give each only its keys (`strongroom key allow --help`), then revoke the token";
+        for width in 40..100 {
+            let wrapped = wrap(line, width);
+            assert!(wrapped.lines().all(|it| it.width() <= width), "{wrapped}");
+            assert!(wrapped.split_whitespace().eq(line.split_whitespace()), "{wrapped}");
+            assert!(width < 42 || wrapped.contains("`strongroom key allow --help`"), "{wrapped}");
+        }
+        assert_eq!(wrap(line, 100), line);
     }
 }

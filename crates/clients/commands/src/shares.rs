@@ -1,10 +1,13 @@
 //! Reads shares from files or the terminal, and shows their holders the ceremony parameters that
 //! they agree to.
 
+pub(crate) mod holder_file;
+
 use std::{
     fs::File,
     io::{self, BufRead as _, BufReader, IsTerminal as _, Write as _},
     path::{Path, PathBuf},
+    sync::OnceLock,
 };
 
 use anyhow::{Context as _, bail, ensure};
@@ -17,6 +20,7 @@ use strongroom_files::text;
 use strongroom_operations::Reason;
 use zeroize::Zeroizing;
 
+use self::holder_file::HolderFile;
 use crate::{files, output::printable};
 
 /// The maximum size of a share file, which allows for an age file with many recipients.
@@ -26,12 +30,15 @@ const VERSION_WITH_ENCRYPTED_SHARES: u32 = 12;
 
 #[derive(Args)]
 pub(crate) struct ShareInputArgs {
-    /// File with one share; - is standard input. May be repeated
+    /// File with one share, or a holder's file; - is standard input. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) share_file: Vec<PathBuf>,
     /// File with the secret key of age that opens an encrypted share. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Vec<PathBuf>,
+    /// The content of the identities. A pipe can be read only once.
+    #[arg(skip)]
+    read_identities: Box<OnceLock<Vec<Zeroizing<String>>>>,
 }
 
 impl ShareInputArgs {
@@ -39,6 +46,20 @@ impl ShareInputArgs {
     /// a terminal.
     fn is_typed_at_prompt(&self) -> bool {
         self.share_file.is_empty() && io::stdin().is_terminal()
+    }
+
+    fn identities(&self) -> anyhow::Result<&[Zeroizing<String>]> {
+        if let Some(all) = self.read_identities.get() {
+            return Ok(all);
+        }
+        let all = self.identity.iter().map(|path| files::read_secret_text(path));
+        let all = all.collect::<Result<_, _>>()?;
+        Ok(self.read_identities.get_or_init(|| all))
+    }
+
+    /// Reads the share in one of the given files.
+    fn read_one(&self, path: &Path) -> anyhow::Result<Zeroizing<String>> {
+        read_share_file(path, self.identities()?, &mut false)
     }
 
     /// Reads the shares from the given files, or else from a prompt without echo, or else from
@@ -54,16 +75,12 @@ impl ShareInputArgs {
                 &files::secret_text(typed.as_bytes()).context("no share was given")?,
             )]);
         }
-        let identities: Vec<_> = self
-            .identity
-            .iter()
-            .map(|path| files::read_secret_text(path))
-            .collect::<Result<_, _>>()?;
+        let identities = self.identities()?;
         let (standard, mut is_encrypted) = ([PathBuf::from("-")], false);
         let paths = if self.share_file.is_empty() { &standard[..] } else { &self.share_file };
         let shares = paths
             .iter()
-            .map(|path| read_share_file(path, &identities, &mut is_encrypted))
+            .map(|path| read_share_file(path, identities, &mut is_encrypted))
             .collect::<Result<_, _>>()?;
         ensure!(
             is_encrypted || identities.is_empty(),
@@ -93,6 +110,9 @@ fn read_share_file(
         None => files::read_bounded(io::stdin().lock(), SHARE_FILE_BYTES_MAX),
     };
     let mut bytes = bytes.with_context(describe_source)?;
+    if let Some(holder_file) = HolderFile::parse(&bytes).with_context(describe_source)? {
+        bytes = Zeroizing::new(holder_file.share.as_bytes().to_vec());
+    }
     if strongroom_share_encryption::is_encrypted(&bytes) {
         *is_encrypted = true;
         let mut tries = identities
@@ -316,6 +336,7 @@ mod tests {
     fn a_share_file_that_is_empty_or_missing_is_refused_by_name() {
         let folder = tempfile::tempdir().unwrap();
         let files = ShareInputArgs {
+            read_identities: <_>::default(),
             share_file: vec![folder.path().join("share-1.txt")],
             identity: Vec::new(),
         };

@@ -119,6 +119,9 @@ pub struct StoreConfig {
     pub keep_replaced_hours: u32,
     /// Whether the storage class of an upload is passed on to the object store, which must be S3.
     pub storage_classes: bool,
+    /// Whether it is intended that uploads with a storage class are stored as `STANDARD`, so that the
+    /// gateway does not warn of them.
+    pub ignore_storage_classes: bool,
 }
 
 impl Default for StoreConfig {
@@ -133,6 +136,7 @@ impl Default for StoreConfig {
             only_gateway: false,
             keep_replaced_hours: 24,
             storage_classes: false,
+            ignore_storage_classes: false,
         }
     }
 }
@@ -214,6 +218,11 @@ impl Config {
             is_s3 || !store.storage_classes,
             "store.storage_classes",
             "needs a store.url that begins with s3://",
+        )?;
+        need(
+            !(store.storage_classes && store.ignore_storage_classes),
+            "store.ignore_storage_classes",
+            "contradicts store.storage_classes",
         )?;
         sources.resolve_relative_paths([
             &mut cluster.ca,

@@ -127,7 +127,8 @@ impl GatewayMetrics {
         let last = self.class_last_ignored.lock();
         let problem = "an upload of the last hour asked for a storage class, and was stored as \
                        STANDARD: with a store in S3, set store.storage_classes = true; otherwise \
-                       remove the class from the client";
+                       remove the class from the client, or accept this with \
+                       store.ignore_storage_classes = true";
         let is_recent = last.is_some_and(|last| last.elapsed() < CLASS_WARNING_DURATION);
         self.set_warning(
             GatewayWarning::StorageClassIgnored,

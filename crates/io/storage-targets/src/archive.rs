@@ -76,7 +76,7 @@ impl StorageLocation {
     /// Returns a location in a directory, which must exist by the time it is used.
     #[must_use]
     pub fn directory(path: impl Into<PathBuf>) -> Self {
-        Self(LocationBackend::Directory(DirectoryLocation(path.into(), FilePrivacy::Owner)))
+        Self(LocationBackend::Directory(DirectoryLocation::new(path.into())))
     }
 
     /// Makes the files that [`StorageLocation::write`] creates in a directory readable by their
@@ -84,7 +84,7 @@ impl StorageLocation {
     #[must_use]
     pub fn readable_by_group(mut self) -> Self {
         if let LocationBackend::Directory(directory) = &mut self.0 {
-            directory.1 = FilePrivacy::Group;
+            directory.privacy = FilePrivacy::Group;
         }
         self
     }
@@ -102,7 +102,7 @@ impl StorageLocation {
     pub fn subfolder(&self, folder: &str) -> Self {
         Self(match &self.0 {
             LocationBackend::Directory(directory) => {
-                LocationBackend::Directory(DirectoryLocation(directory.0.join(folder), directory.1))
+                LocationBackend::Directory(directory.subfolder(folder))
             }
             LocationBackend::Bucket(bucket) => {
                 LocationBackend::Bucket(Box::new(bucket.subfolder(folder)))

@@ -1,18 +1,18 @@
 //! Stores backups in a directory, on this machine or on a network share.
 
+mod threads;
+
 use std::{
-    fs, io,
+    fs,
+    io::{self, Read as _, Seek as _, SeekFrom, Write as _},
     os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
     path::{Path, PathBuf},
 };
 
 use futures::{StreamExt as _, stream};
 use strongroom_files::{FilePrivacy, OutputTarget, OverwritePolicy, WriteError};
-use tokio::{
-    fs::File,
-    io::{AsyncReadExt as _, AsyncSeekExt as _, AsyncWriteExt as _, SeekFrom},
-};
 
+use self::threads::{DirectoryThreads, OpenFile};
 use crate::{
     archive::{FILES_MAX, FileChunks, LocationListing},
     error::StorageLocationError,
@@ -20,29 +20,41 @@ use crate::{
 };
 
 /// Maximum size of the chunks in which a file in a backup or archive directory is read.
-const READ_CHUNK_BYTES: usize = 1024 * 1024;
+const READ_CHUNK_BYTES: u64 = 1024 * 1024;
 
 /// A storage location that is an existing directory, and who may read the files written to it.
-pub(crate) struct DirectoryLocation(pub(crate) PathBuf, pub(crate) FilePrivacy);
+pub(crate) struct DirectoryLocation {
+    path: PathBuf,
+    pub(crate) privacy: FilePrivacy,
+    threads: DirectoryThreads,
+}
 
 impl DirectoryLocation {
+    pub(crate) fn new(path: PathBuf) -> Self {
+        Self { threads: DirectoryThreads::of(&path), path, privacy: FilePrivacy::Owner }
+    }
+
+    pub(crate) fn subfolder(&self, folder: &str) -> Self {
+        Self { path: self.path.join(folder), privacy: self.privacy, threads: self.threads.clone() }
+    }
+
     /// Opens a temporary file for a backup that will be named `name`. That name must be free.
     pub(crate) async fn begin_file(&self, name: &str) -> Result<PendingFile, StorageLocationError> {
-        let path = self.0.join(name);
-        let begun = run_blocking(move || {
+        let path = self.path.join(name);
+        let begun = self.threads.open(move || {
             let mut target =
                 OutputTarget::open(&path, FilePrivacy::Owner, OverwritePolicy::Refuse)?;
             let file = target.writer()?;
-            Ok::<_, WriteError>((target, file))
+            Ok::<_, WriteError>((Some(target), file))
         });
-        let (target, file) = begun.await?.map_err(|error| match error {
+        let file = begun.await?.map_err(|error| match error {
             WriteError::Io { source, .. } if source.kind() == io::ErrorKind::NotFound => {
-                let missing = format!("the directory {} does not exist", self.0.display());
+                let missing = format!("the directory {} does not exist", self.path.display());
                 StorageLocationError::File(io::Error::other(missing))
             }
             error => to_location_error(name, error),
         })?;
-        Ok(PendingFile { target: Some(target), file: File::from_std(file), name: name.to_owned() })
+        Ok(PendingFile { file, name: name.to_owned() })
     }
 
     /// Writes a whole file durably, and first creates the subfolders in `name`.
@@ -52,37 +64,39 @@ impl DirectoryLocation {
         content: bytes::Bytes,
         overwrite: OverwritePolicy,
     ) -> Result<(), StorageLocationError> {
-        let (mut folder, name) = (self.0.clone(), name.to_owned());
-        let privacy = self.1;
-        run_blocking(move || {
-            // Create only the subfolders. If the location itself is missing, its disk may not be
-            // mounted.
-            for part in Path::new(&name).parent().into_iter().flatten() {
-                match create_folder(&folder.join(part), privacy) {
-                    Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-                    created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
+        let (mut folder, name) = (self.path.clone(), name.to_owned());
+        let privacy = self.privacy;
+        self.threads
+            .run(move || {
+                // Create only the subfolders. If the location itself is missing, its disk may not be
+                // mounted.
+                for part in Path::new(&name).parent().into_iter().flatten() {
+                    match create_folder(&folder.join(part), privacy) {
+                        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+                        created => created.and_then(|()| fs::File::open(&folder)?.sync_all()),
+                    }
+                    .map_err(|error| {
+                        StorageLocationError::from_io(&folder.display().to_string(), error)
+                    })?;
+                    folder.push(part);
                 }
-                .map_err(|error| {
-                    StorageLocationError::from_io(&folder.display().to_string(), error)
-                })?;
-                folder.push(part);
-            }
-            let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
-            let target = OutputTarget::open(&path, privacy, overwrite);
-            target
-                .and_then(|target| target.write(&content))
-                .map_err(|error| to_location_error(&name, error))
-        })
-        .await?
+                let path = folder.join(Path::new(&name).file_name().unwrap_or_default());
+                let target = OutputTarget::open(&path, privacy, overwrite);
+                target
+                    .and_then(|target| target.write(&content))
+                    .map_err(|error| to_location_error(&name, error))
+            })
+            .await?
     }
 
     /// Lists the files and folders that are not hidden and whose names sort after `after`.
     pub(crate) async fn list(&self, after: &str) -> Result<LocationListing, StorageLocationError> {
-        let path = self.0.clone();
+        let path = self.path.clone();
         let after = after.to_owned();
-        let listed = run_blocking(move || list_directory(&path, &after)).await?;
-        listed
-            .map_err(|error| StorageLocationError::from_io(&self.0.display().to_string(), error))?
+        let listed = self.threads.run(move || list_directory(&path, &after)).await?;
+        listed.map_err(|error| {
+            StorageLocationError::from_io(&self.path.display().to_string(), error)
+        })?
     }
 
     /// Streams a file's bytes from offset `from`, and at most `length` of them if that is set.
@@ -92,24 +106,27 @@ impl DirectoryLocation {
         from: u64,
         length: Option<u64>,
     ) -> Result<FileChunks, StorageLocationError> {
-        let to_error = |error| StorageLocationError::from_io(name, error);
-        let mut file = File::open(self.0.join(name)).await.map_err(to_error)?;
-        file.seek(SeekFrom::Start(from)).await.map_err(to_error)?;
-        let file_bytes = file.metadata().await.map_err(to_error)?.len();
-        let bytes =
-            usize::try_from(length.unwrap_or(file_bytes).min(file_bytes)).unwrap_or(usize::MAX);
-        let file = file.take(length.unwrap_or(u64::MAX));
-        let chunks = stream::try_unfold(file, move |mut file| async move {
-            let mut chunk = vec![0; bytes.clamp(4096, READ_CHUNK_BYTES)];
-            let read = file.read(&mut chunk).await.map_err(StorageLocationError::File)?;
-            chunk.truncate(read);
-            Ok::<_, StorageLocationError>(Some((chunk.into(), file)).filter(|_| read > 0))
+        let path = self.path.join(name);
+        let opened = self.threads.open(move || {
+            let mut file = fs::File::open(path)?;
+            file.seek(SeekFrom::Start(from))?;
+            Ok(file.take(length.unwrap_or(u64::MAX)))
+        });
+        let file = opened.await?.map_err(|error| StorageLocationError::from_io(name, error))?;
+        let chunks = stream::try_unfold(file, move |file| async move {
+            let read = file.run(|file| {
+                let mut chunk = Vec::new();
+                file.take(READ_CHUNK_BYTES).read_to_end(&mut chunk).map(|_| chunk)
+            });
+            let chunk = read.await?.map_err(StorageLocationError::File)?;
+            Ok::<_, StorageLocationError>((!chunk.is_empty()).then(|| (chunk.into(), file)))
         });
         Ok(chunks.boxed())
     }
 
     pub(crate) async fn delete_file(&self, name: &str) -> Result<(), StorageLocationError> {
-        let deleted = tokio::fs::remove_file(self.0.join(name)).await;
+        let path = self.path.join(name);
+        let deleted = self.threads.run(move || fs::remove_file(path)).await?;
         deleted.map_err(|error| StorageLocationError::from_io(name, error))
     }
 }
@@ -159,11 +176,9 @@ fn list_directory(
 
 /// A file that is being written, and appears under its name only when it is finished.
 pub(crate) struct PendingFile {
-    /// The temporary file and its final path, or `None` once the file is finished. Dropping it
+    /// The temporary file's target, or `None` once it is finished, and its handle. Dropping the target
     /// removes the temporary file.
-    target: Option<OutputTarget>,
-    /// The open handle through which the backup's bytes are written.
-    file: File,
+    file: OpenFile<(Option<OutputTarget>, fs::File)>,
     /// The backup's final file name, for error messages.
     name: String,
 }
@@ -171,24 +186,18 @@ pub(crate) struct PendingFile {
 impl PendingFile {
     /// Appends bytes of the backup to the temporary file.
     pub(crate) async fn write(&mut self, bytes: &[u8]) -> Result<(), StorageLocationError> {
-        self.file.write_all(bytes).await.map_err(StorageLocationError::File)
+        let bytes = bytes.to_vec();
+        let written = self.file.run(move |(_, file)| file.write_all(&bytes));
+        written.await?.map_err(StorageLocationError::File)
     }
 
     /// Flushes the temporary file, and stores it durably under the backup's name.
     pub(crate) async fn finish(&mut self) -> Result<(), StorageLocationError> {
-        self.file.flush().await.map_err(StorageLocationError::File)?;
-        let Some(target) = self.target.take() else { return Ok(()) };
-        let persisted = run_blocking(move || target.persist()).await?;
+        let persist =
+            self.file.run(|(target, _)| target.take().map_or(Ok(()), OutputTarget::persist));
+        let persisted = persist.await?;
         persisted.map_err(|error| to_location_error(&self.name, error))
     }
-}
-
-/// Runs work that may block on the disk on a blocking thread.
-async fn run_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, StorageLocationError> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|error| StorageLocationError::File(io::Error::other(error)))
 }
 
 /// Converts a failure to write the file `name` in a directory into a storage location's error.

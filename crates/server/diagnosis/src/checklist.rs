@@ -45,12 +45,13 @@ const fn restricted_checklist_item(
 
 /// The production checklist. Risks of losing keys come first, then risks of leaking them, then
 /// risks of an outage.
-static CHECKLIST: [ChecklistItem; 17] = [
+static CHECKLIST: [ChecklistItem; 19] = [
     public_checklist_item("backups", cluster::check_backups_scheduled),
     public_checklist_item(id::BACKUP_SITE, cluster::check_backup_site),
     public_checklist_item("new-keys", cluster::check_new_material_held),
     public_checklist_item("threshold", cluster::check_share_threshold),
     public_checklist_item("unverified-shares", cluster::check_shares_verified),
+    public_checklist_item("holder-files", cluster::check_holder_files),
     restricted_checklist_item(id::UNSEALER_KEY, access::check_unsealer_key_location),
     restricted_checklist_item(id::CA_KEY, access::check_ca_key_location),
     restricted_checklist_item("all-keys", access::check_access_to_all_keys),
@@ -60,6 +61,7 @@ static CHECKLIST: [ChecklistItem; 17] = [
     restricted_checklist_item("audit-limit", access::check_audit_size_limit),
     restricted_checklist_item("audit-archive", access::check_audit_archive),
     public_checklist_item("machines", cluster::check_separate_machines),
+    public_checklist_item(id::SHARED_ADDRESS, cluster::check_shared_address),
     public_checklist_item("manual-unseal", cluster::check_auto_unseal),
     public_checklist_item(id::CERTIFICATE_RENEWAL, cluster::check_certificate_renewal),
     restricted_checklist_item(id::MONITORING, cluster::check_metrics_scraped),

@@ -399,6 +399,9 @@ pub async fn check_before_start(config: &Config) -> Vec<Finding> {
         .map(|it| &it.address)
         .chain(&config.cluster.join);
     let reached = others.map(|address| async move {
+        if let Err(error) = strongroom_net::resolve(address).await {
+            return finding("members", error.to_string(), false, "correct the name, or DNS");
+        }
         let connected =
             tokio::time::timeout(Duration::from_secs(3), tokio::net::TcpStream::connect(address))
                 .await;

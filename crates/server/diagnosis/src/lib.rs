@@ -16,4 +16,5 @@ pub mod readiness;
 pub mod rekey;
 pub mod samples;
 pub mod status;
+pub mod stopping;
 pub mod warnings;

@@ -10,6 +10,7 @@ use strongroom_base::limits;
 use strongroom_model::{BackupProgress, ExtraBackupReason};
 use strongroom_net::expiry_warning;
 use strongroom_node::{
+    cluster::setup::LocationAccess,
     core::NodeCore,
     monitoring::{
         speed::Slowness,
@@ -139,13 +140,18 @@ fn machine_warnings(core: &NodeCore) -> Vec<(Kind, String)> {
         );
         all.push((Kind::CertificateName, message));
     }
-    if core.cluster.setup.location_access()
-        != strongroom_node::cluster::setup::LocationAccess::Usable
-    {
-        let message = "it can't write to the place of the backups or of the audit archive: allow it in \
-            [backup] or [audit], and mount a directory for writing";
-        all.push((Kind::BackupDirectory, message.to_owned()));
-    }
+    let location_problem = match core.cluster.setup.location_access() {
+        LocationAccess::Usable => None,
+        LocationAccess::Hung => Some(
+            "the directory of the backups or of the audit archive hangs: check the network share \
+             and its server",
+        ),
+        LocationAccess::Lacking | LocationAccess::Forbidden => Some(
+            "it can't write to the place of the backups or of the audit archive: allow it in \
+             [backup] or [audit], and mount a directory for writing",
+        ),
+    };
+    all.extend(location_problem.map(|it| (Kind::BackupDirectory, it.to_owned())));
     all.extend(
         strongroom_node::cluster::settings::warnings(core)
             .into_iter()

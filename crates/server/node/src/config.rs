@@ -174,6 +174,10 @@ pub struct ClusterConfig {
     /// remain; 0: never.
     #[serde(default)]
     pub remove_dead_after_minutes: u32,
+    /// The address (`host:port`) at which AWS clients reach the cluster even if a machine is lost: a
+    /// DNS name for all nodes or fronts, or a load balancer.
+    #[serde(default, deserialize_with = "shared_address")]
+    pub shared_address: String,
 }
 
 /// One of the cluster's initial members.
@@ -205,6 +209,10 @@ pub struct ListenConfig {
     /// The address for KMIP clients. KMIP is off if it is not set.
     #[serde(default, deserialize_with = "optional_listen_address")]
     pub kmip: Option<SocketAddr>,
+    /// A second address for callers, which accepts connections only while the node is ready. A client
+    /// of a DNS name for all nodes then tries the next one.
+    #[serde(default, deserialize_with = "optional_listen_address")]
+    pub shared: Option<SocketAddr>,
 }
 
 /// Deserialises a listen address that the node's configuration may leave out.
@@ -616,6 +624,18 @@ fn require_host_and_port(key: &'static str, address: &str) -> Result<(), ConfigE
     require(port.is_some_and(|port| port > 0), key, || {
         format!("'{address}' is not of the form host:port (write an IPv6 address in brackets)")
     })
+}
+
+/// Parses `cluster.shared_address`, which is empty or has a host and a port.
+fn shared_address<'de, D: serde::Deserializer<'de>>(deserializer: D) -> Result<String, D::Error> {
+    let text = String::deserialize(deserializer)?.trim().to_owned();
+    let has_port = |(host, port): (&str, &str)| {
+        !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
+    };
+    if text.is_empty() || text.rsplit_once(':').is_some_and(has_port) {
+        return Ok(text);
+    }
+    Err(serde::de::Error::custom("must be HOST:PORT, such as kms.example.org:7403"))
 }
 
 #[cfg(test)]

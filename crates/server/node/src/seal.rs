@@ -5,6 +5,7 @@ pub mod cluster_seal;
 pub mod custody;
 pub mod emergency;
 pub mod handover;
+pub mod holder_files;
 pub mod init;
 pub mod key_restore;
 pub mod marks;

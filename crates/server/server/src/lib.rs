@@ -11,6 +11,7 @@ mod monitor;
 mod parts;
 mod peer_service;
 mod serve;
+mod shared_listener;
 mod shutdown;
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The monitoring listener: `/metrics`, `/livez`, `/readyz` and `/status`.
+//! The monitoring listener: `/metrics`, `/livez`, `/readyz`, `/can-stop` and `/status`.
 //!
 //! It serves plain HTTP for probes and scrapers, responds in every state of the node, and names no
 //! key, principal or token.
@@ -39,6 +39,7 @@ pub(crate) fn router(node: Arc<RunningNode>) -> Router {
         metrics(&measured)
     })
     .route("/readyz", get(handle_readyz))
+    .route("/can-stop", get(handle_can_stop))
     .route("/status", get(handle_status))
     .with_state(node)
 }
@@ -58,6 +59,14 @@ async fn handle_readyz(State(node): State<Arc<RunningNode>>) -> Response {
     let code = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = json!({ "ready": reason.is_none(), "reason": reason, "uses": key_operations_json(&node.core) });
     (code, Json(body)).into_response()
+}
+
+/// Handles `/can-stop`: responds with 200 if the cluster would keep serving without this node, and
+/// otherwise with 503 and the reason.
+async fn handle_can_stop(State(node): State<Arc<RunningNode>>) -> Response {
+    let reason = strongroom_diagnosis::stopping::why_it_must_stay(&node.core).await;
+    let code = if reason.is_none() { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, Json(json!({ "can_stop": reason.is_none(), "reason": reason }))).into_response()
 }
 
 /// Reports whether the node serves key operations. A node can refuse them and still be ready for

@@ -95,6 +95,10 @@ pub(super) async fn bind_listeners(config: &Config) -> anyhow::Result<BoundListe
     let bind = async |name: &str, address: SocketAddr| {
         listen(address).await.with_context(|| format!("can't listen on {address} (listen.{name})"))
     };
+    if let Some(address) = config.listen.shared {
+        // It is bound again when the node is ready, but a mistake should show at the start.
+        drop(bind("shared", address).await?);
+    }
     Ok(BoundListeners {
         kmip_certificate: config.kmip.as_ref().map(KmipConfig::load).transpose()?,
         client: bind("client", config.listen.client).await?,
@@ -144,6 +148,10 @@ pub(super) fn serve_listeners(node: &Arc<RunningNode>, listeners: BoundListeners
         .layer(node.call_layer.clone())
         .layer(AwsLayer::new(Arc::clone(&node.core), routes.clone()))
         .service(routes);
+    if let Some(address) = node.core.config.listen.shared {
+        let service = service.clone();
+        node.spawn(crate::shared_listener::serve_while_ready(Arc::clone(node), address, service));
+    }
     let serving =
         connections::accept_client_connections(client, service, node.tasks.clone(), until.clone());
     node.spawn_essential_until("the client listener", until, serving);

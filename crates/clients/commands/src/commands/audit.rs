@@ -554,7 +554,7 @@ async fn print_tail(tail: &mut EventTail, end: Option<u64>, output: Output) -> a
             if output.is_json() {
                 output.json_line(&JsonEvent::from(event))?;
             } else {
-                output.print_text(format_event_line(event))?;
+                output.print_wrapped(format_event_line(event))?;
             }
         }
         event_pages::report_progress(

@@ -4,7 +4,7 @@
 use std::{
     io::{self, Read as _, Write as _},
     net::{SocketAddr, TcpStream},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use anyhow::{Context as _, bail};
@@ -16,6 +16,9 @@ use crate::{
 };
 
 const HEALTH_PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// A node waits for the others' reports before it answers `/can-stop`.
+const CAN_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct HealthArgs {
@@ -25,16 +28,47 @@ pub(crate) struct HealthArgs {
     /// Only ask whether it runs, which a sealed node does, too
     #[arg(long)]
     live: bool,
+    /// Ask whether a majority of the nodes is unsealed and up to date without this one
+    #[arg(long, conflicts_with = "live")]
+    can_stop: bool,
+    /// Seconds to wait for a positive answer
+    #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = crate::durations::parse_seconds)]
+    wait: u64,
 }
 
-/// Runs `strongroom health`: requests `/readyz` or `/livez` from a monitoring port, and fails
-/// unless the status is 200.
+/// Runs `strongroom health`: asks a monitoring port, and fails unless the status is 200.
 pub(crate) fn run(args: &HealthArgs, output: Output) -> anyhow::Result<u8> {
-    let (path, state) = if args.live { ("livez", "running") } else { ("readyz", "ready") };
+    let question = match args {
+        HealthArgs { live: true, .. } => ("livez", "running"),
+        HealthArgs { can_stop: true, .. } => ("can-stop", "safe to stop"),
+        _ => ("readyz", "ready"),
+    };
+    wait_for_yes(args.monitor, question, Duration::from_secs(args.wait))?;
+    print_success(output, question.1.to_owned()).map(|()| EXIT_SUCCESS)
+}
+
+/// Asks until the answer is positive, or `patience` is used up. A question is a path, and the state
+/// that it asks for.
+pub(super) fn wait_for_yes(
+    monitor: SocketAddr,
+    question: (&str, &str),
+    patience: Duration,
+) -> anyhow::Result<()> {
+    let began = Instant::now();
+    loop {
+        match ask(monitor, question) {
+            Err(_) if began.elapsed() < patience => std::thread::sleep(RETRY_DELAY),
+            answer => return answer,
+        }
+    }
+}
+
+fn ask(monitor: SocketAddr, (path, state): (&str, &str)) -> anyhow::Result<()> {
+    let timeout = if path == "can-stop" { CAN_STOP_TIMEOUT } else { HEALTH_PROBE_TIMEOUT };
     let probe = || {
         let (mut stream, mut response) =
-            (TcpStream::connect_timeout(&args.monitor, HEALTH_PROBE_TIMEOUT)?, String::new());
-        stream.set_read_timeout(Some(HEALTH_PROBE_TIMEOUT))?;
+            (TcpStream::connect_timeout(&monitor, HEALTH_PROBE_TIMEOUT)?, String::new());
+        stream.set_read_timeout(Some(timeout))?;
         stream.write_all(format!("GET /{path} HTTP/1.0\r\n\r\n").as_bytes())?;
         stream.take(4096).read_to_string(&mut response)?;
         io::Result::Ok(response)
@@ -42,11 +76,14 @@ pub(crate) fn run(args: &HealthArgs, output: Output) -> anyhow::Result<u8> {
     // Include the error as text, not as the cause, because a broken pipe as the cause would
     // suppress the error message.
     let response =
-        probe().map_err(|error| anyhow::anyhow!("{} does not answer: {error}", args.monitor))?;
+        probe().map_err(|error| anyhow::anyhow!("{monitor} does not answer: {error}"))?;
     let (head, body) =
         response.split_once("\r\n\r\n").context("this is no address for monitoring")?;
-    if head.split(' ').nth(1) != Some("200") {
-        bail!("not {state}: {}", printable(body.trim()));
+    match head.split(' ').nth(1) {
+        Some("200") => Ok(()),
+        Some("404") => {
+            bail!("only a node of version 0.12.0 or later can tell whether it is {state}")
+        }
+        _ => bail!("not {state}: {}", printable(body.trim())),
     }
-    print_success(output, state.to_owned()).map(|()| EXIT_SUCCESS)
 }

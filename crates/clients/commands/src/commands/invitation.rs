@@ -122,9 +122,9 @@ pub(crate) async fn write_invitation(
     }
     output.print_text(format!("node {node_id} can join the cluster until {until}"))?;
     eprintln!(
-        "Next:\n  1. Copy {} to the new machine, and run in its directory there:\n       strongroom join {}\n     \
-         The other nodes will call it at its IP address; add --host NAME for a name.\n  2. Start the node as \
-         that command says, and unseal it. `strongroom cluster members` shows its progress.",
+        "Next:\n  1. Copy {} to the new machine, install the package there, and run:\n       sudo strongroom join --install {}\n     \
+         The other nodes will call it at its IP address; add --host NAME for a name. Without the package, leave \
+         out sudo and --install.\n  2. Unseal the node. `strongroom cluster members` shows its progress.",
         path.display(),
         shell_word(path.file_name().map_or(path.as_path(), Path::new))
     );
@@ -133,13 +133,22 @@ pub(crate) async fn write_invitation(
 
 /// Reads an invitation from a file, or from standard input if the path is `-`.
 pub(crate) fn read_invitation(path: &Path) -> anyhow::Result<Invitation> {
-    let in_file = || format!("in {}", path.display());
-    let bytes = if path == Path::new("-") {
-        files::read_bounded(std::io::stdin().lock(), INVITATION_BYTES_MAX)?
+    parse_invitation(&read_secret_or_input(path)?, path)
+}
+
+/// Reads a secret from a file, or from standard input if the path is `-`.
+pub(crate) fn read_secret_or_input(path: &Path) -> anyhow::Result<zeroize::Zeroizing<Vec<u8>>> {
+    if path == Path::new("-") {
+        files::read_bounded(std::io::stdin().lock(), INVITATION_BYTES_MAX)
     } else {
-        files::read_secret(path)?
-    };
-    let text = text::decode(&bytes).with_context(in_file)?;
+        files::read_secret(path)
+    }
+}
+
+/// Parses the invitation that was read from `path`.
+pub(crate) fn parse_invitation(bytes: &[u8], path: &Path) -> anyhow::Result<Invitation> {
+    let in_file = || format!("in {}", path.display());
+    let text = text::decode(bytes).with_context(in_file)?;
     // The error must not quote the faulty line, which may contain the secret.
     strongroom_files::toml_text::parse_with(&text, |it| {
         toml::from_str(it).map_err(|error| error.message().to_owned())

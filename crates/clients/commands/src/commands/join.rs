@@ -1,6 +1,8 @@
 //! `strongroom join`: uses an invitation to create a new node's private key, certificate and
 //! configuration.
 
+mod install;
+
 use std::{
     fs,
     net::{IpAddr, ToSocketAddrs as _, UdpSocket},
@@ -39,7 +41,11 @@ Run this on the machine of the new node. Its private key is created here and nev
 The invitation comes from `strongroom cluster add --invitation FILE`. It is valid for a day, and for one
 private key: if the command was interrupted, run it again with the same directory.
 
+With --install, as root, it sets up and starts the service of the package. It then also takes the file
+node-N.tar of a first node. It never replaces a node's data, or a configuration that somebody has edited.
+
 Examples:
+  sudo strongroom join --install node-4.invitation --host kms-4.example.com
   strongroom join node-4.invitation --host kms-4.example.com --dir /etc/strongroom
   ssh kms-1 strongroom cluster add --invitation - | strongroom join -")]
 pub(crate) struct JoinArgs {
@@ -58,6 +64,12 @@ pub(crate) struct JoinArgs {
     #[arg(long, value_name = "PORT",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: Option<u16>,
+    /// Put the files where the package's service needs them, and start it
+    #[arg(long, conflicts_with_all = ["dir", "port"])]
+    install: bool,
+    /// With --install: the file that describes the cluster, from which the node gets its unsealer
+    #[arg(long, value_name = "FILE", requires = "install")]
+    cluster_file: Option<PathBuf>,
 }
 
 /// The paths of the files that `join` writes for a new node.
@@ -120,32 +132,17 @@ pub(crate) async fn run(
     addresses: &[String],
     output: Output,
 ) -> anyhow::Result<u8> {
+    if args.install {
+        return install::run(args, addresses, output).await.map(|()| EXIT_SUCCESS);
+    }
     let invitation = invitation::read_invitation(&args.invitation)?;
-    let id = NodeId::new(invitation.node_id)?;
-    let name = format!("node-{id}");
-    let hosts =
-        if args.host.is_empty() { own_address(&invitation.join)? } else { args.host.clone() };
-    let host =
-        hosts.first().map(|host| tls::without_brackets(host)).filter(|host| *host != "localhost");
-    let node = PlannedNode { id, name: name.clone(), host: host.map(str::to_owned) };
+    let (node, hosts) = plan_node(args, &invitation)?;
+    let (id, name) = (node.id, &node.name);
     files::create_private_directory(&args.dir)?;
     // Use absolute paths, so that the configuration file can be moved to where a service expects
     // it.
     let folder = args.dir.canonicalize().with_context(|| format!("{}", args.dir.display()))?;
-    let cluster = invitation.cluster_id;
-    let settings = [
-        ("account", invitation.account.clone()),
-        ("region", invitation.region.clone()),
-        ("partition", invitation.partition.clone()),
-    ];
-    let (config_name, config) = config::joining_config(
-        cluster,
-        &node,
-        &invitation.join,
-        &settings,
-        Some(&folder),
-        args.port,
-    );
+    let (config_name, config) = base_config(&invitation, &node, &folder, args.port);
     let paths = NewNodePaths {
         key: args.dir.join(format!("{name}-key.pem")),
         certificate: args.dir.join(format!("{name}.pem")),
@@ -183,6 +180,49 @@ pub(crate) async fn run(
     };
     print_join_result(output, id, &paths, &client_address(&node, &config), &inherited)?;
     Ok(EXIT_SUCCESS)
+}
+
+/// Returns the new node, and the host names and addresses for its certificate.
+fn plan_node(
+    args: &JoinArgs,
+    invitation: &Invitation,
+) -> anyhow::Result<(PlannedNode, Vec<String>)> {
+    let id = NodeId::new(invitation.node_id)?;
+    let hosts =
+        if args.host.is_empty() { own_address(&invitation.join)? } else { args.host.clone() };
+    let host =
+        hosts.first().map(|host| tls::without_brackets(host)).filter(|host| *host != "localhost");
+    let is_loopback =
+        host.is_none_or(|it| tls::is_loopback_address(&format!("{}:1", tls::bracketed(it))));
+    if is_loopback && !invitation.join.iter().all(|member| tls::is_loopback_address(member)) {
+        eprintln!(
+            "warning: the new node gets a loopback address, at which members on other machines can't \
+             reach it: name this machine with --host"
+        );
+    }
+    Ok((PlannedNode { id, name: format!("node-{id}"), host: host.map(str::to_owned) }, hosts))
+}
+
+/// Returns the name and the text of the new node's configuration, without the other members' settings.
+fn base_config(
+    invitation: &Invitation,
+    node: &PlannedNode,
+    folder: &Path,
+    port: Option<u16>,
+) -> (String, String) {
+    let settings = [
+        ("account", invitation.account.clone()),
+        ("region", invitation.region.clone()),
+        ("partition", invitation.partition.clone()),
+    ];
+    config::joining_config(
+        invitation.cluster_id,
+        node,
+        &invitation.join,
+        &settings,
+        Some(folder),
+        port,
+    )
 }
 
 /// Returns the local IP address from which this machine reaches the members, or nothing if it

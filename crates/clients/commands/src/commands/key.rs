@@ -108,7 +108,7 @@ Example:
         key_id: String,
     },
     /// Bring one key or KMIP object back from a backup; holders of shares must agree
-    Restore(super::backup::key_restore::RestoreArgs),
+    Restore(Box<super::backup::key_restore::RestoreArgs>),
     #[command(flatten)]
     Life(KeyLifecycleCommand),
     #[command(flatten)]

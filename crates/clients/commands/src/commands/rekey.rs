@@ -97,7 +97,7 @@ pub(crate) struct ShareArgs {
     #[arg(long, value_name = "K")]
     threshold: u32,
     #[command(flatten)]
-    files: ShareInputArgs,
+    pub(crate) files: ShareInputArgs,
     #[command(flatten)]
     consent: ConsentArgs,
 }

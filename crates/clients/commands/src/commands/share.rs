@@ -1,6 +1,9 @@
 //! `strongroom share verify`: checks that a holder's share is intact, and that it is the current
 //! one.
 
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use serde_json::json;
 use strongroom_client::proto::VerifyShareRequest;
@@ -11,10 +14,14 @@ use crate::{
     commands::EXIT_SUCCESS,
     connect::{CommandSession, on_first_available_node, with_session},
     environment::Environment,
+    files::{self, OverwritePolicy},
     global_args::GlobalArgs,
     output::{Output, printable},
     progress::with_spinner,
-    shares::ShareInputArgs,
+    shares::{
+        ShareInputArgs,
+        holder_file::{Destination, HolderFile},
+    },
 };
 
 #[derive(Subcommand)]
@@ -26,15 +33,22 @@ pub(crate) enum ShareCommand {
 #[derive(Args)]
 #[command(after_help = "\
 Do this once a year. It needs no login. The cluster records it, and `strongroom status` shows when each holder last did it.
+With a holder's file, also do it after a change of the members or the CA: it offers to update the file.
 
 Example:
   strongroom share verify --share-file share-alice.age --identity key.txt --address kms-1:7400")]
 pub(crate) struct VerifyArgs {
     #[command(flatten)]
-    files: ShareInputArgs,
+    pub(crate) files: ShareInputArgs,
     /// Only check that it is intact, and ask no cluster
     #[arg(long)]
-    offline: bool,
+    pub(crate) offline: bool,
+    /// Also write a holder's file with the share, the members' addresses and the CA
+    #[arg(long, value_name = "FILE", requires = "share_file", conflicts_with = "offline")]
+    save: Option<PathBuf>,
+    /// Confirm the addresses and the CA of a holder's file without being asked
+    #[arg(long, conflicts_with = "offline")]
+    pub(crate) yes: bool,
 }
 
 /// Runs `strongroom share verify`: checks that a holder's shares are intact and, unless `--offline`
@@ -47,8 +61,11 @@ pub(crate) fn run(
 ) -> anyhow::Result<u8> {
     if !args.offline {
         return with_session(global, environment, |session| async move {
-            for share in args.files.read()? {
-                verify_share_with_cluster(&session, &share).await?;
+            let shares = args.files.read()?;
+            ensure!(args.save.is_none() || shares.len() == 1, "--save takes one --share-file");
+            for (at, share) in shares.iter().enumerate() {
+                verify_share_with_cluster(&session, args, args.files.share_file.get(at), share)
+                    .await?;
             }
             Ok(EXIT_SUCCESS)
         });
@@ -59,23 +76,61 @@ pub(crate) fn run(
     Ok(EXIT_SUCCESS)
 }
 
-/// Has the cluster confirm that a share of the root key is current, and prints the result.
+/// Has the cluster confirm that the share from `path` is current, and prints the result. Brings a
+/// holder's file up to date.
 async fn verify_share_with_cluster(
     session: &CommandSession,
+    args: &VerifyArgs,
+    path: Option<&PathBuf>,
     text: &Zeroizing<String>,
 ) -> anyhow::Result<()> {
     let share = Share::parse(text)?;
-    let call = on_first_available_node(&session.client, |node| async move {
-        node.verify_share(VerifyShareRequest { share: text.to_string() }).await
-    });
-    let response = with_spinner(session.output, "asking the cluster", call).await;
+    let verify = async |known: Option<&Destination>| {
+        let request = VerifyShareRequest {
+            share: text.to_string(),
+            file_addresses: known.map(|it| it.address.clone()).unwrap_or_default(),
+            file_ca: known.map(|it| it.ca.clone()).unwrap_or_default(),
+        };
+        let call = on_first_available_node(&session.client, |node| {
+            let request = request.clone();
+            async move { node.verify_share(request).await }
+        });
+        with_spinner(session.output, "asking the cluster", call).await
+    };
+    let file = path.map(|path| HolderFile::read(path)).transpose()?.flatten();
+    let response = verify(file.as_ref().map(|it| &it.destination)).await;
     let response =
         response.inspect_err(|_| eprintln!("The share is intact, but not known to be current."))?;
-    print_share_verification(
-        session.output,
-        &share,
-        Some(&response.holder.unwrap_or_default().name),
-    )
+    let holder = response.holder.unwrap_or_default().name;
+    print_share_verification(session.output, &share, Some(&holder))?;
+
+    let present = Destination { address: response.addresses, ca: response.ca };
+    let is_known = !present.address.is_empty() && !present.ca.is_empty();
+    ensure!(is_known || args.save.is_none(), "the node does not tell its members: upgrade it");
+    let (new_file, target, existing) = match (&file, path, &args.save) {
+        (Some(file), _, Some(target)) => {
+            (file.with_destination(present), target, OverwritePolicy::Refuse)
+        }
+        (None, Some(path), Some(target)) => {
+            let content = files::read_secret_text(path).context(
+                "--save needs the share in a file of text, such as `age --armor` writes",
+            )?;
+            (HolderFile::new(present, &content), target, OverwritePolicy::Refuse)
+        }
+        (Some(file), Some(path), None) if is_known && !file.destination.is_same(&present) => {
+            eprintln!("The members or the CA have changed, so your file needs an update.");
+            (file.with_destination(present), path, OverwritePolicy::Replace)
+        }
+        _ => return Ok(()),
+    };
+    new_file.destination.confirm(target, args.yes).context("the file was not written")?;
+    let new_file = new_file.confirmed_by(text)?;
+    new_file.write(target, existing)?;
+    verify(Some(&new_file.destination))
+        .await
+        .context("the file is written, but that is not recorded")?;
+    eprintln!("{} is up to date.", target.display());
+    Ok(())
 }
 
 /// Prints the result of verifying a share. `holder` is set if the cluster confirmed that the share

@@ -56,7 +56,7 @@ pub(crate) async fn run(
     } else {
         print_cluster_status_table(session.output, &responses)?;
         certificate_warnings.iter().try_for_each(|line| {
-            session.output.print_text(format!("Warning: {}", printable(line)))
+            session.output.print_wrapped(format!("Warning: {}", printable(line)))
         })?;
     }
     Ok(match (args.require_serving, serving) {
@@ -188,7 +188,8 @@ fn print_cluster_status_table(
             }
         }
     }
-    output.show(&table)?;
+    // On a narrow terminal, the term goes first, and the node's address, state and shares stay.
+    output.show_fitted(table, &[5, 8, 9, 6, 7, 4, 1])?;
     let statuses: Vec<_> =
         responses.iter().filter_map(|(_, response)| response.as_ref().ok()).collect();
     let lines = [
@@ -203,12 +204,12 @@ fn print_cluster_status_table(
         Vec::from_iter(backup_exposure_line(&statuses)),
         warning_lines(&statuses),
     ];
-    lines.into_iter().flatten().try_for_each(|line| output.print_text(line))?;
+    lines.into_iter().flatten().try_for_each(|line| output.print_wrapped(line))?;
     if statuses.len() < responses.len()
         && statuses.iter().any(|it| is_node_unsealed(it))
         && !statuses.iter().any(|it| serves_key_operations(it))
     {
-        output.print_text(format!(
+        output.print_wrapped(format!(
             "{} of {} nodes respond. The quorum needs a majority: start the others, or repair the network. \
              See docs/failures.md",
             statuses.len(),
@@ -219,14 +220,17 @@ fn print_cluster_status_table(
     // as "sealed" and "leader".
     for line in latest_event_lines(&statuses) {
         if output.is_terminal() {
-            output.print_text(line)?;
+            output.print_wrapped(line)?;
         } else {
             eprintln!("{line}");
         }
     }
     for (node, response) in responses {
         if let Err(error) = response {
-            eprintln!("{}: {}", node.address(), printable(error.message()));
+            eprintln!(
+                "{}",
+                output.wrapped(&format!("{}: {}", node.address(), printable(error.message())))
+            );
         }
     }
     Ok(())

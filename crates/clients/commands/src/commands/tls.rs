@@ -28,7 +28,7 @@ use crate::{
     settings::ConnectionSettings,
 };
 
-mod bundle;
+pub(crate) mod bundle;
 mod ca;
 pub(crate) mod config;
 pub(crate) mod settings;
@@ -315,7 +315,7 @@ fn issue_node_certificate(args: &NodeArgs, output: Output) -> anyhow::Result<()>
 }
 
 /// Returns whether the host in `HOST:PORT` is `localhost` or a loopback IP address.
-fn is_loopback_address(address: &str) -> bool {
+pub(super) fn is_loopback_address(address: &str) -> bool {
     let host = without_brackets(address.rsplit_once(':').map_or(address, |(host, _)| host));
     host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
@@ -422,7 +422,8 @@ fn create_cluster_tls_files(args: &InitArgs) -> anyhow::Result<TlsInitResult> {
     let valid = certificate_validity(args.lifetime.days())?;
     let mut written = vec![args.dir.join("ca.pem"), args.dir.join("ca-key.pem")];
     for node in &nodes {
-        let names = host_names(&Vec::from_iter(node.host.clone()));
+        let shared = node.host.as_ref().and(settings::shared_host(&args.set));
+        let names = host_names(&Vec::from_iter(node.host.iter().cloned().chain(shared)));
         let issued = ca.issue_node(&args.dir, node.id, &names, valid)?;
         written.extend([issued.cert, issued.key]);
     }
@@ -623,7 +624,7 @@ fn print_tls_init_result(
             if let Some(host) = &node.host {
                 let bundle = format!("node-{}.tar", node.id);
                 eprintln!(
-                    "    or on {host}, with the package: sudo tar -xf {bundle} -C / && sudo systemctl enable --now strongroom"
+                    "    or on {host}, with the package: sudo strongroom join --install {bundle}"
                 );
             }
         }

@@ -11,7 +11,7 @@ use strongroom_client::{
 };
 
 use crate::{
-    commands::EXIT_SUCCESS,
+    commands::{EXIT_SUCCESS, status},
     connect::CommandSession,
     names,
     output::{CellTone, Output, printable},
@@ -29,23 +29,29 @@ const VERSION_CHECKING_UNNEEDED_SHARES: u32 = 11;
 
 #[derive(Args)]
 #[command(after_help = "\
-Each holder runs this once, on any machine, with the addresses of all nodes. The command asks for
+Each holder runs this once, on any machine, with the addresses of all nodes, which a holder's file has. The command asks for
 the share and does not show it. You can't give the share as an argument.
 
 Examples:
   strongroom unseal --address kms-1:7400,kms-2:7400,kms-3:7400
   strongroom unseal --share-file share-1.txt
-  strongroom unseal --share-file share-alice.age --identity key.txt
+  strongroom unseal --share-file alice.holder --identity key.txt
   age -d -i yubikey.txt share-alice.age | strongroom unseal --share-file -")]
 pub(crate) struct UnsealArgs {
     #[command(flatten)]
-    files: ShareInputArgs,
+    pub(crate) files: ShareInputArgs,
     /// Make every node forget the shares entered so far, instead of entering one
     #[arg(long, conflicts_with_all = ["share_file", "identity"])]
     reset: bool,
     /// Seconds to wait for nodes that have all their shares and are verifying their state
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = crate::durations::parse_seconds)]
     wait: u64,
+    /// Exit with code 2 unless every member of the cluster is unsealed afterwards
+    #[arg(long, conflicts_with = "reset")]
+    require_all: bool,
+    /// Confirm the addresses and the CA of a holder's file without being asked
+    #[arg(long, conflicts_with = "reset")]
+    pub(crate) yes: bool,
 }
 
 /// A node with its seal status, or the error from requesting it.
@@ -72,10 +78,46 @@ pub(crate) async fn unseal(args: UnsealArgs, session: CommandSession) -> anyhow:
     let deadline = Instant::now() + Duration::from_secs(args.wait);
     let waits = statuses.into_iter().map(|node_result| wait_while_verifying(node_result, deadline));
     let statuses = with_spinner(session.output, "checking the state", join_all(waits)).await;
+    let missed =
+        with_spinner(session.output, "asking for the members", missed_members(&statuses)).await;
+    let is_complete = missed.as_ref().is_some_and(Vec::is_empty);
     if let Some(note) = unneeded_share_note(&statuses).filter(|_| were_unsealed) {
-        eprintln!("{note}");
+        let lacks_members = missed.as_ref().is_some_and(|it| !it.is_empty());
+        eprintln!(
+            "{}",
+            if lacks_members {
+                note.replace("Every node", "Every given node")
+            } else {
+                note.to_owned()
+            }
+        );
     }
-    print_seal_statuses(session.output, &statuses)
+    let code = print_seal_statuses(session.output, &statuses)?;
+    for (node, state) in missed.iter().flatten() {
+        eprintln!(
+            "warning: node {node} is a member, is {state}, and has not got your share. `strongroom share \
+             verify` updates a holder's file; otherwise add the node to --address"
+        );
+    }
+    let are_unsealed = statuses.iter().all(|(_, it)| it.as_ref().is_ok_and(is_unsealed));
+    let fails = args.require_all && code == EXIT_SUCCESS && !(are_unsealed && is_complete);
+    Ok(if fails { status::EXIT_NOT_UNSEALED } else { code })
+}
+
+/// Returns the id and the state of each member that is not unsealed, and was not among the nodes that
+/// answered. Returns `None` if no node tells its members.
+async fn missed_members(statuses: &[NodeSealResult<'_>]) -> Option<Vec<(u64, &'static str)>> {
+    let answered = statuses.iter().filter(|(_, status)| status.is_ok());
+    let responses = join_all(answered.map(|(node, _)| node.status())).await;
+    let responses = Vec::from_iter(responses.iter().flatten());
+    responses.iter().find(|it| !it.members.is_empty())?;
+    let missed =
+        status::unasked_members(&responses).into_iter().filter_map(|(node, state)| match state {
+            NodeState::Unsealed => None,
+            NodeState::Unspecified => Some((node, "silent")),
+            state => Some((node, names::node_state_name(state.into()))),
+        });
+    Some(missed.collect())
 }
 
 /// Submits a share to a node, unless the previous request to it failed. A node that is already

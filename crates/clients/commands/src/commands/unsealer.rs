@@ -88,7 +88,7 @@ pub(crate) struct ShareArgs {
     #[arg(long)]
     id: String,
     #[command(flatten)]
-    files: ShareInputArgs,
+    pub(crate) files: ShareInputArgs,
     #[command(flatten)]
     consent: ConsentArgs,
 }

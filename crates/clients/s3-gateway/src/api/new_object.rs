@@ -67,7 +67,8 @@ fn requested_storage_class(gateway: &S3Gateway, call: &S3Call) -> S3Result<Class
         // Ignore the class: reporting it without storing the object in it would make the AWS CLI
         // skip the object.
         Some(_) => {
-            call.progress.is_class_ignored.store(true, Relaxed);
+            let is_unintended = !gateway.config.store.ignore_storage_classes;
+            call.progress.is_class_ignored.store(is_unintended, Relaxed);
             Ok(Class::Standard)
         }
     }

@@ -189,6 +189,8 @@ impl ClusterInfo {
     /// The first version that records forks as gaps of the audit log, other writers in the backup
     /// location, and the restore points of the schedule.
     pub const VERSION_WITH_BACKUP_FINDINGS: u32 = 24;
+    /// The first version that records which addresses and CAs each share holder knows (ADR 0110).
+    pub const VERSION_WITH_HOLDER_FILES: u32 = 24;
 
     /// Whether the cluster version has reached [`ClusterInfo::VERSION_WITH_JOURNAL`].
     #[must_use]

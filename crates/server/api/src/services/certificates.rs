@@ -234,10 +234,16 @@ impl CertificatesService {
         let certificate =
             certificates::issue(&self.core, node, &request, Some(secret.as_bytes())).await?;
         let (settings, manual_settings) = settings::for_new_node(&self.core);
+        let listen = &self.core.config.listen;
+        let listeners =
+            [("listen.monitor", Some(listen.monitor)), ("listen.shared", listen.shared)];
+        let listeners =
+            listeners.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it?.to_string())));
         Ok(Response::new(v1::IssueNodeCertificateResponse {
             certificate,
             settings,
             manual_settings,
+            listeners: listeners.collect(),
         }))
     }
 

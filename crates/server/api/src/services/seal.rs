@@ -525,12 +525,13 @@ impl SealService {
         &self,
         request: Request<v1::VerifyShareRequest>,
     ) -> Result<Response<v1::VerifyShareResponse>, Status> {
-        let (caller, share) =
-            (UnverifiedCaller::from_request(&request)?, Zeroizing::new(request.into_inner().share));
+        let caller = UnverifiedCaller::from_request(&request)?;
+        let mut request = request.into_inner();
+        let share = Zeroizing::new(std::mem::take(&mut request.share));
         let _entry = self.acquire_share_entry_permit(&caller)?;
         self.respond_to_share(
             Operation::VerifyShare,
-            custody::verify_share(&self.core, &caller, &share).await,
+            custody::verify_share(&self.core, &caller, &share, &request).await,
         )
         .await
     }

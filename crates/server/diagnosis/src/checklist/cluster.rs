@@ -139,6 +139,48 @@ pub(super) fn check_shares_verified(core: &NodeCore, _: &DecisionContext<'_>) ->
     })
 }
 
+/// Checks whether every holder knows the present members and CAs.
+pub(super) fn check_holder_files(core: &NodeCore, _: &DecisionContext<'_>) -> CheckResult {
+    let Ok(records) = strongroom_node::secrets::records::read_plain_records(&core.replica.state)
+    else {
+        return seal_unread_check_result();
+    };
+    let outdated = strongroom_node::seal::holder_files::outdated_shares(core, &records.seal);
+    Ok(if outdated.is_empty() {
+        CheckOutcome::passed("no holder is known to lack a member's address or a CA")
+    } else {
+        CheckOutcome::at_risk(
+            format!(
+                "the members or the CA have changed, and these holders have not checked their file since: {}",
+                records.seal.holder_names(&outdated)
+            ),
+            "each of them runs `strongroom share verify`",
+        )
+    })
+}
+
+/// Checks whether AWS clients, which take only one address, have one that survives the loss of a
+/// machine.
+pub(super) fn check_shared_address(core: &NodeCore, _: &DecisionContext<'_>) -> CheckResult {
+    const ADVICE: &str = "see \"One address\" in docs/install.md";
+    let address = &core.config.cluster.shared_address;
+    if address.is_empty() {
+        let message =
+            "cluster.shared_address is not set, so an AWS client may depend on one machine";
+        return Ok(CheckOutcome::at_risk(message, ADVICE));
+    }
+    Ok(match core.cluster.setup.shared_address_problem() {
+        Some(problem) => CheckOutcome::at_risk(problem, ADVICE),
+        None => check_member_reports(
+            core,
+            id::SHARED_ADDRESS,
+            &format!("DNS or the certificate is wrong for {address} on"),
+            ADVICE,
+            &format!("AWS clients can use {address}"),
+        ),
+    })
+}
+
 /// Checks for the production checklist whether the cluster has an unsealer, so that a restarted
 /// node needs no shares.
 pub(super) fn check_auto_unseal(core: &NodeCore, _: &DecisionContext<'_>) -> CheckResult {

@@ -32,6 +32,8 @@ use super::{commit, files, open_archived_log, read_state, repair, sign_note, ver
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Time limit for archiving one segment. A network file system can hang indefinitely.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(300);
+/// Time limit for a check that only reads the archive's checkpoint and latest manifest.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before a retry after a failure. Also the time limit for catching up with the Raft log.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long events that don't fill a segment wait before they are archived, unless they are due for
@@ -137,11 +139,12 @@ impl Archiver {
         let caught_up = core.replica.reads.wait(Instant::now() + RETRY_DELAY).await;
         caught_up.ok().context("no majority answers")?;
         let written = self.check_and_write(core, retention, archive, is_due.then_some(end), due);
-        let written = tokio::time::timeout(SEGMENT_TIMEOUT, written)
-            .await
-            .ok()
-            .context("it does not answer in time")
-            .flatten();
+        let written =
+            tokio::time::timeout(if has_work { SEGMENT_TIMEOUT } else { CHECK_TIMEOUT }, written)
+                .await
+                .ok()
+                .context("it does not answer in time")
+                .flatten();
         self.last_access = Some((
             Instant::now(),
             matches!(written, Ok(ArchiveWriteOutcome::Nothing | ArchiveWriteOutcome::Segment(..))),

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use strongroom_base::NodeId;
 use strongroom_wire::peer::Setup;
 
-use crate::core::NodeCore;
+use crate::{core::NodeCore, membership::probe::Probe};
 
 /// Whether this node could write to the backup location and the audit archive.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -17,6 +17,8 @@ pub enum LocationAccess {
     Usable,
     /// A directory is missing, or the node's settings name none.
     Lacking,
+    /// A directory does not answer in time.
+    Hung,
     /// The node's settings allow only another directory, or forbid an object store without TLS.
     Forbidden,
 }
@@ -24,12 +26,19 @@ pub enum LocationAccess {
 /// The latest findings about how this node is installed.
 #[derive(Default)]
 pub struct OwnSetup {
-    /// The latest description of this node's installation, or `None` before the first inspection.
+    /// The latest description of this node's installation, or `None` before the first inspection
+    /// and while one is overdue.
     pub(crate) latest: ArcSwapOption<Setup>,
     /// Whether this node could write to the backup and archive locations at the last probe.
     pub(crate) location_access: Mutex<LocationAccess>,
     /// When this node's `/metrics` was last scraped.
     pub(crate) last_scrape: Mutex<Option<Instant>>,
+    /// Why callers can't rely on `cluster.shared_address`, as of the last lookup.
+    pub(crate) shared_address_problem: Mutex<Option<String>>,
+    /// Looks at the directories of the backups and the archive.
+    pub(crate) location_probe: Probe,
+    /// Looks at the node's own files.
+    pub(crate) machine_probe: Probe,
 }
 
 impl OwnSetup {
@@ -37,6 +46,11 @@ impl OwnSetup {
     /// inspection.
     pub fn latest(&self) -> Option<Arc<Setup>> {
         self.latest.load_full()
+    }
+
+    /// Returns why callers can't rely on the shared address, as of this node's last lookup.
+    pub fn shared_address_problem(&self) -> Option<String> {
+        self.shared_address_problem.lock().clone()
     }
 
     /// Records that `/metrics` was just scraped.

@@ -60,6 +60,7 @@ pub(crate) fn from_config(config: &Config) -> SharedSettings {
         &cluster.remove_dead_after_minutes,
         &0,
     );
+    add_shared_setting(&mut all, "cluster.shared_address", &cluster.shared_address, &String::new());
     all
 }
 

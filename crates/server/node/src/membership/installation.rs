@@ -1,6 +1,7 @@
 //! Inspects in the background how this node is installed, for its reports to the other members.
 
 use std::{
+    net::{SocketAddr, UdpSocket},
     os::unix::fs::MetadataExt as _,
     path::{Path, PathBuf},
     sync::Arc,
@@ -28,45 +29,92 @@ const SCRAPE_AGE_MAX: Duration = Duration::from_secs(3600);
 /// full `SCRAPE_AGE_MAX` for its first one.
 const SCRAPE_GRACE_AFTER_RESTART: Duration = Duration::from_secs(300);
 
-/// Inspects this node's installation once a second. Never returns.
+/// How often the shared address is looked up.
+const LOOKUP_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Inspects this node's installation periodically. Never returns.
 pub async fn watch(core: Arc<NodeCore>) {
-    loop {
-        refresh(&core).await;
-        tokio::time::sleep(INSPECTION_INTERVAL).await;
-    }
+    let files = async {
+        loop {
+            refresh(&core).await;
+            tokio::time::sleep(INSPECTION_INTERVAL).await;
+        }
+    };
+    let lookups = async {
+        while !core.config.cluster.shared_address.is_empty() {
+            let problem = shared_address_problem(&core).await;
+            *core.cluster.setup.shared_address_problem.lock() = problem;
+            tokio::time::sleep(LOOKUP_INTERVAL).await;
+        }
+    };
+    tokio::join!(files, lookups);
 }
 
-/// Inspects this node's installation now, on a blocking thread, because a network file system may
-/// hang.
+/// Inspects this node's installation now. A probe that hangs counts as failed.
 pub(super) async fn refresh(core: &Arc<NodeCore>) {
-    let core = Arc::clone(core);
-    if let Err(error) = tokio::task::spawn_blocking(move || inspect_installation(&core)).await {
-        tracing::error!(%error, "looking at this node's files failed unexpectedly");
+    let (own, probed) = (&core.cluster.setup, Arc::clone(core));
+    let locations = own.location_probe.run(move || inspect_locations(&probed)).await;
+    let (access, is_with_data) = locations.unwrap_or((LocationAccess::Hung, false));
+    *own.location_access.lock() = access;
+
+    let probed = Arc::clone(core);
+    let setup = own.machine_probe.run(move || inspect_machine(&probed, is_with_data)).await;
+    own.latest.store(setup.map(Arc::new));
+}
+
+/// Returns why callers can't rely on the shared address, as far as this node can tell.
+async fn shared_address_problem(core: &NodeCore) -> Option<String> {
+    let address = &core.config.cluster.shared_address;
+    let found = match strongroom_net::resolve(address).await {
+        Ok(found) => found,
+        Err(error) => return Some(error.to_string()),
+    };
+    // Only an address of this machine can be bound.
+    let own = found.iter().find(|it| UdpSocket::bind((it.ip(), 0)).is_ok())?;
+    let is_listener = |it: SocketAddr| it.port() == own.port();
+    let (listen, host) = (&core.config.listen, host_of(address)?);
+    if is_listener(listen.client) {
+        Some(format!("{address} leads to listen.client, where a sealed node takes calls, too"))
+    } else if !listen.shared.is_some_and(is_listener) {
+        None
+    } else if !core.cluster.certificates.current().is_for_host(host) {
+        Some(format!("the certificate of node {} is not for {host}", core.node))
+    } else {
+        (found.len() == 1).then(|| format!("DNS has only one address for {host}"))
     }
 }
 
-/// Examines this node's settings, backup locations, disk, certificates and checklist risks, and
-/// stores the findings for its reports.
-fn inspect_installation(core: &NodeCore) {
-    let (config, own) = (&core.config, &core.cluster.setup);
+/// Returns the host in `HOST:PORT`.
+pub(super) fn host_of(address: &str) -> Option<&str> {
+    Some(address.rsplit_once(':')?.0.trim_matches(['[', ']']))
+}
+
+/// Returns whether this node can write backups and the archive, and whether the backups are on the
+/// file system of its data.
+fn inspect_locations(core: &NodeCore) -> (LocationAccess, bool) {
+    let config = &core.config;
     let [backups, archive] = location_requirements(core).unwrap_or_default();
     let access =
         backups.access(&config.backup.allowed_locations()).max(archive.access(&config.audit));
-    *own.location_access.lock() = access;
+    let directory = backups.directory.as_ref().or(config.backup.directory.as_ref());
+    (access, directory.is_some_and(|it| is_with_data(core, it)))
+}
 
-    let risks = risks(core, backups.directory.as_ref().or(config.backup.directory.as_ref()));
+/// Describes this node's settings, disk, certificates and checklist risks, for its reports.
+fn inspect_machine(core: &NodeCore, are_backups_with_data: bool) -> Setup {
+    let (config, risks) = (&core.config, risks(core, are_backups_with_data));
     let [_, state_bytes, _] = core.monitoring.sample().bytes;
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id");
     let credentials = core.cluster.certificates.current();
     let issuer = strongroom_net::issuer_id(credentials.certificate());
-    own.latest.store(Some(Arc::new(Setup {
+    Setup {
         settings: shared::from_config(config),
         risks,
         room_bytes: core.replica.disk.free_bytes().saturating_add(state_bytes),
         machine: boot_id.unwrap_or_default(),
         issuer: issuer.map(|id| id.to_string()).unwrap_or_default(),
         trusted: credentials.ca_ids().iter().map(ToString::to_string).collect(),
-    })));
+    }
 }
 
 /// Returns what the backup location and the archive location require of a leader, or `None` while
@@ -128,17 +176,22 @@ impl LocationRequirements {
 }
 
 fn is_writable_directory(directory: &Path) -> bool {
+    // A network file system can answer `access` from its cache, but asks its server for `statvfs`.
     rustix::fs::access(directory.join("."), Access::WRITE_OK).is_ok()
+        && rustix::fs::statvfs(directory).is_ok()
+}
+
+/// Whether a path is on the file system of the node's data.
+fn is_with_data(core: &NodeCore, path: &Path) -> bool {
+    // A missing path would be created on its parent's file system.
+    let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
+    device(path).is_some_and(|it| Some(it) == device(&core.config.data_dir))
 }
 
 /// Returns the ids of the production checklist's items that this machine fails. Only the machine
 /// itself can check them.
-fn risks(core: &NodeCore, backups: Option<&PathBuf>) -> Vec<String> {
+fn risks(core: &NodeCore, are_backups_with_data: bool) -> Vec<String> {
     let (config, tls) = (&core.config, &core.config.tls);
-    // A missing path would be created on its parent's file system.
-    let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
-    let is_with_data =
-        |path: &PathBuf| device(path).is_some_and(|it| Some(it) == device(&config.data_dir));
     let mut unsealer_keys = config.unsealers.iter().filter_map(|it| it.key_file.as_ref());
     // If other machines can reach the monitoring port, allow time for the first scrape.
     let grace = if core.boot.count == 1 { SCRAPE_AGE_MAX } else { SCRAPE_GRACE_AFTER_RESTART };
@@ -149,11 +202,12 @@ fn risks(core: &NodeCore, backups: Option<&PathBuf>) -> Vec<String> {
     let can_renew =
         tls.certificate != tls.key && tls.certificate.parent().is_some_and(is_writable_directory);
     let all = [
-        (id::BACKUP_SITE, backups.is_some_and(is_with_data)),
-        (id::UNSEALER_KEY, unsealer_keys.any(is_with_data)),
+        (id::BACKUP_SITE, are_backups_with_data),
+        (id::UNSEALER_KEY, unsealer_keys.any(|key| is_with_data(core, key))),
         (id::CA_KEY, tls.ca.with_file_name("ca-key.pem").exists()),
         (id::CERTIFICATE_RENEWAL, !can_renew),
         (id::MONITORING, !is_monitored),
+        (id::SHARED_ADDRESS, core.cluster.setup.shared_address_problem().is_some()),
     ];
     all.into_iter().filter(|(_, is_open)| *is_open).map(|(id, _)| id.to_owned()).collect()
 }
@@ -168,6 +222,8 @@ pub mod id {
     pub const CERTIFICATE_RENEWAL: &str = "certificate-renewal";
     /// Something reads the node's metrics.
     pub const MONITORING: &str = "monitoring";
+    /// Callers have one address that survives the loss of a machine.
+    pub const SHARED_ADDRESS: &str = "shared-address";
     /// An unsealer's key is not kept beside the node's data.
     pub const UNSEALER_KEY: &str = "unsealer-key";
 }

@@ -91,6 +91,8 @@ kinds! {
     FeedCertificateExpiry = "feed_certificate_expiry",
     /// Too few share holders have recently proved that they have their shares.
     Holders = "holders",
+    /// The keys of an identity provider could not be fetched for a sign-in.
+    IdentityProvider = "identity_provider",
     /// The keys in the keyring were not replaced after a rekey, or a rotation can't replace them.
     Keyring = "keyring",
     /// The certificate of a KMIP client is about to expire.
@@ -115,6 +117,8 @@ kinds! {
     ScheduledTasks = "scheduled_tasks",
     /// The members have different settings.
     Settings = "settings",
+    /// The node is ready, but can't listen on `listen.shared`.
+    SharedListener = "shared_listener",
     /// Disk syncs are slow, or hang.
     SlowDisk = "slow_disk",
     /// The round trip to a member is too long for Raft's timeouts.

@@ -20,7 +20,7 @@ use crate::{
     core::NodeCore,
     membership::versions,
     monitoring::warnings::Kind,
-    seal::{ceremony::ShareSubmitError, unsealers},
+    seal::{ceremony::ShareSubmitError, holder_files, unsealers},
     secrets::{
         lifecycle::NodePhase,
         records::{self, PlainRecords},
@@ -77,6 +77,7 @@ pub fn to_holder_records(holders: &[ShareRecipient]) -> Vec<HolderRecord> {
         name: it.name.clone(),
         fingerprint: it.recipient.fingerprint().to_owned(),
         proved_ms: 0,
+        known: Vec::new(),
     };
     holders.iter().map(record).collect()
 }
@@ -160,7 +161,9 @@ pub async fn verify_share(
     core: &NodeCore,
     caller: &UnverifiedCaller,
     text: &str,
+    file: &v1::VerifyShareRequest,
 ) -> Result<v1::VerifyShareResponse, ShareSubmitError> {
+    let known = holder_files::known_to(core, file)?;
     // Older members could not apply the audit record of a refusal.
     versions::require_custody(&core.replica)?;
     let index = Share::parse(text).map_err(|error| ShareSubmitError::Share(error.into()))?.index();
@@ -176,6 +179,9 @@ pub async fn verify_share(
             refusal = config.check_share_text(text).err();
             refusal.map_or(Ok(()), |_| Err(Status::invalid_argument("the share is refused")))?;
             seal.record_shares_verified(&[index], core.clock.now());
+            if cluster.version >= ClusterInfo::VERSION_WITH_HOLDER_FILES {
+                holder_files::record(core, seal, index, &known);
+            }
             holder = holder_statuses(seal).into_iter().nth(usize::from(index) - 1);
             Ok(())
         },
@@ -184,17 +190,15 @@ pub async fn verify_share(
     changed.map_err(|status| {
         refusal.map_or(ShareSubmitError::Call(status), ShareSubmitError::Share)
     })?;
-    Ok(v1::VerifyShareResponse { holder })
+    let ca = holder_files::trusted_cas(core).await.unwrap_or_default();
+    Ok(v1::VerifyShareResponse { holder, addresses: holder_files::member_addresses(core), ca })
 }
 
 /// Lists each share with its holder's name and key fingerprint, and when it was last proved, for
 /// the seal status.
 fn holder_statuses(seal: &SealConfig) -> Vec<v1::HolderStatus> {
-    let shown = |(HolderRecord { name, proved_ms, fingerprint }, index)| v1::HolderStatus {
-        index,
-        name,
-        proved_ms,
-        fingerprint,
+    let shown = |(HolderRecord { name, proved_ms, fingerprint, known: _ }, index)| {
+        v1::HolderStatus { index, name, proved_ms, fingerprint }
     };
     seal.holders().into_iter().zip(1..).map(shown).collect()
 }

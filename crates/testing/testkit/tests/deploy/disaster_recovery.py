@@ -40,7 +40,7 @@ def make_fit_for_production():
     sh("""for name in ann bob; do strongroom token create --user $name --role administrator --token-out for-$name.token
 strongroom --token-file for-$name.token token renew --token-out $name.token; done
 for number in 1 2 3; do strongroom share verify --share-file share-$number.txt; done
-for risk in backup-site ca-key audit-limit machines manual-unseal monitoring; do strongroom doctor accept $risk --reason test; done""")
+for risk in backup-site ca-key audit-limit machines shared-address holder-files manual-unseal monitoring; do strongroom doctor accept $risk --reason test; done""")
     os.environ["STRONGROOM_TOKEN_FILE"] = f"{here}/ann.token"
     sh(with_approvals("strongroom user revoke root; strongroom approval rule on"))
 

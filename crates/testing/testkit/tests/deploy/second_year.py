@@ -53,6 +53,9 @@ def run(workstation, shares):
         old_ca = Path(CA).read_text()
         for step in blocks("certificates.md", "sh"):
             said = workstation(step)
+            if "sleep" in step:
+                assert "their file since: alice, bob, carol" in workstation("strongroom doctor 2>&1 || true")
+            workstation(f"strongroom share verify {shares}")
             load.goes_on()
         assert old_ca not in Path(CA).read_text() and Path("kms-2/var/lib/strongroom/node/ca.pem").read_text() == Path(CA).read_text()
         say(said + workstation("strongroom --profile operator cluster ca status"))
@@ -73,5 +76,7 @@ def run(workstation, shares):
     workstation("for n in 1 2 3; do ssh far-$n sudo systemctl start strongroom; done")
     for node in NODES:
         serves(node, f"far-{node}", f"10.77.0.2{node}")
+    # All addresses in the holders' files are gone, so they name a node once.
+    workstation(f"strongroom --address far-1:7400 share verify {shares}")
     until("the doctor is content", lambda: workstation("strongroom doctor"), 30)
     say("the cluster has moved as a whole")

@@ -1,5 +1,6 @@
 //! What a cluster says and does when a part of it fails or is slow.
 
+mod dependencies;
 mod handovers;
 mod patience;
 mod verdicts;

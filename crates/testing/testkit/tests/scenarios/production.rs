@@ -109,7 +109,7 @@ mod extended {
         // One address is enough.
         comes_to_say(&root, "doctor", "3 of 3 nodes serve").await;
         let open = "backups new-keys unverified-shares ca-key all-keys shared-administrator second-person \
-        audit-limit machines manual-unseal certificate-renewal monitoring";
+        audit-limit machines shared-address manual-unseal certificate-renewal monitoring";
         has_risks(&auditor, "open", open).await;
         let piped =
             String::from_utf8(root.command(&["doctor"]).unwrap().output().unwrap().stdout).unwrap();
@@ -146,7 +146,7 @@ mod extended {
             node.metrics().await.unwrap();
         }
         let ann = root.with_env([("STRONGROOM_TOKEN_FILE", "ann")]);
-        let open = "backup-site ca-key second-person machines manual-unseal";
+        let open = "backup-site ca-key second-person machines shared-address manual-unseal";
         has_risks(&ann, "open", open).await;
         ann.expect_output("doctor --production", 2, "NOT READY FOR PRODUCTION");
 
@@ -156,7 +156,7 @@ mod extended {
             format!("[cluster.accepted_risks]\n{}", lines.concat()),
         )
         .unwrap();
-        ann.expect_output("apply risks.toml", 0, "Changes made: 5");
+        ann.expect_output("apply risks.toml", 0, "Changes made: 6");
         auditor.expect_output("apply --check risks.toml", 0, "Nothing to change");
         has_risks(&auditor, "accepted", open).await;
         has_risks(&auditor, "not_checked", "").await;

@@ -70,6 +70,7 @@ pub(super) fn lay_out(shared: &Path, tree: &Path) -> anyhow::Result<()> {
         ),
         ("deploy/host/keyscript", "usr/lib/cryptsetup/scripts/strongroom", 0o755),
         ("deploy/host/initramfs-hook", "usr/share/initramfs-tools/hooks/strongroom", 0o755),
+        ("deploy/host/needrestart.conf", "etc/needrestart/conf.d/strongroom.conf", 0o644),
         ("deploy/strongroom.toml", "etc/strongroom/strongroom.toml", 0o640),
         ("deploy/strongroom-front.toml", "etc/strongroom-front/strongroom-front.toml", 0o640),
         ("deploy/strongroom-s3.service", "usr/lib/systemd/system/strongroom-s3.service", 0o644),

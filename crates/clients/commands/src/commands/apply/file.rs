@@ -51,6 +51,8 @@ pub struct File {
     pub(super) providers: BTreeMap<String, Provider>,
     /// The cluster-wide settings that the apply file declares, such as backups and audit retention.
     pub(super) cluster: Option<Cluster>,
+    /// The machines and people of a new cluster, for `strongroom setup`.
+    pub(crate) install: Option<crate::commands::setup::Install>,
     /// The SHA-256 of the file's content and of the documents that it refers to, in hexadecimal.
     /// TOML comments don't affect it.
     #[serde(skip)]
@@ -312,6 +314,20 @@ pub(super) fn client_token_prefix(name: &str) -> String {
 }
 
 impl File {
+    /// Returns the settings that let a node write to the file's directories for backups and the archive.
+    pub(crate) fn directory_settings(&self) -> Vec<String> {
+        let Some(cluster) = &self.cluster else { return Vec::new() };
+        let destinations = [
+            ("backup", cluster.backups.as_ref().map(|it| &it.destination)),
+            ("audit", cluster.audit_archive.as_ref().map(|it| &it.destination)),
+        ];
+        let settings = destinations.into_iter().filter_map(|(section, destination)| {
+            let directory = destination.filter(|it| it.starts_with('/'))?;
+            Some(format!("{section}.directory={}", toml::Value::from(directory.as_str())))
+        });
+        settings.collect()
+    }
+
     /// Reads and validates an apply file in TOML or JSON, and loads the documents that it refers
     /// to.
     pub fn read(path: &Path) -> anyhow::Result<Self> {

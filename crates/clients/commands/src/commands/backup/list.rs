@@ -174,7 +174,7 @@ pub(crate) async fn list(
     if catalog.branches.len() > 1
         || catalog.branches.iter().any(|it| !it.log_segments.files.is_empty())
     {
-        ranges.iter().try_for_each(|line| output.print_text(printable(line)))?;
+        ranges.iter().try_for_each(|line| output.print_wrapped(printable(line)))?;
     }
     catalog.notes.iter().for_each(|note| print_warning(note));
     let present = || catalog.branches.iter().filter(|branch| !branch.is_removed);
@@ -293,7 +293,16 @@ fn print_backup_list(output: Output, listed: &[BackupListItem]) -> anyhow::Resul
             plain_cell(output, shares.as_deref()),
         ]);
     }
-    output.show(&table)
+    if !output.is_terminal() {
+        return output.show(&table);
+    }
+    // The columns that say what is wrong with a file may be left out, so that gets a line of its own.
+    output.show_fitted(table, &[3, 1, 5, 4, 2])?;
+    let mut problems = listed.iter().filter_map(|file| {
+        let unsigned = (file.signed == Some(false)).then_some("it has no signature");
+        Some(format!("{}: {}", file.name, file.problem.as_deref().or(unsigned)?))
+    });
+    problems.try_for_each(|line| output.print_wrapped(printable(&line)))
 }
 
 /// Returns an uncoloured table cell, which is empty for `None`.

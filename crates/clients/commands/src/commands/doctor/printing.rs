@@ -42,8 +42,9 @@ pub(super) fn print_doctor_report(
     if output.is_json() {
         return output.json(&report.to_json());
     }
-    let say =
-        |lines: Vec<String>| lines.iter().try_for_each(|line| output.print_text(printable(line)));
+    let say = |lines: Vec<String>| {
+        lines.iter().try_for_each(|line| output.print_wrapped(printable(line)))
+    };
     if !output.is_terminal() && !production {
         let note =
             |lines: Vec<String>| lines.iter().for_each(|line| eprintln!("{}", printable(line)));

@@ -46,10 +46,15 @@ impl DoctorReport {
                 Err(error) => {
                     let advice = "start or upgrade the node, or correct --address and --ca; take the address of a removed node \
                                   out of your settings. A busy node needs a longer --timeout. If it is lost, see docs/disaster-recovery.md";
-                    findings.push((
-                        node.address().to_string(),
-                        nodes_finding(error.message().to_owned(), advice),
-                    ));
+                    let address = node.address().to_string();
+                    let finding = match strongroom_net::resolve(&address).await {
+                        Ok(_) => nodes_finding(error.message().to_owned(), advice),
+                        Err(error) => nodes_finding(
+                            error.to_string(),
+                            "correct the name in --address, or DNS. The node itself may be fine",
+                        ),
+                    };
+                    findings.push((address, finding));
                     unreached.push(format!(
                         "this command got no answer from {} ({})",
                         node.address(),
@@ -136,7 +141,8 @@ fn correct_advice_of_empty_nodes(nodes: &[&DiagnoseResponse], findings: &mut [(S
             finding.advice.clone_from(&removed.advice);
         } else {
             finding.advice = format!(
-                "other nodes have a cluster, so don't run `init`. If this node has lost its data, run \
+                "other nodes have a cluster, so don't run `init`. Is this node's data volume mounted? If \
+                 not, stop the node, mount it, and start again. If the data is really lost, run \
                  `strongroom cluster replace {} --invitation FILE`. For a new node, see docs/members.md",
                 node.node_id
             );

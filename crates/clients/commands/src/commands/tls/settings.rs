@@ -15,7 +15,7 @@ pub(crate) struct ConfigSetting {
 
 impl ConfigSetting {
     /// Parses `KEY=VALUE`. A value that is not valid TOML is taken as a string.
-    pub(super) fn parse(text: &str) -> Result<Self, &'static str> {
+    pub(crate) fn parse(text: &str) -> Result<Self, &'static str> {
         let is_key = |key: &str| {
             key.split('.').all(|part| {
                 !part.is_empty() && part.bytes().all(|it| it.is_ascii_lowercase() || it == b'_')
@@ -40,6 +40,13 @@ impl ConfigSetting {
         });
         settings.collect()
     }
+}
+
+/// Returns the host of `cluster.shared_address`, if these settings make a node listen for it.
+pub(crate) fn shared_host(settings: &[ConfigSetting]) -> Option<String> {
+    let find = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_str();
+    let (host, _) = find("listen.shared").and(find("cluster.shared_address"))?.rsplit_once(':')?;
+    Some(host.to_owned())
 }
 
 /// Converts JSON to TOML. Nulls are dropped, because TOML has none.

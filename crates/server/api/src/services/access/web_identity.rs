@@ -7,7 +7,7 @@ use std::{
 };
 
 use strongroom_audit::Operation;
-use strongroom_base::{UnixMillis, limits};
+use strongroom_base::limits;
 use strongroom_model::{
     self as model, AssumableRole, AssumeRole, IdentityProvider, Refusal, RowTable, SessionLabels,
     SignInApplicant,
@@ -20,6 +20,7 @@ use strongroom_node::{
         sign_ins::record_refusal,
     },
     core::NodeCore,
+    monitoring::warnings::Kind,
 };
 use strongroom_oidc::{
     ProviderKeyCache, ProviderKeySet, ProviderLocation, TokenClaims, TokenError, TokenExpectations,
@@ -121,18 +122,22 @@ async fn find_provider(
 /// Verifies a token with its provider's keys, which are either stored in the cluster or fetched
 /// from the provider.
 async fn verify_token(
+    core: &NodeCore,
     keys: &ProviderKeyCache,
     caller: &UnverifiedCaller,
     token: &str,
     provider: &IdentityProvider,
-    now: UnixMillis,
 ) -> Result<strongroom_oidc::TokenIdentity, Status> {
-    let expected =
-        TokenExpectations { issuer: &provider.issuer, audiences: &provider.audiences, now };
+    let (issuer, now) = (&provider.issuer, core.clock.now());
+    let expected = TokenExpectations { issuer, audiences: &provider.audiences, now };
     let verified = if provider.keys.is_empty() {
         let source = ProviderLocation { issuer: &provider.issuer, ca: &provider.ca };
         let verification = keys.verify(source, token, &expected, Instant::now());
         let result = tokio::time::timeout_at(caller.deadline().0.into(), verification).await;
+        if let Ok(Err(error)) = &result {
+            tracing::warn!(issuer, %error, "the keys of an identity provider can't be fetched");
+            core.monitoring.warnings.failed(Kind::IdentityProvider);
+        }
         result
             .map_err(|_| errors::deadline_exceeded())?
             .map_err(|error| identity_provider_unavailable_error(&error))?
@@ -193,7 +198,7 @@ async fn authenticate_web_identity(
             "the provider's URL in the cluster must be exactly {issuer}"
         )));
     }
-    let identity = verify_token(keys, caller, token, &settings, core.clock.now()).await?;
+    let identity = verify_token(core, keys, caller, token, &settings).await?;
 
     let warning = identity.claims.warning();
     let missing_claim =

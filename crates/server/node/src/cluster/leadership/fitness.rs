@@ -34,7 +34,10 @@ pub fn own_fitness(core: &NodeCore) -> Fitness {
         processor_wait_us: micros(speed.processor_wait()),
         task_wait_us: micros(speed.task_wait()),
         reaches: core.cluster.reports.fresh().iter().map(|(node, _)| node.value()).collect(),
-        lacks_directory: core.cluster.setup.location_access() == LocationAccess::Lacking,
+        lacks_directory: matches!(
+            core.cluster.setup.location_access(),
+            LocationAccess::Lacking | LocationAccess::Hung
+        ),
         forbids_place: core.cluster.setup.location_access() == LocationAccess::Forbidden,
         rests: core
             .cluster

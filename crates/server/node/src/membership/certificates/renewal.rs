@@ -37,7 +37,8 @@ pub async fn renew_periodically(core: Arc<NodeCore>) {
         tokio::time::sleep(CHECK_INTERVAL).await;
         // A sealed cluster may have no CA, so a missing host name alone is no reason to report a
         // failure.
-        let has_moved = missing_host(&core).is_some() && has_unsealed_member(&core);
+        let lacks_name = missing_host(&core).or(missing_shared_host(&core)).is_some();
+        let has_moved = lacks_name && has_unsealed_member(&core);
         if !is_renewal_due(&core.cluster, core.clock.now()) && !has_moved {
             core.monitoring.warnings.succeeded(Kind::CertificateRenewal);
             continue;
@@ -89,9 +90,20 @@ pub async fn renew_now(core: &Arc<NodeCore>) -> Result<(), String> {
 /// Returns the host at which callers reach this node, if its certificate names only other hosts. A
 /// certificate without any host is meant for callers that check the identity instead.
 pub fn missing_host(core: &NodeCore) -> Option<String> {
-    let (address, credentials) =
-        (core.config.client_address(), core.cluster.certificates.current());
-    let host = address.rsplit_once(':')?.0.trim_matches(['[', ']']);
+    host_if_missing(core, &core.config.client_address())
+}
+
+/// Like [`missing_host`], for the shared address, if this node listens for it.
+fn missing_shared_host(core: &NodeCore) -> Option<String> {
+    core.config
+        .listen
+        .shared
+        .and_then(|_| host_if_missing(core, &core.config.cluster.shared_address))
+}
+
+fn host_if_missing(core: &NodeCore, address: &str) -> Option<String> {
+    let credentials = core.cluster.certificates.current();
+    let host = crate::membership::installation::host_of(address)?;
     if credentials.is_for_host(host) {
         return None;
     }
@@ -142,7 +154,7 @@ fn is_same_file(one: &Path, other: &Path) -> bool {
 async fn build_signing_request(core: &NodeCore) -> anyhow::Result<Vec<u8>> {
     let path = core.config.tls.key.clone();
     let mut names = HostNames::of_certificate(core.cluster.certificates.current().certificate());
-    if let Some(host) = missing_host(core) {
+    for host in missing_host(core).into_iter().chain(missing_shared_host(core)) {
         match host.parse() {
             Ok(ip) => names.ips.push(ip),
             Err(_) => names.dns.push(host),

@@ -18,6 +18,18 @@ const DISK_FAILURE_ADVICE: &str =
 /// and what to do.
 pub(super) const FAILURES: &[(Kind, u64, &str, &str)] = &[
     (
+        Kind::IdentityProvider,
+        600,
+        "a sign-in failed because the keys of an identity provider could not be fetched",
+        "its log names the provider and the cause; check the provider, its CA and DNS",
+    ),
+    (
+        Kind::SharedListener,
+        60,
+        "it can't listen on listen.shared",
+        "find the program that uses that port",
+    ),
+    (
         Kind::AuditArchive,
         3600,
         "the archive of the audit log had lost files, which were written again",

@@ -121,6 +121,59 @@ async fn prune_into_archive(site: &Site, desk: &Desk) {
     pruned.await.unwrap();
 }
 
+/// The attacker has the old backup, its shares and some credentials, and gets the new backup.
+async fn play_the_attacker(desk: &Desk, [old, new]: [&Site; 2], access_key: &str, session: &str) {
+    let mut thief = Thief::with_shares(old.cluster.init_secrets().threshold_shares());
+    let stolen = thief.open_material(&Loot::of(&desk.path("places/old")));
+    let new_backup = Loot::of(&desk.path("new-backup"));
+    assert_eq!((thief.open_keyrings(&new_backup), thief.open_material(&new_backup).len()), (0, 0));
+    let mut holder = Thief::with_shares(new.cluster.init_secrets().threshold_shares());
+    assert!(!stolen.is_empty() && holder.open_material(&new_backup).is_superset(&stolen));
+    let orders = new.json("key describe orders")["key_metadata"].take();
+    assert!(!stolen.contains(orders["current_key_material_id"].as_str().unwrap()));
+    let forged = thief.forge_session(session).unwrap();
+    for credential in [
+        &old.cluster.init_secrets().administrator_token,
+        &desk.read("old-shop.token"),
+        access_key,
+        session,
+        &forged,
+    ] {
+        let refused = new.caller(credential).call("Access/WhoAmI", json!({})).await;
+        assert_eq!(refused.unwrap_err().reason(), "UNAUTHENTICATED");
+    }
+}
+
+/// Earlier receipts and archives verify under the old key, and nothing of the new history does.
+fn check_audit_keys(desk: &Desk, new: &Site) {
+    let token = new.cluster.init_secrets().administrator_token;
+    let verify = "strongroom audit verify --public-key";
+    desk.run(
+        &new.cluster,
+        &token,
+        &format!(
+            "{verify} old-audit.pub receipt.txt; {verify} old-audit.pub $ARCHIVE
+            strongroom audit proof --sequence 5 > new-receipt.txt; {verify} audit.pub new-receipt.txt"
+        ),
+    );
+    let public_key = |file| desk.read(file).splitn(3, '+').nth(2).unwrap().to_owned();
+    assert_ne!(public_key("old-audit.pub"), public_key("audit.pub"));
+    let old_history = desk.read("old-audit.pub").split(['/', '+']).nth(2).unwrap().to_owned();
+    for (line, refusal) in [
+        (format!("{verify} old-audit.pub new-receipt.txt"), "error"),
+        ("strongroom audit watch --once --state watch.state".to_owned(), "the log is now"),
+        (format!("strongroom audit list --lost-history {old_history}"), "the attacker can sign"),
+        ("strongroom doctor accept recovery --reason no".to_owned(), "must be one of"),
+    ] {
+        let output = desk.try_run(&new.cluster, &token, &line);
+        assert!(
+            !output.status.success() && printed(&output).contains(refusal),
+            "{}",
+            printed(&output)
+        );
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attacker_out() {
     let desk = Desk::new();
@@ -187,50 +240,12 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
     }
     assert!(deletion_date(&new) > old_deletion_date + 20 * 86_400_000);
 
-    // The attacker has the old backup and its shares, and gets the new backup.
-    let mut thief = Thief::with_shares(old.cluster.init_secrets().threshold_shares());
-    let stolen = thief.open_material(&Loot::of(&desk.path("places/old")));
-    let new_backup = Loot::of(&desk.path("new-backup"));
-    assert_eq!((thief.open_keyrings(&new_backup), thief.open_material(&new_backup).len()), (0, 0));
-    let mut holder = Thief::with_shares(new.cluster.init_secrets().threshold_shares());
-    assert!(!stolen.is_empty() && holder.open_material(&new_backup).is_superset(&stolen));
-    let orders = new.json("key describe orders")["key_metadata"].take();
-    assert!(!stolen.contains(orders["current_key_material_id"].as_str().unwrap()));
-    let forged = thief.forge_session(&session).unwrap();
-    for credential in [&old_root, &desk.read("old-shop.token"), &access_key, &session, &forged] {
-        let refused = new.caller(credential).call("Access/WhoAmI", json!({})).await;
-        assert_eq!(refused.unwrap_err().reason(), "UNAUTHENTICATED");
-    }
+    play_the_attacker(&desk, [&old, &new], &access_key, &session).await;
     let database = KmipTestClient::named(&new.cluster, "database").unwrap();
     assert!(database.fetch(&object).await.is_err());
 
-    // The past stays readable, and the old key signs nothing of the new history.
     assert!(evidence::all_events(&new.administrator()).await.unwrap().starts_with(&events));
-    let verify = "strongroom audit verify --public-key";
-    desk.run(
-        &new.cluster,
-        &token,
-        &format!(
-            "{verify} old-audit.pub receipt.txt; {verify} old-audit.pub $ARCHIVE
-            strongroom audit proof --sequence 5 > new-receipt.txt; {verify} audit.pub new-receipt.txt"
-        ),
-    );
-    let public_key = |file| desk.read(file).splitn(3, '+').nth(2).unwrap().to_owned();
-    assert_ne!(public_key("old-audit.pub"), public_key("audit.pub"));
-    let old_history = desk.read("old-audit.pub").split(['/', '+']).nth(2).unwrap().to_owned();
-    for (line, refusal) in [
-        (format!("{verify} old-audit.pub new-receipt.txt"), "error"),
-        ("strongroom audit watch --once --state watch.state".to_owned(), "the log is now"),
-        (format!("strongroom audit list --lost-history {old_history}"), "the attacker can sign"),
-        ("strongroom doctor accept recovery --reason no".to_owned(), "must be one of"),
-    ] {
-        let output = desk.try_run(&new.cluster, &token, &line);
-        assert!(
-            !output.status.success() && printed(&output).contains(refusal),
-            "{}",
-            printed(&output)
-        );
-    }
+    check_audit_keys(&desk, &new);
 
     let left = desk.steps_left(&new.cluster).await;
     for (step, expected) in [

@@ -1,0 +1,187 @@
+//! A holder's file: a share, with the addresses and the CA by which it reaches the nodes (ADR 0110).
+//!
+//! Whoever can change the addresses and the CA can collect the share. So the holder confirms them
+//! once, and the file then gets a digest of them that only the share can make.
+
+use std::{io::Write as _, path::Path};
+
+use anyhow::{Context as _, ensure};
+use data_encoding::HEXLOWER;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use strongroom_files::{pem, text, toml_text};
+use tempfile::NamedTempFile;
+use zeroize::Zeroizing;
+
+use super::{SHARE_FILE_BYTES_MAX, ShareInputArgs, confirm_on_terminal};
+use crate::{
+    files::{self, FilePrivacy, OverwritePolicy},
+    global_args::GlobalArgs,
+    output::{printable, shell_word},
+};
+
+/// Where a holder's share is sent.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Destination {
+    /// The addresses of all members.
+    pub(crate) address: Vec<String>,
+    /// The CA certificates that verify them, in PEM.
+    pub(crate) ca: String,
+}
+
+/// The content of a holder's file.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct HolderFile {
+    /// Shows that the holder has confirmed the destination. Empty before that.
+    #[serde(default)]
+    confirmed: String,
+    #[serde(flatten)]
+    pub(crate) destination: Destination,
+    /// The share as its own file would have it, which is usually encrypted.
+    pub(super) share: String,
+}
+
+impl Drop for HolderFile {
+    fn drop(&mut self) {
+        zeroize::Zeroize::zeroize(&mut self.share);
+    }
+}
+
+impl Destination {
+    /// Returns the SHA-256 fingerprints of the CAs, as `openssl x509 -fingerprint -sha256` has them.
+    pub(crate) fn ca_fingerprints(&self) -> anyhow::Result<Vec<String>> {
+        let fingerprint = |it: &Vec<u8>| {
+            Vec::from_iter(Sha256::digest(it).iter().map(|byte| format!("{byte:02X}"))).join(":")
+        };
+        Ok(pem::certificates(self.ca.as_bytes())?.iter().map(fingerprint).collect())
+    }
+
+    /// Whether both have the same addresses and CAs, in any order.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.canonical().is_ok_and(|own| other.canonical().is_ok_and(|other| own == other))
+    }
+
+    fn canonical(&self) -> anyhow::Result<String> {
+        let mut parts = [self.address.clone(), self.ca_fingerprints()?];
+        parts.iter_mut().for_each(|part| part.sort());
+        Ok(serde_json::to_string(&parts)?)
+    }
+
+    /// Returns the digest that binds this destination to a share.
+    fn digest(&self, share: &str) -> anyhow::Result<String> {
+        let digest = Sha256::new_with_prefix("strongroom holder file\0")
+            .chain_update(share)
+            .chain_update(Sha256::digest(self.canonical()?));
+        Ok(HEXLOWER.encode(&digest.finalize()))
+    }
+
+    /// Shows the destination, and fails unless the holder confirms it, or has given `--yes`.
+    pub(crate) fn confirm(&self, path: &Path, is_confirmed: bool) -> anyhow::Result<()> {
+        let mut lines = vec![format!("The share in {} will go to:", path.display())];
+        lines.extend(self.address.iter().map(|address| format!("  {address}")));
+        lines.push("if they have a certificate of a CA with the SHA-256 fingerprint:".to_owned());
+        lines.extend(self.ca_fingerprints()?.iter().map(|it| format!("  {it}")));
+        lines.iter().for_each(|line| eprintln!("{}", printable(line)));
+        if is_confirmed {
+            return Ok(());
+        }
+        let question = "Has the operator told you the same, in person or by phone?";
+        let agrees = confirm_on_terminal(&lines, question).with_context(|| {
+            format!(
+                "there is no terminal to confirm that on: run `strongroom share verify --share-file {}`, with \
+                 --yes in a script",
+                shell_word(path)
+            )
+        })?;
+        ensure!(agrees, "you have not confirmed these addresses and this CA");
+        Ok(())
+    }
+}
+
+impl HolderFile {
+    /// Returns a file that its holder has not confirmed yet.
+    pub(crate) fn new(destination: Destination, share: &str) -> Self {
+        Self { confirmed: String::new(), destination, share: share.to_owned() }
+    }
+
+    /// Parses a holder's file, or returns `None` if these bytes are another kind of share file.
+    pub(super) fn parse(bytes: &[u8]) -> anyhow::Result<Option<Self>> {
+        let Ok(text) = text::decode(bytes) else { return Ok(None) };
+        if !text.lines().any(|line| line.trim_start().starts_with("share =")) {
+            return Ok(None);
+        }
+        // The error must not quote the faulty line, which may be part of the share.
+        let parse = |it: &str| toml::from_str(it).map_err(|error| error.message().to_owned());
+        Ok(Some(toml_text::parse_with(&text, parse).context("the holder's file is damaged")?))
+    }
+
+    /// Reads a holder's file. A pipe can be read only once, so only its share is ever used.
+    pub(crate) fn read(path: &Path) -> anyhow::Result<Option<Self>> {
+        if !path.is_file() {
+            return Ok(None);
+        }
+        let bytes = files::read_bounded(files::open(path)?, SHARE_FILE_BYTES_MAX);
+        bytes.and_then(|it| Self::parse(&it)).with_context(|| format!("in {}", path.display()))
+    }
+
+    /// Records that the holder of `share` has confirmed the destination.
+    pub(crate) fn confirmed_by(mut self, share: &str) -> anyhow::Result<Self> {
+        self.confirmed = self.destination.digest(share)?;
+        Ok(self)
+    }
+
+    /// Returns a file with the same share, whose new destination is not confirmed.
+    pub(crate) fn with_destination(&self, destination: Destination) -> Self {
+        Self::new(destination, &self.share)
+    }
+
+    pub(crate) fn write(&self, path: &Path, existing: OverwritePolicy) -> anyhow::Result<()> {
+        let text = Zeroizing::new(format!(
+            "# A share of a Strongroom cluster. Keep this file, and the key that opens the share.\n\
+             # To unseal: strongroom unseal --share-file FILE --identity KEY\n{}",
+            *Zeroizing::new(toml::to_string(self)?)
+        ));
+        files::write(path, text.as_bytes(), FilePrivacy::Owner, existing)
+    }
+}
+
+impl ShareInputArgs {
+    /// If a holder's file is given, has its destination confirmed, and returns the flags that lead
+    /// there. `--address` and `--ca` take priority. The returned file must exist while they are used.
+    pub(crate) fn holder_connection(
+        &self,
+        global: &GlobalArgs,
+        is_confirmed: bool,
+    ) -> anyhow::Result<Option<(GlobalArgs, NamedTempFile)>> {
+        if !global.address.is_empty() && global.ca.is_some() {
+            return Ok(None);
+        }
+        let mut destination = None::<Destination>;
+        for path in &self.share_file {
+            let Some(file) = HolderFile::read(path)? else { continue };
+            ensure!(
+                destination
+                    .get_or_insert_with(|| file.destination.clone())
+                    .is_same(&file.destination),
+                "the holders' files have different addresses or CAs: give one at a time"
+            );
+            let share = self.read_one(path)?;
+            if file.confirmed != file.destination.digest(&share)? {
+                file.destination.confirm(path, is_confirmed)?;
+                if let Err(error) = file.confirmed_by(&share)?.write(path, OverwritePolicy::Replace)
+                {
+                    eprintln!("warning: you will be asked again: {error:#}");
+                }
+            }
+        }
+        let Some(Destination { address, ca }) = destination else { return Ok(None) };
+        let mut ca_file = NamedTempFile::new().context("can't create a temporary file")?;
+        ca_file.write_all(ca.as_bytes())?;
+        let mut global = global.clone();
+        global.ca.get_or_insert_with(|| ca_file.path().to_owned());
+        if global.address.is_empty() {
+            global.address = address;
+        }
+        Ok(Some((global, ca_file)))
+    }
+}

@@ -1,0 +1,78 @@
+//! A holder's file leads to all members, and its share goes only where the holder has confirmed.
+
+use std::{fs, net::TcpListener, process::Command, time::Duration};
+
+use strongroom_testkit::{Cluster, server_binary, wait};
+
+use crate::site::Site;
+
+impl Site {
+    /// Runs a command without a profile, variables or a terminal, and returns all that it prints.
+    #[track_caller]
+    fn as_holder(&self, line: &str, code: i32, text: &str) -> String {
+        let mut command = Command::new("setsid");
+        command.arg("--wait").arg(server_binary().unwrap()).args(line.split(' '));
+        let output = command.current_dir(self.cluster.folder()).env_clear().output().unwrap();
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(code) && said.contains(text), "{line}: {said}");
+        said
+    }
+
+    fn holder_files_risk(&self) -> String {
+        let report = self.shell().command(&["doctor", "--json"]).unwrap().output().unwrap().stdout;
+        let report: serde_json::Value = serde_json::from_slice(&report).unwrap();
+        let mut risks = report["risks"].as_array().unwrap().iter();
+        let risk = risks.find(|it| it["id"] == "holder-files").unwrap();
+        format!("{} {}", risk["state"], risk["message"])
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_that_lacks_a_member_is_reported_and_updated_and_an_edited_one_sends_nothing() {
+    let builder = Cluster::builder("holder-files").shares(1, 1).direct_links().fixed_ports();
+    let site = Site { cluster: builder.serving().await.unwrap(), props: () };
+    site.cluster.wait_newest_version().await.unwrap();
+    site.write("share", &site.cluster.init_secrets().shares[0]);
+    site.shell().expect_output(
+        "share verify --share-file share --save ann.holder --yes",
+        0,
+        "up to date",
+    );
+    assert!(site.holder_files_risk().contains("passed"));
+    let (file, unseal) = (site.path("ann.holder"), "unseal --share-file ann.holder");
+    site.as_holder(&format!("{unseal} --require-all"), 0, "Every node was unsealed already");
+
+    // Somebody else puts their address in place of that of node 3.
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let (confirmed, third) = (fs::read_to_string(&file).unwrap(), site.cluster.node(3));
+    let address = third.client_address().unwrap().to_string();
+    site.write(
+        "ann.holder",
+        confirmed.replace(&address, &listener.local_addr().unwrap().to_string()),
+    );
+    site.as_holder(unseal, 1, "no terminal to confirm");
+    assert!(listener.accept().is_err(), "the command has connected");
+
+    // The holder confirms a file that lacks node 3, as if that had joined later.
+    site.write("ann.holder", confirmed.replace(&format!(", \"{address}\""), ""));
+    site.as_holder(&format!("{unseal} --yes"), 0, "SHA-256 fingerprint");
+    third.seal().await.unwrap();
+    let is_missed = wait::until("node 3 is missed", Duration::from_secs(20), || async {
+        let said = site.as_holder(unseal, 0, "");
+        anyhow::ensure!(
+            said.contains("node 3 is a member, is sealed") && !said.contains("Every node")
+        );
+        Ok(())
+    });
+    is_missed.await.unwrap();
+    site.as_holder(&format!("{unseal} --require-all"), 2, "node 3 is a member");
+    site.as_holder("share verify --share-file ann.holder", 1, "your file needs an update");
+    assert!(site.holder_files_risk().contains("not checked their file since: share 1"));
+
+    site.as_holder("share verify --share-file ann.holder --yes", 0, &address);
+    site.cluster.wait_caught_up().await.unwrap();
+    assert!(site.holder_files_risk().contains("passed"));
+    site.as_holder(&format!("{unseal} --require-all"), 0, "");
+    site.finish().await;
+}
