@@ -309,7 +309,9 @@ impl Setup<'_> {
             .stdin(Stdio::null())
             .output()?;
         if done.status.success() {
-            return Ok(Ok(serde_json::from_slice(&done.stdout)?));
+            // A command that has no result prints nothing.
+            let result = serde_json::Deserializer::from_slice(&done.stdout).into_iter().next();
+            return Ok(Ok(result.transpose()?.unwrap_or_default()));
         }
         // Notes can precede the error's document.
         let said = String::from_utf8_lossy(&done.stderr);

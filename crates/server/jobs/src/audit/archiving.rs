@@ -32,7 +32,7 @@ use super::{commit, files, open_archived_log, read_state, repair, sign_note, ver
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// Time limit for archiving one segment. A network file system can hang indefinitely.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(300);
-/// Time limit for a check that only reads the archive's checkpoint and latest manifest.
+/// Time limit for reading the archive's checkpoint, with which every step begins.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay before a retry after a failure. Also the time limit for catching up with the Raft log.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -139,12 +139,11 @@ impl Archiver {
         let caught_up = core.replica.reads.wait(Instant::now() + RETRY_DELAY).await;
         caught_up.ok().context("no majority answers")?;
         let written = self.check_and_write(core, retention, archive, is_due.then_some(end), due);
-        let written =
-            tokio::time::timeout(if has_work { SEGMENT_TIMEOUT } else { CHECK_TIMEOUT }, written)
-                .await
-                .ok()
-                .context("it does not answer in time")
-                .flatten();
+        let written = tokio::time::timeout(SEGMENT_TIMEOUT, written)
+            .await
+            .ok()
+            .context("it does not answer in time")
+            .flatten();
         self.last_access = Some((
             Instant::now(),
             matches!(written, Ok(ArchiveWriteOutcome::Nothing | ArchiveWriteOutcome::Segment(..))),
@@ -194,7 +193,8 @@ impl Archiver {
         };
         let secrets = || core.lifecycle.secrets().context("the node is sealed");
         let log = open_archived_log(core, &archive_client, retention.history)?;
-        let published = none_if_missing(log.checkpoint().await)?;
+        let checkpoint = tokio::time::timeout(CHECK_TIMEOUT, log.checkpoint()).await;
+        let published = none_if_missing(checkpoint.ok().context("it does not answer in time")?)?;
         if read_state(core, move |tables| require_log_extends_checkpoint(tables, published))
             .await
             .is_err()
