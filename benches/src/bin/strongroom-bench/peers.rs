@@ -30,8 +30,8 @@ use self::{
 };
 use crate::{ratios::Disturbance, report::Figures};
 
-/// The measurements of a round, in their order.
-const NAMES: [&str; 3] = ["OpenBao", "AWS's protocol", "gRPC"];
+/// The measurements of a round, in their order. Only data keys have the last.
+const NAMES: [&str; 4] = ["OpenBao", "AWS's protocol", "gRPC", "transit"];
 /// Calls in flight, except for data keys.
 const IN_FLIGHT: usize = 64;
 
@@ -67,6 +67,7 @@ impl Contestants {
     async fn start() -> anyhow::Result<Self> {
         let cluster = Cluster::builder("peers")
             .direct_links()
+            .set("transit", "enabled", true)
             .set("limits", "worker_threads", 0)
             .serving()
             .await?;
@@ -117,7 +118,7 @@ impl Peers {
         both: &Contestants,
         workload: Workload,
         in_flight: usize,
-    ) -> anyhow::Result<Vec<[Slice; 3]>> {
+    ) -> anyhow::Result<Vec<Vec<Slice>>> {
         let Contestants { cluster, users, openbao } = both;
         // Calls that are unfinished at the end don't count. They must be few, or a server that works
         // on all calls at once would seem slower than one with a queue.
@@ -143,15 +144,20 @@ impl Peers {
             let leader = cluster.leader().await?.id;
             let mut by_aws = Vec::new();
             let mut by_grpc = Vec::new();
+            let mut by_transit = Vec::new();
             for node in cluster.nodes().iter().filter(|node| self.all_nodes || node.id == leader) {
                 by_aws.push(users.by_aws(&request, node.client_address()?)?);
                 by_grpc.push(users.by_grpc(&request, node.client_address()?)?);
+                by_transit.push(users.data_key_by_transit(node.client_address()?)?);
             }
-            let round = [
+            let mut round = vec![
                 load(&to_openbao, &openbao.processes()).await?,
                 load(&by_aws, &processes).await?,
                 load(&by_grpc, &processes).await?,
             ];
+            if workload == Workload::DataKey {
+                round.push(load(&by_transit, &processes).await?);
+            }
             for (name, slice) in NAMES.iter().zip(&round) {
                 ensure!(slice.refused.is_empty(), "{workload:?}, {name}: {:?}", slice.refused);
             }
@@ -166,12 +172,12 @@ impl Peers {
     }
 }
 
-fn add(figures: &mut Figures, row: &str, rounds: &[[Slice; 3]]) {
+fn add(figures: &mut Figures, row: &str, rounds: &[Vec<Slice>]) {
     if rounds.is_empty() {
         return figures.add(row, serde_json::Value::Null, "");
     }
     figures.add(format!("{row}: rounds kept"), rounds.len(), "");
-    for (at, name) in NAMES.iter().enumerate() {
+    for (at, name) in NAMES.iter().enumerate().take(rounds[0].len()) {
         let name = format!("{row}: {name}");
         let median =
             |of: fn(&Slice) -> f64| Sample::new(rounds.iter().map(|it| of(&it[at]))).median();

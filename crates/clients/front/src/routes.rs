@@ -12,7 +12,8 @@ use prost_types::FileDescriptorSet;
 use strongroom_aws::AwsKmsOperation;
 use strongroom_client::balance::{Repeat, changes};
 use strongroom_operations::{CallRouting, find_call};
-use strongroom_server_common::aws::AwsRequestTarget;
+use strongroom_server_common::aws::HttpRequestTarget;
+use strongroom_transit::TransitOperation;
 use strongroom_wire::{
     FILE_DESCRIPTOR_SET,
     v1::{CreateKeyRequest, RevokeTokenRequest},
@@ -147,13 +148,14 @@ impl FrontRoute {
         }
     }
 
-    /// Returns the route for a request from an AWS client.
-    pub(crate) fn from_aws_request(target: AwsRequestTarget) -> Self {
+    /// Returns the route for a request from a client of AWS or of the transit API.
+    pub(crate) fn from_http_request(target: HttpRequestTarget) -> Self {
         let name = match target {
-            AwsRequestTarget::Kms(operation) => operation.name(),
-            AwsRequestTarget::Sts => STS,
-            AwsRequestTarget::Iam => IAM,
-            AwsRequestTarget::Xks(operation) => operation.grpc_method(),
+            HttpRequestTarget::Kms(operation) => operation.name(),
+            HttpRequestTarget::Sts => STS,
+            HttpRequestTarget::Iam => IAM,
+            HttpRequestTarget::Xks(operation) => operation.grpc_method(),
+            HttpRequestTarget::Transit(operation) => operation.method_name(),
         };
         AWS_METHODS.get(name).map_or(Self::Unknown, Self::Node)
     }
@@ -171,19 +173,21 @@ impl FrontRoute {
     }
 }
 
-/// Builds a front's routing table for AWS clients. Each operation takes the retry rule of the gRPC
-/// method with the same name.
+/// Builds a front's routing table for clients of AWS and of the transit API. Each operation takes
+/// the retry rule of the gRPC method with the same name.
 fn build_aws_methods() -> HashMap<&'static str, RoutedMethod> {
     let method = |name: &'static str| {
         let grpc_method = ROUTES.values().flatten().find(|method| method.name == name);
+        let has_several_changes = [IAM, TransitOperation::KEY_CHANGE].contains(&name);
         let method = RoutedMethod {
             uri: Uri::from_static("/"),
             name: name.to_owned(),
             response_mode: ResponseMode::Unary,
             // Operations that only AWS has are refused by the nodes, and no node stores an STS
             // session, so neither changes anything.
-            changes: name == IAM || grpc_method.is_some_and(|grpc_method| grpc_method.changes),
-            retry_rule: if name == IAM {
+            changes: has_several_changes
+                || grpc_method.is_some_and(|grpc_method| grpc_method.changes),
+            retry_rule: if has_several_changes {
                 Repeat::Never
             } else {
                 grpc_method.map_or(Repeat::Harmless, |grpc_method| grpc_method.retry_rule)
@@ -194,6 +198,7 @@ fn build_aws_methods() -> HashMap<&'static str, RoutedMethod> {
     AwsKmsOperation::all()
         .map(AwsKmsOperation::name)
         .chain([STS, IAM, XKS_HEALTH])
+        .chain([TransitOperation::KEY_CHANGE, TransitOperation::LookUpToken.method_name()])
         .map(method)
         .collect()
 }

@@ -19,7 +19,7 @@ use strongroom_base::{RequestId, limits};
 use strongroom_client::balance::Kept;
 use strongroom_net::{UnreadResponses, drain_request_body, hold_headers};
 use strongroom_server_common::{
-    aws::{self, AwsRequestTarget, SignedRequestLine},
+    aws::{self, HttpRequestTarget, SignedRequestLine},
     metadata::FORWARDED_LINE,
 };
 use tokio_util::sync::CancellationToken;
@@ -117,21 +117,21 @@ impl FrontService {
         request: Request<Incoming>,
     ) -> (Response<Body>, Option<Arc<FrontRequestPermit>>) {
         let now = Instant::now();
-        let aws_request = match AwsRequestTarget::from_request(&request) {
+        let http_target = match HttpRequestTarget::from_request(&request) {
             None => None,
-            Some(Ok(aws_request)) => Some(aws_request),
+            Some(Ok(http_target)) => Some(http_target),
             Some(Err(refusal)) => {
                 drain_request_body(request.into_body());
                 return (*refusal, None);
             }
         };
-        if let Some(refusal) = refuse_unless_grpc(&request).filter(|_| aws_request.is_none()) {
+        if let Some(refusal) = refuse_unless_grpc(&request).filter(|_| http_target.is_none()) {
             drain_request_body(request.into_body());
             return (refusal, None);
         }
         let path = request.uri().path();
         let route =
-            aws_request.map_or_else(|| FrontRoute::from_path(path), FrontRoute::from_aws_request);
+            http_target.map_or_else(|| FrontRoute::from_path(path), FrontRoute::from_http_request);
         let class = RequestClass::from_route(route, path);
         let source = connection.info.remote.ip();
         let metrics = Arc::clone(&self.metrics);
@@ -151,8 +151,8 @@ impl FrontService {
             }
         };
         metadata::prepare_response_headers(response.headers_mut(), id);
-        if let Some(aws_request) = aws_request {
-            response = aws::to_aws_response(aws_request, response);
+        if let Some(http_target) = http_target {
+            response = aws::to_client_response(http_target, response);
         }
         (response, permit)
     }

@@ -78,9 +78,14 @@ impl CipherRequest {
     pub fn resolve_mode(
         &self,
         key: &KmipObjectMetadata,
+        secret: &[u8],
         now: i64,
     ) -> Result<CipherMode, KmipFailure> {
         let key_parameters = key.require_cipher_allowed(self.encrypts, now)?;
+        if !key.has_declared_length(secret) {
+            return Err(KmipFailureCause::Usage
+                .because("the key does not have its declared length, so it can only be fetched"));
+        }
         let parameters = self.parameters.as_ref().or(key_parameters).cloned();
         let mut fields = parameters
             .map(|it| UnreadFields::from_structure(TtlvTag::CRYPTOGRAPHIC_PARAMETERS, it))

@@ -71,7 +71,7 @@ fn apply(
             object.expose(b"key", format).ok().map(|it| (object, vec![it]))?
         }
         (KmipRequest::Action(_, KmipObjectAction::Cipher(cipher)), Some(object)) => {
-            cipher.resolve_mode(&object, 9).ok().map(|_| (object, Vec::new()))?
+            cipher.resolve_mode(&object, &[0; 16], 9).ok().map(|_| (object, Vec::new()))?
         }
         (KmipRequest::Action(_, KmipObjectAction::Edit(edit)), Some(object)) => {
             let (after, shown) = object.with_edit(&edit, 9).ok()?;

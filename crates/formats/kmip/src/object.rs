@@ -273,6 +273,11 @@ impl KmipObjectMetadata {
         }
     }
 
+    /// Whether `secret` is as long as the Cryptographic Length says. An opaque key need not be.
+    pub(crate) fn has_declared_length(&self, secret: &[u8]) -> bool {
+        self.attribute_value(LENGTH) == Some(&TtlvTag::KEY.count(8 * secret.len()).value)
+    }
+
     /// Whether the Sensitive attribute is true, which forbids retrieving the secret bytes.
     fn is_sensitive(&self) -> bool {
         self.attribute_value(SENSITIVE) == Some(&TtlvValue::Boolean(true))

@@ -279,8 +279,11 @@ impl NewKmipObject {
                 return Err(
                     KmipFailureCause::Missing.because("a key needs an algorithm and a length")
                 );
-            } else if algorithm == Some(&TtlvValue::Enumeration(AES))
-                && bits != Some(&TtlvTag::KEY.count(8 * secret.len()).value)
+            }
+            // Rook declares 256 bits for an opaque passphrase of 128 bytes.
+            if algorithm == Some(&TtlvValue::Enumeration(AES))
+                && format != OPAQUE_FORMAT
+                && !metadata.has_declared_length(&secret)
             {
                 return Err(KmipFailureCause::Invalid
                     .because("the key has another length than the request says"));

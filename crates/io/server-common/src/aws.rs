@@ -5,6 +5,8 @@
 //! `/aws.kms/Decrypt`, so that it passes the same limits as a gRPC call, and writes errors in the
 //! form that those clients expect. A node does the rest. A front forwards such a request unchanged,
 //! and receives a gRPC status with the response, which tells it whether it may try another node.
+//!
+//! Requests to the [transit API](crate::transit) take the same way.
 
 use std::{
     collections::HashMap,
@@ -23,11 +25,15 @@ use strongroom_aws::{
 };
 use strongroom_net::{CertificateRole, ConnectInfo};
 use strongroom_operations::{ErrorCause, Reason};
+use strongroom_transit::TransitOperation;
 use tonic::{Code, Status, body::Body};
 use tonic_types::{ErrorDetails, ErrorInfo, StatusExt as _};
 use tower::{Layer, Service};
 
-use crate::{metadata, statuses};
+use crate::{
+    metadata, statuses,
+    transit::{self, TRANSIT_PATH_PREFIX},
+};
 
 /// The internal path prefix of requests to the AWS KMS API.
 pub const KMS_PATH_PREFIX: &str = "/aws.kms/";
@@ -79,9 +85,9 @@ pub struct SignedRequestLine {
     pub host: String,
 }
 
-/// The AWS API that a request is for, with the operation if the headers or path name it.
+/// The API other than gRPC that a request is for, with the operation if the headers or path name it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AwsRequestTarget {
+pub enum HttpRequestTarget {
     /// An operation of AWS KMS.
     Kms(AwsKmsOperation),
     /// A request to AWS STS, whose form names the operation.
@@ -90,11 +96,12 @@ pub enum AwsRequestTarget {
     Iam,
     /// An operation that AWS KMS calls on this cluster as its external key store.
     Xks(XksOperation),
+    /// An operation of Vault's transit API.
+    Transit(TransitOperation),
 }
 
-impl AwsRequestTarget {
-    /// Determines the AWS API and operation of `request`. Returns `None` if it is not from an AWS
-    /// client.
+impl HttpRequestTarget {
+    /// Determines the API and operation of `request`. Returns `None` if it is a gRPC call.
     ///
     /// # Errors
     ///
@@ -121,6 +128,12 @@ impl AwsRequestTarget {
                 Ok((operation, _)) => Ok(Self::Xks(operation)),
                 Err(fault) => Err(Box::new(xks_error_response(&fault.into()))),
             });
+        }
+        let query = uri.query().unwrap_or_default();
+        if let Some(found) = TransitOperation::from_request_line(method.as_str(), uri.path(), query)
+        {
+            let refused = |error| Box::new(transit::error_response(&error));
+            return Some(found.map(|(operation, _)| Self::Transit(operation)).map_err(refused));
         }
         if uri.path() != "/" {
             // Refuse an unknown path here: gRPC would refuse it with HTTP status 200, which clients
@@ -159,6 +172,7 @@ impl AwsRequestTarget {
             Self::Sts => STS_PATH.to_owned(),
             Self::Iam => IAM_PATH.to_owned(),
             Self::Xks(operation) => format!("{XKS_PATH_PREFIX}{}", operation.grpc_method()),
+            Self::Transit(operation) => format!("{TRANSIT_PATH_PREFIX}{}", operation.method_name()),
         }
     }
 
@@ -210,6 +224,7 @@ impl AwsRequestTarget {
                     .map_or_else(|| StsError::from_refusal(details, may_pass), StsError::from);
                 http_response(fault.http_status(), XML_CONTENT_TYPE, fault.body(id))
             }
+            Self::Transit(operation) => transit::refusal_response(operation, status),
             Self::Xks(_) => xks_error_response(
                 &protocol_error.map_or_else(|| XksError::from_refusal(details), XksError::from),
             ),
@@ -314,9 +329,9 @@ where
         let forwarded = SignedRequestLine::from_forwarded_header(&request).filter(|_| is_forwarded);
         let target = match &forwarded {
             Some(original) => {
-                AwsRequestTarget::from_request_line(&request, &original.method, &original.uri)
+                HttpRequestTarget::from_request_line(&request, &original.method, &original.uri)
             }
-            None => AwsRequestTarget::from_request(&request),
+            None => HttpRequestTarget::from_request(&request),
         };
         let target = match target {
             None => return Box::pin(self.0.call(request)),
@@ -328,11 +343,14 @@ where
         };
         let original = forwarded.unwrap_or_else(|| SignedRequestLine::from_request(&request));
         request.extensions_mut().insert(original);
+        if matches!(target, HttpRequestTarget::Transit(_)) {
+            transit::move_token(request.headers_mut());
+        }
         *request.uri_mut() = target.path().parse().expect("names of operations are letters");
         let response_future = self.0.call(request);
         Box::pin(async move {
             let response = response_future.await?;
-            Ok(if is_forwarded { response } else { to_aws_response(target, response) })
+            Ok(if is_forwarded { response } else { to_client_response(target, response) })
         })
     }
 }
@@ -371,10 +389,10 @@ impl SignedRequestLine {
     }
 }
 
-/// Converts a response for the AWS client itself: turns a gRPC error into an AWS error, and removes
-/// gRPC's headers.
+/// Converts a response for the client itself: turns a gRPC error into one of the client's protocol,
+/// and removes gRPC's headers.
 #[must_use]
-pub fn to_aws_response(target: AwsRequestTarget, response: Response<Body>) -> Response<Body> {
+pub fn to_client_response(target: HttpRequestTarget, response: Response<Body>) -> Response<Body> {
     let id = response.headers().get(metadata::REQUEST_ID).cloned();
     let status = Status::from_header_map(response.headers());
     let mut response = match status.filter(|status| status.code() != Code::Ok) {
@@ -393,6 +411,7 @@ pub fn to_aws_response(target: AwsRequestTarget, response: Response<Body>) -> Re
         }
         None => response,
     };
+    transit::restore_status(&mut response);
     let grpc_header_names = |headers: &HeaderMap| {
         let names = headers.keys().filter(|name| name.as_str().starts_with("grpc-"));
         names.cloned().collect::<Vec<_>>()
@@ -420,7 +439,7 @@ mod tests {
                 Vec::<(&str, String)>::new(),
                 None,
             );
-            AwsRequestTarget::Sts.error_response(&status, "").status().as_u16()
+            HttpRequestTarget::Sts.error_response(&status, "").status().as_u16()
         };
         for (code, reason) in [
             (Code::Unavailable, "NO_SERVING_NODE"),

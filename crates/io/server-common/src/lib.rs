@@ -25,6 +25,7 @@ pub mod monitor;
 pub mod process;
 pub mod statuses;
 pub mod token_bucket;
+pub mod transit;
 
 /// A request extension that marks an in-process `WhoAmI` call as a sign-in to the console, which is
 /// audited.

@@ -1,4 +1,5 @@
-//! Adapters for callers that don't speak gRPC: AWS clients, KMIP clients and browsers.
+//! Adapters for callers that don't speak gRPC: clients of AWS, KMIP and Vault's transit API, and
+//! browsers.
 //!
 //! An adapter has no business logic. It translates a request into calls of the services in `api`.
 
@@ -7,3 +8,4 @@
 pub mod aws;
 pub mod console;
 pub mod kmip;
+pub mod transit;

@@ -77,6 +77,9 @@ pub struct Config {
     /// The web console.
     #[serde(default)]
     pub console: ConsoleConfig,
+    /// Vault's transit API.
+    #[serde(default)]
+    pub transit: TransitConfig,
     /// Other clusters that can have the same multi-Region keys.
     #[serde(default)]
     pub regions: Vec<RegionConfig>,
@@ -325,6 +328,14 @@ impl Default for FeedsConfig {
             request_bytes: strongroom_audit_export::REQUEST_BYTES,
         }
     }
+}
+
+/// The section `[transit]`: Vault's transit API.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct TransitConfig {
+    /// Whether the API is served on `listen.client`.
+    pub enabled: bool,
 }
 
 /// The section `[console]`: the web console.

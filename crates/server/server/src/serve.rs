@@ -14,6 +14,7 @@ use serde::Serialize;
 use strongroom_adapters::{
     aws::AwsLayer,
     console::{self, ConsoleLayer, ConsoleSite},
+    transit::TransitLayer,
 };
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
@@ -147,6 +148,7 @@ pub(super) fn serve_listeners(node: &Arc<RunningNode>, listeners: BoundListeners
         .layer(AwsProtocolLayer)
         .layer(node.call_layer.clone())
         .layer(AwsLayer::new(Arc::clone(&node.core), routes.clone()))
+        .layer(TransitLayer::new(Arc::clone(&node.core), routes.clone()))
         .service(routes);
     if let Some(address) = node.core.config.listen.shared {
         let service = service.clone();

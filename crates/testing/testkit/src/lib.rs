@@ -61,6 +61,7 @@ pub mod scan;
 mod skip;
 mod starvation;
 mod tier;
+mod transit;
 mod volume;
 pub mod wait;
 
@@ -82,4 +83,5 @@ pub use ports::free_address;
 pub use proxy::{LinkProxy, LinkState};
 pub use skip::{skip, skip_if_alone, skip_without};
 pub use starvation::CpuStarvation;
+pub use transit::TransitClient;
 pub use volume::{FaultyVolume, InjectedSyncError};

@@ -32,7 +32,7 @@ const CEPH: RequiredPrograms = &[
 
 /// The deployment tests, with the programs and tools that each needs. Each is a program in
 /// `crates/testing/testkit/tests/deploy`.
-const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 14] = [
+const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 15] = [
     ("machines", SYSTEMD, &[tools::AGE]),
     ("image", DOCKER, &[tools::COMPOSE]),
     ("compose", DOCKER, &[tools::COMPOSE]),
@@ -42,6 +42,7 @@ const TESTS: [(&str, RequiredPrograms, &[ExternalTool]); 14] = [
     ("monitoring", &[("faketime", "faketime"), ("strace", "strace")], &[]),
     ("services", SYSTEMD, &[]),
     ("kmip-clients", CEPH, &[]),
+    ("transit-clients", CEPH, &[tools::SOPS, tools::OPENTOFU]),
     ("archives", &[("rclone", "rclone")], &[]),
     ("moving", &[("jq", "jq")], &[]),
     ("disaster-recovery", &[("script", "bsdutils")], &[]),

@@ -1,4 +1,4 @@
-//! The request of each workload to Strongroom, in both protocols.
+//! The request of each workload to Strongroom, in each protocol.
 
 use std::{fs, net::SocketAddr};
 
@@ -39,6 +39,10 @@ impl Users {
         let administrator = cluster.administrator(cluster.node(1));
         let access_key = create_access_key(&administrator, "by-access-key", POLICY).await?;
         let ca = fs::read(cluster.pki().ca_path())?;
+        let key = administrator.call("Keys/CreateKey", json!({})).await?;
+        let alias =
+            json!({ "alias_name": "alias/bench", "target_key_id": key["key_metadata"]["key_id"] });
+        administrator.call("Keys/CreateAlias", alias).await?;
         Ok(Self {
             aws: AwsClient::new(&ca, cluster.node(1).client_address()?, access_key)?,
             token: rights::with_policy(&administrator, POLICY).await?,
@@ -90,6 +94,18 @@ impl Users {
             Request::post("/").header("host", address.to_string()).body(kms.body.clone().into())?;
         request.headers_mut().extend(signed.headers().clone());
         Ok(PreparedRequest { address, request, expected: kms.result })
+    }
+
+    /// OpenBao gets the same request.
+    pub(super) fn data_key_by_transit(
+        &self,
+        address: SocketAddr,
+    ) -> anyhow::Result<PreparedRequest> {
+        let request = Request::post("/v1/transit/datakey/plaintext/bench")
+            .header("host", address.to_string())
+            .header("x-vault-token", &self.token)
+            .body(json!({ "bits": 256 }).to_string().into())?;
+        Ok(PreparedRequest { address, request, expected: "plaintext" })
     }
 
     /// The message is the one that a node makes of the same request.

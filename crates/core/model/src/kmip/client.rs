@@ -123,7 +123,7 @@ pub fn perform_object_operation(
         KmipObjectAction::Cipher(cipher) => {
             let key = secret()?;
             let done = cipher
-                .resolve_mode(content, now)
+                .resolve_mode(content, key.0.expose(), now)
                 .and_then(|mode| run_kmip_cipher(cipher, mode, key.0.expose(), entropy));
             done.map(|items| (None, [id].into_iter().chain(items).collect()))
         }

@@ -16,6 +16,7 @@ use strongroom_net::{RequestSlot, drain_request_body};
 use strongroom_node::commit::errors;
 use strongroom_operations::Reason;
 use strongroom_server_common::budget::{BudgetPermit, ResourceBudget};
+use strongroom_server_common::transit::TRANSIT_PATH_PREFIX;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
 
@@ -138,7 +139,8 @@ impl CheckedRequestBody {
                 if many { ExpectedMessages::Many } else { ExpectedMessages::One },
             )
         };
-        let scanner = (!path.starts_with("/aws.")).then(scanner);
+        let is_grpc = !path.starts_with("/aws.") && !path.starts_with(TRANSIT_PATH_PREFIX);
+        let scanner = is_grpc.then(scanner);
         Self { inner, scanner, received_bytes: 0, rules, accounting }
     }
 

@@ -68,6 +68,11 @@ impl CallCertificates {
     }
 }
 
+/// The protocol that an adapter has translated a call from, for the call's audit event. It is stored
+/// in the request's extensions.
+#[derive(Clone, Copy, Debug)]
+pub struct CallProtocol(pub &'static str);
+
 /// The credentials that a caller presents with a request.
 pub enum RequestCredentials {
     /// A bearer token.
@@ -149,9 +154,11 @@ impl UnverifiedCaller {
                 (source_address, identity)
             }
         };
+        let protocol =
+            request.extensions().get().map(|CallProtocol(name)| ("protocol", (*name).to_owned()));
         let details = CallDetails {
             certificate: info.certificates.caller,
-            notes: Vec::from_iter(front),
+            notes: front.into_iter().chain(protocol).collect(),
             ..CallDetails::default()
         };
         let iam_call = request.extensions().get::<Arc<IamCall>>().cloned();

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{BackupConfig, Config, ConsoleConfig, FeedsConfig, PlaceConfig, RaftConfig};
+use super::{
+    BackupConfig, Config, ConsoleConfig, FeedsConfig, PlaceConfig, RaftConfig, TransitConfig,
+};
 
 /// The settings that all members should share, as JSON values under keys such as
 /// `backup.directory`. Defaults are left out.
@@ -30,6 +32,7 @@ pub(crate) fn from_config(config: &Config) -> SharedSettings {
         audit,
         feeds,
         console,
+        transit,
         regions,
         unsealers,
         raft,
@@ -50,6 +53,7 @@ pub(crate) fn from_config(config: &Config) -> SharedSettings {
     add_shared_setting(&mut all, "audit", audit, &PlaceConfig::default());
     add_shared_setting(&mut all, "feeds", feeds, &FeedsConfig::default());
     add_shared_setting(&mut all, "console", console, &ConsoleConfig::default());
+    add_shared_setting(&mut all, "transit", transit, &TransitConfig::default());
     add_shared_setting(&mut all, "regions", regions, &Vec::new());
     add_shared_setting(&mut all, "unsealers", unsealers, &Vec::new());
     add_shared_setting(&mut all, "raft", &raft.times(), &RaftConfig::default().times());

@@ -75,7 +75,7 @@ change=$(strongroom approval rule off 2>&1 | awk '/change_id:/ { print $2 }' || 
 strongroom --token-file bob.token approval approve $change
 strongroom approval rule off""")
 
-inside("workstation", exports + "strongroom key allow first --user app --token-out app.token")
+inside("workstation", exports + "strongroom user create app; strongroom key allow first --user app")
 one_address.run(lambda script: inside("workstation", exports + script), unseal)
 
 Path("workstation/home/ann/kubernetes.toml").write_text(blocks("kubernetes-secrets.md", "toml")[0])

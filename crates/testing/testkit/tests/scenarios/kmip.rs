@@ -2,6 +2,7 @@
 //! the clients of others.
 
 mod life_cycle;
+mod products;
 
 use std::time::Duration;
 

@@ -59,6 +59,7 @@ mod site;
 mod ssh;
 mod stolen_certificate;
 mod tasks;
+mod transit;
 mod unsealing;
 mod upgrades;
 mod web_identities;

@@ -86,6 +86,7 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("kmip", &[], Never(PURE_NEVER)),
     row("ssh", &[], Never(PURE_NEVER)),
+    row("transit", &[], Never(PURE_NEVER)),
     row("share-encryption", &["files", "secmem"], Never(PURE_NEVER)),
     // core/
     row("crypto", &["base", "secmem"], Never(PURE_NEVER)),
@@ -103,7 +104,7 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("net", &["base", "files", "cert-identity"], Never(&[])),
     row("cert-identity", &["base"], Never(PURE_NEVER)),
     row("outbound-tls", &["base", "files", "cert-identity"], Never(&["tonic"])),
-    row("server-common", &["aws", "base", "files", "net", "operations"], Never(&[])),
+    row("server-common", &["aws", "base", "files", "net", "operations", "transit"], Never(&[])),
     row("oidc", &["base", "outbound-tls"], Never(&["tonic"])),
     row("unsealer", &["crypto", "files", "outbound-tls"], Never(&["tonic"])),
     row(
@@ -161,7 +162,17 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("kubernetes", &["client", "files", "outbound-tls"], Never(&[])),
     row(
         "front",
-        &["aws", "base", "operations", "files", "wire", "net", "client", "server-common"],
+        &[
+            "aws",
+            "base",
+            "operations",
+            "files",
+            "wire",
+            "net",
+            "client",
+            "server-common",
+            "transit",
+        ],
         Never(&[]),
     ),
     row(
@@ -289,6 +300,7 @@ pub(super) const TABLE: &[ImportRule] = &[
             "operations",
             "secmem",
             "server-common",
+            "transit",
             "wire",
         ],
         Never(&[]),

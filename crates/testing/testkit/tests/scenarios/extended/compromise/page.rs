@@ -174,6 +174,17 @@ fn check_audit_keys(desk: &Desk, new: &Site) {
     }
 }
 
+/// With new credentials, a gateway reads what it stored before the recovery.
+async fn read_the_gateways_store(desk: &Desk, new: &Site) {
+    let access_key = new.json("access-key create writer");
+    let [id, secret] = ["access_key_id", "secret_access_key"]
+        .map(|field| access_key[field].as_str().unwrap().to_owned());
+    let gateway_token = new.json("token create --user gateway --role policy")["token"].take();
+    let gateway = start_gateway(new, desk, gateway_token.as_str().unwrap()).await;
+    let s3 = gateway.client((id, secret)).unwrap();
+    assert_eq!(s3.download("/photos/cat", Sse::S3).await.unwrap(), "a cat");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attacker_out() {
     let desk = Desk::new();
@@ -259,14 +270,7 @@ async fn the_page_recovers_a_cluster_with_one_of_everything_and_locks_the_attack
     ] {
         assert!(left[step].contains(expected), "{expected}: {left:?}");
     }
-    let access_key = new.json("access-key create writer");
-    let [id, secret] = ["access_key_id", "secret_access_key"]
-        .map(|field| access_key[field].as_str().unwrap().to_owned());
-    let gateway_token = new.json("token create --user gateway --role policy")["token"].take();
-    let gateway = start_gateway(&new, &desk, gateway_token.as_str().unwrap()).await;
-    let s3 = gateway.client((id, secret)).unwrap();
-    assert_eq!(s3.download("/photos/cat", Sse::S3).await.unwrap(), "a cat");
-    drop(gateway);
+    read_the_gateways_store(&desk, &new).await;
 
     import(&new, 2).await;
     desk.run(
