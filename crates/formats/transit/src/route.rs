@@ -1,6 +1,7 @@
 //! Finds the operation that a request's method, path and query ask for.
 
 use serde_json::{Value, json};
+use strongroom_operations::Operation;
 
 use crate::{TransitError, quoted};
 
@@ -126,17 +127,17 @@ impl TransitOperation {
     #[must_use]
     pub fn method_name(self) -> &'static str {
         match self {
-            Self::Encrypt => "Encrypt",
-            Self::Decrypt => "Decrypt",
-            Self::Rewrap => "ReEncrypt",
-            Self::DataKey => "GenerateDataKey",
-            Self::WrappedDataKey => "GenerateDataKeyWithoutPlaintext",
-            Self::CreateKey => "CreateKey",
-            Self::ReadKey => "DescribeKey",
-            Self::ListKeys => "ListAliases",
-            Self::RotateKey => "RotateKeyOnDemand",
+            Self::Encrypt => Operation::Encrypt.name(),
+            Self::Decrypt => Operation::Decrypt.name(),
+            Self::Rewrap => Operation::ReEncrypt.name(),
+            Self::DataKey => Operation::GenerateDataKey.name(),
+            Self::WrappedDataKey => Operation::GenerateDataKeyWithoutPlaintext.name(),
+            Self::CreateKey => Operation::CreateKey.name(),
+            Self::ReadKey => Operation::DescribeKey.name(),
+            Self::ListKeys => Operation::ListAliases.name(),
+            Self::RotateKey => Operation::RotateKeyOnDemand.name(),
             Self::ConfigureKey | Self::DeleteKey => Self::KEY_CHANGE,
-            Self::LookUpToken | Self::RenewToken => "WhoAmI",
+            Self::LookUpToken | Self::RenewToken => Operation::WhoAmI.name(),
             Self::Health(_) | Self::Leader => "Check",
         }
     }

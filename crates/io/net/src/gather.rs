@@ -21,7 +21,7 @@ const LARGE_FLUSH_BYTES: usize = 14 * 1024;
 /// only once, not for each frame, which would be slow on a busy node.
 ///
 /// Vectored writes are off, so that HTTP/2 copies small frames together instead of writing each
-/// payload separately.
+/// payload separately. HTTP/1.1 uses them regardless, for a response's head and body.
 #[derive(Debug)]
 pub struct CoalescingStream<S> {
     /// The underlying TLS stream, which receives the combined writes.
@@ -54,11 +54,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
-    fn poll_write(
-        mut self: Pin<&mut Self>,
+impl<S: Unpin> CoalescingStream<S> {
+    /// Calls `write` with the inner stream, after the other tasks have had their turn.
+    fn poll_in_turn(
+        &mut self,
         cx: &mut Context<'_>,
-        buf: &[u8],
+        write: impl FnOnce(Pin<&mut S>, &mut Context<'_>) -> Poll<io::Result<usize>>,
     ) -> Poll<io::Result<usize>> {
         if !self.has_yielded {
             self.has_yielded = true;
@@ -66,9 +67,27 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        let written = ready!(Pin::new(&mut self.stream).poll_write(cx, buf))?;
+        let written = ready!(write(Pin::new(&mut self.stream), cx))?;
         self.written += written;
         Poll::Ready(Ok(written))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for CoalescingStream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_in_turn(cx, |stream, cx| stream.poll_write(cx, buf))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_in_turn(cx, |stream, cx| stream.poll_write_vectored(cx, bufs))
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -126,6 +145,14 @@ mod tests {
             assert_eq!(&read, b"onetwo");
         }
         assert!(!near.is_write_vectored());
+    }
+
+    #[tokio::test]
+    async fn the_head_and_body_of_a_response_are_one_write() {
+        let mut stream = CoalescingStream::new(Vec::new());
+        let parts = [b"head", b"body"].map(|part| io::IoSlice::new(part));
+        let written = tokio::io::AsyncWriteExt::write_vectored(&mut stream, &parts).await;
+        assert_eq!(written.unwrap(), 8);
     }
 
     #[tokio::test]

@@ -5,6 +5,7 @@ pub mod disk_space;
 pub mod leadership;
 pub mod member_list;
 pub mod peers;
+mod probe;
 pub(crate) mod quorum;
 pub mod recall;
 pub mod reports;

@@ -5,7 +5,6 @@ pub mod form;
 pub mod installation;
 pub mod join;
 pub mod members;
-pub(crate) mod probe;
 pub mod recover;
 pub mod restore;
 pub mod versions;

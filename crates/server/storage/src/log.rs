@@ -14,6 +14,7 @@ mod tail;
 mod wal_recovery;
 mod watermark;
 mod worker;
+mod zeros;
 
 use std::{
     path::Path,

@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use strongroom_base::NodeId;
 use strongroom_wire::peer::Setup;
 
-use crate::{core::NodeCore, membership::probe::Probe};
+use super::probe::Probe;
+use crate::core::NodeCore;
 
 /// Whether this node could write to the backup location and the audit archive.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -7,6 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, Options, ReadOptions, WriteBatch};
 use strongroom_store_proto::LOG_FORMAT;
 
@@ -17,6 +18,7 @@ use super::{
     },
     tail::LogBounds,
     watermark::SyncedPosition,
+    zeros::ZerosAhead,
 };
 use crate::{
     error::{FileDamage, StorageError},
@@ -55,6 +57,9 @@ pub(super) struct LogDatabase {
     may_use_crc: AtomicBool,
     /// Whether this process has recorded in the database that its entries may have CRCs.
     has_crc_format: AtomicBool,
+    /// The zeros at the end of the write-ahead log. Whoever makes RocksDB switch to a new log holds
+    /// this lock, and the writing thread never waits for it.
+    zeros: Mutex<ZerosAhead>,
 }
 
 /// Returns the RocksDB options for the Raft log: small memtables and cache, and no compression.
@@ -95,7 +100,13 @@ impl LogDatabase {
         options::check_files(&db)?;
         let manifest = ManifestSyncTracker::new(directory);
         manifest.record_synced_length()?;
-        Ok(Self { db, manifest, may_use_crc: false.into(), has_crc_format: false.into() })
+        Ok(Self {
+            db,
+            manifest,
+            may_use_crc: false.into(),
+            has_crc_format: false.into(),
+            zeros: Mutex::default(),
+        })
     }
 
     /// Reads and verifies the whole log. Checks that each value has a valid checksum, that each
@@ -140,10 +151,13 @@ impl LogDatabase {
     pub(super) fn rewrite(&self, timeout: Duration) -> Result<(), StorageError> {
         let directory = self.db.path();
         torn::remove_saved_parts(directory)?;
+        let mut zeros = self.zeros.lock();
+        *zeros = ZerosAhead::default();
         let mut old = options::files_with_extension(directory, "log")?;
         self.db
             .flush()
             .map_err(|error| StorageError::database(directory, "flushing the log", error))?;
+        drop(zeros);
         old.extend(options::files_with_extension(directory, "sst")?);
         let everything = None::<&[u8]>;
         self.db.compact_range_opt(everything, everything, &options::full_compaction());
@@ -188,10 +202,21 @@ impl LogDatabase {
 
     /// Writes `batch` and syncs it.
     pub(super) fn write(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        if let Some(mut zeros) = self.zeros.try_lock() {
+            zeros.note_write(batch.size_in_bytes());
+        }
         self.db
             .write_opt(batch, &options::synced_write())
             .map_err(|error| StorageError::database(self.db.path(), "writing the log", error))?;
         self.check_background()
+    }
+
+    /// Makes room for the next small writes, if that would pay. Only the thread that calls
+    /// [`LogDatabase::write`] may call this.
+    pub(super) fn write_zeros_ahead(&self) {
+        if let Some(mut zeros) = self.zeros.try_lock() {
+            zeros.extend(self.db.path());
+        }
     }
 
     /// Fails permanently once RocksDB's background work has failed, although RocksDB itself would

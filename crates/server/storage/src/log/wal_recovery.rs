@@ -51,7 +51,7 @@ pub(super) fn cut_off_torn_wal_write(directory: &Path, synced: u64) -> Result<()
 }
 
 /// Returns the path of RocksDB's write-ahead log with the highest number, if there is one.
-fn newest_wal_file(directory: &Path) -> Result<Option<PathBuf>, StorageError> {
+pub(super) fn newest_wal_file(directory: &Path) -> Result<Option<PathBuf>, StorageError> {
     let number = |name: &String| name.strip_suffix(".log")?.parse::<u64>().ok();
     let names = files::list_names(directory)?;
     let newest = names.iter().filter_map(|name| Some((number(name)?, name))).max();
@@ -82,7 +82,7 @@ fn classify_wal_end(bytes: &[u8], synced: u64) -> WalEndState {
         });
     }
     let rest = &bytes[end..];
-    // A file may have been extended before it was written to.
+    // The file may have been extended in advance, by the file system or by this program.
     if rest.iter().all(|byte| *byte == 0) {
         return WalEndState::Whole;
     }

@@ -628,6 +628,9 @@ fn write_loop(
         if let (true, Some(after_sync)) = (wrote, &shared.options.after_sync) {
             after_sync(took);
         }
+        if shared.queue.lock().jobs.is_empty() {
+            shared.database.write_zeros_ahead();
+        }
     }
     watermark.sync()
 }

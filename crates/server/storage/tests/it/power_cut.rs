@@ -3,7 +3,7 @@
 //!
 //! | file | how it is written | what a power cut may leave |
 //! |---|---|---|
-//! | `log/#.log` | at its end, one record a sync | a torn record |
+//! | `log/#.log` | at its end or over zeros, one record a sync | a torn record, also with holes |
 //! | `log/MANIFEST-#`, `state/#/MANIFEST-#` | at its end, some records a sync | torn records |
 //! | `log.watermark` | in place, in turn (tested there) | one slot of two |
 //! | `identity.json`, `boot`, `ceremony`, `erased`, `state/CURRENT`, `SYNCED`, `CONTENTS`, `CURRENT`, `endpoints.json` | beside it, synced, renamed | another file, torn |
@@ -126,6 +126,103 @@ fn a_torn_record_of_the_log_is_cut_off_and_all_before_it_is_there() {
             append(&log, last + 1..last + 3);
         }
     }
+}
+
+/// Appends single entries until the log has zeros ahead of its records. Returns the next index.
+fn append_until_extended(log: &RaftLog, directory: &Path, from: u64) -> u64 {
+    (from..from + 70).for_each(|index| append(log, index..index + 1));
+    let bytes = fs::read(newest(&directory.join("log"), ".log")).unwrap();
+    assert!(bytes.ends_with(&vec![0; 4 * BLOCK]));
+    from + 70
+}
+
+#[test]
+fn a_record_that_is_torn_inside_the_zeros_is_cut_off_whichever_sectors_arrive() {
+    let (root, directory) = directory();
+    let log = log(&directory);
+    let next = append_until_extended(&log, directory.path(), 1);
+    let (before, path) = (root.path().join("before"), root.path().join("torn"));
+    copy(directory.path(), &before);
+    append(&log, next..next + 25);
+    let file = newest(&directory.path().join("log"), ".log");
+    let name = file.strip_prefix(directory.path()).unwrap();
+    let (synced, whole) = (fs::read(before.join(name)).unwrap(), fs::read(&file).unwrap());
+    assert_eq!(synced.len(), whole.len(), "the commit has overwritten zeros");
+    let differs = |at: &usize| synced[*at] != whole[*at];
+    let (from, to) =
+        ((0..whole.len()).find(differs).unwrap(), (0..whole.len()).rfind(differs).unwrap() + 1);
+
+    let mut cases = torn(&whole[..from], &whole[..to]);
+    for (_, bytes) in &mut cases {
+        bytes.resize(whole.len(), 0);
+    }
+    for unit in [SECTOR, 4096, BLOCK] {
+        for lost in 0..2 {
+            let pick = |at: usize| if at / unit % 2 == lost { synced[at] } else { whole[at] };
+            cases.push((
+                format!("every other {unit} bytes, from {lost}"),
+                (0..whole.len()).map(pick).collect(),
+            ));
+        }
+    }
+    // The power can also fail while the zeros themselves are written.
+    for length in [from + 1, from + 6, from + 7, from + BLOCK] {
+        cases.push((format!("zeros up to {length}"), synced[..length].to_vec()));
+    }
+    cases.push(("noise in the zeros".to_owned(), [&synced[..to], &[0x5a; SECTOR]].concat()));
+    for (what, bytes) in cases {
+        with(&before, &path, name, &bytes);
+        for next in [next, next + 2] {
+            let directory = open(&path).unwrap();
+            let log = RaftLog::open(&directory, LogOptions::default(), crate::support::never())
+                .unwrap_or_else(|error| panic!("{what}: {error}"));
+            assert_eq!(log.read(0, 999, usize::MAX).unwrap(), entries(1..next), "{what}");
+            append(&log, next..next + 2);
+        }
+    }
+
+    // An acknowledged record that turns back into zeros is damage, and no end of the log.
+    for lost in [from - 9..from, from - 9000..from, from - 9000..from - 8000] {
+        let mut bytes = synced.clone();
+        bytes[lost.clone()].fill(0);
+        with(&before, &path, name, &bytes);
+        assert!(matches!(refusal(&path), Some(StorageError::Corrupt { .. })), "{lost:?}");
+    }
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "the log needs time to write zeros")]
+fn zeros_neither_cover_a_record_nor_keep_an_erased_log_alive() {
+    let (root, directory) = directory();
+    let log = log(&directory);
+    let mut next = append_until_extended(&log, directory.path(), 1);
+    let first = newest(&directory.path().join("log"), ".log");
+    // Another thread switches logs at any moment, while small and large writes alternate.
+    std::thread::scope(|scope| {
+        let rewrites = scope.spawn(|| {
+            for _ in 0..8 {
+                log.rewrite().unwrap();
+                std::thread::sleep(std::time::Duration::from_millis(60));
+            }
+        });
+        while !rewrites.is_finished() {
+            let count = if next.is_multiple_of(200) { 101 } else { 1 };
+            append(&log, next..next + count);
+            next += count;
+        }
+    });
+    assert!(!first.exists());
+    let open_files = fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let mut targets = open_files.filter_map(|it| fs::read_link(it.path()).ok());
+    assert!(!targets.any(|it| it.to_str().unwrap().starts_with(first.to_str().unwrap())));
+
+    log.rewrite().unwrap();
+    let next = append_until_extended(&log, directory.path(), next);
+    let killed = root.path().join("killed");
+    copy(directory.path(), &killed);
+    let directory = open(&killed).unwrap();
+    let found = crate::support::log(&directory).read(0, u64::MAX, usize::MAX).unwrap();
+    assert!(found == entries(1..next));
 }
 
 #[test]

@@ -31,6 +31,7 @@ class Application:
 
 
 def run(workstation, shares):
+    all_shares = f"{shares} --share-file shares/alice.holder --identity alice.key"
     key = json.loads(workstation("strongroom access-key create app --output json"))
     endpoints = {node: (f"kms-{node}", f"10.77.0.{node + 1}") for node in NODES}
     applications = [Application(key, endpoints, node) for node in NODES]
@@ -55,7 +56,7 @@ def run(workstation, shares):
             said = workstation(step)
             if "sleep" in step:
                 assert "their file since: alice, bob, carol" in workstation("strongroom doctor 2>&1 || true")
-            workstation(f"strongroom share verify {shares}")
+            workstation(f"strongroom share verify {all_shares}")
             load.goes_on()
         assert old_ca not in Path(CA).read_text() and Path("kms-2/var/lib/strongroom/node/ca.pem").read_text() == Path(CA).read_text()
         say(said + workstation("strongroom --profile operator cluster ca status"))
@@ -77,6 +78,6 @@ def run(workstation, shares):
     for node in NODES:
         serves(node, f"far-{node}", f"10.77.0.2{node}")
     # All addresses in the holders' files are gone, so they name a node once.
-    workstation(f"strongroom --address far-1:7400 share verify {shares}")
+    workstation(f"strongroom --address far-1:7400 share verify {all_shares}")
     until("the doctor is content", lambda: workstation("strongroom doctor"), 30)
     say("the cluster has moved as a whole")

@@ -86,7 +86,7 @@ pub(super) const TABLE: &[ImportRule] = &[
     row("aws", &["operations"], Never(PURE_NEVER)),
     row("kmip", &[], Never(PURE_NEVER)),
     row("ssh", &[], Never(PURE_NEVER)),
-    row("transit", &[], Never(PURE_NEVER)),
+    row("transit", &["operations"], Never(PURE_NEVER)),
     row("share-encryption", &["files", "secmem"], Never(PURE_NEVER)),
     // core/
     row("crypto", &["base", "secmem"], Never(PURE_NEVER)),

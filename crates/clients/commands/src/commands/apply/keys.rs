@@ -1,8 +1,10 @@
 //! Planning of the changes to the keys and aliases of an apply file.
 
-use std::{cell::OnceCell, collections::BTreeMap, rc::Rc};
+use std::{cell::OnceCell, collections::BTreeMap, pin::pin, rc::Rc};
 
 use anyhow::{Context as _, ensure};
+use futures::{StreamExt as _, future::join_all, stream};
+use strongroom_admin_workflows::teams;
 use strongroom_client::{Client, Error, proto::*};
 
 use super::{
@@ -43,6 +45,53 @@ pub(super) async fn describe_key_if_exists(
 ) -> Result<Option<KeyMetadata>, Error> {
     Ok(none_if_not_found(client.describe_key(DescribeKeyRequest { key_id }).await)?
         .and_then(|it| it.key_metadata))
+}
+
+/// How many keys are read at a time. From far away, each read costs a round trip.
+const CONCURRENT_READS: usize = 32;
+
+/// What the cluster has for a key of the file. A property is read only if the plan needs it.
+struct ExistingKey {
+    metadata: KeyMetadata,
+    /// Whether the key was found by its alias, and not only by the id in the file.
+    has_alias: bool,
+    tags: Vec<Tag>,
+    policy: String,
+    /// The days between automatic rotations, or 0 if there are none.
+    rotation_days: u32,
+}
+
+impl ExistingKey {
+    async fn read(
+        client: &Client,
+        (name, key): (&str, &Key),
+        is_for_team: bool,
+    ) -> Result<Option<Self>, Error> {
+        let by_alias = describe_key_if_exists(client, full_alias_name(name)).await?;
+        let has_alias = by_alias.is_some();
+        let found = match (by_alias, &key.id) {
+            (None, Some(id)) => describe_key_if_exists(client, id.clone()).await?,
+            (found, _) => found,
+        };
+        let Some(metadata) = found else { return Ok(None) };
+        let key_id = || metadata.key_id.clone();
+        let (mut tags, mut policy, mut rotation_days) = Default::default();
+        if key.tags.is_some() || is_for_team {
+            let request = ListResourceTagsRequest { key_id: key_id(), limit: 50, ..<_>::default() };
+            tags = client.list_resource_tags(request).await?.tags;
+        }
+        if key.policy.is_some() {
+            policy = client.get_key_policy(GetKeyPolicyRequest { key_id: key_id() }).await?.policy;
+        }
+        if key.rotation_days.is_some() {
+            let request = GetKeyRotationStatusRequest { key_id: key_id() };
+            let status = client.get_key_rotation_status(request).await?;
+            if status.key_rotation_enabled {
+                rotation_days = status.rotation_period_in_days;
+            }
+        }
+        Ok(Some(Self { metadata, has_alias, tags, policy, rotation_days }))
+    }
 }
 
 /// Refuses an existing key whose immutable properties differ from the file's, or which is scheduled
@@ -102,19 +151,24 @@ impl<'a> ApplyPlan<'a> {
         let client = self.client;
         let mut ids = BTreeMap::new();
         let mut names_by_id = BTreeMap::new();
-        for (name, key) in &file.keys {
+        // Each group is read at once, and then planned in the file's order.
+        let is_for_team = self.team.is_some();
+        let read = |(name, key): (&'a String, &'a Key)| async move {
+            (name, key, ExistingKey::read(client, (name, key), is_for_team).await)
+        };
+        let groups = stream::iter(&file.keys).chunks(CONCURRENT_READS);
+        let mut keys =
+            pin!(groups.then(|group| join_all(group.into_iter().map(read))).flat_map(stream::iter));
+        while let Some((name, key, current)) = keys.next().await {
             self.subject = format!("key {}", full_alias_name(name));
-            let current =
-                match (describe_key_if_exists(client, full_alias_name(name)).await?, &key.id) {
-                    (None, Some(id)) => describe_key_if_exists(client, id.clone()).await?,
-                    (current, _) => current,
-                };
+            let current = current?;
             let planned = self.changes.len();
             let id = match &current {
                 Some(current) => self.plan_existing_key(name, key, current).await?,
                 None => self.plan_new_key(name, key).await?,
             };
-            self.plan_alias(name, &id, "it").await?;
+            let aliased = current.as_ref().filter(|it| it.has_alias).map(|it| &it.metadata);
+            self.plan_alias(name, aliased, &id, "it");
             self.plan_state_grants_and_rotation(key, &id, current.as_ref()).await?;
             let is_changed = self.changes.len() > planned;
             if current.is_some()
@@ -158,7 +212,11 @@ impl<'a> ApplyPlan<'a> {
                     )
                 }
             };
-            self.plan_alias(name, &id, target).await?;
+            let current = describe_key_if_exists(client, full_alias_name(name)).await?;
+            for key_id in id.0.get().into_iter().chain(current.as_ref().map(|key| &key.key_id)) {
+                self.require_team_key(key_id).await?;
+            }
+            self.plan_alias(name, current.as_ref(), &id, target);
         }
         Ok(())
     }
@@ -210,11 +268,16 @@ impl<'a> ApplyPlan<'a> {
         &mut self,
         name: &str,
         key: &'a Key,
-        current: &KeyMetadata,
+        existing: &ExistingKey,
     ) -> anyhow::Result<DeferredKeyId> {
-        self.require_team_key(&current.key_id).await?;
+        let current = &existing.metadata;
+        ensure!(
+            self.team.as_ref().is_none_or(|team| teams::has_tag(team, &existing.tags)),
+            "the key {} lacks the team's tag",
+            current.key_id
+        );
         check_immutable_properties(self.client, key, current).await?;
-        let (client, id) = (self.client, DeferredKeyId::for_existing_key(current.key_id.clone()));
+        let id = DeferredKeyId::for_existing_key(current.key_id.clone());
         if let Some(wanted) = changed_value(key.description.as_ref(), &current.description) {
             let change = format!("description {:?} → {wanted:?}", current.description);
             on_key!(
@@ -225,12 +288,10 @@ impl<'a> ApplyPlan<'a> {
             );
         }
         if key.tags.is_some() {
-            let request =
-                ListResourceTagsRequest { key_id: id.text(), limit: 50, ..<_>::default() };
-            let current = client.list_resource_tags(request).await?.tags;
+            let current = &existing.tags;
             let wanted = self.key_tags(key)?;
-            self.check_new_tags(&full_alias_name(name), &current, &wanted).await?;
-            let (tags, tag_keys) = tag_difference(Some(&wanted), &current);
+            self.check_new_tags(&full_alias_name(name), current, &wanted).await?;
+            let (tags, tag_keys) = tag_difference(Some(&wanted), current);
             if !tag_keys.is_empty() {
                 on_key!(
                     self,
@@ -249,11 +310,9 @@ impl<'a> ApplyPlan<'a> {
             }
         }
         if let Some(wanted) = &key.policy {
-            let current =
-                client.get_key_policy(GetKeyPolicyRequest { key_id: id.text() }).await?.policy;
-            if canonical_json(&current) != canonical_json(&wanted.0) {
-                self.check_document(strongroom_policy::PolicyKind::Key, &current, &wanted.0)
-                    .await?;
+            let current = &existing.policy;
+            if canonical_json(current) != canonical_json(&wanted.0) {
+                self.check_document(strongroom_policy::PolicyKind::Key, current, &wanted.0).await?;
                 on_key!(
                     self,
                     id,
@@ -263,7 +322,7 @@ impl<'a> ApplyPlan<'a> {
                         ..<_>::default()
                     })
                 );
-                self.attach_diff(&current, &wanted.0);
+                self.attach_diff(current, &wanted.0);
             }
         }
         Ok(id)
@@ -275,19 +334,13 @@ impl<'a> ApplyPlan<'a> {
         &mut self,
         key: &Key,
         id: &DeferredKeyId,
-        current: Option<&KeyMetadata>,
+        existing: Option<&ExistingKey>,
     ) -> anyhow::Result<()> {
+        let (current, days) =
+            (existing.map(|it| &it.metadata), existing.map_or(0, |it| it.rotation_days));
         let changed = changed_value(key.enabled.as_ref(), &current.is_none_or(|it| it.enabled));
         if changed == Some(&true) {
             on_key!(self, id, "enable", enable_key(EnableKeyRequest {}));
-        }
-        let mut days = 0;
-        if current.is_some() && key.rotation_days.is_some() {
-            let status = self
-                .client
-                .get_key_rotation_status(GetKeyRotationStatusRequest { key_id: id.text() })
-                .await?;
-            days = if status.key_rotation_enabled { status.rotation_period_in_days } else { 0 };
         }
         let planned = self.changes.len();
         self.plan_grants(key, id, current).await?;
@@ -330,17 +383,14 @@ impl<'a> ApplyPlan<'a> {
     }
 
     /// Plans creating an alias or moving it, unless it already points to the key `id`.
-    async fn plan_alias(
+    fn plan_alias(
         &mut self,
         name: &str,
+        current: Option<&KeyMetadata>,
         id: &DeferredKeyId,
         target: &str,
-    ) -> anyhow::Result<()> {
+    ) {
         let (client, id, alias_name) = (self.client, id.clone(), full_alias_name(name));
-        let current = describe_key_if_exists(client, full_alias_name(name)).await?;
-        for key_id in id.0.get().into_iter().chain(current.as_ref().map(|key| &key.key_id)) {
-            self.require_team_key(key_id).await?;
-        }
         match current {
             Some(current) if current.key_id == id.text() => {}
             Some(current) => self.add_change(
@@ -357,6 +407,5 @@ impl<'a> ApplyPlan<'a> {
                     .await
             }),
         }
-        Ok(())
     }
 }
