@@ -83,8 +83,10 @@ pub(crate) struct S3CallState {
     pub(crate) body_error: Mutex<Option<S3Error>>,
     /// The headers to add to a successful response.
     pub(crate) response_headers: Mutex<HeaderMap>,
-    /// The name of the conditional header whose condition failed.
-    pub(crate) failed_condition: OnceLock<String>,
+    /// The elements that an error response has after its message, as XML. `s3s` can't write them.
+    pub(crate) error_details: OnceLock<String>,
+    /// The URL that the client has requested, without its query.
+    pub(crate) url: OnceLock<String>,
     /// Whether the response may begin before its outcome is known, to keep the client from timing
     /// out.
     pub(crate) allows_early_response: AtomicBool,
@@ -93,6 +95,13 @@ pub(crate) struct S3CallState {
 impl S3Call {
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).map(String::as_str)
+    }
+
+    /// Adds elements to the error with which the request is about to fail. Their values must not
+    /// need escaping.
+    pub(crate) fn set_error_details(&self, details: &[(&str, &str)]) {
+        let elements = details.iter().map(|(name, value)| format!("<{name}>{value}</{name}>"));
+        self.progress.error_details.get_or_init(|| Vec::from_iter(elements).concat());
     }
 
     /// Sets a header of the response. Each character of `value` stands for one byte.

@@ -125,6 +125,14 @@ impl S3RequestDispatcher {
                 if let Some(version) = parts.extensions.get() {
                     parsed.call.progress.tls_version.get_or_init(|| *version);
                 }
+                let scheme = parsed.call.progress.tls_version.get().map_or("http", |_| "https");
+                let host = parts.uri.authority().map(http::uri::Authority::as_str);
+                let host = host.or(parsed.call.header("host")).unwrap_or_default();
+                parsed
+                    .call
+                    .progress
+                    .url
+                    .get_or_init(|| format!("{scheme}://{host}{}", parts.uri.path()));
                 let mut response = self.dispatch(parsed).await.unwrap_or_else(error_response);
                 if let Some(form) = form.filter(|_| response.status().is_success()) {
                     form.apply_success_action(&mut response);

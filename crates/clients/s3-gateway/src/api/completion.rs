@@ -66,7 +66,7 @@ pub(super) async fn complete_multipart_upload(
     call.allow_early_response();
     let object = upload_ref.complete(call, listed).await?;
     let output = CompleteMultipartUploadOutput {
-        location: Some(format!("/{}/{}", input.bucket, input.key)),
+        location: call.progress.url.get().cloned(),
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
         e_tag: Some(object.e_tag()),

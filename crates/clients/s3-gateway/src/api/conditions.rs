@@ -21,7 +21,8 @@ pub(super) fn precondition_failed(call: &S3Call, prefix: &str, name: &str) -> S3
         "If-Match" => "If-Unmodified-Since",
         _ => "If-Modified-Since",
     };
-    let name = call.progress.failed_condition.get_or_init(|| format!("{prefix}{name}"));
+    let name = format!("{prefix}{name}");
+    call.set_error_details(&[("Condition", &name)]);
     // s3fs looks for the word "pre-conditions" to detect that a file has changed.
     s3_error!(PreconditionFailed, "One of the pre-conditions does not hold: {name}.")
 }

@@ -87,12 +87,21 @@ impl ReadableObject {
     pub(super) async fn read_range(
         self,
         gateway: &S3Gateway,
+        call: &S3Call,
         range: Range<u64>,
     ) -> S3Result<PlaintextStream> {
         let Self { object, data_keys, lease } = self;
-        gateway.require_readable(&object, &range).await?;
-        let content =
-            content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range).await?;
+        let content = async {
+            gateway.require_readable(&object, &range).await?;
+            content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range).await
+        };
+        let content = content.await.inspect_err(|error| {
+            // If the store itself has moved the object to cold storage, its record has no class.
+            if *error.code() == s3s::S3ErrorCode::InvalidObjectState && !object.class.is_standard()
+            {
+                call.set_error_details(&[("StorageClass", object.class.name())]);
+            }
+        })?;
         Ok(content
             .inspect(move |_| {
                 let _kept_until_the_end = &lease;
@@ -110,7 +119,7 @@ pub(super) async fn get_object(
     let readable =
         ReadableObject::open(gateway, call, &input.bucket, &input.key, SSE_C_PREFIX).await?;
     let range = prepare_download_response(gateway, call, &readable.object, input.part_number)?;
-    let frames = readable.read_range(gateway, range).await?.map_ok(Frame::data);
+    let frames = readable.read_range(gateway, call, range).await?.map_ok(Frame::data);
     let body = s3s::Body::http_body_unsync(StreamBody::new(frames));
     Ok(GetObjectOutput { body: Some(body.into()), ..Default::default() })
 }
@@ -208,7 +217,12 @@ fn requested_range(
         }
         (Some(range), None) => match range.check(object.size_bytes()) {
             Ok(range) => Ok(Some(range)),
-            Err(_) => Err(s3_error!(InvalidRange, "The object has {} bytes.", object.size_bytes())),
+            Err(_) => {
+                // `smart_open` takes the object's size from this error.
+                let (range, size) = (range.to_header_string(), object.size_bytes().to_string());
+                call.set_error_details(&[("RangeRequested", &range), ("ActualObjectSize", &size)]);
+                Err(s3_error!(InvalidRange, "The object has {size} bytes."))
+            }
         },
         (None, Some(number)) => {
             let (part_body, before) = find_part_body(object, number)?;

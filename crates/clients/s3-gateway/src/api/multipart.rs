@@ -247,7 +247,7 @@ pub(super) async fn upload_part_copy(
     };
     let upload_and_keys = upload_ref.authorize_part(call, input.part_number).await?;
     let incoming =
-        IncomingContent::from_copy_source(source.read_range(gateway, range).await?, None);
+        IncomingContent::from_copy_source(source.read_range(gateway, call, range).await?, None);
     call.allow_early_response();
     let part = upload_ref.write_part(input.part_number, upload_and_keys, incoming).await?;
     let (e_tag, last_modified) =

@@ -65,8 +65,10 @@ pub(super) async fn copy_object(
     }
     let algorithm = call.header("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?;
     let algorithm = algorithm.or(source.object.checksum.as_ref().map(|it| it.algorithm));
-    let incoming =
-        IncomingContent::from_copy_source(source.read_range(gateway, 0..bytes).await?, algorithm);
+    let incoming = IncomingContent::from_copy_source(
+        source.read_range(gateway, call, 0..bytes).await?,
+        algorithm,
+    );
     call.allow_early_response();
     let object =
         write_object(gateway, call, (&input.bucket, &authorizer), (object, keys), incoming).await?;

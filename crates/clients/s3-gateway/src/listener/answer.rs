@@ -49,7 +49,7 @@ impl S3Listener {
             add_error_details(
                 &mut response,
                 id,
-                parsed_call.get().and_then(|call| call.progress.failed_condition.get()),
+                parsed_call.get().and_then(|call| call.progress.error_details.get()),
             );
             // hyper sends no `100 Continue` for an empty body. botocore would then misread the next
             // response on this connection.
@@ -85,13 +85,13 @@ impl S3Listener {
     }
 }
 
-/// Adds the failed condition and the request id to an error response, because `s3s` can't write
+/// Adds the details and the request id to an error response, because `s3s` can't write
 /// them.
-fn add_error_details(response: &mut Response<Body>, id: &str, condition: Option<&String>) {
+fn add_error_details(response: &mut Response<Body>, id: &str, details: Option<&String>) {
     let xml = response.body().bytes().filter(|_| response.status().as_u16() >= 400);
     if let Some(start) = xml.as_ref().and_then(|xml| xml.strip_suffix(b"</Error>")) {
-        let condition = condition.map(|it| format!("<Condition>{it}</Condition>"));
-        let end = format!("{}<RequestId>{id}</RequestId></Error>", condition.unwrap_or_default());
+        let end =
+            format!("{}<RequestId>{id}</RequestId></Error>", details.map_or("", String::as_str));
         *response.body_mut() = [start, end.as_bytes()].concat().into();
     }
 }

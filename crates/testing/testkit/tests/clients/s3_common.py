@@ -145,7 +145,9 @@ def part(upload, number, content, **options):
 
 
 def complete(upload, parts, **options):
-    return s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts}, **options)
+    completed = s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts}, **options)
+    assert re.match("https?://[^/]+/.", completed["Location"]), completed
+    return completed
 
 
 def under(key, **options):

@@ -89,6 +89,7 @@ def refused(code, call, **arguments):
         call(**arguments)
     except ClientError as error:
         assert error.response["Error"]["Code"] == code, error
+        return error.response["Error"]
     else:
         raise AssertionError(f"no {code} for {arguments}")
 
@@ -145,6 +146,7 @@ def only_bodies_go_cold():
         s3.list_object_versions(Bucket="archive")["Versions"][0],
     ]:
         assert shown["StorageClass"] == "GLACIER"
+    assert refused("InvalidObjectState", s3.get_object, **OBJECT)["StorageClass"] == "GLACIER"
     is_unreadable()
 
 

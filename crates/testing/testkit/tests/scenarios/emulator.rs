@@ -98,7 +98,7 @@ impl Dev {
 
     async fn reset(&self) {
         let request =
-            self.stranger().http.post(format!("{}/_strongroom/reset", self.text("endpoint")));
+            self.stranger().http.post(format!("{}/moto-api/reset", self.text("endpoint")));
         assert_eq!(request.timeout(PATIENCE).send().await.unwrap().status(), 200);
     }
 

@@ -55,6 +55,22 @@ async fn new_buckets_have_amazon_s_etags_and_a_check_names_the_others() {
     site.finish_with_gateway().await;
 }
 
+/// Python's `smart_open` seeks to an object's end by asking for a range behind it, and reads the size from the
+/// error.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_error_about_a_range_has_the_size_of_the_object() {
+    let site = Site::new("s3-details", 1, "").await;
+    let s3 = &site.client;
+    s3.s3("PUT", "/details", &[], Vec::new()).await.unwrap();
+    s3.s3("PUT", "/details/a", &[], b"12345".to_vec()).await.unwrap();
+    let range = [("range".to_owned(), "bytes=5-".to_owned())];
+    let error =
+        s3.send_s3("GET", "/details/a", &range, Vec::new()).await.unwrap().text().await.unwrap();
+    let details = "<RangeRequested>bytes=5-</RangeRequested><ActualObjectSize>5</ActualObjectSize>";
+    assert!(error.contains(details), "{error}");
+    site.finish().await;
+}
+
 mod extended {
     use super::*;
 

@@ -29,6 +29,8 @@ use crate::commands::dev::home::OWN_PREFIX;
 
 /// The URL path to which a test posts to reset the emulator to its seeded state.
 pub(super) const RESET_PATH: &str = "/_strongroom/reset";
+/// The path to which moto's decorators post in its server mode. They ignore a refusal.
+const MOTO_RESET_PATH: &str = "/moto-api/reset";
 /// Maximum size of a buffered request body. This is more than a node accepts for KMS, STS or IAM.
 const BODY_BYTES_MAX: usize = 4 << 20;
 
@@ -62,7 +64,8 @@ pub(super) async fn handle_emulator_request(
     }
     let regions = Arc::clone(&*proxy.regions.read().await);
     // No bucket name begins with an underscore.
-    let is_control = parts.uri.path().starts_with("/_") && claim.is_none();
+    let path = parts.uri.path();
+    let is_control = (path.starts_with("/_") || path == MOTO_RESET_PATH) && claim.is_none();
     let response = match service {
         _ if regions.is_empty() && !(parts.uri.path().ends_with("/reset") && is_control) => {
             Err(anyhow::anyhow!("The last reset failed. Correct the seed, and reset again."))
@@ -116,15 +119,15 @@ fn guess_service(parts: &Parts) -> &'static str {
 }
 
 impl EmulatorProxy {
-    /// Handles the health and reset endpoints. LocalStack's paths are accepted too, for scripts
-    /// that wait for it or reset it.
+    /// Handles the health and reset endpoints. The paths of LocalStack and moto are accepted
+    /// too, for scripts that wait for them or reset them.
     async fn handle_control_request(&self, parts: &Parts) -> anyhow::Result<Response> {
         Ok(match (&parts.method, parts.uri.path()) {
             (&Method::GET | &Method::HEAD, "/_strongroom/health" | "/_localstack/health") => {
                 let services = json!({ "iam": "running", "kms": "running", "s3": "running", "sts": "running" });
                 Json(json!({ "services": services })).into_response()
             }
-            (&Method::POST, RESET_PATH | "/_localstack/state/reset") => {
+            (&Method::POST, RESET_PATH | MOTO_RESET_PATH | "/_localstack/state/reset") => {
                 let (respond, response) = oneshot::channel();
                 self.reset_tx.send(respond).await?;
                 response.await??;

@@ -40,9 +40,11 @@ async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
     assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 3);
     assert_eq!(site.files("scheduled"), scheduled);
 
-    let old = site.files("");
+    // A backup on request is an extra, too, so it replaces only the earlier one.
+    let old = site.files("extra");
     site.says("backup schedule run", 0, "");
-    until("the old files are deleted", async || old.iter().all(|file| !file.exists())).await;
+    until("the old extra is deleted", async || old.iter().all(|file| !file.exists())).await;
+    assert_eq!(site.files("scheduled"), scheduled);
     site.says("backup verify PLACE", 0, "");
     site.cluster.finish().await.unwrap();
 }

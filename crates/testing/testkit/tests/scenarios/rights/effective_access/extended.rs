@@ -233,6 +233,22 @@ impl World {
         }
     }
 
+    /// Checks a state in which users can give themselves access, which random changes rarely reach.
+    async fn check_steps(&mut self) {
+        let steps = json!({ "Effect": "Allow", "Action": ["kms:CreateGrant", "iam:PutUserPolicy"], "Resource": "*" });
+        let policy = |user| json!({ "holder": user, "policy_name": "steps" });
+        for user in ["u1", "u2"] {
+            self.site
+                .administer("Iam/PutInlinePolicy", with(policy(user), "document", document(&steps)))
+                .await;
+        }
+        let real = self.decisions().await;
+        self.check_computed_access(&real).await;
+        for user in ["u1", "u2"] {
+            self.site.administer("Iam/DeleteInlinePolicy", policy(user)).await;
+        }
+    }
+
     /// Whether a user can encrypt with a key after making a call itself. The call is undone.
     async fn gains_by(&self, user: &'static str, key: &str, method: &str, request: Value) -> bool {
         let (callers, mut after) = (self.working(user).await, Decisions::new());
@@ -363,6 +379,7 @@ async fn after_random_changes_every_tool_agrees_with_real_calls() {
     let seed = std::env::var("ACCESS_SEED").map_or(SEED, |seed| seed.parse().unwrap());
     let (mut world, mut changes) = (World::new().await, Changes::new(Random::new(seed)));
     let at_first = world.decisions().await;
+    world.check_steps().await;
     for round in 0..ROUNDS {
         let root = world.site.root.clone();
         changes.make(&mut world, &root, CHANGES).await;
