@@ -225,7 +225,9 @@ export const giveAndRevoke = async ({ token, orders }) => {
   strongroom(application, "decrypt", "--in", blob);
 
   await follow(page, "Who can use it");
-  assert.deepEqual(await page.getByRole("rowheader").allTextContents(), ["bob", "checkout", "shop-server"]);
+  // Ann is an administrator, so she can give herself the key in one step.
+  const users = await page.getByRole("rowheader").allTextContents();
+  assert.deepEqual(users.map((it) => it.replace("has no credential that works", " (none)")), ["ann", "bob", "checkout", "shop-server (none)"]);
   await picture(page, "users");
 
   await follow(page, "Audit events");
