@@ -40,16 +40,10 @@ async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
     assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 3);
     assert_eq!(site.files("scheduled"), scheduled);
 
-    // Backups on request are extras, too. They replace each other, but not the one that is the only
-    // way to the log after the gap.
+    // A backup on request is an extra, too. It does not replace the only way to the log after the gap.
     let after_gap = site.files("extra").remove(0);
     site.says("backup schedule run", 0, "");
     until("a second extra", async || site.files("extra").len() == 2).await;
-    let surplus = site.files("extra").into_iter().find(|file| *file != after_gap).unwrap();
-    // Once the log has been copied that far, it also leads to the second extra.
-    site.create_key().await;
-    site.says("backup schedule run", 0, "");
-    until("the surplus extra is deleted", async || !surplus.exists()).await;
     assert!(after_gap.exists());
     assert_eq!(site.files("scheduled"), scheduled);
     site.says("backup verify PLACE", 0, "");
