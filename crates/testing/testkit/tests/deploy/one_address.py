@@ -52,5 +52,10 @@ def run(workstation, unseal):
     for node in 1, 2, 3:
         nft = f"ip netns exec kms-{node} nft"
         drop = f"{nft} 'add table inet cut; add chain inet cut in {{ type filter hook input priority 0; policy drop; }}; add chain inet cut out {{ type filter hook output priority 0; policy drop; }}'"
-        heal = lambda: (sh(f"{nft} delete table inet cut"), workstation(f"ssh kms-{node} strongroom health --wait 30"), time.sleep(3))
+
+        def heal():
+            sh(f"{nft} delete table inet cut")
+            workstation(f"ssh kms-{node} strongroom health --wait 30")
+            time.sleep(3)
+
         calls_go_on(f"kms-{node} drops all packets", lambda: sh(drop), heal)
