@@ -129,11 +129,19 @@ fn a_torn_record_of_the_log_is_cut_off_and_all_before_it_is_there() {
 }
 
 /// Appends single entries until the log has zeros ahead of its records. Returns the next index.
+#[expect(clippy::disallowed_methods, reason = "the log writes zeros only while nothing is queued")]
 fn append_until_extended(log: &RaftLog, directory: &Path, from: u64) -> u64 {
-    (from..from + 70).for_each(|index| append(log, index..index + 1));
-    let bytes = fs::read(newest(&directory.join("log"), ".log")).unwrap();
-    assert!(bytes.ends_with(&vec![0; 4 * BLOCK]));
-    from + 70
+    for index in from..from + 400 {
+        append(log, index..index + 1);
+        std::thread::sleep(std::time::Duration::from_millis(2));
+        let bytes = fs::read(newest(&directory.join("log"), ".log")).unwrap();
+        if bytes.ends_with(&vec![0; 4 * BLOCK]) {
+            // This append waits until all the zeros are written.
+            append(log, index + 1..index + 2);
+            return index + 2;
+        }
+    }
+    panic!("the log has no zeros ahead");
 }
 
 #[test]
