@@ -37,8 +37,8 @@ use tokio::{sync::watch, task::JoinError};
 
 /// Interval between checks for something to erase.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// Minimum interval between automatic erasures. Each one rewrites all key material, however little
-/// was deleted.
+/// Minimum interval between automatic erasures of deleted keys. Each one rewrites all key material,
+/// however little was deleted.
 const ERASURE_INTERVAL_MIN: Duration = Duration::from_secs(600);
 /// Delay before a failed erasure is retried.
 const RETRY_DELAY: Duration = Duration::from_secs(60);
@@ -106,6 +106,24 @@ impl LastSeenDeletion {
     }
 }
 
+/// When the last automatic erasure began, and how it ended.
+#[derive(Clone, Copy, Debug)]
+enum LastAttempt {
+    Succeeded(Instant),
+    Failed(Instant),
+}
+
+impl LastAttempt {
+    /// Whether it is too early for the next erasure. What a rekey replaced does not wait for
+    /// [`ERASURE_INTERVAL_MIN`]: rekeys are rare, and the old shares open it until it is erased.
+    fn delays(self, has_rekey_leftovers: bool, now: Instant) -> bool {
+        match self {
+            Self::Succeeded(began) => !has_rekey_leftovers && now < began + ERASURE_INTERVAL_MIN,
+            Self::Failed(began) => now < began + RETRY_DELAY,
+        }
+    }
+}
+
 /// Returns everything that can be erased from this node's files now, including what already is.
 pub fn erasable(replica: &ReplicaParts) -> Result<ErasureExtent, RecordsError> {
     let view = replica.state.latest();
@@ -137,33 +155,31 @@ fn secret_tables() -> [u8; RowTable::SECRET.len()] {
 
 /// Erases deleted key material whenever there is some. Never returns.
 pub async fn run(core: Arc<NodeCore>, lock: Arc<ErasureLock>) {
-    let mut not_before = Instant::now();
+    let mut last_attempt: Option<LastAttempt> = None;
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Ok(wanted) = erasable(&core.replica) else { continue };
-        if core.replica.state.erased().covers(wanted) {
+        let erased = core.replica.state.erased();
+        if erased.covers(wanted) {
             core.monitoring.warnings.succeeded(Kind::Erasure);
             continue;
         }
         lock.0.lock().await.time_until_settled(wanted, Instant::now());
+        let now = Instant::now();
+        let has_rekey_leftovers = erased.below_epoch < wanted.below_epoch;
+        let is_early = last_attempt.is_some_and(|last| last.delays(has_rekey_leftovers, now));
         // Rewriting needs free space, and a full disk would stop the node.
-        let must_wait =
-            core.is_draining() || core.replica.disk.is_low() || Instant::now() < not_before;
-        if must_wait {
+        if is_early || core.is_draining() || core.replica.disk.is_low() {
             continue;
         }
-        not_before = Instant::now()
-            + match erase(&core, &lock).await {
-                Ok(_) => ERASURE_INTERVAL_MIN,
-                Err(error) => {
-                    tracing::warn!(
-                        %error,
-                        "deleted key material is not erased from this node's files yet"
-                    );
-                    core.monitoring.warnings.failed(Kind::Erasure);
-                    RETRY_DELAY
-                }
-            };
+        last_attempt = Some(match erase(&core, &lock).await {
+            Ok(_) => LastAttempt::Succeeded(now),
+            Err(error) => {
+                tracing::warn!(%error, "deleted key material is not erased from this node's files yet");
+                core.monitoring.warnings.failed(Kind::Erasure);
+                LastAttempt::Failed(now)
+            }
+        });
     }
 }
 
@@ -312,6 +328,17 @@ mod tests {
             error,
             "the erasure is not finished after 15 minutes: a snapshot is still being taken"
         );
+    }
+
+    #[test]
+    fn what_a_rekey_replaced_waits_only_after_a_failure() {
+        let start = Instant::now();
+        let (soon, later) = (start + CHECK_INTERVAL, start + ERASURE_INTERVAL_MIN);
+        assert!(LastAttempt::Succeeded(start).delays(false, soon));
+        assert!(!LastAttempt::Succeeded(start).delays(false, later));
+        assert!(!LastAttempt::Succeeded(start).delays(true, soon));
+        assert!(LastAttempt::Failed(start).delays(true, soon));
+        assert!(!LastAttempt::Failed(start).delays(true, start + RETRY_DELAY));
     }
 
     #[test]
