@@ -181,17 +181,22 @@ fn plan_backup_deletions<'a>(
     let is_passed = |(index, name): &(u64, &str)| {
         plan.may_delete_log_through(index + 1, name::backup_name_time_ms(name).unwrap_or(0))
     };
-    // A surplus extra stays if it is the only way to the log after it, as after a gap.
-    let is_needed = |index: u64| {
-        let reach = |from| survey.segments.last_reachable_index(from);
-        let earlier = scheduled.iter().map(|it| it.0).filter(|earlier| *earlier < index).max();
-        reach(index) > index && earlier.is_none_or(|earlier| reach(earlier) < index)
-    };
-    for (position, extra) in extras.iter().enumerate() {
-        if is_passed(extra) || (position >= count && !is_needed(extra.0)) {
-            outdated.push(*extra);
+    // A surplus extra stays if it is the only way to the log after it, as after a gap. That depends
+    // on which earlier backups stay, so the oldest extra is judged first.
+    let reach = |from| survey.segments.last_reachable_index(from);
+    let mut kept_indexes: Vec<u64> = scheduled.iter().map(|(index, _)| *index).collect();
+    let mut outdated_extras = Vec::new();
+    for (position, extra) in extras.iter().enumerate().rev() {
+        let index = extra.0;
+        let earlier = kept_indexes.iter().copied().filter(|earlier| *earlier <= index).max();
+        let is_needed = reach(index) > index && earlier.is_none_or(|from| reach(from) < index);
+        if is_passed(extra) || (position >= count && !is_needed) {
+            outdated_extras.push(*extra);
+        } else {
+            kept_indexes.push(index);
         }
     }
+    outdated.extend(outdated_extras.into_iter().rev());
     outdated.retain(|(index, _)| !plan.is_in_uncertain_range(*index));
     plan.backups = outdated.into_iter().map(|(_, name)| name).collect();
     Some(plan)
@@ -348,6 +353,9 @@ mod tests {
         assert_eq!(deleted(&survey), [4, 3].map(extra).join(" "));
         survey.segments.files.push(SegmentFile { first: 41, last: 60, ..<_>::default() });
         assert_eq!(deleted(&survey), extra(3));
+        // The log now begins after day 3, whose backup also leads to day 4.
+        survey.segments.files.insert(0, SegmentFile { first: 31, last: 40, ..<_>::default() });
+        assert_eq!(deleted(&survey), extra(4));
     }
 
     #[test]

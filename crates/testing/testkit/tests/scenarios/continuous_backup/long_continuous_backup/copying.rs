@@ -44,7 +44,12 @@ async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
     let after_gap = site.files("extra").remove(0);
     site.says("backup schedule run", 0, "");
     until("a second extra", async || site.files("extra").len() == 2).await;
+    let surplus = site.files("extra").into_iter().find(|file| *file != after_gap).unwrap();
+    site.create_key().await;
+    site.says("backup schedule run", 0, "");
+    until("the surplus extra is deleted", async || !surplus.exists()).await;
     assert!(after_gap.exists());
+    assert_eq!(site.files("extra").len(), 2);
     assert_eq!(site.files("scheduled"), scheduled);
     site.says("backup verify PLACE", 0, "");
     site.cluster.finish().await.unwrap();
