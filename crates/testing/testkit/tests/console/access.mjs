@@ -255,7 +255,9 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await click(page, "Show the exposure");
   await page.getByText("No command is left to run.").waitFor();
   await visit(page, "/console/changes");
-  await page.locator("#undo").getByText("# strongroom user unlock").waitFor();
+  // These changes created the user, so undoing them must not let him back in.
+  assert.doesNotMatch(await page.locator("#undo").textContent(), /user unlock checkout/);
+  await page.locator("#undo").getByText("strongroom key disable").waitFor();
   await page.context().close();
 };
 
