@@ -46,41 +46,41 @@ const REQUEST_BYTES_SHOWN: usize = 120;
 pub(crate) enum AuditCommand {
     /// List events, newest first
     List(ListArgs),
-    /// Say why a request was denied, and how to allow it
+    /// Explain why a request was denied, and how to allow it
     Explain {
-        /// Id of the request, from its error [default: the latest denial]
+        /// Id of the request, from its error message [default: the latest denial]
         request_id: Option<String>,
-        /// The latest denial of this user
+        /// Explain the latest denial of this user
         #[arg(long, value_name = "NAME", conflicts_with = "request_id")]
         user: Option<String>,
-        /// Search only the events of this key. Teams must give it
+        /// Search only the events of this key. Required for members of a team
         #[arg(long, value_name = "KEY")]
         key_id: Option<String>,
     },
-    /// Show what was done with stolen credentials, and how to revoke what is still valid
+    /// Show what stolen credentials were used for, and what is left to revoke
     Exposure(exposure::ExposureArgs),
     /// Print events in order, starting at a sequence number
     Tail(TailArgs),
     /// Count events by key, caller or operation
     Stats(reports::StatsArgs),
-    /// How much of the log the nodes keep
+    /// Show or set how much of the audit log the nodes keep
     #[command(subcommand)]
     Retention(retention::RetentionCommand),
-    /// Where events go before the nodes delete them
+    /// Manage the archive, which stores events before the nodes delete them
     #[command(subcommand)]
     Archive(retention::ArchiveCommand),
-    /// Send every event to another system
+    /// Manage feeds, which send every event to another system, such as a SIEM
     #[command(subcommand)]
     Feed(feeds::AuditFeedCommand),
     /// Print the public key that verifies checkpoints, receipts and the archive
     Key,
-    /// Print the size and the root of the log, signed
+    /// Print a checkpoint: the signed size and root hash of the log
     Checkpoint(proofs::CheckpointArgs),
     /// Print a receipt: the proof that an event is in the log
     Proof(proofs::ProofArgs),
-    /// Check a receipt, checkpoints or an archive, without the cluster
+    /// Verify a receipt, checkpoints or an archive offline
     Verify(proofs::VerifyArgs),
-    /// Check again and again that the log only grows; run it outside the cluster
+    /// Keep checking that the log is append-only; run this outside the cluster
     Watch(watch::WatchArgs),
 }
 
@@ -92,7 +92,8 @@ struct EventFilterArgs {
     /// Only events of this user or role: name or id
     #[arg(long = "user", alias = "principal", value_name = "NAME", default_value = "")]
     principal: String,
-    /// Only events of this operation, for example GenerateDataKey. May be repeated: any one matches
+    /// Only events of this operation, for example GenerateDataKey. May be repeated to match any of
+    /// several
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     operation: Vec<String>,
     /// Only events with this outcome
@@ -101,19 +102,20 @@ struct EventFilterArgs {
     /// Only events of this kind
     #[arg(long, value_name = "KIND")]
     kind: Option<KindArg>,
-    /// Only events of the request with this id; the event of a denial says why
+    /// Only events of the request with this id; a denial's event includes the reason
     #[arg(long, value_name = "ID")]
     request_id: Option<String>,
-    /// Only events of callers at this IP address
+    /// Only requests from this IP address
     #[arg(long, value_name = "IP")]
     source_address: Option<IpAddr>,
     /// Only events whose encryption context has this entry. May be repeated: all must match
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_context_pair)]
     context: Vec<(String, String)>,
-    /// Only events of calls with the access key, token or certificate that has this id
+    /// Only requests made with the access key, token or certificate that has this id
     #[arg(long, value_name = "ID")]
     credential: Option<String>,
-    /// Search the archived events of this history that a restore did not bring back
+    /// Search the archived events that were lost in a restore. ID is the history that the restore
+    /// ended
     #[arg(long, value_name = "ID")]
     lost_history: Option<String>,
 }
@@ -125,11 +127,11 @@ fn parse_context_pair(text: &str) -> Result<(String, String), &'static str> {
 
 #[derive(Args)]
 struct TimeRangeArgs {
-    /// Only events from this time on: a time like 2026-11-23T18:00:00Z, the start of a day in UTC like
-    /// 2026-11-23, today or yesterday, or a span before now like 1h or 7d
+    /// Only events from this time on: a timestamp like 2026-11-23T18:00:00Z, a date in UTC like
+    /// 2026-11-23, today, yesterday, or a duration ago like 1h or 7d
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     since: Option<PointInTime>,
-    /// Only events before this time, in the same forms
+    /// Only events before this time, in the same formats as --since
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     until: Option<PointInTime>,
 }
@@ -144,7 +146,7 @@ enum OutcomeArg {
 enum KindArg {
     /// A key was used
     Use,
-    /// A call was denied
+    /// A request was denied
     Denial,
     /// Something was changed
     Administration,
@@ -163,7 +165,7 @@ pub(crate) struct ListArgs {
     filter: EventFilterArgs,
     #[command(flatten)]
     times: TimeRangeArgs,
-    /// Only signatures of this file, or of a digest like sha256:HEX; see `key record-digests`
+    /// Only events that signed this file, or a digest like sha256:HEX; see `key record-digests`
     #[arg(long, value_name = "FILE")]
     signed: Option<std::path::PathBuf>,
     /// Print CSV for a spreadsheet
@@ -179,7 +181,7 @@ pub(crate) struct ListArgs {
     /// List the oldest events first
     #[arg(long)]
     ascending: bool,
-    /// Continue after a page: the token that it printed. Use the same filters again
+    /// Continue with the token that the previous page printed. Give the same filters again
     #[arg(long, value_name = "TOKEN", default_value = "")]
     page_token: String,
 }

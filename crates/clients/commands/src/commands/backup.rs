@@ -39,24 +39,24 @@ const EXIT_INCOMPLETE: u8 = 3;
 pub(crate) enum BackupCommand {
     /// Write a backup of the whole cluster to a file, a directory or an object store
     Create(create::CreateArgs),
-    /// Check every byte of a backup or of a whole place; needs no cluster. With shares, prove that they open a backup
+    /// Verify every byte of one backup or a whole backup location; works offline
     Verify(verify::VerifyArgs),
-    /// Restore into a temporary directory, and check that every key version opens; needs no cluster
+    /// Test a restore, and check that every key version decrypts; works offline
     Drill(drill::DrillArgs),
-    /// List the backups in a directory or an object store, the newest first; needs no cluster
+    /// List the backups in a backup location, newest first; works offline
     List(list::ListArgs),
-    /// Form a new cluster of empty nodes from a backup, and the log after it
+    /// Restore a backup, and the log that follows it, to a new cluster of empty nodes
     Restore(restore::RestoreArgs),
-    /// After a node was compromised: turn a backup into one with new secrets and new shares; needs no cluster
+    /// Copy a backup with new secrets and shares after a compromise; works offline
     ReplaceSecrets(replace_secrets::ReplaceSecretsArgs),
-    /// Have the cluster create backups automatically
+    /// Schedule automatic backups
     #[command(subcommand)]
     Schedule(schedule::ScheduleCommand),
-    /// End the alert that the backups have forked, or that another cluster writes them; deletes nothing
+    /// Clear the alert that backups forked or have a second writer; deletes nothing
     AcknowledgeFork,
-    /// End the warning that restore points have disappeared
+    /// Clear the warning that restore points have disappeared
     AcknowledgeLoss,
-    /// Delete a dead branch, after showing the key versions and changes that only it has; needs no cluster
+    /// Delete an abandoned timeline (branch) of backups; works offline
     RemoveBranch(remove_branch::RemoveArgs),
 }
 

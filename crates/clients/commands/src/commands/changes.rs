@@ -26,9 +26,9 @@ const EXIT_INCOMPLETE: u8 = 3;
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     after_help = "\
-This changes nothing. The cluster keeps every change for 90 days. A command that can give access or
-stop an application is printed as a comment. The exit code is 3 if changes or values are missing,
-as after a restore or a fork.
+Listing changes is read-only. The cluster keeps every change for 90 days. An undo command that
+can give access or stop an application is printed as a comment. The exit code is 3 if changes or
+values are missing, for example after a restore or a fork.
 
 Examples:
   strongroom changes --since 2d
@@ -54,16 +54,19 @@ enum ChangesCommand {
 /// The flags that select changes.
 #[derive(Args)]
 struct ChangeFilterArgs {
-    /// A time like 2026-11-23T18:00:00Z, a day, or a span before now like 2d
+    /// Only changes from this time on: a timestamp like 2026-11-23T18:00:00Z, a date, or a duration
+    /// ago like 2d
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time, required = true)]
     since: Option<PointInTime>,
-    /// Only changes by this user with its sessions, role/NAME, person of a provider, or credential id
+    /// Only changes made by this user (including its sessions), role/NAME, identity provider's
+    /// user, or credential id
     #[arg(long, value_name = "WHO", value_parser = NonEmptyStringValueParser::new())]
     by: Option<String>,
-    /// Only changes of this object, such as key/orders, user/ann or policy/shop. Teams must give a key
+    /// Only changes to this object, such as key/orders, user/ann or policy/shop. Members of a team
+    /// must name a key
     #[arg(long, value_name = "OBJECT", value_parser = NonEmptyStringValueParser::new())]
     of: Option<String>,
-    /// Only changes of this key: id, alias, or ARN
+    /// Only changes to this key: id, alias, or ARN
     #[arg(long, value_name = "KEY", conflicts_with = "of")]
     key_id: Option<String>,
 }

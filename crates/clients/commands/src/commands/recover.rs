@@ -9,11 +9,12 @@ use crate::{environment::Environment, files};
 
 #[derive(Args)]
 #[command(after_help = "\
-Only for a cluster whose majority is lost forever. If enough nodes can be started again, start them:
-nothing is lost then.
+Use this only if a majority of the nodes is permanently lost. If enough nodes can be restarted,
+restart them instead: that loses nothing.
 
-Without --write, the command only shows what this node has, and what may be lost. Run it on every node
-that is left, and use the one whose last entry has the highest term, and then the highest index.
+Without --write, the command only shows what this node has, and what may be lost. Run it on every
+remaining node. Use the node whose last log entry has the highest term, or the highest index if
+the terms are equal.
 
 Examples:
   strongroom recover --config /etc/strongroom/strongroom.toml
@@ -23,7 +24,7 @@ pub struct RecoverArgs {
     /// Configuration file of the stopped node [env: STRONGROOM_CONFIG]
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Write everything that the node has to this backup
+    /// Write all of the node's data to this backup file
     #[arg(long, value_name = "BACKUP")]
     pub write: Option<PathBuf>,
     /// Replace an existing file

@@ -25,34 +25,37 @@ const ROWS_PER_KEY_MAX: usize = 200;
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("suspected").required(true).multiple(true)), after_help = "\
-It follows the users, roles, credentials and sessions that were created, and changes nothing. Each option may be
-repeated. The exit code is 3 if some events could not be searched. See docs/incident-response.md.
+The report also covers the users, roles, credentials and sessions that were created with the
+stolen credentials. The command changes nothing. Each option may be repeated. The exit code is 3
+if some events could not be searched. See docs/incident-response.md.
 
 Example:
   strongroom audit exposure --access-key AKIAIOSFODNN7EXAMPLE --since 2d")]
 pub(crate) struct ExposureArgs {
-    /// All credentials of this user, or all sessions of role/NAME or PROVIDER#SUBJECT
+    /// Report on all credentials of this user, or all sessions of role/NAME or PROVIDER#SUBJECT
     #[arg(long, value_name = "NAME", group = "suspected", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     user: Vec<String>,
-    /// The access key with this id
+    /// Report on the access key with this id
     #[arg(long, value_name = "ID", group = "suspected")]
     access_key: Vec<String>,
-    /// The token with this id, as `token list` shows it
+    /// Report on the token with this id, as `token list` shows it
     #[arg(long, alias = "token", value_name = "ID", group = "suspected")]
     token_id: Vec<String>,
-    /// The certificate with this id, or in this file
+    /// Report on the certificate with this id, or in this file
     #[arg(long, value_name = "ID", group = "suspected")]
     certificate: Vec<String>,
-    /// When it may have been stolen: a time like 2026-11-23T18:00:00Z, a day, or a span before now like 2d
+    /// Earliest time of the theft: a timestamp like 2026-11-23T18:00:00Z, a date, or a duration ago
+    /// like 2d
     #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
     since: PointInTime,
-    /// Print only the commands that revoke what is still valid; open changes go to standard error
+    /// Print only the commands that revoke what is still valid; open changes, which need your
+    /// review, go to standard error
     #[arg(long)]
     commands: bool,
-    /// Keep the change with this id: you made it, or have dealt with its effects
+    /// Accept the change with this id, because you made it or have dealt with its effects
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     accept: Vec<String>,
-    /// Exit with 4 unless the report is clean: no command is left, and no change is open
+    /// Exit with 4 if anything is left to revoke, or a change is still open
     #[arg(long)]
     fail_if_open: bool,
 }

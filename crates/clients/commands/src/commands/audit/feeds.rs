@@ -29,64 +29,67 @@ pub(crate) enum AuditFeedCommand {
     Create(Box<CreateArgs>),
     /// Change some settings of a feed, and keep the others
     Update(Box<UpdateArgs>),
-    /// Resume a feed that a restore has paused
+    /// Resume a feed that was paused by a restore
     Resume {
-        /// Its name
+        /// Name of the feed
         name: String,
     },
-    /// Deliver the events since a time again, as far as the nodes or the archive have them
+    /// Resend events from a given time on, if the nodes or the archive still have them
     Rewind {
-        /// Its name
+        /// Name of the feed
         name: String,
-        /// A time like 2026-11-23T18:00:00Z, a day, or a span before now like 1h. An approval needs a fixed time
+        /// A timestamp like 2026-11-23T18:00:00Z, a date, or a duration ago like 1h. If the command
+        /// needs approval, give a fixed time
         #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
         to: PointInTime,
     },
-    /// List the feeds, and how far each has come
+    /// List the feeds and their delivery progress
     List,
-    /// Delete a feed; one last delivery tells its receiver
+    /// Delete a feed; a final delivery notifies its receiver
     Delete {
-        /// Its name
+        /// Name of the feed
         name: String,
     },
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-The unsealed leader delivers every event, decrypted, in order and at least once. The nodes' configuration says
-where to (feeds.directory, feeds.allow_http, feeds.hosts).
+The unsealed leader delivers every event, decrypted, in order and at least once. The nodes'
+configuration limits the allowed destinations (feeds.directory, feeds.allow_http, feeds.hosts).
 
 Examples:
   strongroom audit feed create trail s3://logs/strongroom
   strongroom audit feed create splunk https://splunk.example:8088/services/collector --header-file hec.txt
   strongroom audit feed create siem syslog+tls://siem.example:6514 --format ocsf --server-ca siem-ca.pem")]
 pub(crate) struct CreateArgs {
-    /// Its name
+    /// Name of the feed
     name: String,
     /// https://HOST/PATH, syslog+tls://HOST:PORT, s3://BUCKET/PREFIX, or the absolute path of a directory
     #[arg(value_name = "DEST")]
     to: String,
     #[command(flatten)]
     settings: SettingsArgs,
-    /// Begin with the oldest event that the cluster can read, instead of now
+    /// Start with the oldest event that the cluster can read, not only with new events
     #[arg(long)]
     from_start: bool,
-    /// Replace the feed of this name, and go on where it is. Settings that you don't give again are dropped
+    /// Replace the feed with this name, and continue from its position. Settings that you don't
+    /// give again are dropped
     #[arg(long, conflicts_with = "from_start")]
     replace: bool,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-What you don't name stays as it is; the defaults are those of new feeds. To remove a setting, use `create --replace`.
-For new keys of a bucket, name it with --destination.
+Settings that you don't give are unchanged; the defaults shown apply only to new feeds. To remove
+a setting, use `create --replace`. To replace a bucket's credentials, give the bucket again with
+--destination.
 
 Example:
   strongroom audit feed update splunk --header-file hec.txt")]
 pub(crate) struct UpdateArgs {
-    /// Its name
+    /// Name of the feed
     name: String,
-    /// Where its events go; give its header or the keys of its store again
+    /// New destination of the feed; also give its header or object store credentials again
     #[arg(long, value_name = "DEST")]
     destination: Option<String>,
     #[command(flatten)]
@@ -95,29 +98,30 @@ pub(crate) struct UpdateArgs {
 
 #[derive(Args)]
 struct SettingsArgs {
-    /// The form of its records [default: cloudtrail for a directory or a bucket, otherwise json]
+    /// Format of the records [default: cloudtrail for a directory or a bucket, otherwise json]
     #[arg(long, value_parser = ["json", "cloudtrail", "ocsf"])]
     format: Option<String>,
     /// For cloudtrail and ocsf: name events as AWS does (AttachUserPolicy), or as version 0.9.0 did (AttachPolicy)
     /// [default: aws, unless the cluster was upgraded straight from 0.9.0 or earlier]
     #[arg(long, value_name = "NAMES", value_parser = ["aws", "strongroom"])]
     event_names: Option<String>,
-    /// A file with one header for each request, like `Authorization: Splunk TOKEN`
+    /// File with one HTTP header to send with each request, like `Authorization: Splunk TOKEN`
     #[arg(long, value_name = "FILE")]
     header_file: Option<PathBuf>,
-    /// CA certificate of the server, if the nodes' systems do not know it, PEM
+    /// CA certificate of the server, PEM, if the nodes' operating systems don't trust it
     #[arg(long, value_name = "FILE")]
     server_ca: Option<PathBuf>,
     /// Client certificate that the nodes present to the server, PEM
     #[arg(long, value_name = "FILE", requires = "client_key")]
     client_cert: Option<PathBuf>,
-    /// Its private key, PEM
+    /// Private key of the client certificate, PEM
     #[arg(long, value_name = "FILE", requires = "client_cert")]
     client_key: Option<PathBuf>,
-    /// Encrypt each file under this key; `strongroom file decrypt` opens it
+    /// Encrypt each file under this key; read the files with `strongroom file decrypt`
     #[arg(long, value_name = "KEY")]
     key_id: Option<String>,
-    /// Time between two deliveries while few events come [default: 1m for a directory or a bucket, otherwise 1s]
+    /// Interval between deliveries when there are few events [default: 1m for a directory or a
+    /// bucket, otherwise 1s]
     #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
     every: Option<u64>,
     #[command(flatten)]

@@ -40,7 +40,7 @@ const PROOF_FILE_BYTES_MAX: usize = 256 * 1024;
 
 #[derive(Args)]
 pub(crate) struct CheckpointArgs {
-    /// An earlier checkpoint: adds the proof that the log continues it
+    /// File with an earlier checkpoint; adds a proof that the log extends it
     #[arg(long, value_name = "FILE")]
     since: Option<PathBuf>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct CheckpointArgs {
 #[derive(Args)]
 #[command(group(ArgGroup::new("event").required(true)))]
 pub(crate) struct ProofArgs {
-    /// The request, as its caller got it; of several attempts, the last one
+    /// Id of the request, as returned to the caller; if it was retried, the last attempt is used
     #[arg(long, value_name = "ID", group = "event")]
     request_id: Option<String>,
     /// The sequence number of the event
@@ -63,7 +63,7 @@ Examples:
   strongroom audit verify --public-key audit.pub monday.txt tuesday.txt
   strongroom audit verify --public-key audit.pub s3://audit/strongroom")]
 pub(crate) struct VerifyArgs {
-    /// The file with what `strongroom audit key` printed
+    /// File with the public key from `strongroom audit key`
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
     /// A receipt, a checkpoint, or an archive: a directory or s3://BUCKET/PREFIX

@@ -21,12 +21,12 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-This reads every event that matches, so name a time.
+This reads every matching event, so limit the time range with --since.
 
 Example:
   strongroom audit stats --by caller --key-id KEY --since yesterday")]
 pub(crate) struct StatsArgs {
-    /// What to count by
+    /// Field to group the events by
     #[arg(long, value_name = "WHAT", default_value = "operation")]
     by: StatsGrouping,
     #[command(flatten)]

@@ -20,41 +20,41 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum RetentionCommand {
-    /// Set the limits, in place of earlier ones
+    /// Set the retention limits, replacing earlier ones
     Set(RetentionArgs),
-    /// Show the limits, the archive, and what the nodes have
+    /// Show the retention limits, the archive, and which events the nodes store
     Show,
 }
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("limit").required(true).multiple(true)), after_help = "\
-The nodes delete the oldest events, in blocks of 256, as soon as either limit says so. With an archive
-(`strongroom audit archive set`), they delete only what they have read back from it. Without one, these
-events are gone for good, so set the archive first.
+The nodes delete the oldest events, in blocks of 256, as soon as either limit is exceeded. With
+an archive (`strongroom audit archive set`), they delete only events that they have read back
+from it. Without an archive, deleted events are permanently lost, so set the archive first.
 
 Example:
   strongroom audit retention set --max-age 90d --max-size 20GiB")]
 pub(crate) struct RetentionArgs {
-    /// Delete older events: 36h, 90d
+    /// Delete events older than this, such as 36h or 90d
     #[arg(long, value_name = "SPAN", value_parser = span_seconds, group = "limit")]
     max_age: Option<u64>,
-    /// Delete the oldest events while all take more than this on a node: 500MiB, 20GB
+    /// Delete the oldest events when the log exceeds this size on a node, such as 500MiB or 20GB
     #[arg(long, value_name = "SIZE", value_parser = parse_size, group = "limit")]
     max_size: Option<u64>,
     /// Remove the limits
     #[arg(long, group = "limit", conflicts_with_all = ["max_age", "max_size", "if_archive_fails"])]
     keep_all: bool,
-    /// What becomes of events beyond the limits while the archive can't be written, or a feed without
-    /// one fails [default: keep]
+    /// What to do with events beyond the limits while the archive can't be written, or while a feed
+    /// fails and there is no archive [default: keep]
     #[arg(long, value_name = "CHOICE")]
     if_archive_fails: Option<ArchiveFailureAction>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 enum ArchiveFailureAction {
-    /// They stay, until the disk is full and every use of a key is refused
+    /// Keep the events; once the disk is full, all key operations are refused
     Keep,
-    /// They are lost, and the log records that
+    /// Delete the events, and record the loss in the log
     Discard,
 }
 
@@ -83,18 +83,21 @@ pub(crate) fn parse_size(text: &str) -> Result<u64, &'static str> {
 
 #[derive(Subcommand)]
 pub(crate) enum ArchiveCommand {
-    /// Set the archive. A place that replaces another one must have its files
+    /// Set the archive's location; if you move it, copy its files there first
     Set(ArchiveArgs),
-    /// Show the limits, the archive, and what the nodes have
+    /// Show the retention limits, the archive, and which events the nodes store
     Show,
-    /// Stop using the archive; its files stay. With --if-archive-fails keep, events then wait for a new one
+    /// Stop using the archive, but keep its files
+    #[command(after_help = "\
+With --if-archive-fails keep, the nodes then keep all events until you set a new archive.")]
     Remove,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-The unsealed leader writes the archive, and every node reads it. The cluster keeps the keys of the object
-store, encrypted like its other data. Give it keys that can read, write and list below this prefix.
+The unsealed leader writes the archive, and every node reads it. The cluster stores the object
+store's credentials, encrypted like its other data. Use credentials that can read, write and list
+below this prefix.
 
 Nodes use a directory only if their configuration allows it (audit.directory), and a store without TLS only
 with audit.allow_http.
@@ -102,7 +105,7 @@ with audit.allow_http.
 Example:
   strongroom audit archive set s3://audit/strongroom --endpoint https://minio.example:9000")]
 pub(crate) struct ArchiveArgs {
-    /// s3://BUCKET/PREFIX, or an absolute path that leads to the same directory on every node
+    /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     #[arg(value_name = "DEST")]
     to: String,
     #[command(flatten)]

@@ -28,24 +28,25 @@ const EXIT_LOG_CHANGED: u8 = 3;
 
 #[derive(Args)]
 #[command(after_help = "\
-It remembers the last checkpoint, and demands a proof that each new one continues it. If that fails, it ends
-with exit code 3, keeps the state, and writes what the cluster sent beside it. It does so after a restore, too:
-look into the cause, then move the state away to begin anew.
+The command stores the last checkpoint, and requires a proof that each new checkpoint extends it.
+If the proof fails, the command exits with code 3, keeps the state file, and saves the cluster's
+response beside it. This also happens after a restore. Find the cause, then move the state file
+away to start over.
 
 Example:
   strongroom audit watch --state /var/lib/watch/checkpoint --public-key audit.pub \\
     --metrics-file /var/lib/prometheus/node-exporter/strongroom.prom")]
 pub(crate) struct WatchArgs {
-    /// The file with the last checkpoint
+    /// File that stores the last verified checkpoint
     #[arg(long, value_name = "FILE")]
     state: PathBuf,
-    /// The file with what `strongroom audit key` printed [default: the key of the first answer]
+    /// File with the public key from `strongroom audit key` [default: the key of the first answer]
     #[arg(long, value_name = "FILE")]
     public_key: Option<PathBuf>,
-    /// Time between two checks
+    /// Interval between checks
     #[arg(long, value_name = "SPAN", default_value = "1m", value_parser = span_seconds)]
     every: u64,
-    /// Check once, and fail if the cluster does not answer
+    /// Check once, and fail if the cluster does not respond
     #[arg(long, conflicts_with = "every")]
     once: bool,
     /// Write metrics to this file, for the textfile collector of Prometheus's node exporter

@@ -27,15 +27,15 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-The first node that answers streams its state. It may be sealed: with an operator certificate
-(--cert, --key) this needs no unsealed node. Everything secret in a backup is encrypted. To open it,
-the shares of its time are needed, so keep the shares, too.
+The first node that responds streams its state. With an operator certificate (--cert, --key),
+that node may be sealed. Every secret in a backup is encrypted. To open a backup, you need the
+shares that were current when it was created, so keep those shares, too.
 
-In a directory and in an object store, the backup gets a name with the time, unless DEST ends with
-.srb. There, it is read back before the command succeeds, and never replaces another one.
+In a directory or an object store, the backup gets a name with a timestamp, unless DEST ends with
+.srb. It is read back before the command succeeds, and never replaces another backup there.
 
-A backup contains what was deleted after its creation, and deleted keys can be restored from it.
-Delete old backups when a key must be gone for good.
+A backup still contains keys and other data that you delete later, so deleted keys can be
+restored from it. To destroy a key permanently, also delete the old backups.
 
 Examples:
   strongroom backup create /backup
@@ -48,8 +48,8 @@ pub(crate) struct CreateArgs {
     /// Replace an existing file
     #[arg(long)]
     force: bool,
-    /// If no majority is running, save what a node has. The newest changes can be missing. Needs an
-    /// operator's certificate
+    /// Back up one node's data even if there is no quorum. The newest changes may be missing. Needs
+    /// an operator certificate
     #[arg(long)]
     allow_incomplete: bool,
     #[command(flatten)]

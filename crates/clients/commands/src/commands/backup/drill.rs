@@ -30,17 +30,18 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-This restores into a temporary directory (TMPDIR), which needs room for the whole state. It starts no
-node, and only reads the place. The shares rebuild the root key in this process, so run it on a
-machine that you trust as much as a node.
+This restores into a temporary directory (TMPDIR), which needs room for the whole state. It
+starts no node, and only reads the backup location. The root key is rebuilt from the shares in
+this process, so run it on a machine that you trust as much as a node.
 
 Example:
   strongroom backup drill s3://backups/strongroom --share-file share-1.txt --share-file share-2.txt")]
 pub(crate) struct DrillArgs {
-    /// Directory or s3://BUCKET/PREFIX, or one backup there
+    /// Backup location (a directory or s3://BUCKET/PREFIX), or one backup in it
     #[arg(value_name = "PLACE")]
     place: OsString,
-    /// Fail if the place is further behind the live cluster than its schedule promises; needs an auditor's or administrator's token
+    /// Fail if the backups lag further behind the live cluster than the schedule allows; needs an
+    /// auditor's or administrator's token
     #[arg(long, conflicts_with = "until")]
     compare: bool,
     #[command(flatten)]

@@ -50,13 +50,14 @@ const NEXT_STEP_HINT: &str = "What was missing arrives disabled. Decide who may 
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true,
     after_help = "\
-This needs an operator certificate, and a threshold of the shares that open the backup. They rebuild
-its root key in this process, so run it on a machine that you trust as much as a node. The keys travel
-encrypted for the cluster, and arrive once a threshold of that cluster's shares has agreed. If that is
-interrupted, run the command again. The exit code is 3 if a key or a selected step is left.
+This needs an operator certificate, and enough shares to open the backup. The backup's root key
+is rebuilt in this process, so run it on a machine that you trust as much as a node. The keys are
+sent to the cluster encrypted, and are restored once enough of that cluster's share holders have
+approved. If the command is interrupted, run it again. The exit code is 3 if a key was not
+restored or a selected step was not run.
 
-A deleted key is taken from the last point that has it, and arrives disabled. A key that exists gains
-the versions that it lacks, which only decrypt.
+A deleted key is restored from the last restore point that has it, and is left disabled. An
+existing key gets its missing versions, which can only decrypt.
 
 Examples:
   strongroom --profile operator key restore KEY-ID --from s3://backups/strongroom \\
@@ -70,19 +71,21 @@ pub(crate) struct RestoreArgs {
     /// Ids or ARNs of keys, or ids of KMIP objects
     #[arg(value_name = "KEY_ID", required_unless_present = "missing", value_parser = parse_key_id)]
     wanted: Vec<KeyId>,
-    /// Restore all keys that the cluster lacks and neither side has deleted. Then offer the other side's changes as a plan. Also needs an administrator's token
+    /// Restore all keys that the cluster lacks, unless it or the backup's timeline deleted them.
+    /// Then offer that timeline's other changes as a plan. Also needs an administrator's token
     #[arg(long, conflicts_with = "until")]
     missing: bool,
-    /// Run the steps of the plan that have these ids
+    /// Run the plan's steps with these ids
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "missing")]
     allow: Vec<String>,
-    /// Directory or s3://BUCKET/PREFIX, or one backup
+    /// Backup location (a directory or s3://BUCKET/PREFIX), or one backup
     #[arg(long, value_name = "PLACE", required = true)]
     from: Option<OsString>,
-    /// The user who gets a KMIP object [default: the one who had it]
+    /// User who will own a restored KMIP object [default: the one who had it]
     #[arg(long, value_name = "USER")]
     owner: Option<String>,
-    /// If the given shares are also the cluster's present ones, agree with them without asking
+    /// If the given shares are also the cluster's current shares, approve the restore with them
+    /// without asking
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -95,9 +98,9 @@ pub(crate) struct RestoreArgs {
 
 #[derive(Subcommand)]
 enum KeyRestoreSubcommand {
-    /// Agree with one share of the live cluster, on the same node
+    /// Approve the restore with one of the live cluster's shares, on the same node
     Share(unsealer::ShareArgs),
-    /// Cancel those that wait for shares; needs an operator certificate
+    /// Cancel key restores that are waiting for shares; needs an operator certificate
     Cancel,
 }
 

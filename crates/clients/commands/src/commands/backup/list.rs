@@ -32,7 +32,7 @@ checks every byte.
 Example:
   strongroom backup list s3://backups/strongroom --endpoint https://minio.example:9000")]
 pub(crate) struct ListArgs {
-    /// Directory, or s3://BUCKET/PREFIX
+    /// Backup location: a directory, or s3://BUCKET/PREFIX
     #[arg(value_name = "PLACE")]
     place: OsString,
     #[command(flatten)]

@@ -22,13 +22,13 @@ use crate::{environment::Environment, files};
 #[serde(default, deny_unknown_fields)]
 #[command(next_help_heading = "Object store (keys: AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY)")]
 pub(crate) struct StoreArgs {
-    /// URL of the store [default: AWS] [env: AWS_ENDPOINT_URL]
+    /// URL of the object store [default: AWS] [env: AWS_ENDPOINT_URL]
     #[arg(long, value_name = "URL")]
     endpoint: Option<String>,
     /// Region [default: us-east-1] [env: AWS_REGION]
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
-    /// CA certificate of the store, if the system does not know it, PEM [env: AWS_CA_BUNDLE]
+    /// CA certificate of the object store, PEM, if the system doesn't trust it [env: AWS_CA_BUNDLE]
     #[arg(long, value_name = "FILE")]
     #[serde(rename = "ca")]
     pub(crate) store_ca: Option<PathBuf>,

@@ -28,19 +28,20 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-First bring over what you need, with `strongroom key restore --missing`. Don't remove the branch that
-`strongroom backup schedule show` names: the live cluster writes it.
+Before it deletes anything, the command shows the key versions and changes that only this
+timeline has. Restore what you need first, with `strongroom key restore --missing`. Don't remove
+the timeline that `strongroom backup schedule show` names: the live cluster writes to it.
 
-The files from before the fork stay, because another branch continues them. No schedule deletes them:
-run this once more when you no longer need them.
+The files from before the fork are kept, because another timeline continues from them. No
+schedule deletes them: run this command again when you no longer need them.
 
 Example:
   strongroom backup remove-branch s3://backups/strongroom --branch 5af677c1")]
 pub(crate) struct RemoveArgs {
-    /// Directory, or s3://BUCKET/PREFIX
+    /// Backup location: a directory, or s3://BUCKET/PREFIX
     #[arg(value_name = "PLACE")]
     place: OsString,
-    /// The branch to delete; `strongroom backup list` shows them
+    /// Timeline (branch) to delete, as `strongroom backup list` shows it
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     branch: String,
     /// Delete without asking, even if key versions or revocations are lost

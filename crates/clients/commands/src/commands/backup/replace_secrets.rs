@@ -34,23 +34,25 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-The new backup has the same keys, users, policies and audit log, but a new root key. Every credential
-ends, and each symmetric key gets a new version. Restore it on clean machines with a new CA.
+Use this after a node was compromised. The new backup has the same keys, users, policies and
+audit log, but a new root key. Every credential stops working, and each symmetric key gets a new
+version. Restore the backup on clean machines with a new CA.
 
-The old backups are only read. The shares rebuild the root key in this process, so run it on a machine
-that you trust as much as a node. TMPDIR needs room for four times the backup. See docs/compromise.md.
+The old backups are not changed. The root key is rebuilt from the shares in this process, so run
+it on a machine that you trust as much as a node. TMPDIR needs room for four times the size of
+the backup. See docs/compromise.md.
 
 Example:
   strongroom backup replace-secrets /mnt/backup --share-file share-1.txt --share-file share-2.txt \\
       --old-ca ca.pem --to new-backups --share-dir new-shares")]
 pub(crate) struct ReplaceSecretsArgs {
-    /// Directory or s3://BUCKET/PREFIX with the old backups, or one backup there
+    /// Location of the old backups (a directory or s3://BUCKET/PREFIX), or one backup in it
     #[arg(value_name = "PLACE")]
     place: OsString,
     /// A new or empty directory for the new backup
     #[arg(long, value_name = "DIR")]
     to: PathBuf,
-    /// The CA certificates of the compromised cluster; no restore of the new backup accepts them
+    /// CA certificates of the compromised cluster; a restore of the new backup refuses them
     #[arg(long, value_name = "FILE")]
     old_ca: PathBuf,
     #[command(flatten)]
@@ -62,19 +64,20 @@ pub(crate) struct ReplaceSecretsArgs {
     #[arg(long, value_name = "N", default_value = "5", default_value_if("holder", ArgPredicate::IsPresent, None),
         value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
-    /// Number of new shares that unseal a node: at least 2, or 1 with a single share
+    /// Number of new shares needed to unseal a node: at least 2, or 1 with a single share
     #[arg(long, value_name = "K", default_value_t = 3,
         value_parser = clap::value_parser!(u32).range(1..=255))]
     threshold: u32,
-    /// Encrypt a new share for this public key of age, or a file with it. Once for each share
+    /// Encrypt a new share for this holder. KEY is an age public key, or a file that contains one.
+    /// Give it once for each share
     #[arg(long, value_name = "NAME=KEY")]
     holder: Vec<String>,
     #[command(flatten)]
     point: RestorePointArgs,
-    /// If files are missing or damaged, or can't be listed, use what there is
+    /// Continue with the available files if some are missing or damaged, or can't be listed
     #[arg(long)]
     allow_incomplete: bool,
-    /// With --until: give up what came later without asking
+    /// With --until: discard later changes without asking
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

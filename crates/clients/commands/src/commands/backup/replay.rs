@@ -30,16 +30,18 @@ use crate::{
 /// Which point of a place is restored.
 #[derive(Args)]
 pub(super) struct RestorePointArgs {
-    /// Restore nothing after this time (2026-11-23T18:00:00Z, or 2h ago as 2h), or after the audit event with this sequence number
+    /// Restore only up to this time (2026-11-23T18:00:00Z, or 2h for two hours ago), or up to the
+    /// audit event with this sequence number
     #[arg(long, value_name = "TIME|EVENT", value_parser = parse_until)]
     pub(super) until: Option<RestoreLimit>,
-    /// An earlier spelling of --branch, for the id of a history
+    /// Older name of --branch; takes the id of a history
     #[arg(long, value_name = "ID", value_parser = parse_branch_id, hide = true)]
     pub(super) history: Option<String>,
-    /// The branch to restore, if the place has several; `strongroom backup list` shows them
+    /// Timeline (branch) to restore, if the backup location has several; `strongroom backup list`
+    /// shows them
     #[arg(long, value_name = "ID", value_parser = parse_branch_id)]
     pub(super) branch: Option<String>,
-    /// Accept a backup without a signature, which a sealed node created
+    /// Accept an unsigned backup, such as one that a sealed node created
     #[arg(long)]
     pub(super) allow_unsigned: bool,
 }

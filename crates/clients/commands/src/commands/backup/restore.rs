@@ -37,29 +37,33 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-This needs an operator certificate (--cert, --key) of the backup's cluster id. All nodes in
-`cluster.members` must be running with empty data directories; their number can differ from that of
-the old cluster. Afterwards the nodes are sealed: unseal them with the shares of the backup's time.
+This needs an operator certificate (--cert, --key) with the backup's cluster id. All nodes in
+`cluster.members` must be running with empty data directories; the old cluster may have had a
+different number of nodes. Afterwards the nodes are sealed: unseal them with the shares that were
+current when the backup was created.
 
-Make sure that no node of the old cluster is still running: it would go on as a cluster of its own.
+Make sure that no node of the old cluster is still running: it would continue as a separate
+cluster.
 
-From a place, this takes the newest backup and replays the log after it. A file that you name is
-restored alone. If the place has several branches, this shows what each end lacks, and you choose a --branch.
+Given a backup location, the command restores the newest backup and replays the log that follows
+it. Given a file, it restores only that file. If the location has several timelines, the command
+shows what each one lacks, and you choose one with --branch.
 
 Examples:
   strongroom --profile operator backup restore s3://backups/strongroom
   strongroom --profile operator backup restore /mnt/backup --until 2026-11-23T18:00:00Z
   strongroom --profile operator backup restore s3://backups/strongroom/NAME.srb")]
 pub(crate) struct RestoreArgs {
-    /// A place: a directory or s3://BUCKET/PREFIX. Or one backup: a file, a pipe or s3://BUCKET/PREFIX/NAME; - is standard input
+    /// A backup location (a directory or s3://BUCKET/PREFIX), or one backup (a file, a pipe or
+    /// s3://BUCKET/PREFIX/NAME); - is standard input
     #[arg(value_name = "BACKUP")]
     file: OsString,
     #[command(flatten)]
     point: RestorePointArgs,
-    /// If files are missing or damaged, or can't be listed, restore what there is
+    /// Restore from the available files if some are missing or damaged, or can't be listed
     #[arg(long)]
     allow_incomplete: bool,
-    /// With --until: give up what came later without asking
+    /// With --until: discard later changes without asking
     #[arg(long)]
     yes: bool,
     #[command(flatten)]

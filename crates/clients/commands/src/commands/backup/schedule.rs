@@ -27,15 +27,15 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum ScheduleCommand {
-    /// Set the schedule, in place of an earlier one; the first backup follows at once
+    /// Set or replace the schedule; the first backup starts at once
     Set(SetArgs),
     /// Change only the settings that you give
     Update(UpdateArgs),
-    /// Show the schedule, and how its latest backups went
+    /// Show the schedule, and the results of the latest backups
     Show,
-    /// Let the cluster create its next backup now
+    /// Run the next scheduled backup now
     Run,
-    /// Remove the schedule; existing backups stay
+    /// Remove the schedule; existing backups are kept
     Remove,
 }
 
@@ -53,31 +53,31 @@ const SWITCHES_WITHOUT_DEFAULTS: [(&str, &str, Option<&str>); 4] = [
 #[command(after_help = "\
 The unsealed leader creates the backups. It reads each one back before it deletes older ones.
 
-The cluster keeps the keys of the object store, encrypted like its other data, and shows the secret
-key to nobody. Give it keys that can read, write, list and delete below this prefix, and nothing
-else.
+The cluster stores the object store's credentials, encrypted like its other data, and never shows
+the secret key. Use credentials that can read, write, list and delete below this prefix, and
+nothing else.
 
 Nodes write to a directory only if their configuration allows it (backup.directory), and to a store
 without TLS only with backup.allow_http.
 
-Without --continuous and --hold-new-material, the loss of all nodes loses the keys and versions since
-the last backup. If you leave out one of these two or --keep-log, it stays as it is. If you turn one
-of the two on or off, --every and --keep stay as they are, too, unless you give them. To change
-single settings, use `strongroom backup schedule update`.
+Without --continuous and --hold-new-material, losing all nodes loses the keys and versions
+created since the last backup. These two settings and --keep-log are unchanged if you omit them.
+If you turn either of the two on or off, --every and --keep are also unchanged unless you give
+them. To change individual settings, use `strongroom backup schedule update`.
 
 Examples:
   strongroom backup schedule set s3://backups/strongroom --continuous --hold-new-material
   strongroom backup schedule set s3://backups/strongroom --endpoint https://minio.example:9000
   strongroom backup schedule set /mnt/backup --every 6h --keep 40")]
 pub(crate) struct SetArgs {
-    /// s3://BUCKET/PREFIX, or an absolute path that leads to the same directory on every node
+    /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     #[arg(value_name = "DEST")]
     to: String,
-    /// Time between two backups, in whole hours: 6h, 1d
+    /// Interval between backups, in whole hours, such as 6h or 1d
     #[arg(long, value_name = "SPAN", default_value = "1d", value_parser = parse_hours)]
     #[arg(default_value_ifs = SWITCHES_WITHOUT_DEFAULTS)]
     every: Option<u32>,
-    /// Scheduled backups to keep; older ones are deleted. 0 keeps all
+    /// Number of scheduled backups to keep; older ones are deleted. 0 keeps all
     #[arg(long, value_name = "NUMBER", default_value = "30")]
     #[arg(default_value_ifs = SWITCHES_WITHOUT_DEFAULTS)]
     keep: Option<u32>,
@@ -89,21 +89,21 @@ pub(crate) struct SetArgs {
 
 #[derive(Args)]
 #[command(after_help = "\
-The keys of the object store are read from the environment only if you give DEST. So to replace them,
-give the present destination again.
+The object store's credentials are read from the environment only if you give DEST. To replace
+them, give the current destination again.
 
 Examples:
   strongroom backup schedule update --keep-log 2d
   strongroom backup schedule update --no-hold-new-material
   strongroom backup schedule update s3://backups/strongroom")]
 pub(crate) struct UpdateArgs {
-    /// s3://BUCKET/PREFIX, or an absolute path that leads to the same directory on every node
+    /// s3://BUCKET/PREFIX, or the absolute path of a directory that all nodes share
     #[arg(value_name = "DEST")]
     to: Option<String>,
-    /// Time between two backups, in whole hours: 6h, 1d
+    /// Interval between backups, in whole hours, such as 6h or 1d
     #[arg(long, value_name = "SPAN", value_parser = parse_hours)]
     every: Option<u32>,
-    /// Scheduled backups to keep; older ones are deleted. 0 keeps all
+    /// Number of scheduled backups to keep; older ones are deleted. 0 keeps all
     #[arg(long, value_name = "NUMBER")]
     keep: Option<u32>,
     #[command(flatten)]
@@ -114,19 +114,21 @@ pub(crate) struct UpdateArgs {
 
 #[derive(Args)]
 struct ContinuousBackupArgs {
-    /// Also copy the Raft log, so that a restore loses only the last seconds
+    /// Also back up the Raft log continuously, so that a restore loses only the last few seconds
     #[arg(long)]
     continuous: bool,
-    /// Stop copying the log
+    /// Turn off continuous backup
     #[arg(long, conflicts_with_all = ["continuous", "hold_new_material"])]
     no_continuous: bool,
-    /// Use no new key material until DEST has it, and create none while DEST is down; needs --continuous
+    /// Don't use new key material until it is backed up, and don't create any while DEST is down;
+    /// needs --continuous
     #[arg(long)]
     hold_new_material: bool,
-    /// Stop holding new key material
+    /// Use new key material without waiting for its backup
     #[arg(long, conflicts_with = "hold_new_material")]
     no_hold_new_material: bool,
-    /// How far back any point in time can be restored: 2d; `all` is as far as the backups go
+    /// How far back point-in-time restore reaches, such as 2d; `all` means back to the oldest
+    /// backup
     #[arg(long, value_name = "SPAN", value_parser = parse_keep_log_hours)]
     keep_log: Option<u32>,
 }

@@ -26,11 +26,12 @@ use crate::{
 };
 
 #[derive(Args)]
-#[command(
-    after_help = "With shares, this machine has the root key meanwhile: trust it like a node."
-)]
+#[command(after_help = "\
+If you give shares, the command also proves that they open the backup. That rebuilds the root key
+in this process, so use a machine that you trust as much as a node.")]
 pub(crate) struct VerifyArgs {
-    /// A place: a directory or s3://BUCKET/PREFIX. Or one backup: a file or s3://BUCKET/PREFIX/NAME; - is standard input
+    /// A backup location (a directory or s3://BUCKET/PREFIX), or one backup (a file or
+    /// s3://BUCKET/PREFIX/NAME); - is standard input
     #[arg(value_name = "BACKUP")]
     file: OsString,
     #[command(flatten)]

@@ -17,9 +17,9 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-A step that gives access or destroys something needs its own consent: at the terminal, or by its id. The
-exit code is 3 if anything is not as it was. If steps wait for a second person, repeat the command
-after the approval.
+You must confirm each step that gives access or destroys something, at the terminal or with
+--allow. The exit code is 3 if anything was not returned to its earlier state. If steps need a
+second person's approval, run the command again once they are approved.
 
 Examples:
   strongroom changes undo --since 1h --by ann
@@ -27,10 +27,10 @@ Examples:
 pub(super) struct UndoArgs {
     #[command(flatten)]
     filter: ChangeFilterArgs,
-    /// Don't ask: run the steps that only take access away, and those of --allow
+    /// Don't ask: run the steps that only remove access, and the steps named by --allow
     #[arg(long)]
     yes: bool,
-    /// Consent to the steps with these ids, which the plan shows
+    /// Confirm the steps with these ids, which the plan shows
     #[arg(long, value_name = "ID", value_delimiter = ',')]
     allow: Vec<String>,
     /// Only show the plan
