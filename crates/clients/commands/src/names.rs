@@ -141,13 +141,13 @@ pub(crate) fn epoch_kind_name(value: i32) -> &'static str {
 /// A role, as an argument.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum RoleArg {
-    /// Manages keys, tokens, roles, cluster; reads the audit log; uses no key
+    /// Manages keys, tokens, roles and the cluster, and reads the audit log; can't use keys
     Administrator,
     /// Uses keys
     User,
     /// Reads the audit log, key metadata and the state of the cluster
     Auditor,
-    /// Does what the policies of the principal allow
+    /// Can do what the principal's policies allow
     Policy,
 }
 

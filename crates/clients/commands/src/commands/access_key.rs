@@ -28,17 +28,17 @@ pub(crate) enum AccessKeyCommand {
         /// Name or id of the user
         user: String,
     },
-    /// Let an access key be used again
+    /// Reactivate an access key
     Activate {
         /// Id of the access key
         id: String,
     },
-    /// Stop an access key without deleting it; afterwards no call with it succeeds
+    /// Deactivate an access key without deleting it; it stops working at once
     Deactivate {
         /// Id of the access key
         id: String,
     },
-    /// Delete an access key; afterwards no call with it succeeds
+    /// Delete an access key; it stops working at once
     Delete {
         /// Id of the access key
         id: String,
@@ -57,11 +57,12 @@ pub(crate) struct CreateArgs {
     /// Write the access key as a token to a file of mode 0600 instead of showing it
     #[arg(long, value_name = "FILE")]
     token_out: Option<PathBuf>,
-    /// Write the file with which AWS KMS can use keys of this cluster as its external key store; the
-    /// access key is of no use for anything else then
+    /// Write the credentials that AWS KMS needs to use this cluster as an external key store (XKS).
+    /// The access key then works only for that purpose
     #[arg(long, value_name = "FILE", conflicts_with = "token_out")]
     xks_out: Option<PathBuf>,
-    /// Write the access key to FILE as variables for the SDKs of AWS, with endpoint and region, and the CA to FILE.ca.pem
+    /// Write the access key, endpoint and region to FILE as environment variables for the AWS SDKs,
+    /// and the CA certificate to FILE.ca.pem
     #[arg(long, value_name = "FILE", conflicts_with_all = ["token_out", "xks_out"])]
     env_out: Option<PathBuf>,
     /// Replace an existing file

@@ -27,47 +27,49 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum ApprovalCommand {
-    /// Show whether changes need a second person, and which ones wait
+    /// List pending changes, and show whether the second-person rule is on
     List,
-    /// Approve a change that somebody else asked for
+    /// Approve a change that somebody else requested
     #[command(after_help = "\
 Example:
   strongroom approval list
   strongroom approval approve 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11
 
-Then the other person runs `strongroom approval complete`, or repeats the refused command.")]
+The requester then runs `strongroom approval complete`, or repeats the refused command.")]
     Approve {
         /// Id of the change
         id: String,
     },
-    /// Make a change that you asked for, after somebody else has approved it
+    /// Carry out a change that you requested, after somebody else has approved it
     Complete {
         /// Id of the change
         id: String,
         /// Write a new token or access key to a file of mode 0600, instead of showing it
         #[arg(long, value_name = "FILE")]
         token_out: Option<PathBuf>,
-        /// Write a new access key to FILE as variables for the SDKs of AWS, with endpoint and region, and the CA to FILE.ca.pem
+        /// Write a new access key, the endpoint and the region to FILE as environment variables for
+        /// the AWS SDKs, and the CA certificate to FILE.ca.pem
         #[arg(long, value_name = "FILE", conflicts_with = "token_out")]
         env_out: Option<PathBuf>,
     },
-    /// Reject a change, or withdraw an approval that was not used yet
+    /// Reject a change, or withdraw an approval that has not been used yet
     Reject {
         /// Id of the change
         id: String,
     },
-    /// Say whether a second person must approve each change that gives access, destroys something or
-    /// weakens a protection
+    /// Turn the second-person rule (dual control) on or off
     #[command(after_help = "\
-This command always needs a second person itself: repeat it after somebody else has approved it.
+While the rule is on, a second person must approve each change that gives access, destroys
+something or weakens a protection. This command itself always needs approval: run it again after
+somebody else has approved it.
 
 Example:
   strongroom approval rule on --duration 48h")]
     Rule {
-        /// `on` or `off`
+        /// Whether changes need approval
         #[arg(value_enum)]
         rule: ApprovalRuleArg,
-        /// How long a change waits before it expires, 1h to 7d [default: 24h]
+        /// How long a pending change is kept before it expires, 1h to 7d [default: 24h]
         #[arg(long, value_name = "SPAN", conflicts_with = "hours",
               value_parser = durations::whole_hours_parser(1..=168))]
         duration: Option<u32>,

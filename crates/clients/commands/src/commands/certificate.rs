@@ -27,20 +27,23 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum CertificateCommand {
-    /// List the certificates of operators, fronts, applications and KMIP clients that were used or revoked
+    /// List the client certificates that have been used or revoked
+    #[command(after_help = "\
+The list has the certificates of operators, fronts, applications and KMIP clients.")]
     List {
-        /// Also list those in this directory, such as that of the CA: they may never have been used
+        /// Also list the certificates in this directory, such as the CA's directory, even if they
+        /// were never used
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
     },
-    /// Revoke a certificate, and all others with its public key
+    /// Revoke a certificate, and all others with the same public key
     Revoke {
-        /// Its id, or its file
+        /// Id of the certificate, or its file
         certificate: String,
     },
-    /// Undo a revocation
+    /// Undo the revocation of a certificate
     Reinstate {
-        /// Its id, or its file
+        /// Id of the certificate, or its file
         certificate: String,
     },
 }

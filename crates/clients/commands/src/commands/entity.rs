@@ -13,10 +13,10 @@ use crate::{
 
 #[derive(Args)]
 pub(crate) struct BoundaryAndTagArgs {
-    /// The policy that is its permissions boundary from the start
+    /// Policy to set as the permissions boundary of the new user or role
     #[arg(long, value_name = "POLICY", default_value = "", hide_default_value = true)]
     pub(super) boundary: String,
-    /// A tag; can be given several times
+    /// Tag of the new user or role. May be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_tag)]
     pub(super) tag: Vec<Tag>,
 }

@@ -30,7 +30,7 @@ Example:
     Create {
         /// Name of the group
         name: String,
-        /// A part of its ARN, such as /teams/shop/
+        /// Path in the ARN of the group, such as /teams/shop/
         #[arg(long)]
         path: Option<String>,
         #[command(flatten)]
@@ -43,23 +43,23 @@ Example:
     },
     /// List groups
     List {
-        /// Only those whose path begins like this, such as /teams/shop/
+        /// Only groups whose path has this prefix, such as /teams/shop/
         #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
         path_prefix: String,
     },
-    /// Delete a group without members and policies
+    /// Delete a group that has no members or policies
     Delete {
         /// Name of the group
         name: String,
     },
-    /// Put a user into a group
+    /// Add a user to a group
     Add {
         /// Name of the group
         group: String,
         /// Name or id of the user
         user: String,
     },
-    /// Take a user out of a group
+    /// Remove a user from a group
     Remove {
         /// Name of the group
         group: String,

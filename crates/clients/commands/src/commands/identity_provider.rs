@@ -28,7 +28,7 @@ pub(crate) enum IdentityProviderCommand {
     Put(PutArgs),
     /// List identity providers
     List,
-    /// Delete an identity provider; its tokens begin no more sessions
+    /// Delete an identity provider; its tokens can no longer start sessions
     Delete {
         /// URL of the provider
         url: String,
@@ -42,26 +42,28 @@ Example:
   strongroom role create shop --trust trust.json
   strongroom role assume shop --session orders --web-identity-token-file token")]
 pub(crate) struct PutArgs {
-    /// URL of the provider, exactly as in the claim iss of its tokens
+    /// URL of the provider, exactly as in the iss claim of its tokens
     url: String,
-    /// Audience of its tokens; may be repeated
+    /// Audience to accept in the provider's tokens; may be repeated
     #[arg(long, value_name = "NAME", required = true)]
     audience: Vec<String>,
-    /// File with its public keys, a JSON Web Key Set [default: nodes get them from the URL]
+    /// File with the provider's public keys, as a JSON Web Key Set [default: nodes get them from
+    /// the URL]
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
-    /// File with further CA certificates for the URL, PEM
+    /// File with additional CA certificates to trust for the provider's URL, PEM
     #[arg(long, value_name = "FILE")]
     provider_ca: Option<PathBuf>,
-    /// Whether trust policies can name the URL's final slash and nested claims; `policy lint` shows
-    /// what that changes [default: on for a new provider, otherwise unchanged]
+    /// Whether trust policies can refer to nested claims, and to the URL with its trailing slash;
+    /// `policy lint` shows what that changes [default: on for a new provider, otherwise unchanged]
     #[arg(long, value_name = "STATE")]
     extended_names: Option<OnOffArg>,
-    /// Refuse tokens without these claims, so that nobody passes a Deny by leaving one out; `none`
-    /// requires none [default: unchanged]
+    /// Refuse tokens that lack these claims, so that nobody avoids a Deny by omitting one; `none`
+    /// clears the list [default: unchanged]
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     required_claims: Option<Vec<String>>,
-    /// CA certificate to verify nodes with, PEM; without --provider-ca also for the URL
+    /// CA certificate to verify nodes with, PEM. Without --provider-ca, it is also trusted for the
+    /// provider's URL
     // Shadows the global `--ca` option for this command.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,

@@ -28,8 +28,8 @@ const LEFTOVER_SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args)]
 #[command(after_help = "\
-It holds on every node when the command returns, and needs no second person. Only
-`strongroom user unlock` lifts it. What the person has created for others stays valid: see
+The lock-out is in effect on every node when the command returns, and needs no approval. Only
+`strongroom user unlock` lifts it. Anything that the person created for others stays valid: see
 docs/incident-response.md.
 
 Examples:
@@ -37,8 +37,9 @@ Examples:
   strongroom lock-out AKIAIOSFODNN7EXAMPLE leaked.env stolen.pem
   strongroom lock-out 'id.example.com#00u1abcd'")]
 pub(crate) struct LockOutArgs {
-    /// A user; a person of a provider, by the name of their session or as PROVIDER#SUBJECT; a token, access key,
-    /// session or certificate, or its id; a file with such credentials; - is standard input
+    /// Who to lock out: a user; an identity provider's user, by session name or as
+    /// PROVIDER#SUBJECT; a token, access key, session or certificate, or its id; or a file with
+    /// such credentials; - is standard input
     #[arg(value_name = "WHO", required_unless_present = "list", value_parser = NonEmptyStringValueParser::new())]
     who: Vec<String>,
     /// Only list who is locked out

@@ -33,23 +33,24 @@ const RENEW_BEFORE_EXPIRY_MS: u64 = 16 * 60_000;
 
 #[derive(Args)]
 #[command(after_help = "\
-Commands that are given no token then use the session. The provider is remembered for this cluster.
+After you sign in, commands use the session unless you give them a token. The provider is
+remembered for this cluster.
 
 For AWS's tools, put this line into a profile of ~/.aws/config:
   credential_process = strongroom login --credential-process --role NAME")]
 pub(crate) struct LoginArgs {
     #[command(flatten)]
     provider: ProviderArgs,
-    /// Sign in with a code, in a browser on any machine
+    /// Sign in with a device code, using a browser on any machine
     #[arg(long)]
     device: bool,
-    /// The role [default: choose among those that trust you]
+    /// Role to assume [default: choose among those that trust you]
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
     /// How long a new session lasts [default: as long as the role allows]
     #[arg(long, value_name = "SPAN", value_parser = parse_session_seconds)]
     duration: Option<u32>,
-    /// Print credentials for AWS's tools. Signs in only if the last session has ended
+    /// Print credentials for the AWS CLI and SDKs. Signs in only if the last session has ended
     #[arg(long)]
     credential_process: bool,
     /// Also print your claims, the roles that trust you, and a request id

@@ -47,7 +47,7 @@ const DOCUMENT_BYTES_MAX: usize = strongroom_policy::limits::TEXT_BYTES_MAX;
 
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
-    /// Create a policy, or replace its document; this applies at once to all who have it
+    /// Create a policy, or replace its document; the change takes effect at once
     #[command(after_help = "\
 Examples:
   strongroom policy put orders orders.json
@@ -69,61 +69,64 @@ Examples:
     },
     /// List policies
     List {
-        /// Only those whose path begins like this, such as /teams/shop/
+        /// Only policies whose path has this prefix, such as /teams/shop/
         #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
         path_prefix: String,
     },
-    /// Delete a policy that nobody has
+    /// Delete a policy that is not in use
     Delete {
         /// Name of the policy
         name: String,
     },
-    /// Give a policy to a user, group or role
+    /// Attach a policy to a user, group or role
     Attach(PolicyAndHolderArgs),
-    /// Take a policy from a user, group or role
+    /// Detach a policy from a user, group or role
     Detach(PolicyAndHolderArgs),
-    /// Limit what all other policies can allow a user
+    /// Set a user's permissions boundary, which limits what other policies can allow
     Boundary {
         /// Name or id of the user
         user: String,
-        /// Name of the policy that is the limit; without it, the limit is removed
+        /// Name of the policy to use as the boundary; omit it to remove the boundary
         name: Option<String>,
-        /// Replace the boundary that it has
+        /// Replace the user's existing boundary
         #[arg(long, requires = "name")]
         replace: bool,
     },
-    /// Say whether a user may do something, and which statements decide
+    /// Check whether a user may perform an action, and which statements decide
     Simulate(simulate::SimulateArgs),
-    /// Print the least policy for what a user or role has done, from the audit log
+    /// Generate a least-privilege policy for a user or role from the audit log
     #[command(after_help = "\
-The policy keeps the conditions and each Deny of the present policies, and omits calls that a grant or key
-policy allows. Read it and its notes before you use it.
+The generated policy keeps the conditions and every Deny of the current policies, and omits
+requests that a grant or key policy allows. Review the policy and its notes before you use it.
 
 Example:
   strongroom policy generate shop --since 7d > shop.json")]
     Generate {
         /// Name or id of a user, or role/NAME
         user: String,
-        /// Only events from this time on: a time, a day, or a span before now like 1h or 7d
+        /// Only events from this time on: a timestamp, a date, or a duration ago like 1h or 7d
         #[arg(long, value_name = "TIME", value_parser = parse_point_in_time)]
         since: Option<PointInTime>,
     },
-    /// Check a document, or all documents of the cluster: mistyped actions, statements without effect …
+    /// Check policies for mistakes, such as mistyped actions or ineffective statements
     Lint(lint::LintArgs),
-    /// Show or say whether a parameter that needs a second action in AWS needs an Allow of it
+    /// Show or set strict permissions: requests need every action that AWS requires
     #[command(after_help = "\
-For example, CreateKey with tags also needs kms:TagResource. A Deny of the second action always holds.
-New clusters are strict. In an upgraded one, `strongroom policy lint` shows first who would be refused.")]
+In AWS, some parameters need a second action: for example, CreateKey with tags also needs
+kms:TagResource. With strict permissions, a policy must allow that action. A Deny of it always
+applies. New clusters are strict. In an upgraded cluster, first run `strongroom policy lint` to
+see who would be refused.")]
     Strict {
-        /// Whether it does; without it, the setting is shown
+        /// New setting; omit it to show the current one
         state: Option<OnOffArg>,
     },
-    /// Show or set whether policies decide about single users, roles, groups and policies
+    /// Show or set IAM permissions: whether iam: actions in policies take effect
     #[command(after_help = "\
-New clusters have IAM permissions. In an upgraded one, statements with iam: actions have no effect until
-you turn them on. `strongroom policy lint` shows first what would change.")]
+With IAM permissions, policies control who can manage individual users, roles, groups and
+policies. They are on in new clusters, and off in upgraded ones until you turn them on. First run
+`strongroom policy lint` to see what would change.")]
     Iam {
-        /// Leave it out to see the setting
+        /// New setting; omit it to show the current one
         state: Option<OnOffArg>,
     },
     /// Show the versions of a policy, each as a diff
@@ -131,15 +134,15 @@ you turn them on. `strongroom policy lint` shows first what would change.")]
         /// Name of the policy
         name: String,
     },
-    /// Put another version of a policy in force
+    /// Make another version of a policy the current one
     Restore {
         /// Name of the policy
         name: String,
-        /// Its number, from `strongroom policy versions`
+        /// Version number, from `strongroom policy versions`
         #[arg(id = "number", value_name = "VERSION")]
         version: u64,
     },
-    /// Manage policies that belong to one user, role or group
+    /// Manage inline policies, which belong to a single user, role or group
     #[command(subcommand)]
     Inline(inline::InlineCommand),
 }

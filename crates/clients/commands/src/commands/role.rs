@@ -37,21 +37,21 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum RoleCommand {
-    /// Attach one of the fixed roles to a user
+    /// Attach a fixed role to a user
     Attach {
         /// Name or id of the principal
         principal: String,
-        /// The role
+        /// Fixed role to attach
         role: RoleArg,
     },
-    /// Detach one of the fixed roles from a user; its tokens for that role stop working
+    /// Detach a fixed role from a user; the user's tokens for that role stop working
     Detach {
         /// Name or id of the principal
         principal: String,
-        /// The role
+        /// Fixed role to detach
         role: RoleArg,
     },
-    /// Create a role that callers assume for a while
+    /// Create a role that callers can assume temporarily
     #[command(after_help = "\
 Example:
   strongroom role create deploy --trust trust.json
@@ -80,11 +80,11 @@ Example:
     },
     /// List the roles that callers assume
     List {
-        /// Only those whose path begins like this, such as /teams/shop/
+        /// Only roles whose path has this prefix, such as /teams/shop/
         #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
         path_prefix: String,
     },
-    /// Change a role; its sessions go on
+    /// Update a role; existing sessions stay valid
     Update {
         /// Name, id or ARN of the role
         name: String,
@@ -94,23 +94,23 @@ Example:
         #[command(flatten)]
         settings: RoleSettingsArgs,
     },
-    /// Delete a role without policies; its sessions end
+    /// Delete a role that has no policies; its sessions stop working
     Delete {
         /// Name, id or ARN of the role
         name: String,
     },
-    /// End all sessions of a role
+    /// Revoke all sessions of a role
     RevokeSessions {
         /// Name, id or ARN of the role
         name: String,
     },
-    /// Begin a session of a role, and get its token
+    /// Assume a role, and get a session token
     Assume(AssumeArgs),
 }
 
 #[derive(Args)]
 pub(crate) struct RoleSettingsArgs {
-    /// Longest session, from 1h to 12h [default of a new role: 1h]
+    /// Maximum session duration, from 1h to 12h [default of a new role: 1h]
     #[arg(long, value_name = "SPAN", value_parser = parse_session_seconds)]
     max_session: Option<u32>,
     /// Description of the role
@@ -126,31 +126,32 @@ Example:
 pub(crate) struct AssumeArgs {
     /// Name, id or ARN of the role
     role: String,
-    /// Name of the session; the audit log contains it
+    /// Name of the session, which the audit log records
     #[arg(long, value_name = "NAME")]
     session: String,
-    /// Length of the session, from 15m to the longest one of the role [default: 1h]
+    /// Duration of the session, from 15m to the role's maximum [default: 1h]
     #[arg(long, value_name = "SPAN", value_parser = parse_session_seconds)]
     duration: Option<u32>,
-    /// External id, if the trust policy asks for one
+    /// External id, if the trust policy requires one
     #[arg(long, value_name = "ID", default_value = "", conflicts_with = "web_identity_token_file")]
     external_id: String,
-    /// File with a token of an identity provider; then the command needs no other token
+    /// File with a token from an identity provider; no other token is needed with it
     #[arg(long, value_name = "FILE")]
     web_identity_token_file: Option<PathBuf>,
-    /// File with a policy that limits what the role's policies allow; - is standard input
+    /// File with a session policy, which limits what the role's policies allow; - is standard input
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
-    /// Name or ARN of a stored policy that does the same; may be repeated
+    /// Name or ARN of a stored policy to use as a session policy; may be repeated
     #[arg(long, value_name = "POLICY")]
     policy_arn: Vec<String>,
     /// Tag of the session, for aws:PrincipalTag; may be repeated
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_tag, conflicts_with = "web_identity_token_file")]
     tag: Vec<Tag>,
-    /// Name of a tag that further sessions inherit; may be repeated
+    /// Name of a tag that chained sessions inherit; may be repeated
     #[arg(long, value_name = "NAME", requires = "tag")]
     transitive_tag: Vec<String>,
-    /// Who is behind the session; further sessions inherit it, and the audit log contains it
+    /// Person or application behind the session; chained sessions inherit it, and the audit log
+    /// records it
     #[arg(long, value_name = "NAME", conflicts_with = "web_identity_token_file")]
     source_identity: Option<String>,
     /// Write the token to a file of mode 0600 instead of showing it

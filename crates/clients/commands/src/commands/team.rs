@@ -26,26 +26,27 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum TeamCommand {
-    /// Set up a team with a lead, or give it another lead
+    /// Create a team with a lead, or add a lead to an existing team
     Create(CreateArgs),
     /// List teams, and the keys that are shared with them
     List,
-    /// Let a team use a key that it does not own; it can never manage that key
+    /// Let a team use, but not manage, a key that it does not own
     Share {
         #[command(flatten)]
         key: boundary::SharedKeyArgs,
-        /// An operation, such as Verify; may be repeated. These replace those of an earlier share
+        /// Operation to allow, such as Verify; may be repeated. Replaces the operations that were
+        /// shared before
         #[arg(long, value_name = "NAME", value_delimiter = ',', required = true)]
         operation: Vec<String>,
     },
-    /// End the share of a key
+    /// Stop sharing a key with a team
     Unshare(boundary::SharedKeyArgs),
-    /// Give a team of an earlier release the actions that new teams have
+    /// Give a team created by an older release the permissions that new teams get
     Update {
         /// Name of the team
         #[arg(value_parser = parse_team_name)]
         name: Team,
-        /// Whether new names and aliases with the team's prefix are refused outside it [default: unchanged]
+        /// Whether only the team may create names and aliases with its prefix [default: unchanged]
         #[arg(long, value_name = "STATE")]
         reserve_prefix: Option<user::OnOffArg>,
     },
@@ -53,17 +54,18 @@ pub(crate) enum TeamCommand {
 
 #[derive(Args)]
 #[command(after_help = "\
-The team shop owns the keys with the tag team=shop, the aliases shop/..., and the users, roles, groups and
-policies shop-... on the path /teams/shop/. Its lead manages them, and nothing else. If a step waits for a
-second person, run the command again afterwards. See docs/teams.md.")]
+For example, the team shop owns the keys with the tag team=shop, the aliases shop/..., and the
+users, roles, groups and policies named shop-... on the path /teams/shop/. Its lead manages
+these, and nothing else. If a step needs a second person's approval, run the command again once
+it is approved. See docs/teams.md.")]
 pub(crate) struct CreateArgs {
     /// Name of the team
     #[arg(value_parser = parse_team_name)]
     name: Team,
-    /// The user who leads it [default: NAME-lead]
+    /// User who leads the team [default: NAME-lead]
     #[arg(long, value_name = "USER")]
     lead: Option<String>,
-    /// Give the team the keys that have its tag already
+    /// Let the team take over existing keys that already have its tag
     #[arg(long)]
     adopt_keys: bool,
     /// How long the lead's token is valid

@@ -33,21 +33,23 @@ pub(crate) enum TokenCommand {
     Create(CreateArgs),
     /// List tokens by id; the tokens themselves are never shown
     List(ListArgs),
-    /// Replace your own token by one that nobody else has had
+    /// Replace your own token with a new one that nobody else has seen
     Renew(RenewArgs),
-    /// Revoke a token, or all tokens of a role; afterwards no call with them succeeds
+    /// Revoke a token, or all tokens of a role; they stop working at once
     Revoke(RevokeArgs),
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-Somebody who created your token may have a copy. After this command, only you have a token with your rights.
-If a second person has to approve it, run the same command again afterwards.
+The person who created your token may have a copy of it. After this command, only you have a
+token with your permissions. If the renewal needs a second person's approval, run the same
+command again once it is approved.
 
 Example:
   strongroom token renew --token-out my.token")]
 pub(crate) struct RenewArgs {
-    /// New file of mode 0600 for the new token. Keep the old token until this command has succeeded
+    /// Write the new token to this new file, with mode 0600. Keep the old token until the command
+    /// has succeeded
     #[arg(long, value_name = "FILE")]
     token_out: PathBuf,
 }
@@ -58,10 +60,10 @@ Examples:
   strongroom token create --user orders --role policy --duration 90d --token-out orders.token
   strongroom token create --user ann --role auditor")]
 pub(crate) struct CreateArgs {
-    /// Name of the user; a new name creates one
+    /// Name of the user; a user that does not exist is created
     #[arg(long = "user", alias = "principal", value_name = "NAME")]
     principal: String,
-    /// Role of the token
+    /// Fixed role of the token
     #[arg(long, value_name = "ROLE")]
     role: RoleArg,
     /// How long the token is valid, for example 12h or 90d [default: forever]
@@ -80,10 +82,10 @@ pub(crate) struct CreateArgs {
 
 #[derive(Args)]
 pub(crate) struct ListArgs {
-    /// All tokens of this user
+    /// List all tokens of this user
     #[arg(long, value_name = "NAME", conflicts_with_all = ["marker", "limit"])]
     user: Option<String>,
-    /// List every page, not only one
+    /// List all pages, not only the first
     #[arg(long, conflicts_with = "marker")]
     all: bool,
     /// Tokens per page, 1 to 1,000
@@ -100,7 +102,7 @@ pub(crate) struct ListArgs {
 pub(crate) struct RevokeArgs {
     /// Id of the token, as `token list` shows it
     token_id: Option<String>,
-    /// Every token issued so far for this role, except the one that you use
+    /// Revoke every token issued so far for this role, except the one that you are using
     #[arg(long, value_name = "ROLE")]
     role: Option<RoleArg>,
 }

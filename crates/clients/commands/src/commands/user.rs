@@ -40,22 +40,25 @@ pub(crate) enum UserCommand {
         /// Name or id of the user, role/NAME, or the id of one of its access keys or tokens
         user: String,
     },
-    /// Revoke every token of a user, deactivate its access keys, and stop its login by certificate; after a theft, use `lock-out`
+    /// Revoke a user's credentials; after a theft, use `lock-out` instead
+    #[command(after_help = "\
+This revokes all of the user's tokens, deactivates its access keys, and turns off its certificate
+login.")]
     Revoke {
         /// Name or id of the user
         user: String,
     },
-    /// Lift a lock-out; the earlier credentials stay invalid
+    /// Lift a lock-out; the user's earlier credentials stay invalid
     Unlock {
         /// Name or id of the user, or PROVIDER#SUBJECT
         user: String,
     },
-    /// End the sessions that a user began; those of others go on
+    /// Revoke the sessions that a user started; other users' sessions stay valid
     RevokeSessions {
         /// Name or id of the user
         user: String,
     },
-    /// Create a user without any rights; `token create` also creates users
+    /// Create a user without any permissions; `token create` also creates users
     Create {
         /// Name of the user
         name: String,
@@ -67,18 +70,19 @@ pub(crate) enum UserCommand {
         #[command(flatten)]
         team: TeamOption,
     },
-    /// Delete a user without policies, groups and access keys; its tokens end
+    /// Delete a user that has no policies, groups or access keys, and revoke its tokens
     Delete {
         /// Name or id of the user
         user: String,
     },
-    /// Say whether a client certificate is enough for the user's calls, without a token
+    /// Set whether a user can authenticate with only a client certificate
     CertificateLogin {
-        /// Name or id of the user: the name in the certificate
+        /// Name or id of the user; the certificate must have the user's name
         user: String,
-        /// Whether it is
+        /// Whether the user can call with a client certificate and no token
         state: OnOffArg,
-        /// Accept only this certificate, and others that were named so. A reused name needs it
+        /// Accept only this certificate, and others that were added with this option. Required if
+        /// the user reuses a deleted user's name
         #[arg(long, value_name = "ID")]
         certificate_id: Option<String>,
     },
@@ -92,10 +96,10 @@ pub(crate) enum UserCommand {
         /// Only members of this group
         #[arg(long, value_name = "NAME", default_value = "")]
         group: String,
-        /// Only users that have this policy themselves
+        /// Only users that have this policy attached directly
         #[arg(long, value_name = "NAME", default_value = "")]
         policy: String,
-        /// Only those whose path begins like this, such as /teams/shop/
+        /// Only users whose path has this prefix, such as /teams/shop/
         #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
         path_prefix: String,
     },
@@ -103,7 +107,7 @@ pub(crate) enum UserCommand {
     Tag {
         /// Name or id of the user
         user: String,
-        /// The tags
+        /// Tags to set
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = parse_tag)]
         tags: Vec<Tag>,
     },
@@ -120,9 +124,9 @@ pub(crate) enum UserCommand {
 /// A setting that is on or off.
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum OnOffArg {
-    /// It is
+    /// Turn the setting on
     On,
-    /// It is not
+    /// Turn the setting off
     Off,
 }
 

@@ -30,22 +30,24 @@ pub(crate) struct ProviderArgs {
     /// URL of the identity provider
     #[arg(long, value_name = "URL", requires = "client_id")]
     issuer: Option<String>,
-    /// The provider's id for this command line; one of its audiences in the cluster
+    /// Client id of this program at the provider; it must be one of the provider's audiences in the
+    /// cluster
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
-    /// File with the client's secret, if the provider insists on one
+    /// File with the client secret, if the provider requires one
     #[arg(long, value_name = "FILE")]
     client_secret_file: Option<PathBuf>,
-    /// CA of the provider [default: those of this machine]
+    /// CA certificate of the provider [default: those of this machine]
     #[arg(long, value_name = "FILE")]
     provider_ca: Option<PathBuf>,
-    /// A further scope, such as groups
+    /// Additional scope to request, such as groups
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     scope: Option<Vec<String>>,
-    /// Port to which the provider sends the browser back [default: any free one]
+    /// Local port that the provider redirects the browser to [default: any free one]
     #[arg(long, conflicts_with = "device")]
     port: Option<u16>,
-    /// Where the provider sends the browser back, such as http://localhost [default: http://127.0.0.1/callback]
+    /// URI that the provider redirects the browser to, such as http://localhost
+    /// [default: http://127.0.0.1/callback]
     #[arg(long, value_name = "URI", conflicts_with_all = ["device", "port"])]
     #[allow(rustdoc::bare_urls, reason = "it is a help text")]
     redirect_uri: Option<String>,

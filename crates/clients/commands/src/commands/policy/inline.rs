@@ -23,7 +23,7 @@ pub(crate) enum InlineCommand {
     Put {
         #[command(flatten)]
         policy: PolicyAndHolderArgs,
-        /// File with its document, or - for standard input
+        /// File with the JSON document; - is standard input
         file: PathBuf,
     },
     /// Print the document of an inline policy

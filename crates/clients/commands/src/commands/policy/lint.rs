@@ -23,17 +23,18 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-A file needs no cluster. If you have one, the file is also compared with its keys, users and roles.
-A cluster without strict permissions, such as one of an older version, is also searched for the
-documents and tokens about which version 0.9.0 decides differently, and for the callers that strict
-permissions would refuse.")]
+You can check a file without a cluster. If a cluster is configured, the file is also compared
+with its keys, users and roles. If the cluster lacks strict permissions, for example because it
+runs an older version, the command also reports the policies and tokens that version 0.9.0
+evaluates differently, and the callers that strict permissions would refuse.")]
 pub(crate) struct LintArgs {
-    /// File with the JSON document; - is standard input. Without it, the cluster's documents are checked
+    /// File with the JSON document; - is standard input. Omit it to check all of the cluster's
+    /// policies
     pub(crate) file: Option<PathBuf>,
-    /// What the document is for
+    /// Kind of policy in the file
     #[arg(long, value_name = "KIND", default_value = "identity", requires = "file")]
     kind: PolicyKindArg,
-    /// Exit with 1 for any line but a note, for continuous integration
+    /// Exit with 1 if there is any finding other than a note; for continuous integration
     #[arg(long)]
     strict: bool,
     /// Exit with 1 for notes, too: values that match nothing or were not checked, and names outside their team
@@ -43,7 +44,7 @@ pub(crate) struct LintArgs {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum PolicyKindArg {
-    /// For users and groups
+    /// A policy for users and groups
     Identity,
     /// The policy of a key
     Key,

@@ -20,10 +20,10 @@ pub(crate) struct SimulateArgs {
     /// Actions, such as kms:Decrypt
     #[arg(value_name = "ACTION", required = true)]
     actions: Vec<String>,
-    /// Key id, alias, or ARN of either
+    /// Key id, key ARN, alias, or alias ARN
     #[arg(long, value_name = "KEY", default_value = "")]
     key_id: String,
-    /// Role of the token with which the user calls [default: every way in that the user has]
+    /// Fixed role of the token that the user calls with [default: every way in that the user has]
     #[arg(long, value_name = "ROLE")]
     role: Option<RoleArg>,
     /// Encryption context; may be repeated
@@ -32,7 +32,7 @@ pub(crate) struct SimulateArgs {
     /// Role to assume, for the action sts:AssumeRole
     #[arg(long, value_name = "ROLE", default_value = "")]
     assumed_role: String,
-    /// ARN of the bucket or object, for actions of S3. Policies of buckets are not compared
+    /// ARN of the bucket or object, for S3 actions. Bucket policies are not evaluated
     #[arg(long, value_name = "ARN", default_value = "")]
     resource_arn: String,
     /// IP address from which the user calls
@@ -41,16 +41,16 @@ pub(crate) struct SimulateArgs {
     /// Value of another condition key, such as kms:MessageType=RAW; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     value: Vec<(String, String)>,
-    /// Also show what each statement says
+    /// Also show how each statement affects the decision
     #[arg(long)]
     statements: bool,
-    /// Try a policy that is not in force, as a further one of the user
+    /// Simulate as if this draft policy were also attached to the user
     #[arg(long, value_name = "FILE")]
     draft: Option<std::path::PathBuf>,
-    /// Let the draft replace the user's policy of this name
+    /// Use the draft in place of the user's policy with this name
     #[arg(long, value_name = "NAME", requires = "draft")]
     draft_name: Option<String>,
-    /// Try a key policy that is not in force, instead of the key's own
+    /// Simulate with this draft key policy in place of the key's own
     #[arg(long, value_name = "FILE", requires = "key_id")]
     draft_key_policy: Option<std::path::PathBuf>,
 }

@@ -19,7 +19,7 @@ use crate::{
 pub(crate) struct SharedKeyArgs {
     /// Key id, alias, or ARN
     key_id: String,
-    /// The team that does not own the key
+    /// Team that the key is shared with
     #[arg(long, value_name = "NAME", value_parser = parse_team_name)]
     team: Team,
 }

@@ -10,7 +10,7 @@ use crate::{connect::CommandSession, output::printable};
 
 #[derive(Args)]
 pub(crate) struct TeamOption {
-    /// Create it in this team, as its lead would
+    /// Create the object in this team, as if the team's lead had created it
     #[arg(long, value_name = "NAME", value_parser = super::parse_team_name)]
     team: Option<Team>,
 }
