@@ -54,50 +54,50 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Run a node
     Server(commands::server::ServerArgs),
-    /// Run a front, which balances requests over the serving nodes
+    /// Run a front: a load balancer for the nodes of a cluster
     Front(commands::front::FrontArgs),
-    /// Run an S3 gateway, which encrypts objects with keys of the cluster
+    /// Run an S3 gateway, which encrypts objects with the cluster's keys
     S3(commands::s3::S3Args),
     /// Run one unsealed node for development; never for production
     Dev(commands::dev::DevArgs),
-    /// Take the next step from a file that describes a cluster to a cluster that is ready for production
+    /// Set up a production cluster step by step, from a file that describes it
     Setup(commands::setup::SetupArgs),
-    /// Form the cluster: create its root key and split it into shares
+    /// Initialize the cluster: create its root key and split it into shares
     Init(commands::init::InitArgs),
-    /// Enter one share on every node
+    /// Enter one share of the root key to unseal the nodes
     Unseal(commands::unseal::UnsealArgs),
-    /// Let holders of shares make somebody an administrator, if nobody can change access any more
+    /// Create an administrator with shares, if nobody can manage access any more
     #[command(subcommand)]
     EmergencyAccess(commands::emergency_access::EmergencyAccessCommand),
-    /// Replace the root key and its shares, possibly with another number of shares or threshold
+    /// Replace the root key and its shares; optionally change count and threshold
     #[command(subcommand)]
     Rekey(commands::rekey::RekeyCommand),
-    /// Check your share
+    /// Verify your share of the root key
     #[command(subcommand)]
     Share(commands::share::ShareCommand),
-    /// Let nodes unseal themselves with a token, a key file or another key service
+    /// Manage auto-unseal with an HSM, a TPM, a key file or another key service
     #[command(subcommand)]
     Unsealer(commands::unsealer::UnsealerCommand),
-    /// Restart the nodes one by one with a single ceremony
+    /// Open a maintenance window, to restart nodes without unsealing each by hand
     #[command(subcommand)]
     Maintenance(commands::unsealer::MaintenanceCommand),
     /// Seal nodes: wipe every secret from their memory
     Seal(commands::seal::SealArgs),
     /// Show every node's state; exit code 0: all unsealed, 2: not all, 1: error
     Status(commands::status::StatusArgs),
-    /// Check a machine before its first start, or a running cluster, and say what to do
+    /// Check a new machine or a running cluster, and suggest fixes
     Doctor(commands::doctor::DoctorArgs),
     /// Collect data for a bug report, or change the log level
     #[command(subcommand)]
     Debug(commands::debug::DebugCommand),
-    /// Ask a node, front or gateway on this machine whether it is ready, or ask a node whether it may stop
+    /// Check whether a local node, front or gateway is ready, or a node can stop
     Health(commands::health::HealthArgs),
-    /// Make keys, policies, users, roles and settings as a file describes them
+    /// Create or update keys, policies, users, roles and settings from a file
     Apply(commands::apply::ApplyArgs),
     /// Find, create and manage keys; see and change who can use them
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
-    /// Manage aliases: names that stand for keys
+    /// Manage aliases: friendly names for keys
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),
     /// Generate a data key: plaintext to use, ciphertext to store
@@ -106,7 +106,7 @@ pub(crate) enum Command {
     DataKeyPair(commands::data_key_pair::DataKeyPairArgs),
     /// Encrypt up to 4,096 bytes
     Encrypt(commands::crypto::EncryptArgs),
-    /// Decrypt a ciphertext, which contains the id of its key
+    /// Decrypt a ciphertext; the key is identified from the ciphertext
     Decrypt(commands::crypto::DecryptArgs),
     /// Re-encrypt a ciphertext under another key, inside the cluster
     ReEncrypt(commands::crypto::ReEncryptArgs),
@@ -118,11 +118,11 @@ pub(crate) enum Command {
     Mac(commands::sign::MacArgs),
     /// Verify a message authentication code (MAC)
     VerifyMac(commands::sign::VerifyMacArgs),
-    /// Derive a shared secret from a key and the other side's public key
+    /// Derive a shared secret from a key and the other party's public key
     DeriveSharedSecret(commands::key_agreement::DeriveArgs),
-    /// Generate a shared secret, and its ciphertext for the other side
+    /// Generate a shared secret, and its ciphertext for the other party
     Encapsulate(commands::key_agreement::EncapsulateArgs),
-    /// Get a shared secret from its ciphertext
+    /// Recover a shared secret from its ciphertext
     Decapsulate(commands::key_agreement::DecapsulateArgs),
     /// Encrypt and decrypt files and streams of any size
     #[command(subcommand)]
@@ -133,37 +133,37 @@ pub(crate) enum Command {
     /// Let the cluster decrypt the credentials of systemd services when they start
     #[command(subcommand)]
     Credential(commands::credential::CredentialCommand),
-    /// Show the public key of a key for SSH, and issue certificates for users and hosts
+    /// Issue SSH certificates for users and hosts, and show SSH public keys
     #[command(subcommand)]
     Ssh(commands::ssh::SshCommand),
     /// Run an SSH agent whose keys stay in the cluster
     SshAgent(commands::ssh::agent::AgentArgs),
-    /// Create KMIP clients, such as databases and storage systems, and manage their objects
+    /// Manage KMIP clients, such as databases, and their objects
     #[command(subcommand)]
     Kmip(commands::kmip::KmipCommand),
-    /// Run the KMS plugin with which Kubernetes encrypts its Secrets
+    /// Run the KMS plugin that Kubernetes uses to encrypt its Secrets
     K8sKms(commands::k8s_kms::K8sKmsArgs),
-    /// Do a step of the Helm chart; its jobs run this
+    /// Run one step of the Helm chart; used by the chart's jobs
     #[command(hide = true)]
     Chart(commands::chart::ChartArgs),
     /// Get random bytes from the cluster
     Random(commands::crypto::RandomArgs),
-    /// List and revoke the certificates of callers
+    /// List and revoke client certificates
     #[command(subcommand)]
     Certificate(commands::certificate::CertificateCommand),
     /// Manage bearer tokens
     #[command(subcommand)]
     Token(commands::token::TokenCommand),
-    /// Manage access keys of users: an id and a secret, for which policies decide
+    /// Manage access keys: AWS-style credentials, whose rights come from policies
     #[command(subcommand)]
     AccessKey(commands::access_key::AccessKeyCommand),
-    /// Manage identity providers, whose tokens begin sessions of roles
+    /// Manage OIDC identity providers, whose tokens let callers assume roles
     #[command(subcommand)]
     IdentityProvider(commands::identity_provider::IdentityProviderCommand),
-    /// Manage roles: those that callers assume, and the fixed ones of users
+    /// Manage roles that callers assume, and the fixed roles of users
     #[command(subcommand)]
     Role(commands::role::RoleCommand),
-    /// Manage policies: documents that say who may do what, in the language of AWS IAM
+    /// Manage policies, which say who may do what, in the AWS IAM policy language
     #[command(subcommand)]
     Policy(commands::policy::PolicyCommand),
     /// Manage groups of users
@@ -174,22 +174,22 @@ pub(crate) enum Command {
     Team(commands::team::TeamCommand),
     /// Sign in with an identity provider
     Login(commands::login::LoginArgs),
-    /// Forget the sessions of `strongroom login` on this machine
+    /// Remove the sessions of `strongroom login` from this machine
     Logout,
     /// Manage users; list and revoke their credentials
     #[command(subcommand)]
     User(commands::user::UserCommand),
-    /// Manage grants: they let one user use a key for some operations
+    /// Manage grants, which let a user run certain operations with one key
     #[command(subcommand)]
     Grant(commands::grant::GrantCommand),
-    /// Manage approvals: changes that need a second person
+    /// Review and approve changes that need a second person's approval
     #[command(subcommand)]
     Approval(commands::approval::ApprovalCommand),
-    /// End all credentials and sessions of a person, by a name or a leaked string
+    /// Block all credentials and sessions of a person, by name or leaked credential
     LockOut(commands::lock_out::LockOutArgs),
-    /// Show what was changed, by whom, from what to what, and how to undo it
+    /// Show who changed what, the old and new values, and how to undo each change
     Changes(commands::changes::ChangesArgs),
-    /// Show who you are for the cluster
+    /// Show which user the cluster sees you as
     Whoami,
     /// Search and export the audit log; explain a denial
     #[command(subcommand)]
@@ -197,33 +197,34 @@ pub(crate) enum Command {
     /// Maintain the cluster: members, leader, epochs, snapshots
     #[command(subcommand)]
     Cluster(commands::cluster::ClusterCommand),
-    /// Create certificate and configuration of a new node from its invitation; with --install, also start it
+    /// Set up a new node from its invitation; with --install, also start it
     Join(commands::join::JoinArgs),
     /// Create, verify, list and restore backups, and schedule them
     #[command(subcommand)]
     Backup(commands::backup::BackupCommand),
-    /// Save what a stopped node has, when the majority of the nodes is permanently lost
+    /// Save a stopped node's data after most nodes were permanently lost
     Recover(commands::recover::RecoverArgs),
-    /// Create the CA of a cluster, and issue certificates
+    /// Create a cluster's certificate authority (CA), and issue certificates
     #[command(subcommand)]
     Tls(commands::tls::TlsCommand),
-    /// Print the version of this program; `status` shows those of the nodes
+    /// Print the version of this program; `status` shows the nodes' versions
     Version,
     /// Print the completion script for a shell
     #[command(after_help = "\
-It completes commands, flags, profiles and the aliases of keys. For aliases it asks the cluster.
+The script completes commands, flags, profiles and key aliases. It fetches the aliases from the
+cluster.
 
 Examples, for the startup file of your shell:
   source <(strongroom completions bash)
   autoload -Uz compinit && compinit && source <(strongroom completions zsh)
   strongroom completions fish | source")]
     Completions {
-        /// The shell
+        /// Shell to print the script for
         shell: clap_complete::Shell,
     },
     /// Write a manual page for each command to a directory
     ManPages {
-        /// The directory; it is created if it is missing
+        /// Directory to write to; it is created if it is missing
         #[arg(value_name = "DIR")]
         dir: PathBuf,
     },

@@ -28,10 +28,10 @@ pub(crate) type BootSecret = Zeroizing<Vec<u8>>;
 /// The keys that protect a secret.
 #[derive(Args)]
 pub(crate) struct BootEncryptionArgs {
-    /// Key id, alias, or ARN. May be repeated: each key alone is enough
+    /// Key id, alias, or ARN. May be repeated: any one of the keys can decrypt
     #[arg(long, value_name = "KEY", required = true)]
     key_id: Vec<String>,
-    /// Further pair of the encryption context, for policies and the audit log. May be repeated
+    /// Additional encryption context pair, for policies and the audit log. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
 }
@@ -72,7 +72,7 @@ pub(crate) async fn decrypt(
 /// How long to wait for the cluster.
 #[derive(Args)]
 pub(crate) struct BootWaitArgs {
-    /// Keep trying this long (90s, 5m, 1d) while no node serves. A refusal ends it at once
+    /// How long to retry while no node is available (90s, 5m, 1d). A refused request is not retried
     #[arg(long, value_name = "SPAN", value_parser = times::span_seconds)]
     wait: Option<u64>,
 }

@@ -180,13 +180,13 @@ fn decode_blob(bytes: &[u8]) -> Option<Vec<u8>> {
 /// How bytes are written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum OutputEncoding {
-    /// Raw, but ciphertext and random bytes in base64 on a terminal
+    /// Raw, except that a terminal gets ciphertext and random bytes in base64
     Auto,
     /// Unchanged
     Raw,
-    /// Base64, with a line end
+    /// Base64, with a trailing newline
     Base64,
-    /// Hexadecimal, with a line end
+    /// Hexadecimal, with a trailing newline
     Hex,
 }
 
@@ -196,10 +196,10 @@ pub(crate) struct OutputArgs {
     /// File to write; - is standard output
     #[arg(long = "out", value_name = "FILE", default_value = "-")]
     out: PathBuf,
-    /// How bytes are written
+    /// Encoding of the output
     #[arg(long, value_name = "ENCODING", default_value = "auto")]
     encoding: OutputEncoding,
-    /// Replace an existing file; write binary data to a terminal
+    /// Replace an existing file, or write binary data to a terminal
     #[arg(long)]
     force: bool,
 }

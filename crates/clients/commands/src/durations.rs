@@ -17,7 +17,7 @@ const LIFETIME_DAYS_MAX: u32 = 36_500;
 // command's help.
 #[derive(Args, Debug)]
 pub(crate) struct CertificateLifetimeArgs {
-    /// How long a new certificate is valid, in whole days; not that of a CA [default: 397d]
+    /// How long a new certificate is valid, in whole days; does not apply to a CA [default: 397d]
     #[arg(long, value_name = "SPAN", value_parser = whole_days_parser(1..=LIFETIME_DAYS_MAX))]
     pub(crate) duration: Option<u32>,
     #[arg(long, hide = true, conflicts_with = "duration", default_value_t = ValidityPeriod::LEAF_DAYS,

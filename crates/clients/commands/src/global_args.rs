@@ -11,7 +11,7 @@ use crate::{durations, output::Format};
 #[derive(Args, Clone, Debug, Default)]
 #[command(next_help_heading = "Connection")]
 pub struct GlobalArgs {
-    /// Nodes or fronts, separated by commas [env: STRONGROOM_ADDRESS]
+    /// Addresses of nodes or fronts, separated by commas [env: STRONGROOM_ADDRESS]
     #[arg(long, global = true, value_name = "HOST:PORT", value_delimiter = ',')]
     pub address: Vec<String>,
     /// CA certificate to verify nodes with, PEM [env: STRONGROOM_CA]
@@ -32,7 +32,7 @@ pub struct GlobalArgs {
     /// Timeout of a call, in seconds [default: 10] [env: STRONGROOM_TIMEOUT]
     #[arg(long, global = true, value_name = "SECONDS", value_parser = durations::fractional_seconds)]
     pub(crate) timeout: Option<f64>,
-    /// How results and errors are shown [default: table] [env: STRONGROOM_OUTPUT]
+    /// Format of results and errors [default: table] [env: STRONGROOM_OUTPUT]
     #[arg(long, short, global = true, value_name = "FORMAT", help_heading = "Output")]
     pub output: Option<Format>,
 

@@ -33,7 +33,7 @@ pub(crate) struct ShareInputArgs {
     /// File with one share, or a holder's file; - is standard input. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) share_file: Vec<PathBuf>,
-    /// File with the secret key of age that opens an encrypted share. May be repeated
+    /// File with the age secret key that decrypts an encrypted share. May be repeated
     #[arg(long, value_name = "FILE")]
     pub(crate) identity: Vec<PathBuf>,
     /// The content of the identities. A pipe can be read only once.
@@ -131,13 +131,13 @@ fn read_share_file(
 
 #[derive(Args)]
 pub(crate) struct ConsentArgs {
-    /// Only show what a share would agree to
+    /// Only show what your share would approve
     #[arg(long, conflicts_with_all = ["share_file", "identity", "yes"])]
     show: bool,
-    /// On a terminal, don't ask again after showing it
+    /// On a terminal, don't ask for confirmation after showing what your share approves
     #[arg(long)]
     yes: bool,
-    /// Ask on the terminal before the share is sent, and fail if there is none
+    /// Ask for confirmation before the share is sent, and fail if there is no terminal
     #[arg(long, conflicts_with = "yes")]
     confirm: bool,
 }

@@ -26,12 +26,12 @@ pub(crate) enum AliasCommand {
 Example:
   strongroom alias create alias/shop/orders 8a3f5c1e-2b7d-4e6f-9a0b-1c2d3e4f5a6b")]
     Create {
-        /// A name of letters, digits, / _ and -, with or without alias/
+        /// Name of the alias, with or without alias/. It may contain letters, digits, / _ and -
         alias_name: String,
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Point an alias to another key; afterwards no use of the alias reaches the old key
+    /// Point an alias to another key; the change takes effect at once
     Update {
         /// The alias, with or without alias/
         alias_name: String,
@@ -52,7 +52,7 @@ pub(crate) struct ListArgs {
     /// List only the aliases of this key: key id or ARN
     #[arg(long, value_name = "KEY", default_value = "")]
     key_id: String,
-    /// List every page, not only one
+    /// List all pages, not only the first
     #[arg(long, conflicts_with = "marker")]
     all: bool,
     /// Aliases per page, 1 to 100
@@ -62,7 +62,7 @@ pub(crate) struct ListArgs {
     /// Start after this marker, which the previous page printed
     #[arg(long, value_name = "MARKER", default_value = "")]
     marker: String,
-    /// Only aliases that begin like this, such as shop/
+    /// Only aliases with this prefix, such as shop/
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 }

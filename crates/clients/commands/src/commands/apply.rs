@@ -51,9 +51,9 @@ const OWNER_TAG: &str = "apply-owner";
 
 #[derive(Args)]
 #[command(after_help = "\
-What the file does not name stays as it is, unless you give --prune. A list or a table of tags in the file
-is complete: other entries are taken away. Access to the file's keys, and by its users, that the file
-does not explain is reported.
+Objects that the file does not name are left unchanged, unless you give --prune. A list or a
+table of tags in the file replaces the existing one: other entries are removed. The command also
+reports access that the file does not declare, both to the file's keys and by its users.
 
 Example of a file:
   [keys.orders]                    # the key with the alias alias/orders
@@ -65,25 +65,29 @@ Example of a file:
   [users.orders]
   policies = [\"orders\"]")]
 pub(crate) struct ApplyArgs {
-    /// The file, TOML or JSON; - is standard input
+    /// File to apply, TOML or JSON; - is standard input
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only show the difference
+    /// Only show what would change
     #[arg(long)]
     dry_run: bool,
-    /// As --dry-run, and exit with 3 if the cluster differs from the file
+    /// Like --dry-run, but exit with 3 if the cluster differs from the file
     #[arg(long)]
     check: bool,
-    /// Exit with 3 if there is access that the file does not explain, or that can't be checked
+    /// Exit with 3 if somebody has access that the file does not declare, or if access can't be
+    /// checked
     #[arg(long)]
     strict: bool,
-    /// Delete what was created for the file's `owner` and is no longer in it; never keys or aliases
+    /// Delete objects that were created for the file's `owner` and are no longer in the file. Keys
+    /// and aliases are never deleted
     #[arg(long)]
     prune: bool,
-    /// Create users and roles of the file again that were deleted, and not by this owner's --prune
+    /// Recreate deleted users and roles that the file names. Not needed if this owner's --prune
+    /// deleted them
     #[arg(long)]
     reuse_name: bool,
-    /// Apply the file for this team, as its lead would; like `team = "NAME"` in the file
+    /// Apply the file within this team, as the team's lead would; same as `team = "NAME"` in the
+    /// file
     #[arg(long, value_name = "NAME", value_parser = super::team::parse_team_name)]
     team: Option<Team>,
 }

@@ -35,7 +35,7 @@ Example:
 
 #[derive(Subcommand)]
 pub(crate) enum CaCommand {
-    /// Give the cluster the CA that `strongroom tls init` created
+    /// Import the CA that `strongroom tls init` created into the cluster
     #[command(after_help = CA_ADOPT_HELP)]
     Adopt {
         /// Directory with ca.pem and ca-key.pem
@@ -44,11 +44,11 @@ pub(crate) enum CaCommand {
     },
     /// Show the certificate of the cluster's CA
     Show,
-    /// Show under which CA each node and caller was last seen; exit code 2 unless it is one for all
+    /// Show which CA issued each certificate in use; exit with 2 unless all share one
     Status,
-    /// Give every node a new certificate from the cluster's CA now
+    /// Issue a new certificate to every node now, from the cluster's CA
     Reissue,
-    /// Take the CA from the cluster; certificates that it issued stay valid
+    /// Remove the CA from the cluster; certificates that it issued stay valid
     Remove,
 }
 

@@ -42,7 +42,7 @@ const FOUNDING_PODS: usize = 3;
 #[derive(Args)]
 pub(crate) struct ChartArgs {
     step: ChartStep,
-    /// What the chart says about the release, JSON
+    /// The chart's description of the release, JSON
     release: String,
     /// The file to apply
     #[arg(long, value_name = "FILE")]
@@ -51,13 +51,13 @@ pub(crate) struct ChartArgs {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum ChartStep {
-    /// Before the pods change: members, certificates, the unsealer
+    /// Before the pods change: prepare members, certificates and the unsealer
     Prepare,
-    /// While they start: init and the first unseal
+    /// While the pods start: initialize and unseal the cluster
     Form,
-    /// Afterwards: the settings
+    /// After the pods have started: apply the settings
     Apply,
-    /// Every day: certificates, and the keys of service accounts
+    /// Every day: renew certificates and the keys of service accounts
     Renew,
 }
 

@@ -36,34 +36,34 @@ member:
   [cluster]
   join = [\"node-1.example.org:7401\"]
 
-It receives the data of the cluster, and gets a vote once it has been healthy for a while.
-Unseal it like the others.";
+The new node receives the cluster's data, and becomes a voter once it has been healthy for a
+while. Unseal it like the other nodes.";
 
 /// The help text of `strongroom cluster replace`, which replaces a node with a new one.
 const CLUSTER_REPLACE_HELP: &str = "\
-Start the new node as for `cluster add`. The old node stays a member until the new one has its vote,
-and is unsealed if the old one is. A node id can't be used again: a node that lost its data directory
-comes back under a new id.";
+Start the new node as for `cluster add`. The old node stays a member until the new one is a voter
+and, if the old node is unsealed, is unsealed too. A node id can't be reused: a node that lost
+its data directory must rejoin under a new id.";
 
 #[derive(Subcommand)]
 pub(crate) enum ClusterCommand {
-    /// List the members, as the node that answers sees them
+    /// List the cluster's members, as the responding node sees them
     Members,
-    /// Let a new node join the cluster
+    /// Add a new node to the cluster
     #[command(after_help = CLUSTER_ADD_HELP)]
     Add {
         /// Id of the new node, as in its certificate [default: the next free one]
         #[arg(value_name = "NEW-ID")]
         node_id: Option<u64>,
-        /// Write an invitation to this file: with it, the new node gets its certificate from the
+        /// Write an invitation to this file. The new node uses it to get its certificate from the
         /// cluster's CA
         #[arg(long, value_name = "FILE")]
         invitation: Option<PathBuf>,
     },
-    /// Let a new node join, and remove another one once the new one has taken its place
+    /// Add a new node, and remove an old one once the new one has taken over
     #[command(after_help = CLUSTER_REPLACE_HELP)]
     Replace {
-        /// Id of the node that leaves; it may be down
+        /// Id of the node to remove; it may be down
         #[arg(value_name = "OLD-ID")]
         old: u64,
         /// Id of the new node, as in its certificate [default: the next free one]
@@ -78,29 +78,30 @@ pub(crate) enum ClusterCommand {
         /// Id of the node
         #[arg(value_name = "ID")]
         node_id: u64,
-        /// Remove it even if too few of the other nodes can be reached. The cluster then answers
-        /// nothing until they are back
+        /// Remove the node even if too few of the others are reachable. The cluster is then
+        /// unavailable until they are back
         #[arg(long)]
         accept_loss_of_quorum: bool,
     },
     /// Manage the cluster's own CA, which issues the certificates of its nodes
     #[command(subcommand)]
     Ca(CaCommand),
-    /// Create a new barrier and audit epoch: new rows are encrypted under new keys
+    /// Start a new barrier and audit epoch: new data is encrypted under new keys
     RotateBarrier,
-    /// List epochs, and how much is still encrypted under each
+    /// List the epochs, and how much data is still encrypted under each
     Epochs,
-    /// Drop an epoch under which nothing is encrypted
+    /// Drop an epoch that no longer encrypts any data
     DropEpoch {
         /// Kind of epoch
         kind: EpochKindArg,
         /// Number of the epoch
         epoch: u32,
-        /// Drop an audit epoch although archived events need it: their private part is lost for good
+        /// Drop an audit epoch even if archived events need it: their private part is permanently
+        /// lost
         #[arg(long)]
         discard_archived: bool,
     },
-    /// Hand Raft leadership to another node
+    /// Transfer Raft leadership to another node
     TransferLeader {
         /// Id of the new leader [default: the most up-to-date node]
         #[arg(long, value_name = "ID", default_value_t = 0)]
@@ -114,7 +115,7 @@ pub(crate) enum ClusterCommand {
 
 #[derive(Clone, Copy, clap::ValueEnum)]
 pub(crate) enum EpochKindArg {
-    /// Keys that encrypt rows
+    /// Keys that encrypt the stored data
     Barrier,
     /// Keys that encrypt the private parts of audit records
     Audit,

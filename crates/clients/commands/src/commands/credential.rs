@@ -39,7 +39,7 @@ const NAMES_BYTES_MAX: usize = 83;
 pub(crate) enum CredentialCommand {
     /// Encrypt a secret for one unit, and store it on this host
     Encrypt(EncryptArgs),
-    /// Answer one LoadCredential= on standard input; strongroom-credential.socket runs this
+    /// Serve one LoadCredential= request; run by strongroom-credential.socket
     Answer(AnswerArgs),
 }
 
@@ -52,7 +52,7 @@ $CREDENTIALS_DIRECTORY/NAME if its unit has
 Example:
   strongroom credential encrypt shop.service db-password --key-id alias/hosts --in password.txt")]
 pub(crate) struct EncryptArgs {
-    /// The unit: shop.service, or shop@.service for all instances of a template
+    /// The systemd unit, such as shop.service, or shop@.service for all instances of a template
     #[arg(value_name = "UNIT", value_parser = parse_systemd_unit_name)]
     unit: String,
     /// Name of the credential

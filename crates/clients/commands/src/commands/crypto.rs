@@ -48,10 +48,10 @@ pub(crate) struct DataKeyArgs {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Encryption context; decryption needs the same. May be repeated
+    /// Encryption context; you must give the same one to decrypt. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
-    /// Size, by the cipher that will use it [default: AES_256]
+    /// Size of the data key, named by the cipher that will use it [default: AES_256]
     #[arg(long, value_name = "SPEC", conflicts_with = "bytes")]
     spec: Option<DataKeySpecArg>,
     /// Size in bytes, 1 to 1,024
@@ -201,10 +201,10 @@ pub(crate) struct EncryptArgs {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Encryption context; decryption needs the same. May be repeated
+    /// Encryption context; you must give the same one to decrypt. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
-    /// Algorithm; required for an RSA key
+    /// Encryption algorithm; required for an RSA key
     #[arg(long, value_name = "ALGORITHM", value_parser = names::encryption_algorithm_arg())]
     algorithm: Option<EncryptionAlgorithm>,
     #[command(flatten)]
@@ -273,7 +273,7 @@ pub(crate) struct DecryptArgs {
     /// Encryption context that was used for encryption. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
-    /// Algorithm that was used for encryption; required for an RSA key, like --key-id
+    /// Algorithm that was used for encryption. An RSA key needs both this and --key-id
     #[arg(long, value_name = "ALGORITHM", value_parser = names::encryption_algorithm_arg())]
     algorithm: Option<EncryptionAlgorithm>,
     #[command(flatten)]
@@ -353,7 +353,7 @@ pub(crate) struct ReEncryptArgs {
     /// Encryption context of the old ciphertext. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     source_context: Vec<(String, String)>,
-    /// Algorithm of the old ciphertext; required for an RSA key, like --source-key-id
+    /// Algorithm of the old ciphertext. An RSA key needs both this and --source-key-id
     #[arg(long, value_name = "ALGORITHM", value_parser = names::encryption_algorithm_arg())]
     source_algorithm: Option<EncryptionAlgorithm>,
     /// Algorithm of the new ciphertext; required for an RSA key

@@ -31,10 +31,10 @@ Examples:
       --ciphertext-out key.blob --public-key-out public.der
   strongroom data-key-pair --key-id KEY --spec RSA_3072 --without-plaintext --output json")]
 pub(crate) struct DataKeyPairArgs {
-    /// Key id, alias, or ARN of a key of spec SYMMETRIC_DEFAULT, which wraps the private key
+    /// Key id, alias, or ARN of the SYMMETRIC_DEFAULT key that wraps the private key
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Encryption context; decryption needs the same. May be repeated
+    /// Encryption context; you must give the same one to decrypt. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
     /// Kind of key pair

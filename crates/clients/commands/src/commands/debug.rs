@@ -23,21 +23,21 @@ const EXIT_NODE_FAILED: u8 = 1;
 
 #[derive(Subcommand)]
 pub(crate) enum DebugCommand {
-    /// Collect what a bug report needs from every node, without secrets; needs an operator certificate
+    /// Collect diagnostics from all nodes, without secrets; needs an operator certificate
     Bundle {
-        /// The archive to write. It has names and addresses of nodes, and paths of their files
+        /// Archive to write. It contains the nodes' names, addresses and file paths
         #[arg(long, value_name = "FILE", default_value = "strongroom-debug.tar.gz")]
         out: PathBuf,
         /// Replace an existing file
         #[arg(long)]
         force: bool,
     },
-    /// Change for a while how much every node logs; needs an operator certificate
+    /// Temporarily change the log level of every node; needs an operator certificate
     LogLevel {
-        /// The level, or reset for that of the configuration
+        /// New log level, or reset to return to the configured level
         #[arg(value_parser = ["error", "warn", "info", "debug", "trace", "reset"])]
         level: String,
-        /// How long, at most 1d [default: 15m]
+        /// How long the level applies, at most 1d [default: 15m]
         #[arg(long = "duration", alias = "for", value_name = "SPAN", value_parser = span_seconds)]
         length: Option<u64>,
     },

@@ -22,8 +22,9 @@ const EXIT_NEEDS_FIXING: u8 = 2;
 
 #[derive(Args)]
 #[command(after_help = "\
-It says whether the cluster serves, what to fix, and which risks of the production checklist are open. One
-node's address is enough. Checks of access and audit need an auditor's or administrator's token.
+The command reports whether the cluster serves requests, what to fix, and which risks on the
+production checklist are open. One node's address is enough. The access and audit checks need an
+auditor's or administrator's token.
 
 Exit code 0: nothing needs fixing, 2: something does.
 
@@ -31,7 +32,7 @@ Examples:
   strongroom doctor --production
   sudo -u strongroom strongroom doctor --config /etc/strongroom/strongroom.toml")]
 pub struct DoctorArgs {
-    /// Check this machine for the node with this configuration, before its first start
+    /// Check this machine before a node's first start, using the node's configuration file
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
     /// Also exit with code 2 if a risk is open or was not checked
@@ -43,20 +44,20 @@ pub struct DoctorArgs {
 
 #[derive(Subcommand)]
 pub(crate) enum DoctorCommand {
-    /// Accept a risk, so that --production passes with it; this is audited
+    /// Accept a risk, so that it no longer fails --production; this is audited
     #[command(after_help = "\
 Example:
   strongroom doctor accept manual-unseal --reason 'two holders are always on call'")]
     Accept {
-        /// Its id, as `strongroom doctor` shows it
+        /// Id of the risk, as `strongroom doctor` shows it
         risk: String,
-        /// Why the cluster may have it
+        /// Why the risk is acceptable
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
     /// Withdraw the acceptance of a risk
     Reopen {
-        /// Its id
+        /// Id of the risk
         risk: String,
     },
 }

@@ -18,39 +18,41 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum EmergencyAccessCommand {
-    /// Begin it on one unsealed node, and write the new administrator's token
+    /// Begin emergency access on one unsealed node, and write the new token
     Begin(BeginArgs),
-    /// Enter one share on the same node
+    /// Approve emergency access with one share, on the same node
     Share(ShareArgs),
-    /// Cancel it while it waits for shares; needs an operator certificate
+    /// Cancel pending emergency access; needs an operator certificate
     Cancel,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-For clusters in which nobody can change access any more. This needs an operator certificate. The token works once
-enough holders of shares have run the command that this one prints.
+Use this if nobody can manage access to the cluster any more. It needs an operator certificate.
+The new administrator's token works once enough share holders have run the command that this one
+prints.
 
 Example:
   strongroom emergency-access begin --name ann --token-out ann.token --address kms-1:7400")]
 pub(crate) struct BeginArgs {
-    /// Name of the new administrator. No user may have it, or have had it
+    /// Name of the new administrator. It must not be the name of an existing or deleted user
     #[arg(long)]
     name: String,
-    /// New file of mode 0600 for the token
+    /// Write the new administrator's token to this new file, with mode 0600
     #[arg(long, value_name = "FILE")]
     token_out: PathBuf,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-Ask the new administrator for name and id, in person or by phone. The command asks for the share and does not show
-it. A share is never sent for another name or token than those.
+Ask the new administrator for the name and id, in person or by phone. The command prompts for
+your share without showing it. It sends the share only if the pending request matches that name
+and id.
 
 Example:
   strongroom emergency-access share --name ann --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --address kms-1:7400 --confirm")]
 pub(crate) struct ShareArgs {
-    /// Who becomes an administrator
+    /// Name of the new administrator
     #[arg(long)]
     name: String,
     /// Id that `begin` printed

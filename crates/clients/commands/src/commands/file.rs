@@ -51,34 +51,36 @@ const CHUNK_BYTES: usize = 512 * 1024;
 pub(crate) enum FileCommand {
     /// Encrypt a file or a stream of any size
     Encrypt(EncryptArgs),
-    /// Decrypt what `file encrypt` or the AWS Encryption SDK made
+    /// Decrypt the output of `file encrypt` or of the AWS Encryption SDK
     Decrypt(DecryptArgs),
-    /// Show the format, keys and encryption context of an encrypted file; needs no cluster
+    /// Show an encrypted file's format, keys and encryption context; works offline
     Inspect(inspect::InspectArgs),
-    /// Replace or add keys of an envelope, without encrypting its content again
+    /// Replace or add the keys of an encrypted file, without re-encrypting its content
     Rewrap(rewrap::RewrapArgs),
 }
 
 #[derive(Args)]
 #[command(after_help = "\
 The data is encrypted on this machine, under a data key that the cluster creates and wraps. This
-takes one call for each --key-id, whatever the size. Anyone who has the envelope can read its key
-ids and its encryption context. An interrupted encryption leaves no file: start it again.
+takes one request for each --key-id, whatever the file's size. Anyone who has the encrypted file
+can read its key ids and its encryption context. An interrupted encryption leaves no file: start
+it again.
 
 Examples:
   strongroom file encrypt --key-id KEY --context table=orders --in orders.db --out orders.db.sre
   tar c photos | strongroom file encrypt --key-id KEY > photos.tar.sre")]
 pub(crate) struct EncryptArgs {
-    /// Key id, alias, or ARN. May be repeated: each key alone can decrypt the envelope
+    /// Key id, alias, or ARN. May be repeated: any one of the keys can decrypt the file
     #[arg(long, value_name = "KEY", required = true)]
     key_id: Vec<String>,
     /// Encryption context: authenticated, but not secret. May be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
-    /// Format of the result
+    /// Format of the encrypted file
     #[arg(long, value_name = "FORMAT", default_value = "strongroom")]
     format: EncryptedFileFormat,
-    /// With aws-esdk: write no signature. Faster, but everybody who can decrypt can also change it
+    /// With aws-esdk: don't sign the file. This is faster, but anyone who can decrypt the file can
+    /// also change it
     #[arg(long)]
     unsigned: bool,
     #[command(flatten)]
@@ -89,28 +91,29 @@ pub(crate) struct EncryptArgs {
 
 #[derive(Args)]
 #[command(after_help = "\
-A file given with --out has mode 0600, and appears only after the whole envelope was verified.
-Standard output is written while the envelope is read. Every byte of it is verified, but only exit
-code 0 means that it is complete, and that the signature of a signed message is right: use
-`set -o pipefail` in scripts. The format is detected.
+The format is detected automatically. The --out file has mode 0600, and appears only after the
+whole input was verified. Standard output is written while the input is read. Every byte written
+is verified, but only exit code 0 means that the output is complete and that a signed message's
+signature is valid: use `set -o pipefail` in scripts.
 
-Without --key-id and --context, the command accepts every envelope that your token can decrypt,
-no matter who created it.
+Without --key-id and --context, the command accepts any file that your token can decrypt, no
+matter who created it.
 
 Examples:
   strongroom file decrypt --in orders.db.sre --out orders.db --context table=orders
   strongroom file decrypt --key-id KEY < photos.tar.sre | tar x")]
 pub(crate) struct DecryptArgs {
-    /// Key that must decrypt it: key id, alias, or ARN. May be repeated: any one is enough
+    /// Accept only a file that this key decrypts: key id, alias, or ARN. May be repeated to accept
+    /// any of several
     #[arg(long, value_name = "KEY")]
     key_id: Vec<String>,
     /// Pair that the encryption context must contain. May be repeated: all are required
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context: Vec<(String, String)>,
-    /// AWS Encryption SDK: accept messages without key commitment, which its versions 1.x wrote
+    /// AWS Encryption SDK: accept messages without key commitment, as written by SDK versions 1.x
     #[arg(long)]
     allow_uncommitted: bool,
-    /// AWS Encryption SDK: longest frame, or body without frames, to hold in memory
+    /// AWS Encryption SDK: largest frame, or unframed body, to hold in memory
     #[arg(long, value_name = "BYTES", default_value_t = esdk::FRAME_BYTES_MAX)]
     max_frame_bytes: usize,
     #[command(flatten)]

@@ -15,8 +15,8 @@ Exit codes:
   0   clean shutdown
   1   the configuration can't be used, or the front can't start
 
-Signals: after TERM or INT, the front finishes calls in progress and ends. A second signal ends it
-immediately. HUP reloads certificates.
+Signals: on TERM or INT, the front finishes requests in progress and exits. A second signal stops
+it immediately. HUP reloads certificates.
 
 Examples:
   strongroom front --config /etc/strongroom-front/strongroom-front.toml

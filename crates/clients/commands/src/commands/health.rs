@@ -22,16 +22,17 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct HealthArgs {
-    /// Its address for monitoring
+    /// Monitoring address of the node, front or gateway
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7402")]
     monitor: SocketAddr,
-    /// Only ask whether it runs, which a sealed node does, too
+    /// Only check that the process is running; a sealed node passes this check
     #[arg(long)]
     live: bool,
-    /// Ask whether a majority of the nodes is unsealed and up to date without this one
+    /// Check whether the node can stop safely: a majority of the nodes is unsealed and up to date
+    /// without it
     #[arg(long, conflicts_with = "live")]
     can_stop: bool,
-    /// Seconds to wait for a positive answer
+    /// Seconds to wait for the check to pass
     #[arg(long, value_name = "SECONDS", default_value_t = 0, value_parser = crate::durations::parse_seconds)]
     wait: u64,
 }

@@ -43,8 +43,9 @@ This needs an operator certificate (--cert, --key). Every configured node must b
 --allow-absent a majority is enough, but it must include the node with the lowest id. Afterwards
 the nodes are sealed: unseal them with `strongroom unseal`.
 
-The command creates an init token and keeps it in a file. If the answer gets lost, repeat the
-command: until the first unseal, it creates new shares. Delete the file after that.
+The command creates an init token and stores it in a file. If the response is lost, run the
+command again: until the first unseal, that creates new shares. Delete the file after the first
+unseal.
 
 Examples:
   strongroom --profile operator init --shares 5 --threshold 3
@@ -56,16 +57,19 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "N", default_value = "5", default_value_if("holder", ArgPredicate::IsPresent, None),
         value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
-    /// Have the node encrypt a share for this public key of age, or a file with it. Once for each share
+    /// Have the node encrypt a share for this holder. KEY is an age public key, or a file that
+    /// contains one. Give it once for each share
     #[arg(long, value_name = "NAME=KEY")]
     holder: Vec<String>,
-    /// Have it encrypt the administrator's token likewise: for one of the holders, a public key, or a file with it
+    /// Also encrypt the administrator's token. Give the name of a holder, an age public key, or a
+    /// file that contains one
     #[arg(long, value_name = "NAME|KEY")]
     token_holder: Option<String>,
-    /// Give the root key to this unsealer of the nodes' configuration, and unseal with it. May be repeated
+    /// Auto-unseal with this unsealer from the nodes' configuration, which protects a copy of the
+    /// root key. May be repeated
     #[arg(long, value_name = "NAME", requires = "share_dir")]
     unsealer: Vec<String>,
-    /// Number of shares that unseal a node: at least 2, or 1 with a single share
+    /// Number of shares needed to unseal a node: at least 2, or 1 with a single share
     #[arg(long, value_name = "K", default_value_t = 3,
         value_parser = clap::value_parser!(u32).range(1..=255))]
     threshold: u32,
@@ -79,8 +83,8 @@ pub(crate) struct InitArgs {
     /// Name of the first administrator
     #[arg(long, value_name = "NAME", default_value = "root")]
     administrator: String,
-    /// Form the cluster even if a minority of its nodes is not running; each of these joins when
-    /// you first start it
+    /// Initialize the cluster even if a minority of its nodes is not running; those nodes join when
+    /// they first start
     #[arg(long)]
     allow_absent: bool,
     /// Print the shares without asking first

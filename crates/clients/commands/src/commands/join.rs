@@ -36,13 +36,15 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-Run this on the machine of the new node. Its private key is created here and never leaves the machine.
+Run this on the new node's machine. It creates the node's certificate and configuration. The
+private key is created here and never leaves the machine.
 
 The invitation comes from `strongroom cluster add --invitation FILE`. It is valid for a day, and for one
 private key: if the command was interrupted, run it again with the same directory.
 
-With --install, as root, it sets up and starts the service of the package. It then also takes the file
-node-N.tar of a first node. It never replaces a node's data, or a configuration that somebody has edited.
+With --install, run as root, the command sets up and starts the packaged service. In that mode it
+also accepts the node-N.tar file of one of the cluster's initial nodes. It never replaces a
+node's data, or a configuration that somebody has edited.
 
 Examples:
   sudo strongroom join --install node-4.invitation --host kms-4.example.com
@@ -52,22 +54,23 @@ pub(crate) struct JoinArgs {
     /// File with the invitation; - is standard input
     #[arg(value_name = "INVITATION")]
     invitation: PathBuf,
-    /// Directory to write certificate and configuration to; it is created if it is missing
+    /// Directory for the node's certificate and configuration; it is created if it is missing
     #[arg(long, value_name = "DIR", default_value = ".")]
     dir: PathBuf,
-    /// Host names and IP addresses of the new node. The others reach it at the first one [default:
-    /// the address with which this machine reaches them]
+    /// Host names and IP addresses of the new node. The other nodes connect to the first one
+    /// [default: the address with which this machine reaches them]
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     host: Vec<String>,
-    /// Port for callers. The next two ports are for members and monitoring [default: as `tls init`
-    /// numbers them]
+    /// Port for clients. The next two ports are for the other nodes and for monitoring [default: as
+    /// `tls init` numbers them]
     #[arg(long, value_name = "PORT",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: Option<u16>,
-    /// Put the files where the package's service needs them, and start it
+    /// Install the files for the packaged systemd service, and start the service
     #[arg(long, conflicts_with_all = ["dir", "port"])]
     install: bool,
-    /// With --install: the file that describes the cluster, from which the node gets its unsealer
+    /// With --install: the file that describes the cluster; the node takes its unsealer settings
+    /// from it
     #[arg(long, value_name = "FILE", requires = "install")]
     cluster_file: Option<PathBuf>,
 }

@@ -21,8 +21,9 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-Run it beside each API server. It needs kms:DescribeKey, kms:Encrypt and kms:Decrypt for the key. The cluster
-must not need the Kubernetes that it protects: neither could start.
+Run the plugin beside each API server. It needs kms:DescribeKey, kms:Encrypt and kms:Decrypt on
+the key. Strongroom must not depend on the Kubernetes cluster that it protects, or neither could
+start.
 
 Example:
   strongroom k8s-kms --key-id alias/kubernetes")]
@@ -30,16 +31,16 @@ pub(crate) struct K8sKmsArgs {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// The socket that the API server's EncryptionConfiguration names
+    /// Socket to listen on, as named in the API server's EncryptionConfiguration
     #[arg(long, value_name = "FILE", default_value = "/run/strongroom-k8s-kms/kms.sock")]
     socket: PathBuf,
-    /// File that keeps the last key id, so that none is given twice
+    /// File that stores the last key id reported to Kubernetes, so that no id is reused
     #[arg(long, value_name = "FILE", default_value = "/var/lib/strongroom-k8s-kms/key-id")]
     state: PathBuf,
     /// Address for /livez and /readyz (HTTP) [default: none]
     #[arg(long, value_name = "IP:PORT")]
     listen_monitor: Option<SocketAddr>,
-    /// Exit when the token is refused, so that systemd loads its credentials again
+    /// Exit if the token is refused, so that systemd reloads the plugin's credentials
     #[arg(long)]
     exit_if_unauthenticated: bool,
 }

@@ -37,15 +37,15 @@ struct SharedSecretView<'a> {
 
 #[derive(Args)]
 #[command(after_help = "\
-Use the secret only to derive keys from it.
+Don't use the secret directly as a key: derive keys from it.
 
 Example:
   strongroom derive-shared-secret --key-id KEY --public-key theirs.pem --out shared.bin")]
 pub(crate) struct DeriveArgs {
-    /// Key id, alias, or ARN of a key for KEY_AGREEMENT
+    /// Key id, alias, or ARN of a key with the usage KEY_AGREEMENT
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// File with the other side's public key, PEM or DER
+    /// File with the other party's public key, PEM or DER
     #[arg(long, value_name = "FILE")]
     public_key: PathBuf,
     #[command(flatten)]
@@ -96,12 +96,12 @@ fn write_shared_secret(
 
 #[derive(Args)]
 #[command(after_help = "\
-The other side gets the secret from the ciphertext with `decapsulate`.
+The other party recovers the secret from the ciphertext with `decapsulate`.
 
 Example:
   strongroom encapsulate --key-id KEY --secret-out shared.bin --ciphertext-out shared.blob")]
 pub(crate) struct EncapsulateArgs {
-    /// Key id, alias, or ARN of a key for ENCAPSULATE_DECAPSULATE
+    /// Key id, alias, or ARN of a key with the usage ENCAPSULATE_DECAPSULATE
     #[arg(long, value_name = "KEY")]
     key_id: String,
     /// Write the raw secret to a file of mode 0600 instead of showing it
@@ -186,7 +186,7 @@ fn show_encapsulation(
 #[derive(Args)]
 #[command(after_help = "\
 The ciphertext can be raw, base64 or hexadecimal. If it was created for another key, you get a
-different secret and no error: check with the other side before you use the secret.
+different secret and no error: check with the other party before you use the secret.
 
 Example:
   strongroom decapsulate --key-id KEY --in shared.blob --out shared.bin")]

@@ -20,11 +20,11 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum KmipCommand {
-    /// Create a user for a KMIP client, with its certificate, and print the settings for its product
+    /// Create a KMIP client's user and certificate, and print the client's settings
     CreateClient(client::CreateKmipClientArgs),
     /// List the objects of all clients
     List {
-        /// Only those of this client
+        /// Only the objects of this client
         #[arg(long, value_name = "NAME", default_value = "")]
         user: String,
     },
@@ -34,13 +34,13 @@ pub(crate) enum KmipCommand {
     Enable(ObjectArgs),
     /// Hide an object from its client, and delete it after 30 days
     ScheduleDeletion(ObjectArgs),
-    /// Undo that, or the client's Destroy; the object is then disabled
+    /// Cancel a scheduled deletion or a client's Destroy; the object is left disabled
     CancelDeletion(ObjectArgs),
-    /// Give an object a name, and take it from the object that has it
+    /// Assign a name to an object, moving the name from any object that has it
     GiveName {
         #[command(flatten)]
         object: ObjectArgs,
-        /// The name by which its client looks for it
+        /// Name that the client uses to locate the object
         name: String,
     },
 }
@@ -49,7 +49,7 @@ pub(crate) enum KmipCommand {
 pub(crate) struct ObjectArgs {
     /// Id or name of the object
     object: String,
-    /// Its client [default: whichever has such an object]
+    /// Client that owns the object [default: whichever has such an object]
     #[arg(long, value_name = "NAME", default_value = "")]
     user: String,
 }

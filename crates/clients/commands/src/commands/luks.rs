@@ -32,17 +32,17 @@ pub(crate) enum LuksCommand {
     /// Add a key slot that the cluster unlocks
     #[command(alias = "enrol")]
     Enroll(slots::EnrollArgs),
-    /// Show the key slots of a disk, and the keys of the enrolled ones; needs no cluster
+    /// List a disk's key slots, and the keys that protect enrolled slots; works offline
     List(DiskArgs),
-    /// Remove an enrolled key slot, after another way to unlock the disk was proved
+    /// Remove an enrolled key slot, after checking that another slot unlocks the disk
     Remove(slots::RemoveArgs),
-    /// Check that the cluster unlocks a disk, without opening it
+    /// Check that the cluster can unlock a disk, without opening it
     Test(UnlockArgs),
     /// Open a disk as /dev/mapper/NAME
     Open(OpenArgs),
-    /// Write the passphrase of a disk to standard output, for key scripts and `cryptsetup`
+    /// Print the passphrase of a disk, for key scripts and `cryptsetup`
     Key(UnlockArgs),
-    /// Answer systemd-cryptsetup on standard input; strongroom-luks.socket runs this
+    /// Serve one request from systemd-cryptsetup; run by strongroom-luks.socket
     Answer(AnswerArgs),
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct OpenArgs {
 
 #[derive(Args)]
 pub(crate) struct AnswerArgs {
-    /// Table in which the requested volume is looked up
+    /// The crypttab file in which to look up the requested volume
     #[arg(long, value_name = "FILE", default_value = "/etc/crypttab")]
     crypttab: PathBuf,
     #[command(flatten)]

@@ -32,26 +32,26 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub(crate) enum RekeyCommand {
-    /// Begin it on one unsealed node, and write the new shares once enough holders of present ones have agreed
+    /// Begin a rekey on one unsealed node; write the new shares once it is approved
     Begin(BeginArgs),
-    /// Enter one share on the same node: a present one to agree, later a new one to prove that you have it
+    /// Enter a current share to approve the rekey, or later a new one to verify it
     Share(ShareArgs),
-    /// Cancel it while it waits for shares; needs an operator certificate
+    /// Cancel a rekey that is waiting for shares; needs an operator certificate
     Cancel,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-This needs an operator certificate (--cert, --key), and the address of one node. The command prints what the holders
-of shares run, waits until enough of them have agreed, and writes the new shares. Hand them out. Each new holder then
-enters theirs once. Only after the last one the new shares count, and the earlier ones no longer do. Until then,
-nothing has changed.
+This needs an operator certificate (--cert, --key), and the address of one node. It prints the
+command that the share holders must run, waits until enough of them have approved, and writes the
+new shares. Hand them out. Each new holder then enters their share once. Only when the last one
+is entered do the new shares replace the old ones. Until then, nothing changes.
 
 The cluster then replaces the keys that encrypt its data, and erases the old ones. Once `strongroom status` says that
 the rekey is finished, the earlier shares open only earlier backups. A rekey does not replace your keys, the cluster's
 signing key or its CA. If somebody may have had enough shares AND a backup, read docs/leaks.md.
 
-You can end the command while it waits, and run it again.
+You can interrupt the command while it waits, and run it again later.
 
 Example:
   strongroom --profile operator rekey begin --shares 5 --threshold 3 --share-dir /mnt/ceremony --address kms-1:7400")]
@@ -59,19 +59,22 @@ pub(crate) struct BeginArgs {
     /// Number of new shares, 1 to 255: one for each holder
     #[arg(long, value_name = "N", required_unless_present = "holder", value_parser = clap::value_parser!(u32).range(1..=255))]
     shares: Option<u32>,
-    /// Have the node encrypt a new share for this public key of age, or a file with it. Once for each share
+    /// Have the node encrypt a new share for this holder. KEY is an age public key, or a file that
+    /// contains one. Give it once for each share
     #[arg(long, value_name = "NAME=KEY")]
     holder: Vec<String>,
-    /// Give the new root key to this unsealer of the cluster, too; all others are removed. May be repeated
+    /// Keep this unsealer, and give it the new root key; all other unsealers are removed. May be
+    /// repeated
     #[arg(long, value_name = "NAME")]
     unsealer: Vec<String>,
-    /// Number of new shares that unseal a node: at least 2, or 1 with a single share
+    /// Number of new shares needed to unseal a node: at least 2, or 1 with a single share
     #[arg(long, value_name = "K", value_parser = clap::value_parser!(u32).range(1..=255))]
     threshold: u32,
-    /// Directory for the token that gets the new shares, and for a new folder with them, in files of mode 0600
+    /// Directory for a new folder with the new shares, and for the token that fetches them. All
+    /// files have mode 0600
     #[arg(long, value_name = "DIR")]
     share_dir: PathBuf,
-    /// Don't wait for the holders of shares: run the command again later
+    /// Don't wait for the share holders; run the command again later
     #[arg(long)]
     no_wait: bool,
     /// Discard a rekey that somebody else began on this node, with the shares entered for it
@@ -81,8 +84,8 @@ pub(crate) struct BeginArgs {
 
 #[derive(Args)]
 #[command(after_help = "\
-Ask the operator who began it for the id and both numbers, in person or by phone. The command asks for the share and
-does not show it.
+Ask the operator who began the rekey for the id, the number of shares and the threshold, in
+person or by phone. The command prompts for your share without showing it.
 
 Example:
   strongroom rekey share --id 1c5b1f3e-6d0b-4c5e-9d43-3a3f0f0f2c11 --shares 5 --threshold 3 --address kms-1:7400 --confirm")]
@@ -90,10 +93,10 @@ pub(crate) struct ShareArgs {
     /// Id that `begin` printed
     #[arg(long)]
     id: String,
-    /// Number of new shares to which you agree
+    /// Number of new shares that you approve
     #[arg(long, value_name = "N")]
     shares: u32,
-    /// Number of new shares that will unseal a node
+    /// Threshold that you approve: the number of new shares needed to unseal a node
     #[arg(long, value_name = "K")]
     threshold: u32,
     #[command(flatten)]

@@ -10,10 +10,10 @@ use crate::{environment::Environment, files};
 
 #[derive(Args)]
 #[command(after_help = "\
-Without a command, it runs the gateway. --set overrides the environment
+Without a subcommand, this runs the gateway. --set overrides the environment
 (STRONGROOM_S3__SECTION__KEY), which overrides the file.
 
-Signals: after TERM or INT, the gateway finishes requests in progress and ends. HUP reloads its
+Signals: on TERM or INT, the gateway finishes requests in progress and exits. HUP reloads its
 certificate.
 
 Examples:
@@ -47,7 +47,9 @@ impl S3Args {
 
 #[derive(Subcommand)]
 pub enum S3Command {
-    /// Move data keys and records to the current key versions, with your own credentials; reads no content
+    /// Rewrap data keys and records under the current key versions
+    #[command(after_help = "\
+This command uses your own credentials, and does not read the content of objects.")]
     Rewrap {
         /// Name of the bucket [default: all buckets]
         #[arg(value_parser = parse_bucket)]
@@ -56,26 +58,26 @@ pub enum S3Command {
         #[arg(long, value_name = "KEY", requires = "bucket")]
         key_id: Option<String>,
     },
-    /// Delete what interrupted writes left in the store more than a day ago
+    /// Delete data that interrupted writes left in the store more than a day ago
     Sweep {
-        /// Only count it, and change nothing
+        /// Only count what would be deleted
         #[arg(long)]
         dry_run: bool,
         /// Also delete content that may belong to objects whose records are damaged
         #[arg(long)]
         give_up_damaged: bool,
     },
-    /// Find objects that the store, or a copy of it, has lost; changes nothing
+    /// Find objects that are missing from the store or a copy of it; changes nothing
     Check,
-    /// Choose the ETags that a bucket gives new objects with SSE-KMS, DSSE-KMS and SSE-C
+    /// Set a bucket's ETag format for new objects with SSE-KMS, DSSE-KMS or SSE-C
     Etags {
         /// Name of the bucket
         #[arg(value_parser = parse_bucket)]
         bucket: String,
-        /// Their form
+        /// Format of the ETags
         form: EtagForm,
     },
-    /// Remove the policy of a bucket that locks everybody out
+    /// Remove a bucket policy that locks everybody out
     RemovePolicy {
         /// Name of the bucket
         #[arg(value_parser = parse_bucket)]
@@ -85,9 +87,9 @@ pub enum S3Command {
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum EtagForm {
-    /// 32 digits, as in Amazon S3
+    /// 32 hexadecimal digits, as in Amazon S3
     Amazon,
-    /// The same, and -1
+    /// 32 hexadecimal digits, followed by -1
     Suffixed,
 }
 

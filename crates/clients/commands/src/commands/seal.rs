@@ -36,8 +36,9 @@ const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
 #[derive(Args)]
 #[command(after_help = "\
 This needs an administrator's token or an operator certificate. A sealed node still votes and
-replicates, but refuses every use of a key until enough shares are entered again. It does not unseal
-itself, also after a restart. After --all, no other node does either, until shares have unsealed one.")]
+replicates, but refuses all key operations until enough shares are entered again. It does not
+auto-unseal, even after a restart. After --all, no other node auto-unseals either, until one node
+has been unsealed with shares.")]
 pub(crate) struct SealArgs {
     /// Seal every member of the cluster, not only the node at the first address
     #[arg(long)]

@@ -18,8 +18,8 @@ Exit codes:
   71  the state is damaged, differs from the majority's, or was replaced by an older copy
   72  a listener or the ledger stopped while the node was running
 
-Signals: after TERM or INT, the node hands leadership over, finishes calls in progress and ends. A
-second signal ends it immediately. HUP reloads certificates.
+Signals: on TERM or INT, the node hands over leadership, finishes requests in progress and exits.
+A second signal stops it immediately. HUP reloads certificates.
 
 Examples:
   strongroom server --config /etc/strongroom/strongroom.toml

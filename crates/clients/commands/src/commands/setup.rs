@@ -40,9 +40,9 @@ const RECORDED_ARGUMENTS: &str = "pki/setup.json";
 
 #[derive(Args)]
 #[command(after_help = "\
-FILE is a file for `strongroom apply` with a table [install]. Each run does what can be done, and says
-what people must do next. Repeat it until it says that the cluster is set up. It keeps its files in the
-directories pki and shares beside FILE. See docs/install.md.
+FILE is a file for `strongroom apply` with an [install] table. Each run performs the steps that
+it can, and tells you what to do next. Repeat the command until it reports that the cluster is
+set up. It keeps its files in the directories pki and shares beside FILE. See docs/install.md.
 
 Example:
   strongroom setup cluster.toml")]

@@ -26,27 +26,29 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum ShareCommand {
-    /// Find out whether your share is intact and current, without unsealing anything
+    /// Check that your share is intact and current, without unsealing anything
     Verify(VerifyArgs),
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-Do this once a year. It needs no login. The cluster records it, and `strongroom status` shows when each holder last did it.
-With a holder's file, also do it after a change of the members or the CA: it offers to update the file.
+Verify your share once a year. You don't need to sign in. The cluster records the check, and
+`strongroom status` shows when each holder last did it. If you have a holder's file, also run
+this after the members or the CA change: the command offers to update the file.
 
 Example:
   strongroom share verify --share-file share-alice.age --identity key.txt --address kms-1:7400")]
 pub(crate) struct VerifyArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
-    /// Only check that it is intact, and ask no cluster
+    /// Only check that the share is intact, without contacting the cluster
     #[arg(long)]
     pub(crate) offline: bool,
-    /// Also write a holder's file with the share, the members' addresses and the CA
+    /// Also write a holder's file, which contains the share, the nodes' addresses and the CA
+    /// certificate
     #[arg(long, value_name = "FILE", requires = "share_file", conflicts_with = "offline")]
     save: Option<PathBuf>,
-    /// Confirm the addresses and the CA of a holder's file without being asked
+    /// Trust the addresses and the CA in a holder's file without asking
     #[arg(long, conflicts_with = "offline")]
     pub(crate) yes: bool,
 }

@@ -28,10 +28,10 @@ pub(crate) struct SigningKeyArgs {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Algorithm: one of those that `key show` shows
+    /// Signing algorithm; `key show` lists those that the key supports
     #[arg(long, value_name = "ALGORITHM", value_parser = names::signing_algorithm_arg())]
     algorithm: SigningAlgorithm,
-    /// What the input is: a message, its digest, or µ of ML-DSA
+    /// Type of the input: a message, its digest, or an ML-DSA µ value
     #[arg(long, value_name = "TYPE", default_value = "RAW",
         value_parser = names::message_type_arg())]
     message_type: MessageType,
@@ -167,7 +167,7 @@ pub(crate) struct MacKeyArgs {
     /// Key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// Algorithm; it must match the key's spec
+    /// MAC algorithm; it must match the key's spec
     #[arg(long, value_name = "ALGORITHM", value_parser = names::mac_algorithm_arg())]
     algorithm: MacAlgorithm,
 }

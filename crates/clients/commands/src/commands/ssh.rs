@@ -45,19 +45,19 @@ Examples:
   strongroom ssh sign --key-id ssh-ca --principal deploy --in id_ed25519.pub
   strongroom ssh sign --key-id host-ca --host --principal db-1 --duration 30d --in ssh_host_ed25519_key.pub")]
 pub(crate) struct SignArgs {
-    /// The CA: key id, alias, or ARN
+    /// Key that acts as the CA: key id, alias, or ARN
     #[arg(long, value_name = "KEY")]
     key_id: String,
-    /// The public key, as OpenSSH writes it
+    /// Public key to sign, in OpenSSH format
     #[arg(long = "in", value_name = "FILE")]
     public_key: PathBuf,
-    /// An account, or with --host a host name. May be repeated
+    /// Account name, or host name with --host. May be repeated
     #[arg(long = "principal", value_name = "NAME", required = true, value_delimiter = ',')]
     principals: Vec<String>,
-    /// Issue the certificate of a host
+    /// Issue a host certificate instead of a user certificate
     #[arg(long)]
     host: bool,
-    /// How long it is valid, such as 10m or 30d
+    /// How long the certificate is valid, such as 10m or 30d
     #[arg(long = "duration", alias = "ttl", value_name = "SPAN", default_value = "1h", value_parser = span_seconds)]
     ttl: u64,
     /// What the user may do, such as permit-pty; `none` for nothing. May be repeated [default: as ssh-keygen]
@@ -66,7 +66,7 @@ pub(crate) struct SignArgs {
     /// The only command that the user can run
     #[arg(long, value_name = "COMMAND", conflicts_with = "host")]
     force_command: Option<String>,
-    /// The only address or network that the user can come from. May be repeated
+    /// The only address or network that the user can connect from. May be repeated
     #[arg(
         long = "source-address",
         value_name = "CIDR",
@@ -74,10 +74,11 @@ pub(crate) struct SignArgs {
         conflicts_with = "host"
     )]
     source_addresses: Vec<String>,
-    /// Where to write it; - is standard output [default: NAME-cert.pub beside NAME.pub, which is replaced]
+    /// File for the certificate; - is standard output [default: NAME-cert.pub beside NAME.pub,
+    /// which is replaced]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// Replace the file of --out if it exists
+    /// Replace the --out file if it exists
     #[arg(long, requires = "out")]
     force: bool,
 }

@@ -32,7 +32,8 @@ type NodeStatusResult<'a> = (&'a Node, Result<NodeStatusResponse, Error>);
 
 #[derive(Args)]
 pub(crate) struct StatusArgs {
-    /// For scripts: exit with 0 if any of the nodes answers uses of keys, and with 2 if none does
+    /// For scripts: exit with 0 if any of the nodes can serve key operations, and with 2 if none
+    /// can
     #[arg(long)]
     require_serving: bool,
 }

@@ -35,7 +35,7 @@ pub(crate) mod settings;
 
 #[derive(Subcommand)]
 pub(crate) enum TlsCommand {
-    /// Create a CA, the id of a cluster, and certificates for its nodes
+    /// Create a CA, a cluster id, and certificates for the cluster's nodes
     Init(InitArgs),
     /// Issue a certificate for a node
     Node(NodeArgs),
@@ -43,7 +43,7 @@ pub(crate) enum TlsCommand {
     Front(FrontArgs),
     /// Issue a certificate for an application
     Client(CallerCertificateArgs),
-    /// Issue a certificate for an operator, which `init` needs
+    /// Issue an operator certificate, which commands such as `init` need
     Operator(CallerCertificateArgs),
 }
 
@@ -82,15 +82,16 @@ pub(crate) struct InitArgs {
     /// Hosts of the nodes, in order [default: this machine, for all of them]
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     addresses: Vec<String>,
-    /// Also write node-N.toml for each node, and client.toml with profiles. With --addresses also node-N.tar: the
-    /// files of a node as the service of the package needs them
+    /// Also write node-N.toml for each node, and client.toml with profiles. With --addresses, also
+    /// write node-N.tar, which has a node's files for the packaged service
     #[arg(long)]
     write_config: bool,
-    /// A further setting for every node, such as backup.directory=/mnt/backups; can be repeated
+    /// Additional setting for every node, such as backup.directory=/mnt/backups. May be repeated
     #[arg(long, value_name = "KEY=VALUE", requires = "write_config", value_parser = settings::ConfigSetting::parse)]
     set: Vec<settings::ConfigSetting>,
-    /// Port for callers of the first node. The next two ports are for members and monitoring. On
-    /// one machine, the ports of each further node are ten higher
+    /// The first node's port for clients. The next two ports are for the other nodes and for
+    /// monitoring. If the nodes share a machine, each node's ports are ten higher than the previous
+    /// node's
     #[arg(long, value_name = "PORT", default_value_t = config::DEFAULT_CLIENT_PORT,
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: u16,
@@ -101,13 +102,13 @@ pub(crate) struct InitArgs {
 /// Where the keys are, as their ARNs say. `backup verify` shows it for a backup.
 #[derive(Args, Default)]
 struct ArnPartsArgs {
-    /// Account of the keys in the configuration: twelve digits [default: 000000000000]
+    /// Account id to write to the configuration, for ARNs: twelve digits [default: 000000000000]
     #[arg(long, value_name = "ACCOUNT")]
     account: Option<AccountId>,
-    /// Region in the configuration [default: local]
+    /// Region to write to the configuration [default: local]
     #[arg(long, value_name = "NAME", value_parser = parse_arn_part)]
     region: Option<String>,
-    /// Partition in the configuration [default: aws]
+    /// Partition to write to the configuration [default: aws]
     #[arg(long, value_name = "NAME", value_parser = parse_arn_part)]
     partition: Option<String>,
 }
@@ -158,12 +159,12 @@ pub(crate) struct NodeArgs {
     /// Host names and IP addresses of the node
     #[arg(long, value_name = "HOST", value_delimiter = ',')]
     addresses: Vec<String>,
-    /// Also write node-ID.toml, with which the node joins the cluster of this member [host:port of
-    /// its peer listener]
+    /// Also write node-ID.toml, which makes the node join the cluster through this member
+    /// [host:port of its peer listener]
     #[arg(long, value_name = "HOST:PORT", value_delimiter = ',')]
     join: Vec<String>,
-    /// Port for callers in node-ID.toml. The next two ports are for members and monitoring
-    /// [default: as `tls init` numbers them]
+    /// Port for clients in node-ID.toml. The next two ports are for the other nodes and for
+    /// monitoring [default: as `tls init` numbers them]
     #[arg(long, value_name = "PORT", requires = "join",
         value_parser = clap::value_parser!(u16).range(1..=i64::from(config::PORT_MAX)))]
     port: Option<u16>,

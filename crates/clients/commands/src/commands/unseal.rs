@@ -29,8 +29,9 @@ const VERSION_CHECKING_UNNEEDED_SHARES: u32 = 11;
 
 #[derive(Args)]
 #[command(after_help = "\
-Each holder runs this once, on any machine, with the addresses of all nodes, which a holder's file has. The command asks for
-the share and does not show it. You can't give the share as an argument.
+Each share holder runs this once, on any machine, with the addresses of all nodes. A holder's
+file already contains those addresses. The command prompts for the share without showing it. You
+can't give the share as an argument.
 
 Examples:
   strongroom unseal --address kms-1:7400,kms-2:7400,kms-3:7400
@@ -40,16 +41,16 @@ Examples:
 pub(crate) struct UnsealArgs {
     #[command(flatten)]
     pub(crate) files: ShareInputArgs,
-    /// Make every node forget the shares entered so far, instead of entering one
+    /// Discard the shares entered so far on every node, instead of entering one
     #[arg(long, conflicts_with_all = ["share_file", "identity"])]
     reset: bool,
-    /// Seconds to wait for nodes that have all their shares and are verifying their state
+    /// Seconds to wait for nodes that have enough shares and are verifying their state
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = crate::durations::parse_seconds)]
     wait: u64,
     /// Exit with code 2 unless every member of the cluster is unsealed afterwards
     #[arg(long, conflicts_with = "reset")]
     require_all: bool,
-    /// Confirm the addresses and the CA of a holder's file without being asked
+    /// Trust the addresses and the CA in a holder's file without asking
     #[arg(long, conflicts_with = "reset")]
     pub(crate) yes: bool,
 }

@@ -25,30 +25,31 @@ const EXIT_NODE_FAILED: u8 = 1;
 
 #[derive(Subcommand)]
 pub(crate) enum UnsealerCommand {
-    /// Begin to give the root key to an unsealer of the nodes' configuration; holders of shares must agree
+    /// Add an unsealer from the nodes' configuration; share holders must approve
     #[command(after_help = "\
-This needs an operator certificate. Whoever can use the unsealer, and has any disk or backup of the cluster, has all keys.
-The shares go on opening the cluster and its backups, also when every unsealer is gone.
+This needs an operator certificate. The unsealer protects a copy of the root key, so anyone who
+can use it, and has any disk or backup of the cluster, can read all keys. The shares still open
+the cluster and its backups, even if every unsealer is gone.
 
 Example:
   strongroom --profile operator unsealer add hsm")]
     Add {
-        /// Its name in the configuration
+        /// Name of the unsealer in the nodes' configuration
         name: String,
     },
-    /// Agree to that with one share, on the same node
+    /// Approve the new unsealer with one share, on the same node
     Share(ShareArgs),
-    /// Cancel it while it waits for shares; needs an operator certificate
+    /// Cancel a pending `unsealer add`; needs an operator certificate
     Cancel,
-    /// List the unsealers, and how each node last found them
+    /// List the unsealers, and their last known status on each node
     List,
-    /// Have each node try its unsealers now, and show why one fails; needs an operator certificate
+    /// Test the unsealers on every node, and show errors; needs an operator certificate
     Test,
     /// Remove an unsealer; needs an operator certificate
     Remove {
-        /// Its name
+        /// Name of the unsealer
         name: String,
-        /// On a terminal, don't ask if too few shares were verified
+        /// Don't ask for confirmation on a terminal, even if too few shares were verified
         #[arg(long)]
         yes: bool,
     },
@@ -56,33 +57,37 @@ Example:
 
 #[derive(Subcommand)]
 pub(crate) enum MaintenanceCommand {
-    /// Begin to open a window in which restarted members get the root key from the others; holders of shares must agree
+    /// Open a window in which restarted nodes unseal automatically; needs shares
     #[command(after_help = "\
-This needs an operator certificate. It is for the members that are unsealed now. Restart one at a time: when all are
-down, shares are needed. Within the window, a thief of a member's disk who reaches the others can get the root key.
+This needs an operator certificate, and the approval of share holders. During the window, a
+restarted node gets the root key from the other nodes. This applies only to nodes that are
+unsealed now. Restart one node at a time: if all are down, you need shares again. While the
+window is open, anyone who steals a node's disk and can reach the other nodes can get the root
+key.
 
 Example:
   strongroom --profile operator maintenance open --duration 2h")]
     Open {
-        /// How long it is open, at most 1d
+        /// How long the window stays open, at most 1d
         #[arg(long = "duration", alias = "for", value_name = "SPAN", default_value = "4h", value_parser = span_seconds)]
         length: u64,
-        /// A member that was away for longer needs shares [default: 15m]
+        /// A node that is down for longer than this needs shares to unseal [default: 15m]
         #[arg(long, value_name = "SPAN", value_parser = span_seconds)]
         max_downtime: Option<u64>,
     },
-    /// Agree to that with one share, on the same node
+    /// Approve the maintenance window with one share, on the same node
     Share(ShareArgs),
-    /// Cancel it while it waits for shares; needs an operator certificate
+    /// Cancel a pending `maintenance open`; needs an operator certificate
     Cancel,
-    /// Close the window; needs an operator certificate
+    /// Close the maintenance window; needs an operator certificate
     Close,
 }
 
 #[derive(Args)]
 #[command(after_help = "\
-Ask the operator who began it for the id, in person or by phone. It is the digest of all that a share agrees to. The
-command shows that, then asks for the share.")]
+Ask the operator who began the ceremony for the id, in person or by phone. The id is a digest of
+the parameters that your share approves. The command shows these parameters, then prompts for
+your share.")]
 pub(crate) struct ShareArgs {
     /// Id that the operator's command printed
     #[arg(long)]

@@ -18,9 +18,9 @@ use crate::mistakes;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(super) enum EncryptedFileFormat {
-    /// Strongroom's envelope: faster, and its keys can be replaced
+    /// Strongroom's envelope format: faster, and its keys can be replaced
     Strongroom,
-    /// Message of the AWS Encryption SDK
+    /// The message format of the AWS Encryption SDK
     AwsEsdk,
 }
 

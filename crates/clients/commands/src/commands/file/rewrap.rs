@@ -15,21 +15,21 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-The content is copied and verified. Its data key stays the same, so anyone who has that key, or an
-old copy and the right to an old key, can still read the result. To prevent this, decrypt the file
-and encrypt it again.
+The content is copied and verified. Its data key stays the same, so anyone who has that data key,
+or an old copy of the file and access to an old key, can still read the result. To prevent this,
+decrypt the file and encrypt it again.
 
 Examples:
   strongroom file rewrap --key-id alias/new --in orders.db.sre --out orders.db.sre --force
   strongroom file rewrap --add --key-id alias/escrow < photos.tar.sre > escrowed.sre")]
 pub(crate) struct RewrapArgs {
-    /// Key of the result: key id, alias, or ARN. May be repeated: each key alone can decrypt it
+    /// New key: key id, alias, or ARN. May be repeated: any one of the keys can decrypt the file
     #[arg(long, value_name = "KEY", required = true)]
     key_id: Vec<String>,
-    /// Keep the present keys, too
+    /// Keep the file's current keys, too
     #[arg(long)]
     add: bool,
-    /// Key that must decrypt the input. May be repeated: any one is enough
+    /// Accept only a file that this key decrypts. May be repeated to accept any of several
     #[arg(long, value_name = "KEY")]
     source_key_id: Vec<String>,
     /// Pair that the encryption context must contain; the context is not changed. May be repeated

@@ -34,10 +34,10 @@ pub(super) struct FileOutputArgs {
     /// File to write; - is standard output
     #[arg(long, value_name = "FILE", default_value = "-")]
     out: PathBuf,
-    /// Replace an existing file; write to a terminal
+    /// Replace an existing file, or write to a terminal
     #[arg(long)]
     force: bool,
-    /// Wait until the file is on the disk, so that it survives a power failure
+    /// Flush the file to disk before exiting, so that it survives a power failure
     #[arg(long)]
     sync: bool,
 }

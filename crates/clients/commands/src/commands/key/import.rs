@@ -34,7 +34,7 @@ const MATERIAL_BYTES_MAX: usize = 16 * 1024;
 
 #[derive(Subcommand)]
 pub(crate) enum ImportCommand {
-    /// Import material, wrapped on this machine, into a key of origin EXTERNAL
+    /// Wrap key material on this machine, and import it into a key of origin EXTERNAL
     #[command(after_help = "\
 Keep the file: if the material expires or is deleted, the key works again only after you import the
 same material.
@@ -44,14 +44,15 @@ Examples:
   strongroom key import KEY private.pem --duration 90d
   strongroom key import KEY --wrapped wrapped.bin --import-token import-token.bin")]
     Import(ImportArgs),
-    /// Get a wrapping key and an import token, to wrap material offline
+    /// Get a wrapping key and an import token, to wrap key material offline
     #[command(after_help = "\
-Both are valid for one import within 24 hours. docs/import.md shows how to wrap with OpenSSL.
+The wrapping key and the import token are valid for one import within 24 hours. docs/import.md
+shows how to wrap key material with OpenSSL.
 
 Example:
   strongroom key import-parameters KEY --algorithm RSA_AES_KEY_WRAP_SHA_256 --out parameters")]
     ImportParameters(ImportParametersArgs),
-    /// Delete imported material; the key is unusable until you import the same again
+    /// Delete imported key material; the key is unusable until you reimport it
     DeleteMaterial {
         /// Key id, alias, or ARN
         key_id: String,
@@ -77,8 +78,8 @@ impl ImportCommand {
 pub(crate) struct ImportArgs {
     /// Key id, alias, or ARN
     key_id: String,
-    /// File with the material: the bytes of a symmetric key, a private key in PEM or DER;
-    /// - is standard input
+    /// File with the key material: the raw bytes of a symmetric key, or a private key in PEM or
+    /// DER; - is standard input
     #[arg(value_name = "FILE", required_unless_present = "wrapped")]
     file: Option<PathBuf>,
     /// File with material that was wrapped elsewhere

@@ -25,7 +25,7 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum KeyLifecycleCommand {
-    /// Schedule the deletion of a key; no use of it succeeds from now on
+    /// Schedule the deletion of a key; the key stops working at once
     #[command(after_help = "\
 When the key is deleted, everything that was encrypted under it is lost forever. Until the date
 that this command prints, you can keep the key with `strongroom key cancel-deletion`.
@@ -35,7 +35,7 @@ Example:
     ScheduleDeletion {
         /// Key id, alias, or ARN
         key_id: String,
-        /// How long to wait, 7d to 30d [default: 30d]
+        /// Waiting period before the deletion, 7d to 30d [default: 30d]
         #[arg(long, value_name = "SPAN", conflicts_with = "days",
             value_parser = durations::whole_days_parser(limits::DELETION_DAYS_MIN..=limits::DELETION_DAYS_MAX))]
         duration: Option<u32>,
@@ -44,12 +44,12 @@ Example:
                 .range(i64::from(limits::DELETION_DAYS_MIN)..=i64::from(limits::DELETION_DAYS_MAX)))]
         days: u32,
     },
-    /// Cancel a scheduled deletion; the key is disabled afterwards
+    /// Cancel a scheduled deletion; the key is left disabled
     CancelDeletion {
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Show when a key was last used, and for what
+    /// Show when a key was last used, and for which operation
     LastUsage {
         /// Key id, alias, or ARN
         key_id: String,
@@ -63,7 +63,7 @@ Example:
     EnableRotation {
         /// Key id, alias, or ARN
         key_id: String,
-        /// Time between two rotations, 90d to 2560d [default: 365d]
+        /// Rotation period, 90d to 2560d [default: 365d]
         #[arg(long, value_name = "SPAN", conflicts_with = "days",
             value_parser = durations::whole_days_parser(limits::ROTATION_DAYS_MIN..=limits::ROTATION_DAYS_MAX))]
         duration: Option<u32>,
@@ -72,14 +72,14 @@ Example:
                 .range(i64::from(limits::ROTATION_DAYS_MIN)..=i64::from(limits::ROTATION_DAYS_MAX)))]
         days: u32,
     },
-    /// Disable automatic rotation of a key; its versions stay
+    /// Disable automatic rotation of a key; existing versions are kept
     DisableRotation {
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Show the rotation settings of a key, and its versions with their uses
+    /// Show a key's rotation settings, its versions and their usage
     Rotations(RotationsArgs),
-    /// Stop the old versions of a key from decrypting; destroys nothing, and can be undone
+    /// Stop a key's old versions from decrypting; destroys nothing, and can be undone
     RetireVersions(RetireArgs),
 }
 

@@ -35,7 +35,8 @@ Examples:
   strongroom key list --long --filter tag:env=prod --filter state=Disabled
   strongroom key list --all --filter alias=alias/shop/ --output json")]
 pub(crate) struct ListArgs {
-    /// Find keys that have each word in an alias, the description or a tag, or whose id begins with it
+    /// Search words. Each must occur in a key's alias, description or tags, or be a prefix of its
+    /// id
     #[arg(value_name = "WORD")]
     words: Vec<String>,
     /// List every key, not only one page

@@ -22,13 +22,13 @@ pub(crate) enum KeyPolicyCommand {
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Set the policy of a key; this applies at once
+    /// Set the policy of a key; it takes effect at once
     Put {
         /// Key id, alias, or ARN
         key_id: String,
         /// File with the JSON document; - is standard input
         file: PathBuf,
-        /// Accept a policy that you can't change again
+        /// Accept the policy even if it would stop you from changing it again
         #[arg(long)]
         bypass_lockout_check: bool,
     },

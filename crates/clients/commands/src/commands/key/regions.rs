@@ -17,21 +17,23 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum RegionsCommand {
-    /// Give another region a replica of a multi-Region key: the same id and material
+    /// Replicate a multi-Region key to another region, with the same id and material
     Replicate(ReplicateArgs),
-    /// Make another region the primary one of a multi-Region key: it rotates the key
+    /// Change the primary region of a multi-Region key, which controls its rotation
     SetPrimaryRegion {
         /// Key id, alias, or ARN of the primary key
         key_id: String,
         /// A region that has a replica
         region: String,
     },
-    /// Give up on a region that is gone forever: nothing waits for it any more. If it was the primary one, the region
-    /// that you call is from now on
+    /// Remove a permanently lost region from a multi-Region key
+    #[command(after_help = "\
+Rotation and deletion of the key no longer wait for that region. If it was the primary region,
+the region that you call becomes the primary one.")]
     ForgetRegion {
-        /// Key id, alias, or ARN of the key
+        /// Key id, alias, or ARN
         key_id: String,
-        /// The region that is gone
+        /// The lost region
         region: String,
     },
 }
@@ -50,8 +52,8 @@ impl RegionsCommand {
 
 #[derive(Args)]
 #[command(after_help = "\
-The other region is another cluster, which `regions` in the configuration of the nodes names. If it
-can't be reached, run the command again: it continues.
+The other region is a separate cluster, listed under `regions` in the nodes' configuration. If it
+can't be reached, run the command again later to resume.
 
 Example:
   strongroom key create --multi-region

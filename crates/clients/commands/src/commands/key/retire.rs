@@ -16,8 +16,9 @@ use crate::{
 
 #[derive(Args)]
 #[command(after_help = "\
-First encrypt your data again under the current version. `strongroom key rotations` shows when each version was last
-used, but data that is rarely read shows no use. Each region of a multi-Region key retires its own versions.
+First re-encrypt your data under the current version. `strongroom key rotations` shows when each
+version was last used, but a version that looks unused may still protect data that is rarely
+read. Each region of a multi-Region key retires its own versions.
 
 Examples:
   strongroom key retire-versions orders
@@ -25,7 +26,8 @@ Examples:
 pub(crate) struct RetireArgs {
     /// Key id, alias, or ARN
     pub(super) key_id: String,
-    /// The lowest version that still decrypts; 1 lets all decrypt again [default: the current version]
+    /// Oldest version that can still decrypt; 1 lets all versions decrypt again [default: the
+    /// current version]
     #[arg(long, value_name = "VERSION", value_parser = clap::value_parser!(u32).range(1..))]
     before: Option<u32>,
 }

@@ -23,7 +23,7 @@ Example:
     Set {
         /// Key id, alias, or ARN
         key_id: String,
-        /// The tags
+        /// Tags to set
         #[arg(value_name = "NAME=VALUE", required = true, value_parser = parse_tag)]
         tags: Vec<Tag>,
     },

@@ -37,18 +37,19 @@ listen.kmip in their configuration (docs/kmip.md).
 Example:
   strongroom kmip create-client orders-db --product pg-tde --dir pki --out orders-db")]
 pub(crate) struct CreateKmipClientArgs {
-    /// Name of its user
+    /// Name of the client's user
     name: String,
-    /// The product whose settings are printed
+    /// Product to print the settings for
     #[arg(long, value_enum, default_value = "other")]
     product: KmipProduct,
     /// Directory of the CA that `tls init` created
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Directory for its certificate, its key and the CA's certificate [default: NAME]
+    /// Directory for the client's certificate and key, and the CA certificate [default: NAME]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Certificate request of a client that keeps its own key. Only its public key is used
+    /// Certificate signing request from a client that keeps its own private key. Only the public
+    /// key is taken from it
     #[arg(long, value_name = "FILE")]
     csr: Option<PathBuf>,
     /// CA of the nodes' kmip.certificate, if they have one [default: the cluster's CA]
@@ -59,7 +60,7 @@ pub(crate) struct CreateKmipClientArgs {
     endpoint: Option<strongroom_client::Address>,
     #[command(flatten)]
     lifetime: CertificateLifetimeArgs,
-    /// Only give an existing client a new certificate, and replace the files
+    /// Only issue a new certificate to an existing client, and replace its files
     #[arg(long)]
     renew: bool,
     /// If a user with this name was deleted, create a new one

@@ -36,8 +36,9 @@ const NO_OTHER_SLOT_OPENS: &str =
 
 #[derive(Args)]
 #[command(after_help = "\
-The present slots stay. Keep a passphrase in a safe place: it opens the disk if the cluster can't.
-Run this with the host's own token, because it also checks that the token can unlock the disk.
+Existing slots are kept. Keep a passphrase in a safe place: it opens the disk if the cluster
+can't. Run this with the host's own token, because the command also checks that the token can
+unlock the disk.
 
 Example:
   strongroom luks enroll /dev/sdb1 --key-id alias/hosts --context host=db-1")]
@@ -54,7 +55,7 @@ pub(crate) struct EnrollArgs {
 pub(crate) struct RemoveArgs {
     #[command(flatten)]
     disk: DiskArgs,
-    /// The slot, as `luks list` shows it
+    /// Number of the slot, as `luks list` shows it
     #[arg(long, value_name = "NUMBER")]
     slot: u8,
     #[command(flatten)]

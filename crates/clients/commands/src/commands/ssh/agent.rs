@@ -34,19 +34,20 @@ const CONNECTIONS_MAX: usize = 256;
 
 #[derive(Args)]
 #[command(after_help = "\
-It needs kms:GetPublicKey and kms:Sign for its keys. Each login is an audit event.
+The agent needs kms:GetPublicKey and kms:Sign on its keys. Each login is recorded in the audit
+log.
 
 Examples:
   strongroom ssh-agent --key-id ann-ssh -- ssh db-1
   strongroom ssh-agent --key-id ann-ssh --socket ~/.ssh/strongroom.sock")]
 pub(crate) struct AgentArgs {
-    /// A key for SIGN_VERIFY: key id, alias, or ARN. May be repeated
+    /// Key with the usage SIGN_VERIFY: key id, alias, or ARN. May be repeated
     #[arg(long, value_name = "KEY", required = true)]
     key_id: Vec<String>,
-    /// The socket, for SSH_AUTH_SOCK or IdentityAgent [default: a temporary one]
+    /// Socket to listen on, for SSH_AUTH_SOCK or IdentityAgent [default: a temporary one]
     #[arg(long, value_name = "FILE")]
     socket: Option<PathBuf>,
-    /// Run this command with the agent, and exit with it
+    /// Run this command with the agent, and exit when the command does
     #[arg(last = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }

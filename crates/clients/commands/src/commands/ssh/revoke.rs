@@ -27,19 +27,21 @@ const REVOCATION_LIST_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Args)]
 #[command(after_help = "\
-This needs no cluster. It takes effect on each server that has the list as its RevokedKeys (docs/ssh.md).
+This works offline. A revocation takes effect on each server that uses the list as its
+RevokedKeys (docs/ssh.md).
 
 Examples:
   strongroom ssh revoke --krl revoked.krl --in id_ed25519-cert.pub
   strongroom ssh revoke --krl revoked.krl --ca-key user-ca.pub --serial 4242424242")]
 pub(crate) struct RevokeArgs {
-    /// The list. It is created if it is missing, and keeps what it has
+    /// Revocation list to add to; it is created if it is missing
     #[arg(long, value_name = "FILE")]
     krl: PathBuf,
-    /// A certificate. May be repeated
+    /// Certificate file to revoke. May be repeated
     #[arg(long = "in", value_name = "FILE", required_unless_present = "serials")]
     certificates: Vec<PathBuf>,
-    /// The serial number of one, from its audit event or the log of sshd. May be repeated
+    /// Serial number of a certificate to revoke, from its audit event or the sshd log. May be
+    /// repeated
     #[arg(long = "serial", value_name = "NUMBER", requires = "ca_key")]
     serials: Vec<NonZeroU64>,
     /// For --serial: the public key of the CA, from `strongroom ssh public-key`
