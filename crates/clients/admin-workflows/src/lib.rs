@@ -12,6 +12,7 @@ pub mod csv;
 pub mod denials;
 pub mod effective_access;
 pub mod exposure;
+pub mod grants;
 pub mod history;
 pub mod key_users;
 pub mod kmip;

@@ -35,10 +35,12 @@ pub enum Removal<'a> {
     Boundary { principal: &'a str, name: &'a str },
     /// A grant was revoked or retired.
     Grant { key_id: &'a str, grant_id: &'a str },
+    /// Operations were taken out of a grantee's grants.
+    Operations { key_id: &'a str, grantee: &'a str, operations: &'a BTreeSet<String> },
     /// A key's policy was replaced, and may no longer name somebody.
     KeyPolicy { key_id: &'a str },
-    /// A key is no longer shared with a team.
-    Share { key_id: &'a str, team: &'a Team },
+    /// A key is no longer shared with a team, for these actions or for any.
+    Share { key_id: &'a str, team: &'a Team, actions: Option<&'a BTreeSet<String>> },
     /// A user's credentials were revoked, or some kind of them.
     Credentials { user: &'a str },
 }
@@ -79,12 +81,21 @@ pub async fn check<C: Calls>(calls: &C, removal: Removal<'_>) -> Option<Vec<Stri
             return beyond_boundary(calls, principal, documents).await;
         }
         Removal::Grant { key_id, grant_id } => return of_grantee(calls, key_id, grant_id).await,
+        Removal::Operations { key_id, grantee, operations } => {
+            return of_operations(calls, key_id, grantee, operations).await;
+        }
         Removal::KeyPolicy { key_id } => return of_dropped_principals(calls, key_id).await,
-        Removal::Share { key_id, team } => {
+        Removal::Share { key_id, team, actions } => {
             let mut access = on_key(calls, key_id, None).await?;
             let arn = |it: &PrincipalAccess| it.entity.clone().unwrap_or_default().arn;
             access.principals.retain(|it| Team::from_arn(&arn(it)).as_ref() == Some(team));
-            return Some(warnings(calls, &access, |_| true).await);
+            let Some(actions) = actions else {
+                return Some(warnings(calls, &access, |_| true).await);
+            };
+            for path in access.principals.iter_mut().flat_map(|it| &mut it.paths) {
+                path.actions.retain(|action| actions.contains(action));
+            }
+            return Some(warnings(calls, &access, |path| !path.actions.is_empty()).await);
         }
         Removal::Credentials { user } => return other_credentials(calls, user).await,
     };
@@ -147,15 +158,24 @@ async fn of_grantee<C: Calls>(calls: &C, key_id: &str, grant_id: &str) -> Option
     let request = ListChangesRequest { key_id: key_id.to_owned(), ..<_>::default() };
     let grant = last_change(calls, request, JournalProperty::Grant, grant_id).await?.before?;
     let grant: Value = serde_json::from_str(&grant).ok()?;
-    let grantee = grant["user"].as_str()?;
+    let operations = serde_json::from_value(grant["operation"].clone()).ok()?;
+    of_operations(calls, key_id, grant["user"].as_str()?, &operations).await
+}
+
+/// Checks whether a former grantee can still perform these operations with a key.
+async fn of_operations<C: Calls>(
+    calls: &C,
+    key_id: &str,
+    grantee: &str,
+    operations: &BTreeSet<String>,
+) -> Option<Vec<String>> {
     if !grantee.contains('/') {
         // A grant to the account or to a service gives nobody access by itself.
         return Some(Vec::new());
     }
     let mut access = on_key(calls, key_id, Some(vec![holder_of(grantee)])).await?;
-    let operations = grant["operation"].as_array()?;
     for path in access.principals.iter_mut().flat_map(|it| &mut it.paths) {
-        path.actions.retain(|action| operations.contains(&short_action(action).into()));
+        path.actions.retain(|action| operations.contains(&short_action(action)));
     }
     Some(warnings(calls, &access, |path| !path.actions.is_empty()).await)
 }

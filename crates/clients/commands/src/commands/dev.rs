@@ -46,7 +46,7 @@ pub struct DevArgs {
     /// Apply this file, as `strongroom apply` does. Here its keys may have a fixed `id` and `material`
     #[arg(long, value_name = "FILE", env = "STRONGROOM_DEV_APPLY")]
     pub apply: Option<PathBuf>,
-    /// Create users and roles of that file again that were deleted
+    /// Recreate deleted users and roles that the --apply file names
     #[arg(long,  env = "STRONGROOM_DEV_REUSE_NAME", value_parser = BoolishValueParser::new())]
     pub reuse_name: bool,
     /// Region in ARNs and signatures [default: that of --dir, or local. For an emulator: AWS_REGION, or us-east-1]

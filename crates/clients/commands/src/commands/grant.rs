@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use clap::{Args, Subcommand};
 use serde::Serialize;
-use strongroom_admin_workflows::remaining_access::Removal;
+use strongroom_admin_workflows::{
+    grants::{self, GrantSelection},
+    remaining_access::Removal,
+};
 use strongroom_client::proto::{
     CreateGrantRequest, GrantConstraints, GrantListEntry, ListGrantsRequest,
     ListRetirableGrantsRequest, RetireGrantRequest, RevokeGrantRequest,
@@ -14,7 +17,7 @@ use crate::{
     commands::{EXIT_SUCCESS, group::join_or_dash},
     connect::CommandSession,
     context,
-    output::{CellTone, Output},
+    output::{CellTone, Output, printable},
     progress::{await_change, with_spinner},
     removal::report_removal,
     times::time_text,
@@ -22,18 +25,13 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum GrantCommand {
-    /// Let a user use a key for some operations; this works at once on every node
+    /// Let a user perform some operations with a key; this works on every node at once
     Create(CreateArgs),
     /// List the grants of a key, or those that a user can retire
     List(ListArgs),
-    /// End a grant; afterwards no use by it succeeds
-    Revoke {
-        /// Key id, alias, or ARN
-        key_id: String,
-        /// Id of the grant
-        grant_id: String,
-    },
-    /// End a grant that you don't need any more
+    /// Revoke a grant, or the grants of a user; they stop working on every node at once
+    Revoke(RevokeArgs),
+    /// Retire a grant that you no longer need
     Retire {
         /// Key id, alias, or ARN
         key_id: String,
@@ -59,6 +57,15 @@ pub(crate) struct CreateArgs {
     /// Who can retire the grant, besides administrators
     #[arg(long, value_name = "NAME", default_value = "")]
     retiring_principal: String,
+    #[command(flatten)]
+    context: ContextArgs,
+    /// A name for the grant. If you repeat the command with that name, you get the same grant
+    #[arg(long, default_value = "")]
+    name: String,
+}
+
+#[derive(Args)]
+struct ContextArgs {
     /// Only for encryption contexts with exactly these pairs; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair,
         conflicts_with = "context_subset")]
@@ -66,9 +73,42 @@ pub(crate) struct CreateArgs {
     /// Only for encryption contexts with at least these pairs; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
     context_subset: Vec<(String, String)>,
-    /// Any name that you choose. If you repeat the command with it, you get the same grant
-    #[arg(long, default_value = "")]
-    name: String,
+}
+
+impl ContextArgs {
+    fn constraints(&self) -> anyhow::Result<GrantConstraints> {
+        Ok(GrantConstraints {
+            encryption_context_equals: context::to_map(&self.context_equals)?,
+            encryption_context_subset: context::to_map(&self.context_subset)?,
+        })
+    }
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+With --user, the options of `strongroom grant create` select among that user's grants. If a grant also has other
+operations, it is replaced by a grant for those.")]
+pub(crate) struct RevokeArgs {
+    /// Key id, alias, or ARN
+    key_id: String,
+    /// Id of the grant
+    #[arg(required_unless_present = "grantee", conflicts_with_all =
+        ["grantee", "operation", "retiring_principal", "context_equals", "context_subset", "name"])]
+    grant_id: Option<String>,
+    /// Revoke the grants of this user, ARN or service instead
+    #[arg(long = "user", alias = "grantee", value_name = "NAME")]
+    grantee: Option<String>,
+    /// Take only this operation away; may be repeated
+    #[arg(long, value_name = "NAME")]
+    operation: Vec<String>,
+    /// Only grants that this principal can retire
+    #[arg(long, value_name = "NAME")]
+    retiring_principal: Option<String>,
+    #[command(flatten)]
+    context: ContextArgs,
+    /// Only grants with this name
+    #[arg(long)]
+    name: Option<String>,
 }
 
 #[derive(Args)]
@@ -83,11 +123,10 @@ pub(crate) struct ListArgs {
 
 /// Runs a subcommand of `strongroom grant`.
 pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> anyhow::Result<u8> {
-    let is_destructive =
-        matches!(command, GrantCommand::Revoke { .. } | GrantCommand::Retire { .. });
+    let is_destructive = matches!(command, GrantCommand::Revoke(_) | GrantCommand::Retire { .. });
     if let GrantCommand::Create(CreateArgs { key_id, .. })
     | GrantCommand::List(ListArgs { key_id: Some(key_id), .. })
-    | GrantCommand::Revoke { key_id, .. }
+    | GrantCommand::Revoke(RevokeArgs { key_id, .. })
     | GrantCommand::Retire { key_id, .. } = &mut command
     {
         crate::workflows::resolve_alias(&session, key_id, is_destructive).await?;
@@ -96,7 +135,7 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
     match command {
         GrantCommand::Create(args) => create_grant(args, &session).await?,
         GrantCommand::List(args) => print_grants(*output, &fetch_grants(args, &session).await?)?,
-        GrantCommand::Revoke { key_id, grant_id } => {
+        GrantCommand::Revoke(RevokeArgs { key_id, grant_id: Some(grant_id), .. }) => {
             let request = RevokeGrantRequest {
                 key_id: key_id.clone(),
                 grant_id: grant_id.clone(),
@@ -105,6 +144,17 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
             with_spinner(*output, "revoking the grant", client.revoke_grant(request)).await?;
             let removal = Removal::Grant { key_id: &key_id, grant_id: &grant_id };
             report_removal(&session, format!("revoked: {grant_id}"), removal).await?;
+        }
+        GrantCommand::Revoke(args) => {
+            let selection = GrantSelection {
+                constraints: args.context.constraints()?,
+                key_id: args.key_id,
+                grantee: args.grantee.unwrap_or_default(),
+                operations: args.operation,
+                name: args.name.unwrap_or_default(),
+                retiring_principal: args.retiring_principal.unwrap_or_default(),
+            };
+            revoke_selected(&selection, &session).await?;
         }
         GrantCommand::Retire { key_id, grant_id } => {
             let grant = grant_id.clone();
@@ -121,6 +171,26 @@ pub(crate) async fn run(mut command: GrantCommand, session: CommandSession) -> a
     Ok(EXIT_SUCCESS)
 }
 
+/// Takes operations out of a grantee's grants, and warns if the grantee can still perform them.
+pub(super) async fn revoke_selected(
+    selection: &GrantSelection,
+    session: &CommandSession,
+) -> anyhow::Result<()> {
+    let call = grants::revoke_selected(session, selection);
+    let revoked = with_spinner(session.output, "revoking grants", call).await?;
+    let text = format!(
+        "revoked from the grants of {}: {}",
+        selection.grantee,
+        Vec::from_iter(revoked.operations.iter().map(String::as_str)).join(", ")
+    );
+    let removal = Removal::Operations {
+        key_id: &selection.key_id,
+        grantee: &revoked.grantee,
+        operations: &revoked.operations,
+    };
+    report_removal(session, printable(&text), removal).await
+}
+
 /// Runs `grant create`: lets a user perform the given operations with a key, and prints the grant's
 /// id.
 async fn create_grant(args: CreateArgs, session: &CommandSession) -> anyhow::Result<()> {
@@ -130,10 +200,7 @@ async fn create_grant(args: CreateArgs, session: &CommandSession) -> anyhow::Res
         grant_id: &'a str,
         grant_token: &'a str,
     }
-    let constraints = GrantConstraints {
-        encryption_context_equals: context::to_map(&args.context_equals)?,
-        encryption_context_subset: context::to_map(&args.context_subset)?,
-    };
+    let constraints = args.context.constraints()?;
     let request = CreateGrantRequest {
         key_id: args.key_id,
         grantee_principal: args.grantee.clone(),

@@ -57,8 +57,10 @@ Examples:
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Give an application this key and nothing else, and get its credentials
+    /// Give an application access to one key, and create its credentials
     Allow(access::AllowArgs),
+    /// Take a key away from one application; this works on every node at once
+    Disallow(access::DisallowArgs),
     /// Show everybody who can use a key, and by which policy, grant or role
     Users {
         /// Key id, alias, or ARN
@@ -66,7 +68,7 @@ Examples:
     },
     /// Write the public key of a key pair
     PublicKey(PublicKeyArgs),
-    /// Get the key of a service, which is created if missing
+    /// Show a service-managed key, and create it if it does not exist
     #[command(after_help = "\
 The first call creates the key, with the alias alias/strongroom/NAME. Every later call returns the
 same key, on every node. It is rotated every year, and nobody can change, disable or delete it.
@@ -84,11 +86,11 @@ Example:
         /// Description of the key
         description: String,
     },
-    /// Say whether audit events have the digests of what a key signs; short messages can be guessed from them
+    /// Turn on or off the recording of signed digests in audit events; a digest can reveal a short message
     RecordDigests {
         /// Key id, alias, or ARN
         key_id: String,
-        /// Whether they do; `audit list --signed` searches them
+        /// Whether digests are recorded; `audit list --signed` searches them
         state: super::user::OnOffArg,
     },
     /// Set, remove and list the tags of a key
@@ -102,12 +104,12 @@ Example:
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Disable a key; afterwards no use of it succeeds on any node
+    /// Disable a key; every operation with it then fails, on every node
     Disable {
         /// Key id, alias, or ARN
         key_id: String,
     },
-    /// Bring one key or KMIP object back from a backup; holders of shares must agree
+    /// Restore keys or KMIP objects from a backup; share holders must approve
     Restore(Box<super::backup::key_restore::RestoreArgs>),
     #[command(flatten)]
     Life(KeyLifecycleCommand),
@@ -127,7 +129,7 @@ pub(crate) struct CreateArgs {
     /// Description of the key
     #[arg(long, default_value = "")]
     description: String,
-    /// Any name that you choose. If you repeat the command with it, you get the same key
+    /// A name for this request. If you repeat the command with that name, you get the same key
     #[arg(long, default_value = "")]
     client_token: String,
     /// Kind of key material
@@ -148,7 +150,7 @@ pub(crate) struct CreateArgs {
     /// File with the policy of the key [default: the policies of users decide]
     #[arg(long, value_name = "FILE")]
     policy: Option<PathBuf>,
-    /// Accept a policy that you can't change again
+    /// Accept the policy even if it would stop you from changing it again
     #[arg(long, requires = "policy")]
     bypass_lockout_check: bool,
     /// Let the key be replicated to other regions; you can't change this later
@@ -162,7 +164,9 @@ impl KeyCommand {
     fn managed_key_mut(&mut self) -> Option<(&mut String, bool)> {
         use {policy::KeyPolicyCommand as Policy, tag::TagCommand as Tag};
         Some(match self {
-            Self::Disable { key_id } | Self::Policy(Policy::Put { key_id, .. }) => (key_id, true),
+            Self::Disable { key_id }
+            | Self::Disallow(access::DisallowArgs { key_id, .. })
+            | Self::Policy(Policy::Put { key_id, .. }) => (key_id, true),
             Self::Enable { key_id }
             | Self::UpdateDescription { key_id, .. }
             | Self::RecordDigests { key_id, .. }
@@ -206,6 +210,7 @@ pub(crate) async fn run(mut command: KeyCommand, session: CommandSession) -> any
     match command {
         KeyCommand::Create(args) => create_key(args, &session).await?,
         KeyCommand::Allow(args) => access::allow_key_access(args, &session).await?,
+        KeyCommand::Disallow(args) => access::disallow_key_access(args, &session).await?,
         KeyCommand::Users { key_id } => users::show_key_users(&key_id, &session).await?,
         KeyCommand::List(args) => list::run(args, &session).await?,
         KeyCommand::Show { key_id } => {

@@ -40,7 +40,13 @@ pub(crate) enum TeamCommand {
         operation: Vec<String>,
     },
     /// Stop sharing a key with a team
-    Unshare(boundary::SharedKeyArgs),
+    Unshare {
+        #[command(flatten)]
+        key: boundary::SharedKeyArgs,
+        /// Stop sharing only this operation; may be repeated [default: every operation]
+        #[arg(long, value_name = "NAME", value_delimiter = ',')]
+        operation: Vec<String>,
+    },
     /// Give a team created by an older release the permissions that new teams get
     Update {
         /// Name of the team
@@ -96,8 +102,10 @@ pub(crate) async fn run(command: TeamCommand, session: CommandSession) -> anyhow
         TeamCommand::Share { key, operation } => {
             boundary::share_key_with_team(key, &operation, &session).await?
         }
-        TeamCommand::Unshare(key) => {
-            return boundary::unshare_key_with_team(key, &session).await.map(|()| EXIT_SUCCESS);
+        TeamCommand::Unshare { key, operation } => {
+            return boundary::unshare_key_with_team(key, &operation, &session)
+                .await
+                .map(|()| EXIT_SUCCESS);
         }
         TeamCommand::Update { name, reserve_prefix } => {
             boundary::update_team(&name, reserve_prefix, &session).await?

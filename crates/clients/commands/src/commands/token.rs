@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use serde::Serialize;
+use strongroom_admin_workflows::remaining_access::Removal;
 use strongroom_client::{
     Token, limits,
     proto::{
@@ -22,6 +23,7 @@ use crate::{
     names::{self, RoleArg},
     output::{CellTone, Output, printable},
     progress::with_spinner,
+    removal::report_removal,
     result_files::ResultFiles,
     times::{span_seconds, time_text},
     views,
@@ -98,10 +100,14 @@ pub(crate) struct ListArgs {
 }
 
 #[derive(Args)]
-#[group(required = true, multiple = false)]
+#[group(required = true, multiple = true)]
 pub(crate) struct RevokeArgs {
     /// Id of the token, as `token list` shows it
+    #[arg(conflicts_with_all = ["role", "principal"])]
     token_id: Option<String>,
+    /// Revoke the tokens of this user; with --role, only those that have that role
+    #[arg(long = "user", alias = "principal", value_name = "NAME")]
+    principal: Option<String>,
     /// Revoke every token issued so far for this role, except the one that you are using
     #[arg(long, value_name = "ROLE")]
     role: Option<RoleArg>,
@@ -325,8 +331,11 @@ pub(super) fn print_token_table(output: Output, tokens: &[TokenMetadata]) -> any
     output.show(&table)
 }
 
-/// Runs `token revoke`: revokes one token by its id, or all tokens of a fixed role.
+/// Runs `token revoke`: revokes one token by its id, or all tokens of a user or fixed role.
 async fn revoke_tokens(args: RevokeArgs, session: &CommandSession) -> anyhow::Result<()> {
+    if let Some(name) = &args.principal {
+        return revoke_tokens_of_user(name, args.role.map(Role::from), session).await;
+    }
     let (target, description) = match (args.token_id, args.role) {
         (Some(id), _) => (Target::TokenId(id.clone()), id),
         (None, Some(role)) => {
@@ -340,6 +349,30 @@ async fn revoke_tokens(args: RevokeArgs, session: &CommandSession) -> anyhow::Re
     let call = session.client.revoke_token(RevokeTokenRequest { target: Some(target) });
     with_spinner(session.output, "revoking", call).await?;
     print_success(session.output, format!("revoked: {description}"))
+}
+
+/// Revokes a user's tokens one by one, and warns if the user has other credentials.
+async fn revoke_tokens_of_user(
+    name: &str,
+    role: Option<Role>,
+    session: &CommandSession,
+) -> anyhow::Result<()> {
+    let user = crate::workflows::fetch_principal(session, name).await?;
+    let mut tokens = strongroom_admin_workflows::credentials::tokens(session, &user).await?;
+    tokens.retain(|token| role.is_none_or(|role| token.role() == role));
+    anyhow::ensure!(
+        !tokens.is_empty(),
+        "{name} has no such token, so nothing was changed: see `strongroom user credentials {name}`"
+    );
+    let ids = Vec::from_iter(tokens.into_iter().map(|token| token.token_id));
+    for id in &ids {
+        let request = RevokeTokenRequest { target: Some(Target::TokenId(id.clone())) };
+        with_spinner(session.output, "revoking", session.client.revoke_token(request))
+            .await
+            .with_context(|| format!("can't revoke the token {id}"))?;
+    }
+    let text = format!("revoked: {}", ids.join(", "));
+    report_removal(session, text, Removal::Credentials { user: name }).await
 }
 
 /// Runs `strongroom whoami`: prints the user, role and credential that the cluster sees for the

@@ -11,6 +11,7 @@ mod keys;
 mod lenient;
 mod long_upgrade_0_10;
 mod long_upgrade_0_9;
+mod opposites;
 mod optional_look_ups;
 mod policy_versions;
 mod pruning;

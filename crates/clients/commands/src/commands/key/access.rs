@@ -1,4 +1,4 @@
-//! `strongroom key allow`: gives a user access to a key.
+//! `strongroom key allow` and `key disallow`: give a user access to a key, and take it away.
 
 use std::path::PathBuf;
 
@@ -6,17 +6,25 @@ use clap::Args;
 use serde_json::json;
 use strongroom_admin_workflows::{
     application::{self, ApplicationAccessError},
+    grants::GrantSelection,
     names::find_principal,
     results::GrantEffect,
     shell::shell_quote,
 };
 use strongroom_client::proto::GrantConstraints;
-use strongroom_policy::limits::{GRANT_PAIRS_MAX, GRANT_VALUE_CHARS_MAX};
+use strongroom_policy::{
+    Team,
+    limits::{GRANT_PAIRS_MAX, GRANT_VALUE_CHARS_MAX},
+};
 
 use crate::{
     commands::{
         access_key::AccessKeyFiles,
-        team::option::{TeamOption, warn_of_prefix},
+        grant,
+        team::{
+            option::{TeamOption, require_prefix, warn_of_prefix},
+            parse_team_name,
+        },
     },
     connect::CommandSession,
     context,
@@ -29,7 +37,7 @@ use crate::{
 #[derive(Args)]
 #[command(after_help = "\
 A new name becomes a user with an access key, which works for clients of AWS KMS and as a token.
-An existing user keeps its credentials and its other rights. `strongroom grant revoke` undoes this.")]
+An existing user keeps its credentials and its other rights.")]
 pub(crate) struct AllowArgs {
     /// Key id, alias, or ARN
     key_id: String,
@@ -56,6 +64,47 @@ pub(crate) struct AllowArgs {
     reuse_name: bool,
     #[command(flatten)]
     team: TeamOption,
+}
+
+#[derive(Args)]
+#[command(after_help = "\
+This revokes the user's grants on the key. Other users of the key are not affected, and the user keeps its credentials.
+If a policy still lets the user use the key, a warning names it. Data keys that it already fetched keep working.")]
+pub(crate) struct DisallowArgs {
+    /// Key id, alias, or ARN
+    pub(super) key_id: String,
+    /// Name of the application or user, or role/NAME
+    #[arg(long, value_name = "NAME")]
+    user: String,
+    /// Take only this operation away, such as Decrypt; may be repeated [default: every operation]
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    operation: Vec<String>,
+    /// Only the access that was given with these pairs; may be repeated
+    #[arg(long, value_name = "KEY=VALUE", value_parser = context::parse_key_value_pair)]
+    context_subset: Vec<(String, String)>,
+    /// Check that the user's name belongs to this team
+    #[arg(long, value_name = "NAME", value_parser = parse_team_name)]
+    team: Option<Team>,
+}
+
+/// Runs `key disallow`: takes operations out of a user's grants on a key.
+pub(super) async fn disallow_key_access(
+    args: DisallowArgs,
+    session: &CommandSession,
+) -> anyhow::Result<()> {
+    if let Some(team) = &args.team {
+        require_prefix(team, args.user.trim_start_matches("role/"))?;
+    }
+    let encryption_context_subset = context::to_map(&args.context_subset)?;
+    let selection = GrantSelection {
+        key_id: args.key_id,
+        grantee: args.user,
+        operations: args.operation,
+        constraints: GrantConstraints { encryption_context_subset, ..<_>::default() },
+        name: String::new(),
+        retiring_principal: String::new(),
+    };
+    grant::revoke_selected(&selection, session).await
 }
 
 /// Runs `key allow`: gives a user a grant on a key, and creates the user with an access key if the

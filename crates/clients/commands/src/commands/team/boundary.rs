@@ -36,19 +36,10 @@ pub(super) async fn share_key_with_team(
         key.key_manager != "AWS" && key.key_usage() != KeyUsage::SignSshCertificates,
         "service-managed keys and CAs of SSH can't be shared"
     );
-    let key_operations = application::operations(&key);
-    let mut actions = BTreeSet::new();
-    for given in operations {
-        let name = key_operations
-            .iter()
-            .find(|name| name.eq_ignore_ascii_case(given.trim_start_matches("kms:")));
-        let name = name.with_context(|| {
-            format!("{given} can't be shared: choose from {}", key_operations.join(", "))
-        })?;
-        actions.insert(format!("kms:{name}"));
-    }
+    let actions = actions_named(&key, operations)?;
     require_not_owned_by_team(&key, &args.team, session).await?;
-    set_shared_key_actions(&args.team, &key.key_id, Some(actions.clone()), session).await?;
+    change_shared_actions(&args.team, &key.key_id, |shared| shared.clone_from(&actions), session)
+        .await?;
 
     warn_if_key_policy_blocks_sharing(&key, &actions, session).await;
     Ok(format!(
@@ -59,28 +50,58 @@ pub(super) async fn share_key_with_team(
     ))
 }
 
-/// Removes a shared key from a team's permissions boundary, and says what access remains.
+/// Returns the actions, such as `kms:Verify`, that the values of `--operation` name.
+fn actions_named(key: &KeyMetadata, operations: &[String]) -> anyhow::Result<BTreeSet<String>> {
+    let supported = application::operations(key);
+    let action = |given: &String| {
+        let given_name = given.trim_start_matches("kms:");
+        let name = supported.iter().find(|name| name.eq_ignore_ascii_case(given_name));
+        let name = name.with_context(|| {
+            format!("{given} can't be shared: choose from {}", supported.join(", "))
+        })?;
+        Ok(format!("kms:{name}"))
+    };
+    operations.iter().map(action).collect()
+}
+
+/// Removes some `operations` of a shared key from a team's permissions boundary, or all if none is
+/// given, and says what access remains.
 pub(super) async fn unshare_key_with_team(
     args: SharedKeyArgs,
+    operations: &[String],
     session: &CommandSession,
 ) -> anyhow::Result<()> {
-    let key = workflows::describe_key(session, &args.key_id).await;
+    let (key, actions) = match workflows::describe_key(session, &args.key_id).await {
+        key if operations.is_empty() => (key, None),
+        key => {
+            let key = key?;
+            let actions = actions_named(&key, operations)?;
+            (Ok(key), Some(actions))
+        }
+    };
     // Accept the id of a deleted key too, because its entry still takes up room in the policy.
     let key_id = &key.as_ref().map_or(&args.key_id, |key| &key.key_id).clone();
-    let was_shared = set_shared_key_actions(&args.team, key_id, None, session).await?;
+    let remove = |shared: &mut BTreeSet<String>| {
+        shared.retain(|action| actions.as_ref().is_some_and(|taken| !taken.contains(action)));
+    };
+    let was_shared = change_shared_actions(&args.team, key_id, remove, session).await?;
     match key {
         Ok(key) => require_not_owned_by_team(&key, &args.team, session).await?,
         Err(error) if !was_shared => return Err(error),
         Err(_) => {}
     }
     let state = if was_shared { "is no longer shared" } else { "was not shared" };
-    let text = format!("{} {state} with the team {}", args.key_id, args.team.name());
+    let mut text = format!("{} {state} with the team {}", args.key_id, args.team.name());
+    if let Some(actions) = &actions {
+        text = format!("{text} for {}", Vec::from_iter(actions.clone()).join(", "));
+    }
     // A share is for a key, so it stays behind when an alias moves.
     let mut warnings = Vec::new();
     if !was_shared || names::is_alias(&args.key_id) {
         warnings = describe_other_shares(&args, was_shared, session).await?;
     }
-    report_removal_with(session, text, Removal::Share { key_id, team: &args.team }, warnings).await
+    let removal = Removal::Share { key_id, team: &args.team, actions: actions.as_ref() };
+    report_removal_with(session, text, removal, warnings).await
 }
 
 /// Returns a warning for each remaining share that the caller may have meant. If nothing was shared
@@ -174,22 +195,27 @@ async fn require_not_owned_by_team(
     Ok(())
 }
 
-/// Sets the actions that a team may perform on a shared key, or stops sharing it if `actions` is
-/// `None`. Returns whether anything changed.
-async fn set_shared_key_actions(
+/// Changes the actions that a team may perform on a shared key. Without any, the key is no longer
+/// shared. Returns whether anything changed.
+async fn change_shared_actions(
     team: &Team,
     key_id: &str,
-    actions: Option<BTreeSet<String>>,
+    change: impl FnOnce(&mut BTreeSet<String>),
     session: &CommandSession,
 ) -> anyhow::Result<bool> {
     let policy = fetch_team_policy(&session.client, team).await?;
     let failure = || format!("can't change {}", policy.policy_name);
     let boundary = TeamBoundary::new(team, &policy.arn, &policy.document);
     let mut shares = boundary.shares().with_context(failure)?;
-    if shares.remove(key_id) == actions {
+    let before = shares.remove(key_id).unwrap_or_default();
+    let mut actions = before.clone();
+    change(&mut actions);
+    if actions == before {
         return Ok(false);
     }
-    shares.extend(actions.map(|actions| (key_id.to_owned(), actions)));
+    if !actions.is_empty() {
+        shares.insert(key_id.to_owned(), actions);
+    }
     replace_policy_if_unchanged(
         &policy,
         boundary.with_shares(&shares).with_context(failure)?,

@@ -1,0 +1,127 @@
+//! The workflow that takes access away from a grantee, without knowing the ids of its grants.
+//!
+//! A grant can't be changed. If only some of its operations are taken away, a new grant with the
+//! others is created before the old one is revoked, so that those keep working throughout.
+
+use std::collections::BTreeSet;
+
+use crate::{Calls, v1::*};
+
+/// Describes the grants of one grantee on one key. An empty field matches every grant.
+pub struct GrantSelection {
+    /// The id or ARN of the key.
+    pub key_id: String,
+    /// The name of a user, an ARN, or the name of a service.
+    pub grantee: String,
+    /// The operations to take away.
+    pub operations: Vec<String>,
+    /// The constraints that a grant must have, exactly.
+    pub constraints: GrantConstraints,
+    /// The name that a grant must have.
+    pub name: String,
+    /// The name or ARN of the retiring principal that a grant must have.
+    pub retiring_principal: String,
+}
+
+impl GrantSelection {
+    /// Whether this operation of a grant is taken away.
+    fn takes(&self, operation: &str) -> bool {
+        self.operations.is_empty() || self.operations.iter().any(|it| is_named(operation, it))
+    }
+
+    fn matches(&self, grant: &GrantListEntry) -> bool {
+        let retiring =
+            [grant.retiring_principal.clone(), crate::names::principal(&grant.retiring_principal)];
+        (self.constraints == GrantConstraints::default()
+            || grant.constraints.as_ref() == Some(&self.constraints))
+            && (self.name.is_empty() || self.name == grant.name)
+            && (self.retiring_principal.is_empty() || retiring.contains(&self.retiring_principal))
+            && grant.operations.iter().any(|operation| self.takes(operation))
+    }
+}
+
+/// Whether a person's `text`, such as `kms:decrypt`, names this operation of a grant.
+fn is_named(operation: &str, text: &str) -> bool {
+    operation.eq_ignore_ascii_case(text.trim_start_matches("kms:"))
+}
+
+/// The result of [`revoke_selected`].
+pub struct RevokedGrants {
+    /// The grantee's ARN, or the name of a service.
+    pub grantee: String,
+    /// The operations that were taken away.
+    pub operations: BTreeSet<String>,
+}
+
+/// Takes the selected operations out of the selected grants.
+///
+/// # Errors
+///
+/// Fails before it revokes anything if no grant matches, if one of the operations is in no matching
+/// grant, or if a narrower grant can't be created.
+pub async fn revoke_selected<C: Calls>(
+    calls: &C,
+    selection: &GrantSelection,
+) -> Result<RevokedGrants, C::Error> {
+    let GrantSelection { key_id, grantee, .. } = selection;
+    let mut grants = list_of_grantee(calls, key_id, grantee).await?;
+    grants.retain(|grant| selection.matches(grant));
+    let granted = grants.iter().flat_map(|grant| &grant.operations);
+    let operations = BTreeSet::from_iter(granted.filter(|it| selection.takes(it)).cloned());
+    let missing =
+        selection.operations.iter().find(|text| !operations.iter().any(|it| is_named(it, text)));
+    let Some(first) = grants.first().filter(|_| missing.is_none()) else {
+        let what = missing.map(|operation| format!(" for {operation}")).unwrap_or_default();
+        return Err(C::refusal(format!(
+            "{grantee} has no such grant{what} on this key, so nothing was changed. \
+             `strongroom key users {key_id}` shows who can use the key, and why"
+        )));
+    };
+
+    for grant in &grants {
+        let kept =
+            Vec::from_iter(grant.operations.iter().filter(|it| !selection.takes(it)).cloned());
+        if !kept.is_empty() {
+            let request = CreateGrantRequest {
+                key_id: key_id.clone(),
+                grantee_principal: grant.grantee_principal.clone(),
+                retiring_principal: grant.retiring_principal.clone(),
+                operations: kept,
+                constraints: grant.constraints.clone(),
+                name: grant.name.clone(),
+                dry_run: false,
+            };
+            calls.call(request).await?;
+        }
+    }
+    for grant in &grants {
+        let (key_id, grant_id) = (key_id.clone(), grant.grant_id.clone());
+        calls.call(RevokeGrantRequest { key_id, grant_id, dry_run: false }).await?;
+    }
+    Ok(RevokedGrants { grantee: first.grantee_principal.clone(), operations })
+}
+
+async fn list_of_grantee<C: Calls>(
+    calls: &C,
+    key_id: &str,
+    grantee: &str,
+) -> Result<Vec<GrantListEntry>, C::Error> {
+    // The cluster takes an empty name for no filter at all.
+    if grantee.is_empty() {
+        return Err(C::refusal("the name of the user is empty".to_owned()));
+    }
+    let mut request = ListGrantsRequest {
+        key_id: key_id.to_owned(),
+        grantee_principal: grantee.to_owned(),
+        ..<_>::default()
+    };
+    let mut grants = Vec::new();
+    loop {
+        let page = calls.call(request.clone()).await?;
+        grants.extend(page.grants);
+        if page.next_marker.is_empty() {
+            return Ok(grants);
+        }
+        request.marker = page.next_marker;
+    }
+}
