@@ -36,6 +36,14 @@ for (const field of document.querySelectorAll("[data-sends]")) {
   field.addEventListener("change", () => field.form.requestSubmit());
 }
 
+// On a phone, filters would push the list out of view. Those that are in use stay open, so that nobody overlooks them.
+if (matchMedia("(max-width: 45rem)").matches) {
+  const query = new URLSearchParams(location.search);
+  for (const filters of document.querySelectorAll("details.filters")) {
+    filters.open = [...filters.querySelectorAll("[name]")].some((field) => query.get(field.name));
+  }
+}
+
 // Choices have no pages, because a page would forget what is ticked on the others.
 for (const field of document.querySelectorAll("[data-narrows]")) {
   field.addEventListener("input", () => {

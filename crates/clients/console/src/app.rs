@@ -35,6 +35,9 @@ pub trait ConsoleHost: Send + Sync + 'static {
     /// Returns this node and those that respond to it, even before the cluster is initialised.
     fn nodes(&self) -> Vec<ConsoleNodeInfo>;
 
+    /// Whether the node is a development server, to which advice for production does not apply.
+    fn is_development(&self) -> bool;
+
     /// Generates a new random token.
     fn new_token(&self) -> SecretText;
 
@@ -238,6 +241,11 @@ impl ConsoleState {
         self.0.console_host.new_token()
     }
 
+    /// Whether `strongroom dev` runs this node.
+    pub(crate) fn is_development(&self) -> bool {
+        self.0.console_host.is_development()
+    }
+
     /// Returns the node that serves this console.
     pub(crate) fn this_node(&self) -> ConsoleNodeInfo {
         self.nodes().into_iter().find(|node| node.is_this).unwrap_or_default()
@@ -253,9 +261,9 @@ impl ConsoleState {
 /// forms.
 fn build_router(app: ConsoleState) -> Router {
     use pages::{
-        access, allow, approvals, audit, ceremony, changes, cluster, create_key, deletion,
-        emergency, exposure, groups, import, key, keys, kmip, overview, policies, provider,
-        reauthenticate, rekey, roles, sign_in, trouble, user,
+        access, allow, approvals, audit, ceremony, changes, checklist, cluster, create_key,
+        deletion, emergency, exposure, groups, import, key, keys, kmip, overview, policies,
+        provider, reauthenticate, rekey, roles, sign_in, trouble, user,
     };
     Router::new()
         .route("/", get(overview::redirect_to_overview))
@@ -305,6 +313,7 @@ fn build_router(app: ConsoleState) -> Router {
         .route("/console/access/policies", get(policies::list))
         .route("/console/access/policies/edit", get(policies::edit).post(policies::save))
         .route("/console/approvals", get(approvals::page).post(approvals::decide))
+        .route("/console/checklist", get(checklist::page))
         .route("/console/cluster", get(cluster::page).post(cluster::act))
         .fallback(pages::not_found)
         .layer(middleware::from_fn_with_state(app.clone(), reload::redirect_after_post))

@@ -6,6 +6,7 @@ pub(crate) mod approvals;
 pub(crate) mod audit;
 pub(crate) mod ceremony;
 pub(crate) mod changes;
+pub(crate) mod checklist;
 pub(crate) mod cluster;
 pub(crate) mod create_key;
 pub(crate) mod deletion;
@@ -145,6 +146,8 @@ pub(crate) struct PageFrame {
     path: String,
     /// The name of the node that serves the page.
     node: String,
+    /// Whether the node is a development server.
+    is_development: bool,
     /// The visitor's name.
     user: String,
     /// The name of the fixed role of the visitor's credentials.
@@ -171,6 +174,7 @@ impl PageFrame {
         Self {
             path: visitor.path.clone(),
             node: visitor.app.this_node().name,
+            is_development: visitor.app.is_development(),
             user: if who.session_name.is_empty() { &who.principal_name } else { &who.session_name }
                 .clone(),
             role: text::role(who.role),

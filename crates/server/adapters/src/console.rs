@@ -89,6 +89,10 @@ impl ConsoleHost for ConsoleSite {
         )
     }
 
+    fn is_development(&self) -> bool {
+        self.0.config.is_development
+    }
+
     fn new_token(&self) -> SecretText {
         TokenSecret::generate(&mut OsEntropy).expose_text()
     }

@@ -89,6 +89,9 @@ pub struct Config {
     /// Where to send the OTLP spans of requests.
     #[serde(default)]
     pub traces: Option<strongroom_traces::TracesConfig>,
+    /// Whether `strongroom dev` runs the node, which alone can set this. The console then says so.
+    #[serde(skip)]
+    pub is_development: bool,
     /// Predetermined keys for a development server. Only `strongroom dev` sets them: no file,
     /// variable or request can.
     #[serde(skip)]

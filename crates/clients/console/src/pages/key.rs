@@ -1,6 +1,7 @@
 //! The page of one key, with its tabs and the forms that change it.
 
 mod attempt;
+mod tabs;
 mod usage;
 
 use askama::Template;
@@ -21,6 +22,7 @@ use strongroom_wire::v1::*;
 
 use self::{
     attempt::{KeyTryout, OperationPair},
+    tabs::KeyTabs,
     usage::KeyUsageCharts,
 };
 use crate::{
@@ -39,18 +41,6 @@ const TAGS_MAX: u32 = 50;
 /// The number of audit events that the events tab shows.
 const EVENTS_SHOWN: u32 = 25;
 
-/// The operation that a visitor must be allowed in order to see each tab.
-const TAB_OPERATIONS: [(&str, Operation); 8] = [
-    ("history", Operation::ListChanges),
-    ("versions", Operation::ListKeyRotations),
-    ("public-key", Operation::GetPublicKey),
-    ("users", Operation::SimulatePrincipalPolicy),
-    ("tags", Operation::ListResourceTags),
-    ("policy", Operation::GetKeyPolicy),
-    ("grants", Operation::ListGrants),
-    ("events", Operation::ListEvents),
-];
-
 /// The console page of one key, with one of its tabs selected.
 #[derive(Template)]
 #[template(path = "key.html")]
@@ -62,8 +52,8 @@ struct KeyPage {
     key: KeyMetadata,
     /// The aliases that name the key.
     aliases: Vec<AliasListEntry>,
-    /// The name and title of each tab that the visitor may see for this key.
-    tabs: Vec<(&'static str, &'static str)>,
+    /// The tabs that the visitor may see for this key.
+    tabs: KeyTabs,
     /// The name of the selected tab, such as `grants`.
     name: &'static str,
     /// The content of the selected tab.
@@ -118,7 +108,7 @@ impl KeyPage {
 
     /// Returns `true` if the key has the tab with this name, and the visitor may see it.
     fn has_tab(&self, name: &str) -> bool {
-        self.tabs.iter().any(|(own, _)| *own == name)
+        self.tabs.find(name).is_some()
     }
 
     /// Returns the key's algorithms as menu options, except the one that signs only digests.
@@ -138,28 +128,6 @@ impl KeyPage {
         let names = names.chain(key.key_agreement_algorithms().map(|it| it.as_str_name()));
         names.chain(key.encapsulation_algorithms().map(|it| it.as_str_name())).map(name).collect()
     }
-}
-
-/// Returns the name and title of each tab that a key of this kind has.
-fn tabs(key: &KeyMetadata) -> Vec<(&'static str, &'static str)> {
-    let mut tabs = vec![("configuration", "Summary")];
-    tabs.extend(OperationPair::of(key).map(|_| ("try", "Try it")));
-    let kind = text::key_type(key.key_spec);
-    if kind == "Symmetric" {
-        tabs.push(("use", "Use it"));
-    }
-    tabs.push(("versions", if kind == "Symmetric" { "Rotation" } else { "Key material" }));
-    if kind == "Asymmetric" {
-        tabs.push(("public-key", "Public key"));
-    }
-    tabs.extend([
-        ("users", "Who can use it"),
-        ("aliases", "Aliases"),
-        ("tags", "Tags"),
-        ("policy", "Policy"),
-    ]);
-    tabs.extend([("grants", "Grants"), ("history", "History"), ("events", "Audit events")]);
-    tabs
 }
 
 /// Shows the page of a key, at the tab named in the query.
@@ -195,12 +163,8 @@ async fn show(visitor: &Visitor, id: String, tab: &str, input: KeyTabInput) -> P
     };
     let aliases = visitor.api.send(request).await.map(|it| it.aliases).unwrap_or_default();
     let frame = PageFrame::for_key(visitor, &key.key_id).await;
-    let mut tabs = tabs(&key);
-    tabs.retain(|(name, _)| {
-        (*name == "users" && frame.may(Operation::ListKeyUsers))
-            || TAB_OPERATIONS.iter().all(|(own, operation)| own != name || frame.may(*operation))
-    });
-    let name = tabs.iter().map(|(name, _)| *name).find(|name| *name == tab).unwrap_or(tabs[0].0);
+    let tabs = KeyTabs::of(&key, |operation| frame.may(operation));
+    let name = tabs.find(tab).unwrap_or(&tabs::SUMMARY).name;
     let tab = content(visitor, &frame, &key, name, input).await?;
     let command = match &tab {
         Tab::Try(pair, _) => format!("strongroom {} --key-id {}", pair.command, key.key_id),
@@ -515,7 +479,8 @@ mod tests {
     fn a_key_has_the_tabs_that_fit_its_kind() {
         let names = |spec: KeySpec| {
             let key = KeyMetadata { key_spec: spec.into(), ..Default::default() };
-            tabs(&key).into_iter().map(|(name, _)| name).collect::<Vec<_>>()
+            let tabs = KeyTabs::of(&key, |_| true);
+            Vec::from_iter(["use", "public-key"].into_iter().filter(|it| tabs.find(it).is_some()))
         };
         assert!(names(KeySpec::SymmetricDefault).contains(&"use"));
         assert!(!names(KeySpec::SymmetricDefault).contains(&"public-key"));

@@ -1,7 +1,8 @@
 //! The table of keys, and the page of service-managed keys.
 //!
-//! Pages follow the order of key ids, so that a page costs the same with a million keys. Sorting by
-//! a column needs all keys that match, up to [`SORTED_KEYS_MAX`].
+//! Keys that fit on one page are sorted by alias. Otherwise pages follow the order of key ids, so
+//! that a page costs the same with a million keys. Sorting by a column needs all keys that
+//! match, up to [`SORTED_KEYS_MAX`].
 
 mod activity;
 
@@ -146,6 +147,8 @@ struct KeyTableQuery {
     /// The column to sort by, with a leading `-` for descending order, or empty for the order of
     /// key ids.
     sort: String,
+    /// Whether the keys are sorted by alias although `sort` is empty, because they fit on one page.
+    is_sorted_by_default: bool,
     /// The number of keys on one page.
     size: u32,
     /// The names of the optional columns to show.
@@ -170,6 +173,7 @@ impl KeyTableQuery {
             spec: form.text("spec").to_owned(),
             usage: form.text("usage").to_owned(),
             sort: form.text("sort").to_owned(),
+            is_sorted_by_default: false,
             size: size.unwrap_or(PAGE_SIZE_DEFAULT),
             columns: if columns.is_empty() { COLUMNS_DEFAULT.to_vec() } else { columns },
             marker: form.text("marker").to_owned(),
@@ -211,13 +215,15 @@ impl KeyTableQuery {
     /// it already does.
     fn sorted_by(&self, column: &str) -> String {
         let other = format!("-{column}");
-        self.with(if self.sort == column { &other } else { column }, "")
+        self.with(if self.direction(column) == "ascending" { &other } else { column }, "")
     }
 
     /// Returns a column's value for `aria-sort`: `ascending`, `descending` or `none`.
     fn direction(&self, column: &str) -> &'static str {
         match self.sort.strip_prefix('-') {
-            _ if self.sort == column => "ascending",
+            _ if self.sort == column || (self.is_sorted_by_default && column == "alias") => {
+                "ascending"
+            }
             Some(sorted) if sorted == column => "descending",
             _ => "none",
         }
@@ -271,7 +277,7 @@ impl KeyTableQuery {
 
     /// Returns the options of the menu that filters keys by usage.
     fn usages(&self) -> Vec<FormChoice> {
-        let usages = (1..=5).filter_map(|number| KeyUsage::try_from(number).ok());
+        let usages = (1..).map_while(|number| KeyUsage::try_from(number).ok());
         let pair = |usage: KeyUsage| {
             (usage.as_str_name().trim_start_matches("KEY_USAGE_"), text::key_usage(usage.into()))
         };
@@ -317,7 +323,7 @@ fn key_id(search: &str) -> Option<&str> {
 
 /// Shows the table of keys.
 pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
-    let query = KeyTableQuery::read(uri.query().unwrap_or_default());
+    let mut query = KeyTableQuery::read(uri.query().unwrap_or_default());
     if let Some(id) = key_id(&query.search) {
         return Ok(Redirect::to(&format!("/console/keys/{id}")).into_response());
     }
@@ -335,7 +341,10 @@ pub(crate) async fn page(visitor: Visitor, uri: Uri) -> PageResult {
     }
     let mut is_whole = true;
     let is_cut = is_sorted && !next.is_empty();
-    if is_sorted {
+    query.is_sorted_by_default = !is_sorted && next.is_empty() && query.marker.is_empty();
+    if query.is_sorted_by_default {
+        rows.sort_by_cached_key(|row| (row.alias.is_empty(), row.alias.to_lowercase()));
+    } else if is_sorted {
         let (column, is_reversed) = match query.sort.strip_prefix('-') {
             Some(column) => (column, true),
             None => (&*query.sort, false),

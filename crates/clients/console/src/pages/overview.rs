@@ -1,23 +1,21 @@
 //! The overview page: the cluster's health, its recent activity, and what needs attention.
 
-mod checks;
+mod attention;
 mod shares;
-
-use std::collections::BTreeMap;
 
 use askama::Template;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use strongroom_admin_workflows::names::Aliases;
 use strongroom_operations::Operation;
 use strongroom_wire::v1::{
-    GetBackupScheduleRequest, GetBackupScheduleResponse, GetOverviewRequest, GetOverviewResponse,
+    DiagnoseRequest, GetBackupScheduleRequest, GetOverviewRequest, GetOverviewResponse,
     ListMembersRequest, ListPendingChangesRequest, Member, Minute, NodeState, NodeStatusRequest,
 };
-
 use tonic::Code;
 
+use self::attention::{AttentionItem, ClusterFacts};
 use crate::{
-    pages::{PageFrame, html, trouble},
+    pages::{PageFrame, checklist, html, trouble},
     problem::PageResult,
     text,
     visitor::Visitor,
@@ -25,8 +23,6 @@ use crate::{
 
 pub(crate) use self::shares::EnteredShares;
 
-/// A certificate that expires within this time needs attention, because nodes renew theirs earlier.
-const CERTIFICATE_WARNING_MS: u64 = 14 * 86_400_000;
 /// The width and height of the charts.
 const CHART_SIZE: (u64, u64) = (600, 100);
 
@@ -46,8 +42,6 @@ struct OverviewPage {
     serving: usize,
     /// The entries of the "Needs attention" list, such as sealed nodes or failed backups.
     needs: Vec<AttentionItem>,
-    /// The findings and the checklist of `strongroom doctor`.
-    checks: checks::DoctorResults,
     /// The chart of audit events per minute in the last hour.
     uses: LastHourChart,
     /// The chart of the p99 latency of this node's key operations in each minute of the last hour.
@@ -62,16 +56,6 @@ struct OverviewPage {
 struct WelcomePage {
     /// The layout around the welcome page: navigation, identity and notice.
     frame: PageFrame,
-}
-
-/// One entry in the overview's "Needs attention" list.
-struct AttentionItem {
-    /// The sentence that says what needs attention, such as that a node is down.
-    text: String,
-    /// The link to the page with the details.
-    link: String,
-    /// Whether the problem is shown as urgent, as a sealed node or a failed backup is.
-    is_urgent: bool,
 }
 
 /// A bar chart with one bar for each minute of the last hour.
@@ -181,21 +165,27 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
     let unseen = parts.into_iter().filter(|(_, is_seen)| !is_seen).map(|(name, _)| name).collect();
     let members = members.unwrap_or_default().members;
     let changes = pending.unwrap_or_default().changes;
-    let pending = changes.iter().filter(|it| it.approved_by.is_empty()).count();
     let aliases =
         Aliases::of(api, overview.deletions.iter().map(|it| it.key_id.clone()).collect()).await;
-    let mut needs = needs(&members, backups.as_ref(), pending, &overview, &unentered, &aliases);
-    let checks = checks::DoctorResults::run(&visitor).await?;
-    checks.add_findings(&mut needs);
-    let exposure = api.send(NodeStatusRequest {}).await?.backup_exposure.unwrap_or_default();
-    if !exposure.message.is_empty() {
-        needs.push(AttentionItem {
-            text: format!("{}.", exposure.message),
-            link: "/console/cluster".to_owned(),
-            is_urgent: false,
-        });
+    let (diagnosis, status) =
+        tokio::try_join!(api.send(DiagnoseRequest {}), api.send(NodeStatusRequest {}))?;
+    let facts = ClusterFacts {
+        members: &members,
+        backups: backups.as_ref(),
+        unbacked_keys: &status.backup_exposure.unwrap_or_default().message,
+        changes: &changes,
+        own_arn: &visitor.session.who.arn,
+        unentered_shares: &unentered,
+        overview: &overview,
+        aliases: &aliases,
+        diagnosis: &diagnosis,
+        open_recovery: checklist::open_recovery(&visitor, &diagnosis).await,
+    };
+    let mut needs = facts.requests_for_people();
+    if !visitor.app.is_development() {
+        needs.splice(..0, facts.cluster_problems());
     }
-    needs.extend(approved_change_reminders(&changes, &visitor.session.who.arn));
+    needs.sort_by_key(|need| !need.is_urgent);
     let voters = members.iter().filter(|member| member.voter).count();
     let serves = |member: &&Member| member.voter && member.state() == NodeState::Unsealed;
     let serving = members.iter().filter(serves).count();
@@ -205,7 +195,6 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
     let page = OverviewPage {
         needs,
         unseen,
-        checks,
         uses: LastHourChart::new(
             minutes,
             |minute| minute.records,
@@ -227,29 +216,6 @@ pub(crate) async fn page(visitor: Visitor) -> PageResult {
     Ok(html(&page)?)
 }
 
-/// Returns reminders of approved changes that somebody still has to complete.
-fn approved_change_reminders(
-    changes: &[strongroom_wire::v1::PendingChange],
-    own_arn: &str,
-) -> Vec<AttentionItem> {
-    let mut approved = changes.iter().filter(|it| !it.approved_by.is_empty());
-    let texts = [
-        approved
-            .clone()
-            .any(|it| it.requested_by == own_arn)
-            .then_some("Your change is approved: complete it."),
-        approved.any(|it| it.operation == Operation::KmipDestroy.name()).then_some(
-            "The deletion of a KMIP object is approved: an administrator must complete it.",
-        ),
-    ];
-    let need = |text: &str| AttentionItem {
-        text: text.to_owned(),
-        link: "/console/approvals".to_owned(),
-        is_urgent: false,
-    };
-    texts.into_iter().flatten().map(need).collect()
-}
-
 /// Returns the indexes of the unseal shares that nobody has ever entered or proved to have.
 async fn unentered_shares(visitor: &Visitor, now_ms: u64) -> Vec<u32> {
     let status = visitor.api.send(NodeStatusRequest {}).await.ok();
@@ -261,134 +227,9 @@ async fn unentered_shares(visitor: &Visitor, now_ms: u64) -> Vec<u32> {
     missing
 }
 
-/// Builds the overview's "Needs attention" list from the state of nodes, certificates, backups,
-/// approvals, shares and scheduled deletions.
-fn needs(
-    members: &[Member],
-    backups: Option<&GetBackupScheduleResponse>,
-    pending: usize,
-    overview: &GetOverviewResponse,
-    unentered: &[u32],
-    aliases: &Aliases,
-) -> Vec<AttentionItem> {
-    let mut needs = Vec::new();
-    let mut need = |is_urgent, link: &str, text: String| {
-        needs.push(AttentionItem { text, link: link.to_owned(), is_urgent });
-    };
-    let now = overview.cluster_time_ms;
-    for member in members {
-        match member.state() {
-            NodeState::Unsealed => {}
-            NodeState::Unspecified => {
-                need(true, "/console/cluster", format!("{} is down.", member.name));
-            }
-            state => {
-                let state = text::node_state(state).to_lowercase();
-                need(true, "/console/ceremony", format!("{} is {state}.", member.name));
-            }
-        }
-        let expires_ms = member.certificate_not_after_ms;
-        // Nodes older than version 0.9.0 report no warnings, so check their certificates here.
-        if member.warnings.is_empty()
-            && expires_ms != 0
-            && expires_ms < now + CERTIFICATE_WARNING_MS
-        {
-            let text = format!(
-                "The certificate of {} expires on {}.",
-                member.name,
-                text::date(expires_ms)
-            );
-            need(true, "/console/cluster", text);
-        }
-    }
-    let mut warnings = BTreeMap::<&str, Vec<&str>>::new();
-    for member in members {
-        member
-            .warnings
-            .iter()
-            .for_each(|it| warnings.entry(&it.message).or_default().push(&member.name));
-    }
-    for (message, names) in warnings {
-        need(true, "/console/cluster", format!("{}: {message}.", names.join(", ")));
-    }
-    if pending > 0 {
-        let text = match pending {
-            1 => "1 change waits for a second person.".to_owned(),
-            _ => format!("{pending} changes wait for a second person."),
-        };
-        need(false, "/console/approvals", text);
-    }
-    match backups.map(|it| (it.schedule.as_ref(), it.backups.clone().unwrap_or_default())) {
-        Some((None, _)) => {
-            need(true, "/console/cluster", "The cluster creates no backups.".to_owned());
-        }
-        Some((Some(_), backups)) if backups.failures > 0 => {
-            let failed = text::plural(backups.failures.into(), "backup");
-            need(true, "/console/cluster", format!("{failed} failed in a row."));
-        }
-        Some((Some(schedule), backups)) => {
-            let late = backups.last_ms + u64::from(schedule.every_hours) * 2 * 3_600_000;
-            if backups.last_ms != 0 && late < now {
-                let text = format!("The latest backup is of {}.", text::time(backups.last_ms));
-                need(true, "/console/cluster", text);
-            }
-        }
-        None => {}
-    }
-    if !unentered.is_empty() {
-        let names: Vec<_> = unentered.iter().map(ToString::to_string).collect();
-        let text = format!("Nobody has ever entered these shares: {}.", names.join(", "));
-        need(false, "/console/ceremony", text);
-    }
-    for deletion in overview.deletions.iter().filter(|it| it.is_kmip_object) {
-        let text = format!(
-            "KMIP object {} will be deleted on {}.",
-            deletion.key_id,
-            text::time(deletion.due_ms)
-        );
-        need(false, "/console/keys/kmip", text);
-    }
-    for deletion in overview.deletions.iter().filter(|it| !it.is_kmip_object) {
-        let what = if deletion.material_only { "Imported material of key" } else { "Key" };
-        let id = aliases.label(&deletion.key_id);
-        let text = format!("{what} {id} will be deleted on {}.", text::time(deletion.due_ms));
-        need(false, &format!("/console/keys/{}", deletion.key_id), text);
-    }
-    needs
-}
-
 #[cfg(test)]
 mod tests {
-    use strongroom_wire::v1::{BackupSchedule, ScheduledBackups};
-
     use super::*;
-
-    fn member(name: &str, state: NodeState) -> Member {
-        Member { name: name.to_owned(), voter: true, state: state.into(), ..Member::default() }
-    }
-
-    #[test]
-    fn only_what_needs_a_person_is_shown() {
-        let now = 1_000 * 86_400_000;
-        let overview = GetOverviewResponse { cluster_time_ms: now, ..Default::default() };
-        let schedule = BackupSchedule { every_hours: 24, ..Default::default() };
-        let backups = |last_ms, failures| GetBackupScheduleResponse {
-            schedule: Some(schedule.clone()),
-            backups: Some(ScheduledBackups { last_ms, failures, ..Default::default() }),
-            ..Default::default()
-        };
-        let texts = |members: &[Member], backups: &GetBackupScheduleResponse, pending| {
-            let needs = needs(members, Some(backups), pending, &overview, &[], &Aliases::default());
-            needs.into_iter().map(|need| need.text).collect::<Vec<_>>()
-        };
-        let well = [member("a", NodeState::Unsealed)];
-        assert_eq!(texts(&well, &backups(now, 0), 0), Vec::<String>::new());
-        let sealed = [member("b", NodeState::Sealed), member("c", NodeState::Unspecified)];
-        assert_eq!(texts(&sealed, &backups(now, 0), 0), ["b is sealed.", "c is down."]);
-        assert_eq!(texts(&well, &backups(now, 2), 1).len(), 2);
-        assert_eq!(texts(&well, &backups(now - 3 * 86_400_000, 0), 0).len(), 1);
-        assert_eq!(texts(&well, &GetBackupScheduleResponse::default(), 0).len(), 1);
-    }
 
     #[test]
     fn the_highest_bar_is_as_high_as_the_chart_and_a_small_one_is_visible() {

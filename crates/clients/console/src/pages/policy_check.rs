@@ -96,7 +96,11 @@ async fn decisions(
                 api.send(DescribeKeyRequest { key_id: request.key_id.clone() }).await?.key_metadata;
             application::operations(&key.unwrap_or_default())
                 .iter()
-                .map(|name| format!("kms:{name}"))
+                .map(
+                    |name| {
+                        if name.contains(':') { (*name).to_owned() } else { format!("kms:{name}") }
+                    },
+                )
                 .collect()
         }
         action if action.contains(':') => vec![action.to_owned()],

@@ -45,6 +45,7 @@ pub(crate) fn from_config(config: &Config) -> SharedSettings {
         kmip: _,
         log: _,
         traces: _,
+        is_development: _,
         fixed_keys: _,
         is_emulated: _,
     } = config;

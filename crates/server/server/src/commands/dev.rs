@@ -138,6 +138,7 @@ impl DevNodeThread {
     ) -> anyhow::Result<Self> {
         let sources = ConfigSources { file: Some(home.node_config_path()), overrides: Vec::new() };
         let mut config = strongroom_node::config::Config {
+            is_development: true,
             fixed_keys: fixed_keys.clone(),
             is_emulated: home.is_emulated,
             ..strongroom_node::config::Config::load(&sources)?

@@ -5,7 +5,7 @@ import { execFileSync } from "node:child_process";
 import { mkdtempSync, readFileSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { check, click, follow, nodes, open, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, openTab, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
 
 export const signInAndOut = async ({ token }) => {
   const page = await open();
@@ -193,7 +193,7 @@ const runExample = async (page) => {
   await download.saveAs(join(folder, download.suggestedFilename()));
 
   await visit(page, "/console/keys/orders");
-  await follow(page, "Use it");
+  await openTab(page, "Use it", "Examples");
   writeFileSync(join(folder, "records.py"), await page.locator("[id='example-records.py']").textContent());
   const script = ". ./strongroom-env.sh && echo hello | python3 records.py encrypt acme";
   const env = { PATH: process.env.PATH_WITH_BOTO3, AWS_EC2_METADATA_DISABLED: "true" };
@@ -224,13 +224,13 @@ export const giveAndRevoke = async ({ token, orders }) => {
   await sees(page, "checkout has the grant.");
   strongroom(application, "decrypt", "--in", blob);
 
-  await follow(page, "Who can use it");
+  await follow(page, "Permissions");
   // Ann is an administrator, so she can give herself the key in one step.
   const users = await page.getByRole("rowheader").allTextContents();
   assert.deepEqual(users.map((it) => it.replace("has no credential that works", " (none)")), ["ann", "bob", "checkout", "shop-server (none)"]);
   await picture(page, "users");
 
-  await follow(page, "Audit events");
+  await follow(page, "Activity");
   await follow(page, "Who decrypted with it yesterday");
   await sees(page, "There are no events.");
   await page.getByLabel("When").selectOption("Last hour");

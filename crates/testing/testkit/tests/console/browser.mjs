@@ -111,6 +111,11 @@ export const follow = async (page, name) => {
   await check(page);
 };
 
+// Opens a tab of a key's page: its group first, and then the tab if it is not the group's first.
+export const openTab = async (page, ...names) => {
+  for (const name of names) await follow(page, name);
+};
+
 // Takes a picture for the documentation, if pictures are wanted.
 export const picture = async (page, name) => {
   if (process.env.PICTURES) await page.screenshot({ path: `${process.env.PICTURES}/console-${name}.png` });

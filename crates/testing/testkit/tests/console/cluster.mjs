@@ -1,11 +1,19 @@
 // Settings of the cluster.
 
 import assert from "node:assert/strict";
-import { check, click, follow, nodes, open, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
 
 export const changeCluster = async ({ token }) => {
   const page = await open();
   await signIn(page, token);
+  // The first page has one line about backups, and leaves the other risks to the checklist.
+  assert.equal(await page.locator(".needs li", { hasText: /backup/i }).count(), 1);
+  assert.equal(await page.getByText("development server").count(), 0);
+  await follow(page, "production checklist");
+  const listed = await page.locator(".needs b").allTextContents();
+  assert(listed.includes("backups") && listed.includes("second-person"), listed.join());
+  await picture(page, "checklist");
+
   await follow(page, "Cluster");
   await click(page, "Rotate them");
   await sees(page, "encrypted under new keys");

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { check, click, follow, nodes, open, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, openTab, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
 
 const idOf = (page) => new URL(page.url()).pathname.split("/")[3];
 const describe = (token, id) => strongroom(token, "key", "describe", id);
@@ -61,7 +61,7 @@ export const createKeys = async (cluster) => {
   await page.locator("fieldset", { hasText: "Sign and verify" }).getByRole("radio", { name: "ECC_NIST_P256" }).check();
   for (let step = 0; step < 4; step += 1) await click(page, "Next");
   await click(page, "Create the key");
-  await follow(page, "Public key");
+  await openTab(page, "Use it", "Public key");
   const pem = await page.locator("#pem").textContent();
   assert(pem.startsWith("-----BEGIN PUBLIC KEY-----"));
   assert((await page.locator("#openssh").textContent()).startsWith("ecdsa-sha2-nistp256 "));
@@ -72,7 +72,12 @@ export const useKeys = async (cluster) => {
   const page = await open();
   await signIn(page, cluster.token);
   await visit(page, `/console/keys/${cluster.orders}`);
-  for (const tab of ["Rotation", "Aliases", "Tags", "Policy", "Grants", "Audit events", "Use it"]) await follow(page, tab);
+  const groups = await page.getByRole("navigation", { name: "Parts of the key" }).getByRole("link").allTextContents();
+  assert.deepEqual(groups, ["Details", "Use it", "Rotation", "Permissions", "Activity"]);
+  await picture(page, "key-details");
+  for (const tab of ["Aliases", "Tags", "Permissions", "Policy", "Grants", "Activity", "History", "Use it", "Examples"]) {
+    await follow(page, tab);
+  }
 
   await follow(page, "Rotation");
   await click(page, "Rotate now");
@@ -83,14 +88,14 @@ export const useKeys = async (cluster) => {
   await picture(page, "key");
   assert.equal(describe(cluster.token, cluster.orders).key_metadata.current_version, 2);
 
-  await follow(page, "Tags");
+  await openTab(page, "Details", "Tags");
   await page.getByLabel("Name", { exact: true }).fill("team");
   await page.getByLabel("Value", { exact: true }).fill("shop");
   await click(page, "Set the tag");
   await click(page, "Remove env");
   assert.deepEqual(describe(cluster.token, cluster.orders).tags, [{ tag_key: "team", tag_value: "shop" }]);
 
-  await follow(page, "Grants");
+  await openTab(page, "Permissions", "Grants");
   await page.getByLabel("User or role").fill("ann");
   await page.getByLabel("Decrypt", { exact: true }).check();
   await page.getByLabel("Only with this encryption context").fill("tenant");
@@ -101,7 +106,7 @@ export const useKeys = async (cluster) => {
   await sees(page, "at least tenant=a");
   await click(page, "Revoke the grant of ann");
 
-  await follow(page, "Summary");
+  await follow(page, "Details");
   await follow(page, "Disable");
   await sees(page, "Recent use");
   await click(page, "Disable the key");
@@ -201,5 +206,27 @@ export const deleteKey = async (cluster) => {
   await click(page, "Cancel the deletion");
   await click(page, "Enable");
   assert.equal(describe(cluster.token, cluster.orders).key_metadata.key_state, "Enabled");
+  await page.context().close();
+};
+
+// Few keys are sorted by alias, and a phone shows them without scrolling.
+export const listKeysOnPhone = async ({ token }) => {
+  for (const alias of ["c", "a", "e", "b", "d"]) strongroom(token, "key", "create", "--alias", `phone/${alias}`);
+  const page = await open(undefined, { viewport: { width: 375, height: 700 } });
+  await page.goto(`https://${nodes[0]}/console/sign-in#token=${token}`);
+  await page.getByRole("heading", { name: "Overview" }).waitFor();
+  for (const [name, path] of [["audit", "/console/audit"], ["keys", "/console/keys?search=phone/"]]) {
+    await page.goto(`https://${nodes[0]}${path}`);
+    await picture(page, `phone-${name}`);
+    const { y } = await page.locator("tbody tr").first().boundingBox();
+    assert(y < 650, `the first row of ${name} is ${y} pixels down`);
+  }
+  assert.deepEqual(await page.locator("tbody td:first-child").allInnerTexts(), [..."abcde"].map((it) => `phone/${it}`));
+  await page.getByText("Filters").click();
+  await page.getByLabel("State").selectOption("Disabled");
+  await sees(page, "No key matches.");
+  assert(await page.getByLabel("State").isVisible(), "a filter that is in use is folded away");
+  await page.goto(`https://${nodes[0]}/console/keys/phone%2Fa`);
+  await picture(page, "phone-key");
   await page.context().close();
 };

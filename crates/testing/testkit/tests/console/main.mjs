@@ -2,9 +2,10 @@
 
 import { finish, report } from "./browser.mjs";
 import { emergencyAccess, formAndUnseal, replaceShares, sealAndUnseal } from "./ceremony.mjs";
-import { createKeys, useKeys, importMaterial, findKeys, deleteKey } from "./keys.mjs";
+import { createKeys, useKeys, importMaterial, findKeys, deleteKey, listKeysOnPhone } from "./keys.mjs";
 import { signInAndOut, manageUsers, manageGroupsAndRoles, approveChange, giveAndRevoke, resumeForm } from "./access.mjs";
 import { changeCluster, loseQuorum } from "./cluster.mjs";
+import { openDevelopmentServer } from "./development.mjs";
 import { showUse, tryEncryption, trySignatures } from "./use.mjs";
 import { readLog } from "./audit.mjs";
 import { manageObjects } from "./kmip.mjs";
@@ -16,7 +17,8 @@ for (const part of [
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
   giveAndRevoke, resumeForm, tryEncryption, trySignatures, showUse,
   manageObjects, changeCluster, signInWithProvider, approveChange,
-  readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
+  readLog, listKeysOnPhone, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
+  openDevelopmentServer,
 ]) {
   const began = Date.now();
   try {

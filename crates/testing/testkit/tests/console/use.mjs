@@ -33,7 +33,7 @@ export const tryEncryption = async ({ token, user }) => {
   // This user may see neither events nor last uses, and looking at keys causes no denial.
   const denials = () => strongroom(token, "audit", "list", "--kind", "denial", "--all").events.length;
   const before = denials();
-  await follow(page, "Summary");
+  await follow(page, "Details");
   await follow(page, "Keys");
   assert((await cells(page, id)).includes("No access"));
   assert.equal(denials(), before);
