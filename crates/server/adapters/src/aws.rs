@@ -1,7 +1,7 @@
 //! The adapter for AWS clients: verifies their request signatures, and translates their requests
 //! into gRPC calls.
 //!
-//! [`AwsLayer`] sits between the limits on calls and the services. A request is processed in this
+//! Its [`layer`] sits between the limits on calls and the services. A request is processed in this
 //! order: the hash of the body, the signature's format and time, its access key, and only then the
 //! body itself. The result is an ordinary call, whose credentials are verified again when it is
 //! decided.
@@ -11,14 +11,9 @@ mod kms;
 mod sts;
 mod xks;
 
-use std::{
-    convert::Infallible,
-    sync::{Arc, LazyLock, OnceLock},
-    task::{Context, Poll},
-};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either};
 use http::{HeaderValue, Request, Response, header::CONTENT_TYPE};
 use http_body_util::{BodyExt as _, Full};
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
@@ -38,7 +33,8 @@ use strongroom_node::{
 use strongroom_server_common::aws::{self, IAM_PATH, STS_PATH, SignedRequestLine, XKS_PATH_PREFIX};
 use strongroom_wire::FILE_DESCRIPTOR_SET;
 use tonic::{Status, body::Body};
-use tower::{Layer, Service};
+
+use crate::layer::{AdapterLayer, respond};
 
 /// The prefix of the internal paths that mark requests from AWS clients.
 const AWS_PATH_PREFIX: &str = "/aws.";
@@ -78,72 +74,12 @@ impl AccessKeyProof for AwsRequestSignature {
     }
 }
 
-/// A tower layer that wraps a node's services in [`AwsService`], so that they also accept requests
-/// from AWS clients.
-#[derive(Clone)]
-pub struct AwsLayer(Arc<AwsAdapter>);
-
-/// The node and the in-process channel that all requests from AWS clients share.
-struct AwsAdapter {
-    core: Arc<NodeCore>,
-    /// The in-process channel on which translated AWS requests reach the node's gRPC services.
-    calls: Calls,
-}
-
-impl AwsLayer {
-    /// Creates the layer for a node. Requests must have passed the limits before they reach it.
-    #[must_use]
-    pub fn new(core: Arc<NodeCore>, routes: PublicRoutes) -> Self {
-        Self(Arc::new(AwsAdapter { core, calls: Calls::within_limits(routes) }))
-    }
-}
-
-impl<S> Layer<S> for AwsLayer {
-    type Service = AwsService<S>;
-
-    fn layer(&self, inner: S) -> AwsService<S> {
-        AwsService { inner, adapter: Arc::clone(&self.0) }
-    }
-}
-
-/// Handles requests from AWS clients, and passes all others to the inner service.
-#[derive(Clone)]
-pub struct AwsService<S> {
-    /// The gRPC services, which get every request that is not from an AWS client.
-    inner: S,
-    adapter: Arc<AwsAdapter>,
-}
-
-impl<S> Service<Request<Body>> for AwsService<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if request.uri().path().starts_with(AWS_PATH_PREFIX) {
-            Either::Right(self.adapter.respond(request))
-        } else {
-            Either::Left(self.inner.call(request))
-        }
-    }
-}
-
-impl AwsAdapter {
-    /// Handles one request from an AWS client, and turns a failure into an HTTP error response.
-    fn respond(
-        &self,
-        request: Request<Body>,
-    ) -> BoxFuture<'static, Result<Response<Body>, Infallible>> {
-        let response = AwsRequest::handle(Arc::clone(&self.core), self.calls.clone(), request);
-        Box::pin(async move { Ok(response.await.unwrap_or_else(Status::into_http)) })
-    }
+/// Creates the layer with which a node also accepts requests from AWS clients.
+#[must_use]
+pub fn layer(core: Arc<NodeCore>, routes: PublicRoutes) -> AdapterLayer {
+    AdapterLayer::new(core, routes, AWS_PATH_PREFIX, |core, calls, request| {
+        respond(AwsRequest::handle(core, calls, request))
+    })
 }
 
 /// A request from an AWS client whose body has been received completely.

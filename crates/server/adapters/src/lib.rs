@@ -8,4 +8,5 @@
 pub mod aws;
 pub mod console;
 pub mod kmip;
+pub mod layer;
 pub mod transit;

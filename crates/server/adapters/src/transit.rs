@@ -4,13 +4,8 @@
 mod crypto;
 mod keys;
 
-use std::{
-    convert::Infallible,
-    sync::Arc,
-    task::{Context, Poll},
-};
+use std::sync::Arc;
 
-use futures::future::{BoxFuture, Either};
 use http::{Request, Response, header::AUTHORIZATION, request::Parts};
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
@@ -32,81 +27,43 @@ use strongroom_transit::{
 };
 use strongroom_wire::v1;
 use tonic::{Status, body::Body};
-use tower::{Layer, Service};
+
+use crate::layer::{AdapterLayer, respond};
 
 /// Headers that ask for a feature of Vault which the cluster does not have.
 const UNSUPPORTED_HEADERS: [&str; 2] = ["X-Vault-Namespace", "X-Vault-Wrap-TTL"];
 
-/// A tower layer that wraps a node's services in [`TransitService`].
-#[derive(Clone)]
-pub struct TransitLayer {
+/// Creates the layer with which a node also accepts requests to the transit API.
+#[must_use]
+pub fn layer(core: Arc<NodeCore>, routes: PublicRoutes) -> AdapterLayer {
+    AdapterLayer::new(core, routes, TRANSIT_PATH_PREFIX, |core, calls, request| {
+        respond(handle_request(core, calls, request))
+    })
+}
+
+async fn handle_request(
     core: Arc<NodeCore>,
     calls: Calls,
-}
-
-impl TransitLayer {
-    /// Creates the layer for a node. Requests must have passed the limits before they reach it.
-    #[must_use]
-    pub fn new(core: Arc<NodeCore>, routes: PublicRoutes) -> Self {
-        Self { core, calls: Calls::within_limits(routes) }
+    request: Request<Body>,
+) -> Result<Response<Body>, Status> {
+    let (parts, body) = request.into_parts();
+    let body = body.collect().await?.to_bytes();
+    if !core.config.transit.enabled {
+        let message = "the transit API is off: set transit.enabled on every node";
+        return Err(errors::precondition(Reason::Unsupported, message));
     }
-
-    async fn respond(self, request: Request<Body>) -> Result<Response<Body>, Status> {
-        let (parts, body) = request.into_parts();
-        let body = body.collect().await?.to_bytes();
-        if !self.core.config.transit.enabled {
-            let message = "the transit API is off: set transit.enabled on every node";
-            return Err(errors::precondition(Reason::Unsupported, message));
-        }
-        // Only the edge creates these paths, and it attaches the original request.
-        let found = parts.extensions.get::<SignedRequestLine>().and_then(|line| {
-            let query = line.uri.query().unwrap_or_default();
-            TransitOperation::from_request_line(line.method.as_str(), line.uri.path(), query)
-        });
-        let (operation, name) = found.ok_or_else(|| errors::unimplemented(""))?.map_err(invalid)?;
-        let is_set = |name: &&str| parts.headers.get(*name).is_some_and(|it| !it.is_empty());
-        if let Some(name) = UNSUPPORTED_HEADERS.into_iter().find(is_set) {
-            return Err(invalid(TransitError::invalid(format!("{name} is not supported"))));
-        }
-        let call = TransitCall { core: &self.core, calls: &self.calls, parts: &parts, operation };
-        call.handle(name, &body).await
+    // Only the edge creates these paths, and it attaches the original request.
+    let found = parts.extensions.get::<SignedRequestLine>().and_then(|line| {
+        let query = line.uri.query().unwrap_or_default();
+        TransitOperation::from_request_line(line.method.as_str(), line.uri.path(), query)
+    });
+    let (operation, name) = found.ok_or_else(|| errors::unimplemented(""))?.map_err(invalid)?;
+    let is_set = |name: &&str| parts.headers.get(*name).is_some_and(|it| !it.is_empty());
+    if let Some(name) = UNSUPPORTED_HEADERS.into_iter().find(is_set) {
+        return Err(invalid(TransitError::invalid(format!("{name} is not supported"))));
     }
-}
-
-impl<S> Layer<S> for TransitLayer {
-    type Service = TransitService<S>;
-
-    fn layer(&self, inner: S) -> TransitService<S> {
-        TransitService { inner, layer: Arc::new(self.clone()) }
-    }
-}
-
-/// Handles requests to the transit API, and passes all others to the inner service.
-#[derive(Clone)]
-pub struct TransitService<S> {
-    inner: S,
-    layer: Arc<TransitLayer>,
-}
-
-impl<S> Service<Request<Body>> for TransitService<S>
-where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
-{
-    type Response = Response<Body>;
-    type Error = Infallible;
-    type Future = Either<S::Future, BoxFuture<'static, Result<Response<Body>, Infallible>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if !request.uri().path().starts_with(TRANSIT_PATH_PREFIX) {
-            return Either::Left(self.inner.call(request));
-        }
-        let response = TransitLayer::clone(&self.layer).respond(request);
-        Either::Right(Box::pin(async { Ok(response.await.unwrap_or_else(Status::into_http)) }))
-    }
+    let call = TransitCall { core: &core, calls: &calls, parts: &parts, operation };
+    call.handle(name, &body).await
 }
 
 /// One request to the transit API, on whose behalf the adapter calls the node's services.

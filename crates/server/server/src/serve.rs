@@ -12,9 +12,9 @@ use anyhow::Context as _;
 use futures::StreamExt as _;
 use serde::Serialize;
 use strongroom_adapters::{
-    aws::AwsLayer,
+    aws,
     console::{self, ConsoleLayer, ConsoleSite},
-    transit::TransitLayer,
+    transit,
 };
 use strongroom_api::{calls::Calls, routes::PublicRoutes};
 use strongroom_base::limits;
@@ -147,8 +147,8 @@ pub(super) fn serve_listeners(node: &Arc<RunningNode>, listeners: BoundListeners
         .layer(ConsoleLayer::new(console(node, &routes), node.call_layer.clone()))
         .layer(AwsProtocolLayer)
         .layer(node.call_layer.clone())
-        .layer(AwsLayer::new(Arc::clone(&node.core), routes.clone()))
-        .layer(TransitLayer::new(Arc::clone(&node.core), routes.clone()))
+        .layer(aws::layer(Arc::clone(&node.core), routes.clone()))
+        .layer(transit::layer(Arc::clone(&node.core), routes.clone()))
         .service(routes);
     if let Some(address) = node.core.config.listen.shared {
         let service = service.clone();
