@@ -14,6 +14,7 @@ mod support;
 
 use std::{
     env,
+    io::Write as _,
     path::{Path, PathBuf},
     process::Command,
     sync::Arc,
@@ -146,6 +147,36 @@ mod extended {
         assert!(last >= durable, "{last} < {durable}");
         let expected: Vec<_> = (1..=last).map(|index| entry(index, 1)).collect();
         assert_eq!(log.read(0, u64::MAX, usize::MAX).unwrap(), expected);
+    }
+
+    #[test]
+    fn a_log_without_room_for_its_zeros_goes_on_until_a_record_does_not_fit() {
+        const ROOM_BYTES: u64 = 128 * 1024;
+        if let Some(path) = env::var_os(CHILD) {
+            let directory = open(Path::new(&path)).unwrap();
+            let log = RaftLog::open(&directory, LogOptions::default(), end_process()).unwrap();
+            // Fill the disk, except for half the room that the zeros need.
+            let ballast =
+                std::fs::File::create(Path::new(&path).with_file_name("ballast")).unwrap();
+            while (&ballast).write_all(&[1; 4096]).is_ok() {}
+            ballast.set_len(ballast.metadata().unwrap().len() - ROOM_BYTES).unwrap();
+            for index in 1.. {
+                wait(|done| log.append(vec![noise(index, 200)], done)).unwrap();
+                let files = support::files(&Path::new(&path).join("log"));
+                let logs = files.iter().filter(|file| file.extension() == Some("log".as_ref()));
+                let bytes: u64 = logs.map(|file| file.metadata().unwrap().len()).sum();
+                println!("ahead {}", bytes.saturating_sub(index * 300));
+                println!("durable {index}");
+                // The log writes zeros only while nothing is queued.
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        }
+        let test = "extended::a_log_without_room_for_its_zeros_goes_on_until_a_record_does_not_fit";
+        let disk = tempfile::tempdir().unwrap();
+        let Some(said) = run_on_own_disk(test, disk.path(), 160) else { return };
+        assert!(last_number(&said, "ahead ") > ROOM_BYTES / 2, "no zeros were tried: {said}");
+        assert!(last_number(&said, "durable ") > ROOM_BYTES / 300, "{said}");
+        assert!(said.contains("no space left"), "{said}");
     }
 
     #[test]
