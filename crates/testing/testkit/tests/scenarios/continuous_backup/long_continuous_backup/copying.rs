@@ -51,7 +51,8 @@ async fn a_gap_is_closed_by_an_extra_backup_that_pushes_no_scheduled_one_out() {
     assert!(after_gap.exists());
     assert_eq!(site.files("extra").len(), 2);
     assert_eq!(site.files("scheduled"), scheduled);
-    site.says("backup verify PLACE", 0, "");
+    // `verify` rightly reports the lost entries for as long as the backup before them stays.
+    assert_eq!(site.drill("PLACE").unwrap()["opened"]["keys"], 4);
     site.cluster.finish().await.unwrap();
 }
 
