@@ -11,6 +11,7 @@ mod openbao;
 mod replay;
 mod requests;
 mod workload;
+mod wrk;
 
 use std::time::Duration;
 
@@ -43,6 +44,9 @@ pub(crate) struct Peers {
     /// Calls in flight for data keys; the other workloads have 64
     #[arg(long, value_name = "N,…", value_delimiter = ',', default_values_t = [1, 64, 256])]
     in_flight: Vec<usize>,
+    /// Also measure new connections with the program `wrk`
+    #[arg(long)]
+    wrk: bool,
     /// Spread the callers over all nodes, instead of calling the leaders
     #[arg(long)]
     all_nodes: bool,
@@ -102,6 +106,9 @@ impl Peers {
                 let rounds = self.good_rounds(&both, workload, in_flight).await?;
                 add(&mut figures, &format!("{workload:?}, {in_flight} in flight"), &rounds);
             }
+        }
+        if self.wrk {
+            wrk::measure(&both, self.rounds, &mut figures).await?;
         }
         drop(both.openbao);
         if workloads.contains(&Workload::Rsa4096) {

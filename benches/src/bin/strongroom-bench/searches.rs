@@ -1,9 +1,9 @@
-//! Lists of many keys, and searches for a few among them.
+//! Lists of many keys, and searches for a few among them or among their audit events.
 
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
-use strongroom_testkit::{Caller, Cluster, ExplainFailure as _};
+use strongroom_testkit::{Caller, Cluster, ExplainFailure as _, fixture::CliRunner};
 use strongroom_wire::v1::{
     CreateAliasRequest, KeyFilter, KeyState, ListKeysRequest, Tag, TagFilter, TagResourceRequest,
 };
@@ -102,6 +102,26 @@ pub(crate) async fn searches(
         figures.ms(format!("search {name}{when}"), median(times));
     }
     Ok(first)
+}
+
+/// Times two searches of the whole audit log, as a person runs them: one that an index answers, and
+/// one that reads every event.
+///
+/// # Errors
+///
+/// A refusal, or events that are not found.
+pub(crate) async fn audit_searches(figures: &mut Figures, cluster: &Cluster) -> anyhow::Result<()> {
+    let tenant = cluster.tenant().await?;
+    let shell = CliRunner::new(cluster, &tenant.administrator);
+    for (name, filter) in
+        [("key", ["--key-id", &tenant.key_id]), ("operation", ["--operation", "CreateAlias"])]
+    {
+        let started = Instant::now();
+        let found = shell.run_json(&[&["audit", "list", "--all"][..], &filter].concat())?.output;
+        figures.ms(format!("audit search by {name}"), started.elapsed());
+        ensure!(found["events"].as_array().is_some_and(|it| !it.is_empty()), "by {name}: {found}");
+    }
+    Ok(())
 }
 
 /// Follows all pages; gives how many keys there were.

@@ -17,8 +17,9 @@ use crate::{
     progress,
     ratios::{Slices, total},
     report::Figures,
-    searches::{lists, mark, searches},
+    searches::{audit_searches, lists, mark, searches},
     serving::{memory, restart_all, restart_one, sizes},
+    soak,
     stand::{self, Stand, servers},
 };
 
@@ -78,6 +79,7 @@ pub(crate) async fn measure(wanted: Wanted, slices: &Slices) -> anyhow::Result<S
     mark(&cluster, &keys).await?;
     lists(&mut figures, &cluster).await?;
     searches(&mut figures, &cluster, "").await?;
+    audit_searches(&mut figures, &cluster).await?;
     pages(&mut figures, &cluster, &keys[0]).await?;
     cluster.wait_caught_up().await?;
     memory(&mut figures, &cluster, "in use")?;
@@ -93,6 +95,7 @@ pub(crate) async fn measure(wanted: Wanted, slices: &Slices) -> anyhow::Result<S
     let shown = progress::step("restarting nodes");
     let one_served = restart_one(&mut figures, &cluster).await?;
     let all_served = restart_all(&mut figures, &cluster).await?;
+    figures.ms("one node killed: until its audit log is checked", soak::restart(&cluster).await?);
     drop(shown);
     let first_search = searches(&mut figures, &cluster, " after a restart").await?;
     memory(&mut figures, &cluster, "after a restart")?;

@@ -149,7 +149,7 @@ async fn backup_bytes(cluster: &Cluster) -> anyhow::Result<u64> {
 }
 
 /// From killing a follower until it returns events, which is the last thing that it does again.
-async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
+pub(crate) async fn restart(cluster: &Cluster) -> anyhow::Result<Duration> {
     let (node, started) = (cluster.follower().await?, Instant::now());
     cluster.restart_and_unseal(&node).await?;
     let auditor = node.caller().with_token(&cluster.tenant().await?.auditor);
