@@ -1,4 +1,4 @@
-//! `docs/quickstart.md` and `docs/examples.md`, with the output that they show.
+//! The README's program and the pages for developers, with the output that they show.
 
 use std::path::Path;
 
@@ -7,6 +7,7 @@ use strongroom_testkit::{node_js, server_binary, skip_without};
 use super::Terminal;
 use crate::programs::Programs;
 
+const README: &str = include_str!("../../../../../../README.md");
 const QUICKSTART: &str = include_str!("../../../../../../docs/quickstart.md");
 const EXAMPLES: &str = include_str!("../../../../../../docs/examples.md");
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../examples");
@@ -44,6 +45,21 @@ async fn the_quickstart_works_as_printed() {
         This cluster's region is 'local'",
     );
     terminal.run(&transcript(QUICKSTART));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_program_of_the_readme_gets_a_data_key_and_decrypts_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let Some(mut terminal) = open(folder.path(), &[]).await else { return };
+    let program = README.split("```").find_map(|block| block.strip_prefix("python\n")).unwrap();
+    std::fs::write(folder.path().join("app.py"), program).unwrap();
+    terminal.run(
+        "$ strongroom key create --alias greetings
+        $ python3 app.py
+        $ strongroom audit list --key-id alias/greetings
+        GenerateDataKey
+        Decrypt",
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
