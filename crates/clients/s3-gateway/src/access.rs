@@ -115,7 +115,7 @@ pub(crate) struct AuthorizedBucket {
     pub(crate) bucket: VersionedRecord<Bucket>,
     /// The cluster's account id, which S3 responses show as the owner.
     pub(crate) account: String,
-    /// The region that the cluster reported for the S3 bucket.
+    /// The bucket's region. Outside an emulator, that is always the cluster's.
     pub(crate) region: String,
     /// The value to store with a new bucket policy, so that it allows nothing to a later principal
     /// that reuses a name.
@@ -180,6 +180,7 @@ impl BucketAuthorizer<'_> {
         let AccessObjectResponse { account, region, name_generation, shown_bucket_policy, .. } =
             self.authorize(action, object, Vec::new()).await?;
         let bucket = self.bucket.ok_or_else(no_such_bucket)?;
+        let region = bucket.record.region.clone().unwrap_or(region);
         Ok(AuthorizedBucket { bucket, account, region, name_generation, shown_bucket_policy })
     }
 

@@ -13,6 +13,7 @@ mod download;
 mod lists;
 mod multipart;
 mod new_object;
+mod ownership;
 mod public_access;
 mod receive;
 mod restore;
@@ -61,6 +62,11 @@ operations! {
     bucket_tags::get_bucket_tagging(GetBucketTaggingInput) -> GetBucketTaggingOutput;
     bucket_tags::put_bucket_tagging(PutBucketTaggingInput) -> PutBucketTaggingOutput;
     bucket_tags::delete_bucket_tagging(DeleteBucketTaggingInput) -> DeleteBucketTaggingOutput;
+    ownership::get_bucket_ownership_controls(GetBucketOwnershipControlsInput) -> GetBucketOwnershipControlsOutput;
+    ownership::put_bucket_ownership_controls(PutBucketOwnershipControlsInput) -> PutBucketOwnershipControlsOutput;
+    ownership::delete_bucket_ownership_controls(DeleteBucketOwnershipControlsInput)
+        -> DeleteBucketOwnershipControlsOutput;
+    public_access::get_bucket_policy_status(GetBucketPolicyStatusInput) -> GetBucketPolicyStatusOutput;
     public_access::get_public_access_block(GetPublicAccessBlockInput) -> GetPublicAccessBlockOutput;
     public_access::put_public_access_block(PutPublicAccessBlockInput) -> PutPublicAccessBlockOutput;
     public_access::delete_public_access_block(DeletePublicAccessBlockInput) -> DeletePublicAccessBlockOutput;

@@ -84,7 +84,7 @@ fn check_certificates(gateway: &S3Gateway, listener: &S3Listener) {
 /// Keeps deleting the content of replaced S3 objects once its retention time has passed, and raises
 /// a warning if that fails.
 async fn delete_replaced_periodically(gateway: &S3Gateway, metrics: &GatewayMetrics) {
-    if !gateway.config.delays_service_key
+    if !gateway.config.is_emulated
         && let Err(error) = monitor::check_readiness(gateway).await
     {
         tracing::warn!("not ready yet: {}", errors::to_operator_error(error));

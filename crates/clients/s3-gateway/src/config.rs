@@ -41,10 +41,11 @@ pub struct Config {
     /// The level and format of the S3 gateway's log.
     #[serde(default)]
     pub log: LogConfig,
-    /// Whether the service-managed key is created by the first write instead of at start-up. Only
-    /// an emulator sets this, because tests count keys.
+    /// Whether the gateway runs behind `strongroom dev --emulator`, which alone can set this. Its
+    /// buckets can then name other regions. The first write creates the service-managed key, because
+    /// tests count keys.
     #[serde(skip)]
-    pub delays_service_key: bool,
+    pub is_emulated: bool,
 }
 
 /// How objects are encrypted if neither the request nor the bucket specifies it.

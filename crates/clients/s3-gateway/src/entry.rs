@@ -128,14 +128,11 @@ impl S3RequestDispatcher {
                 let scheme = parsed.call.progress.tls_version.get().map_or("http", |_| "https");
                 let host = parts.uri.authority().map(http::uri::Authority::as_str);
                 let host = host.or(parsed.call.header("host")).unwrap_or_default();
-                parsed
-                    .call
-                    .progress
-                    .url
-                    .get_or_init(|| format!("{scheme}://{host}{}", parts.uri.path()));
+                let url = format!("{scheme}://{host}{}", parts.uri.path());
+                parsed.call.progress.url.get_or_init(|| url.clone());
                 let mut response = self.dispatch(parsed).await.unwrap_or_else(error_response);
                 if let Some(form) = form.filter(|_| response.status().is_success()) {
-                    form.apply_success_action(&mut response);
+                    form.apply_success_action(&url, &mut response);
                 }
                 response
             }

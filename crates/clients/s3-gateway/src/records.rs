@@ -130,6 +130,31 @@ pub(crate) struct Bucket {
     /// bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) public_access_block: Option<PublicAccessBlock>,
+    /// The bucket's ownership controls. An older gateway can read the record only with the default.
+    #[serde(default, skip_serializing_if = "Ownership::is_default")]
+    pub(crate) ownership: Ownership,
+    /// The region that the bucket was created for. Only an emulator stores one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) region: Option<String>,
+}
+
+/// A bucket's ownership controls. All have the same effect: there is only one account, which owns
+/// every object, and no ACL gives access.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Ownership {
+    #[default]
+    BucketOwnerEnforced,
+    BucketOwnerPreferred,
+    ObjectWriter,
+    /// The controls were deleted.
+    Deleted,
+}
+
+impl Ownership {
+    #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// The four settings with which an S3 bucket blocks public access.

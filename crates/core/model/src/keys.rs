@@ -414,6 +414,11 @@ fn parse_spec_and_usage(spec: u32, usage: u32) -> Result<(KeySpec, KeyUsage), Re
     Ok((spec, usage))
 }
 
+/// Whether a key has this id, regardless of who may see it.
+pub fn key_exists(ctx: &DecisionContext<'_>, id: KeyId) -> Result<bool, ReadError> {
+    Ok(ReadSet::default().find::<Key>(ctx.rows, RowId::key(id))?.is_some())
+}
+
 /// Creates a key. If the client token was used before, returns the key that was created then.
 pub fn create_key(
     ctx: &DecisionContext<'_>,

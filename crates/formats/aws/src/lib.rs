@@ -21,7 +21,7 @@ mod xks;
 
 pub use errors::AwsError;
 pub use messages::{MessageTranslator, TranslatedRequest};
-pub use operations::AwsKmsOperation;
+pub use operations::{AwsKmsOperation, CUSTOM_MATERIAL_TAG};
 pub use refusals::RefusalDetails;
 pub use signature::{
     RequestSigner, SignableRequest, SignatureError, SignatureScope, UnverifiedSignature, s3,

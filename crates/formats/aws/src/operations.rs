@@ -9,6 +9,9 @@ use crate::{
 /// The prefix of the `X-Amz-Target` header's value.
 const TARGET_PREFIX: &str = "TrentService.";
 
+/// The tag with which users of LocalStack choose the material of a new key.
+pub const CUSTOM_MATERIAL_TAG: &str = "_custom_key_material_";
+
 /// An operation of AWS KMS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AwsKmsOperation(&'static str);
@@ -62,15 +65,29 @@ impl AwsKmsOperation {
     /// `SerializationException` if the body is not JSON or a value has the wrong type.
     /// `ValidationException`, listing the first violations, if values are outside their limits.
     pub fn parse_request(self, body: &[u8]) -> Result<RequestValue, AwsError> {
-        let body = if body.is_empty() { b"{}" } else { body };
-        let value = RequestValue::parse(body).map_err(|error| match error {
-            JsonParseError::Malformed => {
-                AwsError::new("SerializationException", "the body is not JSON")
-            }
-            JsonParseError::TooManyValues => {
-                AwsError::new("ValidationException", "the request has too many values")
-            }
-        })?;
+        self.validate(parse_body(body)?)
+    }
+
+    /// Like [`Self::parse_request`], for an emulator: accepts `alias/aws/…`, and takes the value of
+    /// [`CUSTOM_MATERIAL_TAG`] out of a `CreateKey`, because it can be longer than a tag may be.
+    pub fn parse_emulated_request(
+        self,
+        body: &[u8],
+    ) -> Result<(RequestValue, Option<String>), AwsError> {
+        let (mut value, mut material) = (parse_body(body)?, None);
+        if self.name() == "CreateKey"
+            && let RequestValue::Map(members) = &mut value
+            && let Some(RequestValue::List(tags)) = members.get_mut("Tags")
+        {
+            let found = tags.extract_if(.., |tag| tag.text("TagKey") == Some(CUSTOM_MATERIAL_TAG));
+            material = found.last().map(|tag| tag.text("TagValue").unwrap_or_default().to_owned());
+        }
+        let mut value = self.validate(value)?;
+        value.rename_aws_aliases();
+        Ok((value, material))
+    }
+
+    fn validate(self, value: RequestValue) -> Result<RequestValue, AwsError> {
         let input = SHAPES.operations[self.0].input;
         let mut problems = Vec::new();
         validate_value(&value, SHAPES.get(input), "", &mut problems)?;
@@ -84,6 +101,17 @@ impl AwsKmsOperation {
             }
         }
     }
+}
+
+fn parse_body(body: &[u8]) -> Result<RequestValue, AwsError> {
+    RequestValue::parse(if body.is_empty() { b"{}" } else { body }).map_err(|error| match error {
+        JsonParseError::Malformed => {
+            AwsError::new("SerializationException", "the body is not JSON")
+        }
+        JsonParseError::TooManyValues => {
+            AwsError::new("ValidationException", "the request has too many values")
+        }
+    })
 }
 
 /// A validation error does not quote a value longer than this.

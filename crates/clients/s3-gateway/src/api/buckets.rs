@@ -2,7 +2,7 @@
 
 use s3s::{S3Result, dto::*, s3_error};
 use serde_json::Value;
-use strongroom_base::limits::KEY_ID_CHARS_MAX;
+use strongroom_base::{Region, limits::KEY_ID_CHARS_MAX};
 use strongroom_policy::{
     Action, LintConcern, PolicyDocument, PolicyKind, find_refusal_reason, lint,
 };
@@ -15,7 +15,7 @@ use crate::{
     errors,
     gateway::S3Gateway,
     layout,
-    records::{Bucket, BucketEncryption, Mode, Time},
+    records::{Bucket, BucketEncryption, Mode, Ownership, Time},
 };
 
 /// Handles S3's `CreateBucket`: writes the bucket's record and its tags, unless it exists.
@@ -45,12 +45,25 @@ pub(super) async fn create_bucket(
         name_generation: None,
         amazon_etags: true,
         public_access_block: None,
+        ownership: Ownership::default(),
+        region: gateway.config.is_emulated.then(|| emulated_region(&input)).flatten(),
     };
     gateway.catalog.write(&path, &bucket, None).await?;
     if !tags.is_empty() {
         bucket_tags::write_bucket_tags(gateway, &input.bucket, &bucket, tags).await?;
     }
     Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+}
+
+/// Returns the region that a `CreateBucket` request names, if it is a valid one.
+fn emulated_region(input: &CreateBucketInput) -> Option<String> {
+    let name = input.create_bucket_configuration.as_ref()?.location_constraint.as_ref()?.as_str();
+    let name = if name == "EU" { "eu-west-1" } else { name };
+    let region = Region::new(name).ok();
+    if region.is_none() && !name.is_empty() {
+        tracing::warn!(bucket = input.bucket, "LocationConstraint is ignored: it is not a region");
+    }
+    Some(region?.as_str().to_owned())
 }
 
 /// Handles S3's `DeleteBucket`. Refuses a bucket that has objects, and discards its unfinished
@@ -92,7 +105,7 @@ pub(super) async fn head_bucket(
     Ok(HeadBucketOutput { bucket_region: Some(region), ..Default::default() })
 }
 
-/// Handles S3's `GetBucketLocation`, which reports the cluster's region.
+/// Handles S3's `GetBucketLocation`, which reports no constraint for `us-east-1`, as Amazon S3 does.
 pub(super) async fn get_bucket_location(
     gateway: &S3Gateway,
     call: &S3Call,
@@ -100,7 +113,8 @@ pub(super) async fn get_bucket_location(
 ) -> S3Result<GetBucketLocationOutput> {
     let region =
         gateway.authorize(call, Action::GetBucketLocation, &input.bucket, "").await?.region;
-    Ok(GetBucketLocationOutput { location_constraint: Some(region.into()) })
+    let location_constraint = (region != "us-east-1").then(|| region.into());
+    Ok(GetBucketLocationOutput { location_constraint })
 }
 
 /// Handles S3's `GetBucketVersioning`. The response is always empty, because the gateway keeps no

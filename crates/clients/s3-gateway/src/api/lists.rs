@@ -112,16 +112,21 @@ pub(super) async fn list_buckets(
             continuation_token = buckets.last().and_then(|bucket| bucket.name.clone());
             break;
         }
-        let created = match gateway.catalog.read::<records::Bucket>(&path).await {
-            Err(error) if errors::is_damage(&error) => Some(Time(0)),
-            found => found?.map(|found| found.record.created),
+        let (created, region) = match gateway.catalog.read::<records::Bucket>(&path).await {
+            Err(error) if errors::is_damage(&error) => (Time(0), None),
+            found => match found? {
+                Some(found) => (found.record.created, found.record.region),
+                None => continue,
+            },
         };
-        let (name, bucket_region) = (Some(name.to_owned()), Some(authorized.region.clone()));
-        buckets.extend(created.map(|time| Bucket {
-            name,
-            creation_date: Some(time.to_timestamp()),
-            bucket_region,
-        }));
+        let region = region.unwrap_or_else(|| authorized.region.clone());
+        if input.bucket_region.as_ref().is_none_or(|wanted| *wanted == region) {
+            buckets.push(Bucket {
+                name: Some(name.to_owned()),
+                creation_date: Some(created.to_timestamp()),
+                bucket_region: Some(region),
+            });
+        }
     }
     if buckets.is_empty() {
         gateway.store.require_present().await?;

@@ -3,7 +3,7 @@
 
 use http::StatusCode;
 use s3s::{S3Result, dto::*, s3_error};
-use strongroom_policy::{Action, PolicyDocument};
+use strongroom_policy::{Action, PolicyDocument, PolicyKind};
 
 use crate::{
     call::S3Call,
@@ -69,6 +69,22 @@ pub(super) async fn delete_public_access_block(
     gateway.authorize(call, Action::PutBucketPublicAccessBlock, &input.bucket, "").await?;
     gateway.change_bucket(&input.bucket, |bucket| bucket.public_access_block = None).await?;
     Ok(DeletePublicAccessBlockOutput {})
+}
+
+/// Handles S3's `GetBucketPolicyStatus`: says whether `BlockPublicPolicy` would refuse the bucket's
+/// policy, and fails if it has none.
+pub(super) async fn get_bucket_policy_status(
+    gateway: &S3Gateway,
+    call: &S3Call,
+    input: GetBucketPolicyStatusInput,
+) -> S3Result<GetBucketPolicyStatusOutput> {
+    let allowed = gateway.authorize(call, Action::GetBucketPolicyStatus, &input.bucket, "").await?;
+    let text = allowed.bucket.record.policy;
+    let text = text.ok_or_else(|| s3_error!(NoSuchBucketPolicy, "The bucket has no policy."))?;
+    let policy = PolicyDocument::parse(PolicyKind::Bucket, text.as_bytes())
+        .map_err(|_| s3_error!(InternalError, "The bucket's policy can't be read."))?;
+    let is_public = Some(policy.first_public_statement().is_some());
+    Ok(GetBucketPolicyStatusOutput { policy_status: Some(PolicyStatus { is_public }) })
 }
 
 /// Refuses a public policy if the bucket has `BlockPublicPolicy`.

@@ -236,15 +236,16 @@ impl UploadForm {
     }
 
     /// Converts the response of a successful upload into the redirect or status that the form
-    /// requests.
-    pub(super) fn apply_success_action(&self, response: &mut Response<Body>) {
+    /// requests. The form was posted to `bucket_url`.
+    pub(super) fn apply_success_action(&self, bucket_url: &str, response: &mut Response<Body>) {
         let etag = response
             .headers()
             .get(header::ETAG)
             .map(|it| decode_latin1(it.as_bytes()))
             .unwrap_or_default();
-        let (bucket, name, mut location) =
-            (&self.0["bucket"], &self.0["key"], self.object_url_path());
+        let (bucket, name) = (&self.0["bucket"], &self.0["key"]);
+        let mut location =
+            format!("{}/{}", bucket_url.trim_end_matches('/'), percent_encode_name(name));
         let redirect = self.field("success_action_redirect").filter(|url| !url.is_empty());
         *response.status_mut() = match (redirect, self.field("success_action_status")) {
             (Some(url), _) => {
@@ -258,7 +259,7 @@ impl UploadForm {
             }
             (None, Some("200")) => StatusCode::OK,
             (None, Some("201")) => {
-                let name = name.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+                let [name, location] = [name, &location].map(quick_xml::escape::partial_escape);
                 *response.body_mut() = Body::from(format!(
                     "<PostResponse><Location>{location}</Location><Bucket>{bucket}</Bucket>\
                      <Key>{name}</Key><ETag>{etag}</ETag></PostResponse>"

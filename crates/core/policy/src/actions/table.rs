@@ -250,7 +250,9 @@ actions! {
     DeleteObjectTagging = "s3:DeleteObjectTagging": Tagging, Object [];
     GetBucketAcl = "s3:GetBucketAcl": Read, Object [];
     GetBucketLocation = "s3:GetBucketLocation": Read, Object [];
+    GetBucketOwnershipControls = "s3:GetBucketOwnershipControls": Read, Object [];
     GetBucketPolicy = "s3:GetBucketPolicy": Read, Object [];
+    GetBucketPolicyStatus = "s3:GetBucketPolicyStatus": Read, Object [];
     GetBucketPublicAccessBlock = "s3:GetBucketPublicAccessBlock": Read, Object [];
     GetBucketTagging = "s3:GetBucketTagging": Read, Object [];
     GetBucketVersioning = "s3:GetBucketVersioning": Read, Object [];
@@ -264,6 +266,7 @@ actions! {
     ListBucketVersions = "s3:ListBucketVersions": List, Object [LISTING];
     ListMultipartUploadParts = "s3:ListMultipartUploadParts": List, Object [];
     PutBucketAcl = "s3:PutBucketAcl": PermissionsManagement, Object [ACL];
+    PutBucketOwnershipControls = "s3:PutBucketOwnershipControls": PermissionsManagement, Object [];
     PutBucketPolicy = "s3:PutBucketPolicy": PermissionsManagement, Object [];
     PutBucketPublicAccessBlock = "s3:PutBucketPublicAccessBlock": PermissionsManagement, Object [];
     PutBucketTagging = "s3:PutBucketTagging": Tagging, Object [];

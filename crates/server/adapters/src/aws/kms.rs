@@ -1,7 +1,10 @@
 //! The AWS KMS API. Each operation becomes a call of the service `Keys` or `Crypto`.
 
 use http::Response;
-use strongroom_aws::{AwsKmsOperation, RefusalDetails, RequestValue, TranslatedRequest};
+use prost::Message as _;
+use strongroom_aws::{
+    AwsKmsOperation, CUSTOM_MATERIAL_TAG, RefusalDetails, RequestValue, TranslatedRequest,
+};
 use strongroom_base::KeyId;
 use strongroom_node::{commit::errors, core::NodeCore};
 use strongroom_operations::Reason;
@@ -9,6 +12,7 @@ use strongroom_server_common::{
     aws::{self, KMS_PATH_PREFIX},
     statuses,
 };
+use strongroom_wire::v1::{CreateKeyRequest, Tag};
 use tonic::{Code, Status, body::Body};
 
 use super::{AwsRequest, MESSAGES, ok_response};
@@ -24,13 +28,18 @@ pub(super) async fn handle_kms_request(aws_request: AwsRequest) -> Result<Respon
     let fault = |error| aws::protocol_error_status(&error);
     let name = aws_request.parts.uri.path().strip_prefix(KMS_PATH_PREFIX).unwrap_or_default();
     let operation = AwsKmsOperation::from_name(name).map_err(fault)?;
-    let mut request = operation.parse_request(&aws_request.body).map_err(fault)?;
-    if aws_request.core.config.is_emulated {
-        request.rename_aws_aliases();
-    }
+    let (request, custom_material) = match aws_request.core.config.is_emulated {
+        true => operation.parse_emulated_request(&aws_request.body).map_err(fault)?,
+        false => (operation.parse_request(&aws_request.body).map_err(fault)?, None),
+    };
     operation.check_request_rules(&request).map_err(fault)?;
-    let TranslatedRequest { path, message } =
+    let TranslatedRequest { path, mut message } =
         MESSAGES.translate_request(operation, &request).map_err(fault)?;
+    if let Some(tag_value) = custom_material {
+        // Appending to an encoded message adds to its repeated fields.
+        let tags = vec![Tag { tag_key: CUSTOM_MATERIAL_TAG.to_owned(), tag_value }];
+        message.extend(CreateKeyRequest { tags, ..<_>::default() }.encode_to_vec());
+    }
     let call = aws_request.grpc_request(path, &message, &signer);
     let refused = |status| to_aws_error(&aws_request.core, operation, &request, status);
     let message = aws_request.calls.unary(call).await.map_err(refused)?;

@@ -5,6 +5,7 @@ mod create;
 mod imports;
 mod lifecycle;
 mod list;
+mod localstack;
 mod names;
 mod regions;
 
@@ -53,7 +54,9 @@ impl KeysService {
         request: Request<v1::CreateKeyRequest>,
     ) -> Result<Response<v1::CreateKeyResponse>, Status> {
         let caller = UnverifiedCaller::from_request(&request)?;
-        let request = request.into_inner();
+        let mut request = request.into_inner();
+        let is_emulated = self.core.config.is_emulated;
+        let custom = is_emulated.then(|| localstack::CustomKey::take_from(&mut request)).flatten();
         let policy = match request.policy.is_empty() {
             true => None,
             false => {
@@ -89,12 +92,13 @@ impl KeysService {
             Some(policy) => validated.with_policy(policy),
             None => validated,
         };
-        let validated = match fixed {
-            Some((id, material)) => validated.dangerous_with_fixed_key(
+        let validated = match (fixed, custom) {
+            (Some((id, material)), _) => validated.dangerous_with_fixed_key(
                 *id,
                 material.as_ref().map(strongroom_crypto::KeyMaterial::duplicate),
             ),
-            None => validated,
+            (None, Some(custom)) => custom.apply_to(&self.core, validated),
+            (None, None) => validated,
         };
         let view = create::create_key(&self.core, caller, validated).await?;
         Ok(Response::new(v1::CreateKeyResponse {

@@ -177,7 +177,7 @@ def the_differences_are_as_the_page_says():
             {"Effect": "Deny", "Principal": "*", "Action": "kms:Encrypt", "Resource": "*"}]}"""
         wanted = "00000000-0000-0000-0000-000000000002"
         key = kms.create_key(Policy=policy, Tags=[{"TagKey": "_custom_id_", "TagValue": wanted}])["KeyMetadata"]["KeyId"]
-        assert key != wanted
+        assert key == wanted
         with raises("AccessDenied"):
             kms.encrypt(KeyId=key, Plaintext=b"hello")
 

@@ -37,6 +37,13 @@ def the_suite_passes_against_moto():
         suite_passes("pytest")
 
 
+def moto_serves_the_rest():
+    with emulator(), server("moto_server --host 127.0.0.1 --port 5000", "Running on"):
+        said = sh(printed("console", "AWS_ENDPOINT_URL_KMS="))
+        assert "QueueUrl" in said, said
+        assert len(boto3.Session().client("kms").list_keys()["Keys"]) == 1
+
+
 def it_passes_against_the_emulator_without_any_setting():
     with server("env STRONGROOM_DEV_EMULATOR=1 strongroom", "# Ready."):
         suite_passes("pytest")
@@ -100,6 +107,7 @@ def untouched_things_are_denied(administrator, application):
 
 run(
     the_suite_passes_against_moto,
+    moto_serves_the_rest,
     it_passes_against_the_emulator_without_any_setting,
     the_fixture_runs_beside_another_emulator_and_resets_its_own,
     the_least_policy_lets_it_pass_again_and_denies_the_rest,

@@ -220,6 +220,50 @@ async fn strangers_have_every_right_and_issued_credentials_only_their_own() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn only_an_emulator_obeys_the_tags_of_localstack_and_the_region_of_a_bucket() {
+    const ID: &str = "00000000-0000-0000-0000-000000000002";
+    // A test vector: case 1 of RFC 4231, with the key padded to its block as HMAC does.
+    const MATERIAL: &str = "CwsLCwsLCwsLCwsLCwsLCwsLCwsAAAAAAAAAAAAAAAA=";
+    const MAC: &str = "sDRMYdjbOFNcqK/OrwvxK4gdwgDJgz2nJuk3bC4yz/c=";
+    let create = async |client: &AwsClient, id: &str, material: &str| {
+        let tags = [("_custom_id_", id), ("_custom_key_material_", material)]
+            .map(|(name, value)| json!({ "TagKey": name, "TagValue": value }));
+        let request =
+            json!({ "KeySpec": "HMAC_256", "KeyUsage": "GENERATE_VERIFY_MAC", "Tags": tags });
+        let key = kms(client, "CreateKey", request).await["KeyMetadata"]["KeyId"].take();
+        let request =
+            json!({ "KeyId": key, "MacAlgorithm": "HMAC_SHA_256", "Message": "SGkgVGhlcmU=" });
+        let mac = kms(client, "GenerateMac", request).await["Mac"].take();
+        let tags = kms(client, "ListResourceTags", json!({ "KeyId": key })).await["Tags"].take();
+        (key == id, mac == MAC, tags.as_array().unwrap().len())
+    };
+    let folder = TempDir::new().unwrap();
+    let emulator = Dev::start(folder.path(), "dev --emulator").await;
+    let test = emulator.stranger();
+    assert_eq!(create(&test, ID, MATERIAL).await, (true, true, 1));
+    assert_eq!(create(&test, ID, MATERIAL).await, (false, true, 1), "the id is taken");
+    assert_eq!(create(&test, "orders", &"A".repeat(2000)).await, (false, false, 1));
+
+    let european = "<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint>\
+        </CreateBucketConfiguration>";
+    test.s3("PUT", "/european", &[], european).await.unwrap();
+    test.s3("PUT", "/default", &[], "").await.unwrap();
+    let location = async |path| test.s3("GET", path, &[], "").await.unwrap().text().await.unwrap();
+    assert!(location("/european?location=").await.contains(">eu-west-1<"));
+    assert!(!location("/default?location=").await.contains("us-east-1"));
+    let listed = test.s3_texts("GET", "/?bucket-region=eu-west-1", &[], "Name").await.unwrap();
+    assert_eq!(listed, ["european"]);
+    emulator.kill().await;
+
+    let (id, secret) = ("AKIAIOSFODNN7EXAMPLE", "test".repeat(10));
+    let line = format!("dev --access-key-id {id} --secret-access-key {secret}");
+    let dev = Dev::start(folder.path(), &line).await;
+    let client = AwsClient { access_key_id: id.into(), secret_access_key: secret, ..dev.at_node() };
+    assert_eq!(create(&client, ID, MATERIAL).await, (false, false, 2));
+    dev.kill().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn servers_that_start_together_do_not_collide() {
     let folder = TempDir::new().unwrap();
     let lines = ["dev --s3 --ca-out ca.pem", "STRONGROOM_DEV_S3=1 dev", "dev --emulator"];

@@ -65,7 +65,7 @@ pub(super) async fn start_dev_gateway(
         file: Some(home.gateway_config_path()),
         overrides: Vec::new(),
     })?;
-    let config = Config { delays_service_key: home.is_emulated, ..config };
+    let config = Config { is_emulated: home.is_emulated, ..config };
     let server = GatewayServer::start(config).await.context("the S3 gateway can't start")?;
     Ok(format!("https://{}", server.address()))
 }

@@ -38,6 +38,40 @@ async fn guest(site: &Site) -> AwsClient {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn ownership_controls_and_the_status_of_a_policy_are_reported_as_in_amazon_s3() {
+    const CONTROLS: &str = "/data?ownershipControls=";
+    let site = Site::new("s3-ownership", 1, "").await;
+    let (guest, owner) = (guest(&site).await, &site.client);
+    let ownership = async |path| owner.s3_texts("GET", path, &[], "ObjectOwnership").await;
+    let rule = |name: &str| {
+        format!(
+            "<OwnershipControls><Rule><ObjectOwnership>{name}</ObjectOwnership></Rule></OwnershipControls>"
+        )
+    };
+    assert_eq!(ownership(CONTROLS).await.unwrap(), ["BucketOwnerEnforced"]);
+    refused(guest.s3("PUT", CONTROLS, &[], rule("ObjectWriter")).await, "403 AccessDenied");
+    refused(owner.s3("PUT", CONTROLS, &[], rule("Anybody")).await, "400 MalformedXML");
+    owner.s3("PUT", CONTROLS, &[], rule("BucketOwnerPreferred")).await.unwrap();
+    assert_eq!(ownership(CONTROLS).await.unwrap(), ["BucketOwnerPreferred"]);
+    owner.s3("DELETE", CONTROLS, &[], "").await.unwrap();
+    refused(ownership(CONTROLS).await, "404 OwnershipControlsNotFoundError");
+
+    let is_public = async || owner.s3_texts("GET", "/data?policyStatus=", &[], "IsPublic").await;
+    refused(is_public().await, "404 NoSuchBucketPolicy");
+    owner.s3("PUT", "/data?policy=", &[], PUBLIC).await.unwrap();
+    assert_eq!(is_public().await.unwrap(), ["true"]);
+    require_tls(owner, 1.2).await.unwrap();
+    assert_eq!(is_public().await.unwrap(), ["false"]);
+
+    // A real gateway has only the cluster's region.
+    owner.s3("PUT", "/far", &[], TAGGED.replace("local", "eu-west-1")).await.unwrap();
+    let names = async |path| owner.s3_texts("GET", path, &[], "Name").await.unwrap();
+    assert_eq!(names("/?bucket-region=local").await, ["data", "far"]);
+    assert_eq!(names("/?bucket-region=eu-west-1").await, [""; 0]);
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tags_of_a_bucket_are_kept_until_it_is_deleted_and_decide_nothing() {
     let site = Site::new("s3-bucket-tags", 1, "").await;
     let (guest, owner) = (guest(&site).await, &site.client);
