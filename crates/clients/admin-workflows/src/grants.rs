@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::{Calls, v1::*};
+use crate::{Calls, names::find_principal, optional::Optional, v1::*};
 
 /// Describes the grants of one grantee on one key. An empty field matches every grant.
 pub struct GrantSelection {
@@ -65,16 +65,31 @@ pub async fn revoke_selected<C: Calls>(
 ) -> Result<RevokedGrants, C::Error> {
     let GrantSelection { key_id, grantee, .. } = selection;
     let mut grants = list_of_grantee(calls, key_id, grantee).await?;
+    let all_operations = BTreeSet::from_iter(grants.iter().flat_map(|it| it.operations.clone()));
     grants.retain(|grant| selection.matches(grant));
     let granted = grants.iter().flat_map(|grant| &grant.operations);
     let operations = BTreeSet::from_iter(granted.filter(|it| selection.takes(it)).cloned());
     let missing =
         selection.operations.iter().find(|text| !operations.iter().any(|it| is_named(it, text)));
     let Some(first) = grants.first().filter(|_| missing.is_none()) else {
-        let what = missing.map(|operation| format!(" for {operation}")).unwrap_or_default();
+        let problem = match missing {
+            _ if all_operations.is_empty() => {
+                let is_unknown = !grantee.contains([':', '.'])
+                    && matches!(find_principal(&Optional(calls), grantee).await, Ok(None));
+                match is_unknown {
+                    true => format!("there is no user or role {grantee}"),
+                    false => format!("{grantee} has no grant on this key"),
+                }
+            }
+            Some(text) if !all_operations.iter().any(|it| is_named(it, text)) => {
+                let granted = Vec::from_iter(all_operations).join(", ");
+                format!("the grants of {grantee} on this key have {granted}, but not {text}")
+            }
+            _ => format!("no grant of {grantee} on this key matches these options"),
+        };
         return Err(C::refusal(format!(
-            "{grantee} has no such grant{what} on this key, so nothing was changed. \
-             `strongroom key users {key_id}` shows who can use the key, and why"
+            "{problem}, so nothing was changed. `strongroom key users {key_id}` shows who can use \
+             the key, and why"
         )));
     };
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 use strongroom_admin_workflows::{
+    Calls as _,
     grants::{self, GrantSelection},
     remaining_access::Removal,
 };
@@ -17,6 +18,7 @@ use crate::{
     commands::{EXIT_SUCCESS, group::join_or_dash},
     connect::CommandSession,
     context,
+    failure::UnfinishedCommand,
     output::{CellTone, Output, printable},
     progress::{await_change, with_spinner},
     removal::report_removal,
@@ -177,7 +179,19 @@ pub(super) async fn revoke_selected(
     session: &CommandSession,
 ) -> anyhow::Result<()> {
     let call = grants::revoke_selected(session, selection);
-    let revoked = with_spinner(session.output, "revoking grants", call).await?;
+    let revoked = with_spinner(session.output, "revoking grants", call).await.map_err(|error| {
+        // Only the grant for the remaining operations can need approval.
+        let Some(id) = CommandSession::metadata(&error, "change_id").map(printable) else {
+            return error;
+        };
+        error.context(UnfinishedCommand {
+            state: "nothing is revoked yet, because the other operations need a new grant".to_owned(),
+            next: format!(
+                "to revoke at once, leave out --operation. Or repeat this command after somebody \
+                 else has run `strongroom approval approve {id}`; `approval complete` revokes nothing"
+            ),
+        })
+    })?;
     let text = format!(
         "revoked from the grants of {}: {}",
         selection.grantee,

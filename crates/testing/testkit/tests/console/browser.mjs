@@ -121,6 +121,9 @@ export const picture = async (page, name) => {
   if (process.env.PICTURES) await page.screenshot({ path: `${process.env.PICTURES}/console-${name}.png` });
 };
 
+// Takes a picture that the documentation does not show, for a look after a change of the layout.
+export const snapshot = (page, name) => page.screenshot({ path: `${name}.png` });
+
 // Waits until the page says this.
 export const sees = (page, text) => page.getByText(text).first().waitFor();
 

@@ -1,7 +1,7 @@
 // Settings of the cluster.
 
 import assert from "node:assert/strict";
-import { check, click, follow, nodes, open, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, sees, signIn, snapshot, strongroom, visit } from "./browser.mjs";
 
 export const changeCluster = async ({ token }) => {
   const page = await open();
@@ -12,7 +12,7 @@ export const changeCluster = async ({ token }) => {
   await follow(page, "production checklist");
   const listed = await page.locator(".needs b").allTextContents();
   assert(listed.includes("backups") && listed.includes("second-person"), listed.join());
-  await picture(page, "checklist");
+  await snapshot(page, "checklist");
 
   await follow(page, "Cluster");
   await click(page, "Rotate them");
@@ -81,7 +81,7 @@ export const changeCluster = async ({ token }) => {
   assert.ok(await reason.count());
 
   strongroom(token, "doctor", "accept", "machines", "--reason", "<b>one</b> machine");
-  await visit(page, "/console/");
+  await visit(page, "/console/checklist");
   await sees(page, "the audit log has no size limit");
   await sees(page, "<b>one</b> machine");
   await page.context().close();

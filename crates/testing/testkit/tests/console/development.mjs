@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { createInterface } from "node:readline";
-import { check, open, picture, sees } from "./browser.mjs";
+import { check, open, sees, snapshot } from "./browser.mjs";
 
 export const openDevelopmentServer = async () => {
   const args = ["dev", "--listen", "127.0.0.1:0", "--monitor", "127.0.0.1:0"];
@@ -20,7 +20,7 @@ export const openDevelopmentServer = async () => {
     await sees(page, "This is a development server.");
     assert.deepEqual(await page.locator(".card.wide .needs li").allInnerTexts(), ["Nothing"]);
     await check(page);
-    await picture(page, "development");
+    await snapshot(page, "development");
     await page.context().close();
   } finally {
     server.kill();

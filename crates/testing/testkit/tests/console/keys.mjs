@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { check, click, follow, nodes, open, openTab, picture, sees, signIn, strongroom, visit } from "./browser.mjs";
+import { check, click, follow, nodes, open, openTab, picture, sees, signIn, snapshot, strongroom, visit } from "./browser.mjs";
 
 const idOf = (page) => new URL(page.url()).pathname.split("/")[3];
 const describe = (token, id) => strongroom(token, "key", "describe", id);
@@ -74,7 +74,7 @@ export const useKeys = async (cluster) => {
   await visit(page, `/console/keys/${cluster.orders}`);
   const groups = await page.getByRole("navigation", { name: "Parts of the key" }).getByRole("link").allTextContents();
   assert.deepEqual(groups, ["Details", "Use it", "Rotation", "Permissions", "Activity"]);
-  await picture(page, "key-details");
+  await snapshot(page, "key-details");
   for (const tab of ["Aliases", "Tags", "Permissions", "Policy", "Grants", "Activity", "History", "Use it", "Examples"]) {
     await follow(page, tab);
   }
@@ -217,7 +217,7 @@ export const listKeysOnPhone = async ({ token }) => {
   await page.getByRole("heading", { name: "Overview" }).waitFor();
   for (const [name, path] of [["audit", "/console/audit"], ["keys", "/console/keys?search=phone/"]]) {
     await page.goto(`https://${nodes[0]}${path}`);
-    await picture(page, `phone-${name}`);
+    await snapshot(page, `phone-${name}`);
     const { y } = await page.locator("tbody tr").first().boundingBox();
     assert(y < 650, `the first row of ${name} is ${y} pixels down`);
   }
@@ -227,6 +227,6 @@ export const listKeysOnPhone = async ({ token }) => {
   await sees(page, "No key matches.");
   assert(await page.getByLabel("State").isVisible(), "a filter that is in use is folded away");
   await page.goto(`https://${nodes[0]}/console/keys/phone%2Fa`);
-  await picture(page, "phone-key");
+  await snapshot(page, "phone-key");
   await page.context().close();
 };

@@ -16,8 +16,8 @@ const cluster = await formAndUnseal();
 for (const part of [
   signInAndOut, createKeys, useKeys, importMaterial, findKeys, deleteKey, manageUsers, manageGroupsAndRoles,
   giveAndRevoke, resumeForm, tryEncryption, trySignatures, showUse,
-  manageObjects, changeCluster, signInWithProvider, approveChange,
-  readLog, listKeysOnPhone, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
+  listKeysOnPhone, manageObjects, changeCluster, signInWithProvider, approveChange,
+  readLog, showTexts, keyboardAlone, withoutScripts, emergencyAccess, replaceShares, loseQuorum, sealAndUnseal,
   openDevelopmentServer,
 ]) {
   const began = Date.now();

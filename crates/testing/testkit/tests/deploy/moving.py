@@ -251,7 +251,7 @@ def from_aws_kms():
 def from_localstack():
     """The server with TLS. The long test `emulator` and image.py run the rest of the page."""
     page = "from-localstack.md"
-    use, *_, serve = commands(page)
+    _, use, *_, serve = commands(page)
     Path("seed.toml").write_text(blocks(page, "toml")[0])
     fresh_server = f"trap 'kill $!; wait' EXIT; rm -f kms.log\n{serve}"
     prints(fresh_server + use.replace("alias/aws/ssm", "alias/orders"), "hello\n")

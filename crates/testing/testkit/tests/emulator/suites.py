@@ -40,7 +40,7 @@ def the_suite_passes_against_moto():
 def moto_serves_the_rest():
     with emulator(), server("moto_server --host 127.0.0.1 --port 5000", "Running on"):
         said = sh(printed("console", "AWS_ENDPOINT_URL_KMS="))
-        assert "QueueUrl" in said, said
+        assert "TopicArn" in said, said
         assert len(boto3.Session().client("kms").list_keys()["Keys"]) == 1
 
 

@@ -90,6 +90,12 @@ pub(super) async fn unshare_key_with_team(
         Err(error) if !was_shared => return Err(error),
         Err(_) => {}
     }
+    ensure!(
+        was_shared || actions.is_none(),
+        "{} is not shared with the team {} for that, so nothing was changed: see `strongroom team list`",
+        args.key_id,
+        args.team.name()
+    );
     let state = if was_shared { "is no longer shared" } else { "was not shared" };
     let mut text = format!("{} {state} with the team {}", args.key_id, args.team.name());
     if let Some(actions) = &actions {

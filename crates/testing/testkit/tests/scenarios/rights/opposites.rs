@@ -23,10 +23,13 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
         site.shell().expect_output(&format!("{take} {tenant}"), 0, "shop can still call Encrypt");
         assert_eq!(operations(), json!([["Decrypt", "Encrypt"]]));
 
-        for mistake in
-            ["--user shop --operation Decrypt --operation Decript", "--user shpo", "--user="]
-        {
-            site.shell().expect_output(&format!("{take} orders {mistake}"), 1, "");
+        for (mistake, words) in [
+            ("--user shop --operation Decrypt --operation Decript", "but not Decript"),
+            ("--user shop --context-subset tenant=b", "matches these options"),
+            ("--user shpo", "there is no user or role shpo"),
+            ("--user=", "is empty"),
+        ] {
+            site.shell().expect_output(&format!("{take} orders {mistake}"), 1, words);
         }
         site.run_all(&[&format!("{take} orders --user shop --operation decrypt")]);
         assert_eq!(operations(), json!([["Encrypt"]]));
@@ -43,6 +46,11 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
         "team share orders --team bank --operation Encrypt,Decrypt",
         "team unshare orders --team bank --operation Decrypt",
     ]);
+    site.shell().expect_output(
+        "team unshare orders --team bank --operation Decrypt",
+        1,
+        "not shared",
+    );
     let teams = site.json("team list").to_string();
     assert!(teams.contains("Encrypt") && !teams.contains("Decrypt"), "{teams}");
 
@@ -59,5 +67,25 @@ async fn an_opposite_takes_away_what_its_arguments_name_and_nothing_else() {
         async move { caller.call("Access/WhoAmI", json!({})).await.is_ok() }
     };
     assert!(!works("ann-auditor").await && works("ann-user").await && works("bob-auditor").await);
+    site.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_the_second_person_rule_a_narrower_grant_waits_and_a_whole_revocation_does_not() {
+    let site = Site::new("opposites-rule").await;
+    let key = site.aliased_key("orders").await;
+    let shop = site.user("shop", &allow("kms:Sign")).await;
+    site.run_all(&["key allow orders --user shop"]);
+    site.require_second_person().await;
+
+    let narrow = "key disallow orders --user shop --operation Decrypt";
+    site.shell().expect_output(narrow, 1, "nothing is revoked yet");
+    site.approve_all().await;
+    site.run_all(&[narrow]);
+    let grants = site.json("grant list orders").to_string();
+    assert!(!grants.contains("\"Decrypt\"") && shop.can_encrypt(&key).await, "{grants}");
+
+    site.run_all(&["key disallow orders --user shop"]);
+    assert!(!shop.can_encrypt(&key).await);
     site.finish().await;
 }

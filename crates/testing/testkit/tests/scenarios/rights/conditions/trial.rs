@@ -111,7 +111,15 @@ impl<'a> Trial<'a> {
     pub(super) async fn run(self) -> Findings {
         let (mut findings, action) = (Findings::default(), self.case.action);
         let senders = self.senders().await;
-        let others = json!({ "Effect": "Allow", "NotAction": action.name(), "Resource": "*" });
+        let mut enough = vec![action.name()];
+        // A caller who may simulate everybody could work out the same answer.
+        if self.case.call == "Iam/ListEffectiveAccess" {
+            enough.extend(
+                [Action::SimulatePrincipalPolicy, Action::IamSimulatePrincipalPolicy]
+                    .map(Action::name),
+            );
+        }
+        let others = json!({ "Effect": "Allow", "NotAction": enough, "Resource": "*" });
         // These need no `Allow`.
         if !matches!(action, Action::GetSessionToken | Action::RenewToken) {
             self.set(&senders[0], vec![others.clone()]).await;
