@@ -47,6 +47,9 @@ async fn rate(prepared: &PreparedRequest, script: &Path) -> anyhow::Result<f64> 
     fs::write(script, lua)?;
 
     let mut wrk = Command::new("wrk");
+    // Use OpenSSL's own defaults. If a machine's configuration prefers P-384, `wrk` spends nearly
+    // all its time on that, and measures only itself.
+    wrk.env("OPENSSL_CONF", "/dev/null");
     wrk.args(["--threads=1", "--duration=3s", "--header=Connection: close"]);
     wrk.arg(format!("--connections={IN_FLIGHT}")).arg("--script").arg(script);
     wrk.arg(format!("https://{}{}", prepared.address, request.uri().path()));
