@@ -118,6 +118,11 @@ async fn ceph() -> Store {
          ceph-mon --mkfs --id a --monmap map"
     ));
     store.start("ceph-mon --foreground --id a", monitor).await;
+    // The monitor listens before it has elected itself, and refuses commands until then.
+    until("Ceph responds", async || {
+        store.command("/usr/bin/python3 /usr/bin/ceph status").output().unwrap().status.success()
+    })
+    .await;
     store.run(&format!(
         "/usr/bin/python3 /usr/bin/ceph osd new {id}
          /usr/bin/python3 /usr/bin/ceph osd crush add osd.0 1 root=default
@@ -170,6 +175,8 @@ async fn everything_works(store: &Store) -> Site {
         "secret key",
     );
     archive_works(&shell, &site.administrator(), &store.place("audit")).await;
+    // The second extra backup deletes the first. The manual and the scheduled one stay.
+    site.back_up().await;
     site.back_up().await;
     assert_eq!(site.schedule()["not_deleted"], "");
 
@@ -186,7 +193,7 @@ async fn everything_works(store: &Store) -> Site {
             )
             .contains("markers")
     );
-    shell.expect_output(&format!("backup verify {place}"), 0, "whole backups:  2");
+    shell.expect_output(&format!("backup verify {place}"), 0, "whole backups:  3");
     site.roll_back(&images).await;
     site.has_left(&first).await;
     shell.expect_output(
