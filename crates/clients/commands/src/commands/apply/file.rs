@@ -295,7 +295,7 @@ pub(super) struct Archive {
 pub(super) struct Retention {
     /// How long the nodes keep audit events, such as `90d`.
     pub(super) max_age: Option<String>,
-    /// How much of the audit log the nodes keep, such as `20GiB`.
+    /// How much of the audit log the nodes keep, such as `4GiB`.
     pub(super) max_size: Option<String>,
     /// Whether audit events beyond the limits are deleted even if they could not be archived.
     #[serde(default)]

@@ -33,7 +33,7 @@ an archive (`strongroom audit archive set`), they delete only events that they h
 from it. Without an archive, deleted events are permanently lost, so set the archive first.
 
 Example:
-  strongroom audit retention set --max-age 90d --max-size 20GiB")]
+  strongroom audit retention set --max-age 90d --max-size 4GiB")]
 pub(crate) struct RetentionArgs {
     /// Delete events older than this, such as 36h or 90d
     #[arg(long, value_name = "SPAN", value_parser = span_seconds, group = "limit")]
