@@ -1,6 +1,9 @@
 //! Lists of many keys, and searches for a few among them or among their audit events.
 
-use std::time::{Duration, Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use anyhow::ensure;
 use strongroom_testkit::{Caller, Cluster, ExplainFailure as _, fixture::CliRunner};
@@ -104,8 +107,8 @@ pub(crate) async fn searches(
     Ok(first)
 }
 
-/// Times two searches of the whole audit log, as a person runs them: one that an index answers, and
-/// one that reads every event.
+/// Times searches of the whole audit log, as a person runs them: one that an index answers, and one
+/// that reads every event, from the page cache and from the disk.
 ///
 /// # Errors
 ///
@@ -113,14 +116,25 @@ pub(crate) async fn searches(
 pub(crate) async fn audit_searches(figures: &mut Figures, cluster: &Cluster) -> anyhow::Result<()> {
     let tenant = cluster.tenant().await?;
     let shell = CliRunner::new(cluster, &tenant.administrator);
-    for (name, filter) in
-        [("key", ["--key-id", &tenant.key_id]), ("operation", ["--operation", "CreateAlias"])]
-    {
+    let mut search = |name: &str, filter: [&str; 2]| {
         let started = Instant::now();
         let found = shell.run_json(&[&["audit", "list", "--all"][..], &filter].concat())?.output;
         figures.ms(format!("audit search by {name}"), started.elapsed());
         ensure!(found["events"].as_array().is_some_and(|it| !it.is_empty()), "by {name}: {found}");
-    }
+        Ok(())
+    };
+    search("key", ["--key-id", &tenant.key_id])?;
+    evict_from_page_cache(cluster)?;
+    search("operation, from the disk", ["--operation", "CreateAlias"])?;
+    search("operation, repeated", ["--operation", "CreateAlias"])
+}
+
+/// Has the kernel forget the cached content of the nodes' table files.
+fn evict_from_page_cache(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut find = Command::new("find");
+    find.args(cluster.nodes().iter().map(|node| node.data_dir()));
+    find.args("-name *.sst -exec dd if={} iflag=nocache count=0 status=none ;".split(' '));
+    ensure!(find.status()?.success(), "{find:?} failed");
     Ok(())
 }
 

@@ -393,8 +393,8 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
     /// events.
     fn search_node(&mut self, mut range: Range<u64>, is_pruned: bool) -> Result<(), TablesError> {
         let (reader, order) = (self.reader, self.page_request.order);
-        let mut leaves = ReadAheadBuffer::new(order);
-        let mut bodies = ReadAheadBuffer::new(order);
+        let mut leaves = ReadAheadBuffer::new(order, read_ahead::LEAVES_MAX);
+        let mut bodies = ReadAheadBuffer::new(order, read_ahead::BODIES_MAX);
         while !range.is_empty() {
             let sequences = if is_pruned {
                 window::retained_leaves(reader, range.clone(), order, LEAVES_PER_READ)?
@@ -417,9 +417,7 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
                 let stored = if is_pruned {
                     strongroom_state::audit_leaf(reader, at)?
                 } else {
-                    leaves.take(sequence, |events| {
-                        read_ahead::read_audit_leaves(reader, events, order)
-                    })?
+                    leaves.take(sequence, |events| read_ahead::read_audit_leaves(reader, events))?
                 };
                 let Some(stored) = stored else { continue };
                 let record = ArchivedRecord {
@@ -432,9 +430,7 @@ impl<T: TablesReader> AuditPageSearch<'_, T> {
                     if is_pruned {
                         return Ok(None);
                     }
-                    bodies.take(sequence, |events| {
-                        read_ahead::read_audit_bodies(reader, events, order)
-                    })
+                    bodies.take(sequence, |events| read_ahead::read_audit_bodies(reader, events))
                 })?;
             }
             advance_past(&mut range, &(last..last + 1), order);
