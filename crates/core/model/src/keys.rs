@@ -264,7 +264,7 @@ impl CreateKey {
     }
 
     /// Uses a given key id and material instead of random ones. Only for users' tests. Material of
-    /// the wrong spec is ignored.
+    /// the wrong spec is ignored, and so is an id that another key has.
     #[must_use]
     pub fn dangerous_with_fixed_key(
         self,
@@ -277,6 +277,12 @@ impl CreateKey {
             generated_material: material.map_or_else(OnceLock::new, OnceLock::from),
             ..self
         }
+    }
+
+    /// Returns the id that the key is to get, unless another key has it.
+    #[must_use]
+    pub fn fixed_key_id(&self) -> Option<KeyId> {
+        self.fixed_key_id
     }
 
     /// Makes the creation depend on the caller being able to create this alias for the key
@@ -414,11 +420,6 @@ fn parse_spec_and_usage(spec: u32, usage: u32) -> Result<(KeySpec, KeyUsage), Re
     Ok((spec, usage))
 }
 
-/// Whether a key has this id, regardless of who may see it.
-pub fn key_exists(ctx: &DecisionContext<'_>, id: KeyId) -> Result<bool, ReadError> {
-    Ok(ReadSet::default().find::<Key>(ctx.rows, RowId::key(id))?.is_some())
-}
-
 /// Creates a key. If the client token was used before, returns the key that was created then.
 pub fn create_key(
     ctx: &DecisionContext<'_>,
@@ -442,7 +443,11 @@ pub fn create_key(
     {
         return Ok(reader.refuse(event, refusal));
     }
-    let id = request.fixed_key_id.unwrap_or_else(|| match request.multi_region {
+    let free_id = match request.fixed_key_id {
+        Some(id) if reader.find::<Key>(RowId::key(id))?.is_none() => Some(id),
+        _ => None,
+    };
+    let id = free_id.unwrap_or_else(|| match request.multi_region {
         true => KeyId::from_random_multi_region(fresh_id(entropy)),
         false => KeyId::from_random(fresh_id(entropy)),
     });

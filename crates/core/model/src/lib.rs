@@ -226,7 +226,7 @@ pub use keys::usage::{
 };
 pub use keys::{
     CreateKey, KeyDescription, KeyView, MultiRegionView, PublicKeyView, create_key, describe_key,
-    disable_key, enable_key, get_public_key, key_exists, key_for_last_usage, resolve_key,
+    disable_key, enable_key, get_public_key, key_for_last_usage, resolve_key,
     update_key_description,
 };
 pub use rows::read::{

@@ -97,10 +97,14 @@ impl KeysService {
                 *id,
                 material.as_ref().map(strongroom_crypto::KeyMaterial::duplicate),
             ),
-            (None, Some(custom)) => custom.apply_to(&self.core, validated),
+            (None, Some(custom)) => custom.apply_to(validated),
             (None, None) => validated,
         };
+        let wanted_id = validated.fixed_key_id();
         let view = create::create_key(&self.core, caller, validated).await?;
+        if let Some(id) = wanted_id.filter(|id| *id != view.id) {
+            tracing::warn!("the new key gets a random id, because another key has the id {id}");
+        }
         Ok(Response::new(v1::CreateKeyResponse {
             key_metadata: Some(key_metadata(&view)),
             advice: access::policy_advice(&self.core, view.id, policy.as_ref()),

@@ -240,7 +240,9 @@ async fn only_an_emulator_obeys_the_tags_of_localstack_and_the_region_of_a_bucke
     let folder = TempDir::new().unwrap();
     let emulator = Dev::start(folder.path(), "dev --emulator").await;
     let test = emulator.stranger();
-    assert_eq!(create(&test, ID, MATERIAL).await, (true, true, 1));
+    let mut racing = futures::future::join_all([(); 4].map(|()| create(&test, ID, MATERIAL))).await;
+    racing.sort_unstable();
+    assert_eq!(racing, [false, false, false, true].map(|has_id| (has_id, true, 1)));
     assert_eq!(create(&test, ID, MATERIAL).await, (false, true, 1), "the id is taken");
     assert_eq!(create(&test, "orders", &"A".repeat(2000)).await, (false, false, 1));
 

@@ -6,8 +6,7 @@
 use strongroom_aws::CUSTOM_MATERIAL_TAG;
 use strongroom_base::KeyId;
 use strongroom_crypto::KeyMaterial;
-use strongroom_model::{self as model, CreateKey};
-use strongroom_node::{commit::internal_transactions, core::NodeCore};
+use strongroom_model::CreateKey;
 use strongroom_wire::v1;
 
 const CUSTOM_ID_TAG: &str = "_custom_id_";
@@ -37,10 +36,10 @@ impl CustomKey {
     }
 
     /// Gives the new key the id and the material that it can have.
-    pub(super) fn apply_to(&self, core: &NodeCore, key: CreateKey) -> CreateKey {
+    pub(super) fn apply_to(&self, key: CreateKey) -> CreateKey {
         let id = self.id.as_deref().and_then(|text| {
             let warn = |why: &&str| tracing::warn!("{CUSTOM_ID_TAG} is ignored: {why}");
-            self.free_id(core, text.trim()).inspect_err(warn).ok()
+            self.parse_id(text.trim()).inspect_err(warn).ok()
         });
         let material = self.material.as_deref().and_then(|text| {
             let warn = |why: &String| tracing::warn!("{CUSTOM_MATERIAL_TAG} is ignored: {why}");
@@ -49,16 +48,12 @@ impl CustomKey {
         key.dangerous_with_fixed_key(id, material)
     }
 
-    fn free_id(&self, core: &NodeCore, text: &str) -> Result<KeyId, &'static str> {
+    fn parse_id(&self, text: &str) -> Result<KeyId, &'static str> {
         let id = text.parse().map_err(|_| "a key's id must be a UUID")?;
         if text.starts_with("mrk-") != self.is_multi_region {
             return Err("the id of a multi-Region key, and no other, begins with mrk-");
         }
-        let secrets = core.lifecycle.serving_secrets().map_err(|_| "the node is sealed")?;
-        match internal_transactions::decide_on(core, &secrets, |ctx| model::key_exists(ctx, id)) {
-            Ok(false) => Ok(id),
-            _ => Err("another key has this id"),
-        }
+        Ok(id)
     }
 
     fn parse_material(&self, key: &CreateKey, text: &str) -> Result<KeyMaterial, String> {
