@@ -175,17 +175,23 @@ impl LocationRequirements {
     }
 }
 
+/// Whether the node may create files in a directory. The empty path, which is the parent of a bare
+/// file name, means the working directory.
 fn is_writable_directory(directory: &Path) -> bool {
+    let directory = directory.join(".");
     // A network file system can answer `access` from its cache, but asks its server for `statvfs`.
-    rustix::fs::access(directory.join("."), Access::WRITE_OK).is_ok()
-        && rustix::fs::statvfs(directory).is_ok()
+    rustix::fs::access(&directory, Access::WRITE_OK).is_ok()
+        && rustix::fs::statvfs(&directory).is_ok()
 }
 
 /// Whether a path is on the file system of the node's data.
 fn is_with_data(core: &NodeCore, path: &Path) -> bool {
-    // A missing path would be created on its parent's file system.
-    let device = |path: &Path| path.ancestors().find_map(|it| Some(it.metadata().ok()?.dev()));
     device(path).is_some_and(|it| Some(it) == device(&core.config.data_dir))
+}
+
+/// Returns the file system that has a path, or on which the path would be created.
+fn device(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|it| Some(Path::new(".").join(it).metadata().ok()?.dev()))
 }
 
 /// Returns the ids of the production checklist's items that this machine fails. Only the machine
@@ -226,4 +232,17 @@ pub mod id {
     pub const SHARED_ADDRESS: &str = "shared-address";
     /// An unsealer's key is not kept beside the node's data.
     pub const UNSEALER_KEY: &str = "unsealer-key";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bare_file_name_is_in_the_working_directory() {
+        let file = Path::new("missing.pem");
+        assert!(is_writable_directory(file.parent().unwrap()));
+        assert!(!is_writable_directory(file));
+        assert_eq!(device(file), Some(Path::new(".").metadata().unwrap().dev()));
+    }
 }
