@@ -1,8 +1,12 @@
 //! Additions to the generated help: headings that group the commands, opposites, and examples.
 
+mod opposites;
+
 use std::{ffi::OsString, fmt::Write as _};
 
 use clap::Command;
+
+use self::opposites::with_opposite;
 
 /// The commands for daily work, which `--help` lists, by heading.
 const DAILY_COMMANDS: &[(&str, &str)] = &[
@@ -29,31 +33,6 @@ const ALL_COMMANDS: &[(&str, &str)] = &[
     ("Servers", "dev server front s3"),
     ("Hosts, databases and Kubernetes", "ssh ssh-agent kmip luks credential k8s-kms"),
     ("This program", "version completions man-pages"),
-];
-
-/// Each command that gives access, and the command line that takes that access away.
-const OPPOSITES: &[(&str, &str)] = &[
-    ("access-key activate", "access-key deactivate ID"),
-    ("access-key create", "user revoke USER"),
-    ("certificate reinstate", "certificate revoke CERTIFICATE"),
-    ("grant create", "grant revoke KEY --user NAME"),
-    ("group add", "group remove GROUP USER"),
-    ("identity-provider put", "identity-provider delete URL"),
-    ("key allow", "key disallow KEY --user NAME"),
-    ("key enable", "key disable KEY"),
-    ("kmip create-client", "user revoke NAME"),
-    ("kmip enable", "kmip disable OBJECT"),
-    ("policy attach", "policy detach POLICY --user NAME"),
-    ("policy inline put", "policy inline delete POLICY --user NAME"),
-    ("role assume", "role revoke-sessions ROLE"),
-    ("role attach", "role detach PRINCIPAL ROLE"),
-    ("role create", "role delete NAME"),
-    ("ssh sign", "ssh revoke --krl LIST --in CERTIFICATE"),
-    ("team share", "team unshare KEY --team NAME"),
-    ("tls client", "certificate revoke CERTIFICATE"),
-    ("token create", "token revoke --user NAME"),
-    ("user certificate-login", "user certificate-login USER off"),
-    ("user unlock", "lock-out USER"),
 ];
 
 /// Examples for commands whose own help has none: one command line on each line, without the
@@ -117,17 +96,6 @@ pub(crate) fn with_grouped_help(root: Command, extent: HelpExtent) -> Command {
         .mut_subcommands(|command| with_opposite(command, ""))
         .mut_subcommands(with_joined_paragraphs)
         .mut_subcommands(|command| with_help_examples(command, ""))
-}
-
-/// Begins the help of each command that gives access with the command that takes it away.
-fn with_opposite(mut command: Command, parent_path: &str) -> Command {
-    let path = format!("{parent_path}{}", command.get_name());
-    if let Some((_, opposite)) = OPPOSITES.iter().find(|(giving, _)| *giving == path) {
-        let rest = command.get_after_help().map(|text| format!("\n\n{text}")).unwrap_or_default();
-        command =
-            command.after_help(format!("To take the access away:\n  strongroom {opposite}{rest}"));
-    }
-    command.mut_subcommands(|below| with_opposite(below, &format!("{path} ")))
 }
 
 /// Removes the source's line breaks from paragraphs, because clap wraps them to the terminal's width.
@@ -227,19 +195,6 @@ mod tests {
     fn paragraphs_fill_the_width_of_the_terminal() {
         for command in args::command().get_subcommands() {
             assert_eq!(broken_early(command, 80), [""; 0]);
-        }
-    }
-
-    #[test]
-    fn the_help_of_a_command_that_gives_access_names_an_opposite_that_parses() {
-        let mut root = args::command();
-        for (giving, opposite) in OPPOSITES {
-            let command =
-                giving.split(' ').fold(&root, |group, name| group.find_subcommand(name).unwrap());
-            assert!(command.get_after_help().unwrap().to_string().contains(opposite), "{giving}");
-            let line =
-                format!("strongroom {opposite}").replace("ROLE", "auditor").replace("NAME", "shop");
-            root.try_get_matches_from_mut(line.split(' ')).unwrap();
         }
     }
 
