@@ -60,7 +60,7 @@ pub enum ShareRefusal {
     /// The share belongs to a root key that this node does not know yet.
     #[error(
         "the share belongs to seal epoch {share}, but this node only knows epochs up to {cluster}. After a restore, use \
-         the shares of the time of the backup"
+         the shares of the time of the backup. After a rekey, try again when this node has caught up with a leader"
     )]
     FutureEpoch {
         /// The share's seal epoch.

@@ -384,7 +384,7 @@ fn pending_ceremony_lines(statuses: &[&NodeStatusResponse]) -> Vec<String> {
     for seal in statuses.iter().filter_map(|status| status.seal.as_ref()) {
         for WaitingCeremony { kind, progress, needed } in &seal.ceremonies {
             lines.push(printable(&format!(
-                "A ceremony waits on {} with {progress} of {needed} shares. An operator ends it with `strongroom {kind} cancel`",
+                "A ceremony waits on {} with {progress} of {needed} shares. An operator ends it with `strongroom {kind} cancel --profile operator`",
                 seal.node_name
             )));
         }
