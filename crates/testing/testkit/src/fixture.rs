@@ -23,6 +23,7 @@ mod import;
 pub mod kmip_and_ssh;
 pub mod objects;
 mod reader;
+pub mod recovery;
 mod revocations;
 mod shell;
 pub mod teams;

@@ -185,3 +185,27 @@ impl ShareInputArgs {
         Ok(Some((global, ca_file)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A confirmed file as release 0.12.0 stores it. All of it is a test vector.
+    const STORED: &str = r#"
+confirmed = "bf6a96bd72ca0ef7de55899eef04b2473b334ee4d3c6dc8592ab46f447277a51"
+address = ["kms-2:7400", "kms-1:7400"]
+ca = """
+-----BEGIN CERTIFICATE-----
+MA8MDWEgdGVzdCB2ZWN0b3I=
+-----END CERTIFICATE-----
+"""
+share = "a share"
+"#;
+
+    #[test]
+    fn a_stored_file_stays_confirmed_for_its_own_share() {
+        let file = HolderFile::parse(STORED.as_bytes()).unwrap().unwrap();
+        assert_eq!(file.destination.digest(&file.share).unwrap(), file.confirmed);
+        assert_ne!(file.destination.digest("another share").unwrap(), file.confirmed);
+    }
+}

@@ -184,6 +184,17 @@ mod extended {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn a_recovery_and_a_rekey_that_a_release_began_go_on() {
+        use strongroom_testkit::fixture::recovery;
+        let own = tempfile::tempdir().unwrap();
+        recovery::write(own.path()).await.unwrap();
+        assert!(recovery::verify(own.path()).await.unwrap());
+        for folder in Fixture::folders().unwrap() {
+            recovery::verify(&folder).await.unwrap();
+        }
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn the_kmip_objects_and_the_ssh_ca_of_every_release_are_whole() {
         let own = tempfile::tempdir().unwrap();
         strongroom_testkit::fixture::kmip_and_ssh::write(own.path()).await.unwrap();

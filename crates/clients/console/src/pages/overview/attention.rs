@@ -219,6 +219,15 @@ mod tests {
     }
 
     fn lines(members: &[Member], backups: &GetBackupScheduleResponse, keys: &str) -> Vec<String> {
+        lines_during_recovery(members, backups, keys, None)
+    }
+
+    fn lines_during_recovery(
+        members: &[Member],
+        backups: &GetBackupScheduleResponse,
+        keys: &str,
+        open_recovery: Option<Risk>,
+    ) -> Vec<String> {
         let facts = ClusterFacts {
             members,
             backups: Some(backups),
@@ -229,7 +238,7 @@ mod tests {
             overview: &GetOverviewResponse { cluster_time_ms: NOW_MS, ..Default::default() },
             aliases: &Aliases::default(),
             diagnosis: &DiagnoseResponse::default(),
-            open_recovery: None,
+            open_recovery,
         };
         facts.cluster_problems().into_iter().map(|item| item.text).collect()
     }
@@ -243,6 +252,13 @@ mod tests {
         assert_eq!(lines(&sealed, &backups(NOW_MS, 0), ""), ["b is sealed.", "c is down."]);
         assert_eq!(lines(&well, &backups(NOW_MS - 3 * 86_400_000, 0), "").len(), 1);
         assert_eq!(lines(&well, &GetBackupScheduleResponse::default(), "").len(), 1);
+    }
+
+    #[test]
+    fn an_unfinished_recovery_is_one_line() {
+        let recovery = Risk { message: "3 steps are left".to_owned(), ..Default::default() };
+        let lines = lines_during_recovery(&[], &backups(NOW_MS, 0), "", Some(recovery));
+        assert_eq!(lines, ["Checklist: 3 steps are left."]);
     }
 
     #[test]
