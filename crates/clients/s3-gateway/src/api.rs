@@ -40,7 +40,11 @@ macro_rules! operations {
                     call.progress.operation.get_or_init(|| stringify!($input).trim_end_matches("Input"));
                     require_no_version(call.query.get("versionId").map(String::as_str))?;
                     self.0.verify(call).await?;
-                    $module::$name(&self.0, call, request.input).await.map(S3Response::new)
+                    let result = $module::$name(&self.0, call, request.input).await;
+                    if let Err(error) = &result {
+                        call.set_error_subject(error, call.bucket_and_key());
+                    }
+                    result.map(S3Response::new)
                 }
             )+
         }
@@ -111,6 +115,12 @@ fn require_no_version(version: Option<&str>) -> S3Result<()> {
 /// Returns the owner to report for a bucket or object, which is always the account.
 fn account_as_owner(account: &str) -> dto::Owner {
     dto::Owner { id: Some(account.to_owned()), display_name: Some(account.to_owned()) }
+}
+
+/// Returns the initiator to report for a multipart upload. It is the account, because the upload's
+/// record does not name its caller.
+fn account_as_initiator(account: &str) -> dto::Initiator {
+    dto::Initiator { id: Some(account.to_owned()), display_name: Some(account.to_owned()) }
 }
 
 /// Returns the number of entries for a page of a listing: at most 1,000, as in Amazon S3.

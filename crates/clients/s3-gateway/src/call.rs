@@ -11,6 +11,7 @@ use std::{
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use parking_lot::Mutex;
+use quick_xml::escape::escape;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_aws::s3::{S3Signature, S3SigningKey};
 use strongroom_policy::Key;
@@ -87,6 +88,8 @@ pub(crate) struct S3CallState {
     pub(crate) error_details: OnceLock<String>,
     /// The URL that the client has requested, without its query.
     pub(crate) url: OnceLock<String>,
+    /// The decoded path of the request, which always includes the bucket: `/BUCKET/KEY`.
+    pub(crate) path: OnceLock<String>,
     /// Whether the response may begin before its outcome is known, to keep the client from timing
     /// out.
     pub(crate) allows_early_response: AtomicBool,
@@ -97,11 +100,41 @@ impl S3Call {
         self.headers.get(name).map(String::as_str)
     }
 
-    /// Adds elements to the error with which the request is about to fail. Their values must not
-    /// need escaping.
+    /// Returns the names of the bucket and the object in the request's path. Either can be empty.
+    pub(crate) fn bucket_and_key(&self) -> (&str, &str) {
+        let path = self.progress.path.get().map_or("", |path| path.trim_start_matches('/'));
+        path.split_once('/').unwrap_or((path, ""))
+    }
+
+    /// Adds elements to the error with which the request is about to fail. Only the first call has
+    /// an effect.
     pub(crate) fn set_error_details(&self, details: &[(&str, &str)]) {
-        let elements = details.iter().map(|(name, value)| format!("<{name}>{value}</{name}>"));
+        // Leave out a value that XML can't carry, or clients could not even read the error's code.
+        let is_unfit = |c: char| c < ' ' || matches!(c, '\u{fffe}' | '\u{ffff}');
+        let elements = details
+            .iter()
+            .filter(|(_, value)| !value.chars().any(is_unfit))
+            .map(|(name, value)| format!("<{name}>{}</{name}>", escape(*value)));
         self.progress.error_details.get_or_init(|| Vec::from_iter(elements).concat());
+    }
+
+    /// Names the bucket, object or upload that `error` is about, if Amazon S3 does so for its code.
+    pub(crate) fn set_error_subject(&self, error: &S3Error, (bucket, key): (&str, &str)) {
+        let subject = match error.code().as_str() {
+            "NoSuchKey" => ("Key", key),
+            "InvalidPartOrder" | "NoSuchUpload" => {
+                ("UploadId", self.query.get("uploadId").map_or("", String::as_str))
+            }
+            "BucketAlreadyOwnedByYou"
+            | "BucketNotEmpty"
+            | "NoSuchBucket"
+            | "NoSuchBucketPolicy"
+            | "NoSuchPublicAccessBlockConfiguration"
+            | "NoSuchTagSet"
+            | "OwnershipControlsNotFoundError" => ("BucketName", bucket),
+            _ => return,
+        };
+        self.set_error_details(&[subject]);
     }
 
     /// Sets a header of the response. Each character of `value` stands for one byte.

@@ -124,9 +124,14 @@ impl Algorithm {
 }
 
 impl Checksum {
+    /// Returns whether this is a checksum of the whole content, instead of the parts' checksums.
+    pub(crate) fn is_full(&self) -> bool {
+        !self.value.contains('-')
+    }
+
     /// Returns the value of `x-amz-checksum-type` for this checksum.
     pub(crate) fn checksum_type(&self) -> &'static str {
-        checksum_type_name(!self.value.contains('-'))
+        checksum_type_name(self.is_full())
     }
 
     /// Returns this checksum without the suffix that gives the number of parts.

@@ -59,24 +59,26 @@ impl S3Gateway {
     }
 
     /// Fails with `InvalidObjectState` if reading `range` needs bodies that are cold and not
-    /// restored.
+    /// restored. Otherwise returns the state of the bodies that it has checked.
     pub(crate) async fn require_readable(
         &self,
         object: &Object,
         range: &Range<u64>,
-    ) -> S3Result<()> {
-        let Some(cold_storage) = self.cold_storage_for(object) else { return Ok(()) };
+    ) -> S3Result<RestoreState> {
+        let Some(cold_storage) = self.cold_storage_for(object) else {
+            return Ok(RestoreState::Warm);
+        };
         let found = self.restored_cache.0.get(&object.id);
         let state = if found.is_some_and(|found| found.elapsed() < RESTORED_CACHE_TIME) {
             let touched: Vec<_> = content::body_ranges(&object.bodies, range)
                 .into_iter()
                 .map(|(body, _)| body)
                 .collect();
-            coldest_restore_state(cold_storage, &touched).await?
+            object_restore_state(object, coldest_restore_state(cold_storage, &touched).await?)
         } else {
             self.restore_state(object).await?
         };
-        if state.is_readable() { Ok(()) } else { Err(errors::object_is_cold()) }
+        if state.is_readable() { Ok(state) } else { Err(errors::object_is_cold()) }
     }
 
     /// Starts to restore each cold body of an object, and returns the state that the object had

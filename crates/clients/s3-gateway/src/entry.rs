@@ -20,7 +20,7 @@ use http::{Method, Request, Response, StatusCode, header, request::Parts};
 use http_body::Frame;
 use http_body_util::StreamBody;
 use hyper::body::Incoming;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use s3s::{
     Body, S3Error, S3Result,
     config::{S3Config, StaticConfigProvider},
@@ -157,6 +157,9 @@ impl S3RequestDispatcher {
     /// handler recorded to the response.
     async fn dispatch(&self, parsed: ParsedS3Request) -> S3Result<Response<Body>> {
         let ParsedS3Request { call, method, path, body } = parsed;
+        call.progress
+            .path
+            .get_or_init(|| percent_decode_str(&path).decode_utf8_lossy().into_owned());
         let is_xml = xml::has_xml_body(&method, &path, &call.query);
         let routing_parameters =
             call.query.iter().filter(|(name, _)| !name.starts_with("response-"));

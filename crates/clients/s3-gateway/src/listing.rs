@@ -8,6 +8,7 @@ use strongroom_base::limits::gateway::LISTED_OBJECTS_MAX;
 
 use crate::{
     catalog::{CONCURRENT_READS_MAX, VersionedRecord},
+    checksum::Algorithm,
     errors,
     gateway::S3Gateway,
     layout,
@@ -54,11 +55,17 @@ pub(crate) struct ListedObject {
     /// When the S3 object's content was written.
     pub(crate) modified: Time,
     pub(crate) storage_class: Class,
+    /// The algorithm of the object's checksum, and whether it covers the whole content. The value
+    /// is never listed, because it could reveal encrypted content.
+    pub(crate) checksum: Option<(Algorithm, bool)>,
 }
 
-/// Caches the size, entity tag, time and class that listings have read from the records in a remote
-/// object store. The store's own listing shows whether a record is unchanged.
-pub(crate) struct ListingCache(Cache<Id, (u64, String, Time, Class)>);
+/// The size, entity tag, time, class and kind of checksum in an object's record.
+type ListedFields = (u64, String, Time, Class, Option<(Algorithm, bool)>);
+
+/// Caches what listings have read from the records in a remote object store. The store's own
+/// listing shows whether a record is unchanged.
+pub(crate) struct ListingCache(Cache<Id, ListedFields>);
 
 impl Default for ListingCache {
     fn default() -> Self {
@@ -136,12 +143,14 @@ async fn read_listed_object(
     // Trust the store's entity tags only if it has conditional writes, which prove that they change
     // with the content.
     let tag = tag.filter(|_| !gateway.store.is_unconditional());
-    let (bytes, etag, modified, class) =
+    let (bytes, etag, modified, class, checksum) =
         match tag.as_ref().and_then(|tag| listed.get(&ListingCache::cache_key(&path, tag))) {
             Some(known) => known,
             None => match gateway.catalog.read::<Object>(&path).await {
                 Ok(Some(VersionedRecord { record, version })) => {
-                    let read = (record.size_bytes(), record.etag, record.modified, record.class);
+                    let checksum = record.checksum.as_ref().map(|it| (it.algorithm, it.is_full()));
+                    let read =
+                        (record.size_bytes(), record.etag, record.modified, record.class, checksum);
                     if let Some(tag) = tag.and(version.e_tag()) {
                         listed.insert(ListingCache::cache_key(&path, tag), read.clone());
                     }
@@ -149,7 +158,7 @@ async fn read_listed_object(
                 }
                 Ok(None) => return Ok(None),
                 Err(error) if errors::is_damage(&error) => {
-                    (0, "damaged".to_owned(), Time(0), Class::Standard)
+                    (0, "damaged".to_owned(), Time(0), Class::Standard, None)
                 }
                 Err(error) => return Err(error),
             },
@@ -160,6 +169,7 @@ async fn read_listed_object(
         etag,
         modified,
         storage_class: gateway.store.effective_class(class),
+        checksum,
     }))
 }
 

@@ -102,7 +102,11 @@ pub(super) async fn head_bucket(
     input: HeadBucketInput,
 ) -> S3Result<HeadBucketOutput> {
     let region = gateway.authorize(call, Action::ListBucket, &input.bucket, "").await?.region;
-    Ok(HeadBucketOutput { bucket_region: Some(region), ..Default::default() })
+    Ok(HeadBucketOutput {
+        bucket_region: Some(region),
+        access_point_alias: Some(false),
+        ..Default::default()
+    })
 }
 
 /// Handles S3's `GetBucketLocation`, which reports no constraint for `us-east-1`, as Amazon S3 does.

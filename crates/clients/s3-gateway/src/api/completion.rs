@@ -216,11 +216,17 @@ fn assemble_object(
     let etag = multipart_etag(&listed);
     let parts: Vec<&Part> = listed
         .into_iter()
-        .map(|listed| find_listed_part(stored, listed))
+        .map(|listed| find_listed_part(call, upload, stored, listed))
         .collect::<S3Result<_>>()?;
     let (_, full) =
         parts.split_last().ok_or_else(|| s3_error!(MalformedXML, "The request lists no part."))?;
-    if full.iter().any(|part| part.body.bytes < PART_BYTES_MIN) {
+    if let Some(small) = full.iter().find(|part| part.body.bytes < PART_BYTES_MIN) {
+        call.set_error_details(&[
+            ("ProposedSize", small.body.bytes.to_string().as_str()),
+            ("MinSizeAllowed", PART_BYTES_MIN.to_string().as_str()),
+            ("PartNumber", small.number.to_string().as_str()),
+            ("ETag", small.etag.as_str()),
+        ]);
         return Err(s3_error!(EntityTooSmall, "Each part but the last must have at least 5 MiB."));
     }
     let sums: Vec<_> =
@@ -249,7 +255,12 @@ fn assemble_object(
 
 /// Returns the uploaded part that an entry of `CompleteMultipartUpload` names. Fails unless its
 /// entity tag and checksum match.
-fn find_listed_part(stored: &[Part], mut listed: CompletedPart) -> S3Result<&Part> {
+fn find_listed_part<'a>(
+    call: &S3Call,
+    upload: &Upload,
+    stored: &'a [Part],
+    mut listed: CompletedPart,
+) -> S3Result<&'a Part> {
     let number = listed.part_number.unwrap_or_default();
     let found = stored.binary_search_by_key(&number, |part| part.number).ok().map(|at| &stored[at]);
     let is_same = |part: &&Part| {
@@ -258,7 +269,13 @@ fn find_listed_part(stored: &[Part], mut listed: CompletedPart) -> S3Result<&Par
                 field!(listed, own.algorithm).as_ref().is_none_or(|it| *it == own.value)
             })
     };
-    found.filter(is_same).ok_or_else(|| {
+    let found = found.filter(is_same);
+    found.ok_or_else(|| {
+        call.set_error_details(&[
+            ("UploadId", upload.object.id.to_string().as_str()),
+            ("PartNumber", number.to_string().as_str()),
+            ("ETag", listed.e_tag.as_ref().map_or("", |tag| tag.value())),
+        ]);
         s3_error!(InvalidPart, "Part {number} was not uploaded with this ETag and checksum.")
     })
 }

@@ -20,7 +20,7 @@ use crate::{
     gateway::S3Gateway,
     objects::ObjectReadLease,
     records::{Body, Object},
-    store::Class,
+    store::{Class, RestoreState},
 };
 
 /// An object that the caller is authorised to read, with its data keys and a lease on its bodies.
@@ -71,7 +71,9 @@ impl ReadableObject {
             return Err(s3_error!(NotImplemented, "The source of a copy must be BUCKET/KEY."));
         };
         require_no_version(version_id.as_deref())?;
-        let source = Self::open(gateway, call, bucket, key, COPY_SOURCE_SSE_C_PREFIX).await?;
+        let source = Self::open(gateway, call, bucket, key, COPY_SOURCE_SSE_C_PREFIX)
+            .await
+            .inspect_err(|error| call.set_error_subject(error, (&**bucket, &**key)))?;
         if conditions::is_not_modified(call, "x-amz-copy-source-", &source.object)? {
             return Err(conditions::precondition_failed(
                 call,
@@ -82,31 +84,32 @@ impl ReadableObject {
         Ok(source)
     }
 
-    /// Streams a byte range of the S3 object's decrypted content. Fails if it is in cold storage
-    /// and not restored.
+    /// Streams a byte range of the S3 object's decrypted content, and returns its restore state.
+    /// Fails if it is in cold storage and not restored.
     pub(super) async fn read_range(
         self,
         gateway: &S3Gateway,
         call: &S3Call,
         range: Range<u64>,
-    ) -> S3Result<PlaintextStream> {
+    ) -> S3Result<(PlaintextStream, RestoreState)> {
         let Self { object, data_keys, lease } = self;
         let content = async {
-            gateway.require_readable(&object, &range).await?;
-            content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range).await
+            let state = gateway.require_readable(&object, &range).await?;
+            content::read_plaintext_range(&gateway.store, data_keys, &object.bodies, range)
+                .await
+                .map(|content| (content, state))
         };
-        let content = content.await.inspect_err(|error| {
+        let (content, state) = content.await.inspect_err(|error| {
             // If the store itself has moved the object to cold storage, its record has no class.
             if *error.code() == s3s::S3ErrorCode::InvalidObjectState && !object.class.is_standard()
             {
                 call.set_error_details(&[("StorageClass", object.class.name())]);
             }
         })?;
-        Ok(content
-            .inspect(move |_| {
-                let _kept_until_the_end = &lease;
-            })
-            .boxed())
+        let content = content.inspect(move |_| {
+            let _kept_until_the_end = &lease;
+        });
+        Ok((content.boxed(), state))
     }
 }
 
@@ -119,9 +122,10 @@ pub(super) async fn get_object(
     let readable =
         ReadableObject::open(gateway, call, &input.bucket, &input.key, SSE_C_PREFIX).await?;
     let range = prepare_download_response(gateway, call, &readable.object, input.part_number)?;
-    let frames = readable.read_range(gateway, call, range).await?.map_ok(Frame::data);
-    let body = s3s::Body::http_body_unsync(StreamBody::new(frames));
-    Ok(GetObjectOutput { body: Some(body.into()), ..Default::default() })
+    let (content, state) = readable.read_range(gateway, call, range).await?;
+    let restore = restore::restore_header_value(state)?;
+    let body = s3s::Body::http_body_unsync(StreamBody::new(content.map_ok(Frame::data)));
+    Ok(GetObjectOutput { body: Some(body.into()), restore, ..Default::default() })
 }
 
 /// Handles `HeadObject`. As in Amazon S3, it needs no permission for the KMS key, unless it
@@ -190,8 +194,10 @@ fn prepare_download_response(
             &format!("bytes {}-{}/{bytes}", range.start, range.end - 1),
         );
     }
-    if let Some(checksum) =
-        object.checksum.as_ref().filter(|_| range.is_none() && wants_checksum(call))
+    // A checksum of the whole content also describes a range or a part that has all of it.
+    if let Some(checksum) = &object.checksum
+        && wants_checksum(call)
+        && range.as_ref().is_none_or(|range| checksum.is_full() && *range == (0..bytes))
     {
         call.set_response_header(checksum.algorithm.header_name(), &checksum.value);
         call.set_response_header("x-amz-checksum-type", checksum.checksum_type());

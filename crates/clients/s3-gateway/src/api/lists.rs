@@ -8,10 +8,11 @@ use s3s::{S3Result, dto::*, s3_error};
 use strongroom_base::limits::gateway::PAGE_BUCKETS_MAX;
 use strongroom_policy::Action;
 
-use super::{account_as_owner, page_size, restore};
+use super::{account_as_initiator, account_as_owner, page_size, restore};
 use crate::{
     call::S3Call,
     catalog::CONCURRENT_READS_MAX,
+    checksum::checksum_type_name,
     entry::percent_encode_name,
     errors,
     gateway::S3Gateway,
@@ -19,6 +20,14 @@ use crate::{
     listing::{self, ListedObject, ObjectListingQuery},
     records::{self, Time, Upload},
 };
+
+/// Has the cluster authorise listing a bucket's objects, and returns the account. As in Amazon S3,
+/// the response names the bucket's region.
+async fn authorize_listing(gateway: &S3Gateway, call: &S3Call, bucket: &str) -> S3Result<String> {
+    let allowed = gateway.authorize(call, Action::ListBucket, bucket, "").await?;
+    call.set_response_header("x-amz-bucket-region", &allowed.region);
+    Ok(allowed.account)
+}
 
 /// Builds the prefix, delimiter, start and page size of an S3 listing from its request.
 fn listing_query<'a>(
@@ -79,7 +88,12 @@ async fn to_listed_objects(
             last_modified: Some(entry.modified.to_timestamp()),
             storage_class: Some(ObjectStorageClass::from_static(entry.storage_class.name())),
             owner: account.map(account_as_owner),
-            ..Default::default()
+            checksum_algorithm: entry
+                .checksum
+                .map(|(it, _)| vec![ChecksumAlgorithm::from(it.name())]),
+            checksum_type: entry
+                .checksum
+                .map(|(_, full)| ChecksumType::from_static(checksum_type_name(full))),
         })
     };
     stream::iter(entries).map(object).buffered(CONCURRENT_READS_MAX).try_collect().await
@@ -145,7 +159,7 @@ pub(super) async fn list_objects(
     call: &S3Call,
     input: ListObjectsInput,
 ) -> S3Result<ListObjectsOutput> {
-    let account = gateway.authorize(call, Action::ListBucket, &input.bucket, "").await?.account;
+    let account = authorize_listing(gateway, call, &input.bucket).await?;
     let query = listing_query(call, input.marker.as_deref(), input.max_keys)?;
     let page = listing::list_objects_page(gateway, &input.bucket, &query).await?;
     let contents =
@@ -171,7 +185,7 @@ pub(super) async fn list_objects_v2(
     call: &S3Call,
     input: ListObjectsV2Input,
 ) -> S3Result<ListObjectsV2Output> {
-    let account = gateway.authorize(call, Action::ListBucket, &input.bucket, "").await?.account;
+    let account = authorize_listing(gateway, call, &input.bucket).await?;
     let after = match input.continuation_token.as_deref() {
         None | Some("") => input.start_after.clone(),
         Some(token) => {
@@ -228,7 +242,8 @@ pub(super) async fn list_object_versions(
         restore_status: object.restore_status,
         is_latest: Some(true),
         version_id: Some("null".to_owned()),
-        ..Default::default()
+        checksum_algorithm: object.checksum_algorithm,
+        checksum_type: object.checksum_type,
     };
     Ok(ListObjectVersionsOutput {
         name: Some(input.bucket),
@@ -237,6 +252,7 @@ pub(super) async fn list_object_versions(
         key_marker: Some(encode_listed_name(call, query.after)),
         max_keys: query.entries_max.try_into().ok(),
         is_truncated: Some(page.next.is_some()),
+        version_id_marker: Some(input.version_id_marker.unwrap_or_default()),
         next_version_id_marker: page.next.as_ref().map(|_| "null".to_owned()),
         next_key_marker: page.next.map(|next| encode_listed_name(call, &next)),
         versions: Some(contents.into_iter().map(version).collect()),
@@ -273,6 +289,7 @@ pub(super) async fn list_multipart_uploads(
             .as_ref()
             .map(|it| gateway.store.effective_class(it.object.class))
             .unwrap_or_default();
+        let checksum = upload.as_ref().and_then(|it| Some((it.algorithm?, it.full_checksum)));
         let intact = upload.map(|Upload { object, .. }| (object.name, object.id, object.modified));
         let Some((name, id, initiated_at)) = intact.or_else(damaged) else { continue };
         let (name, id) =
@@ -280,23 +297,29 @@ pub(super) async fn list_multipart_uploads(
         let is_later =
             name > query.after || (name == query.after && after_id.is_some() && id > after_id);
         if is_later && name.starts_with(query.prefix) {
-            page.insert((name.to_owned(), id), (initiated_at, class));
+            page.insert((name.to_owned(), id), (initiated_at, class, checksum));
         }
         if page.len() > query.entries_max {
             is_truncated = page.pop_last().is_some();
         }
     }
-    let (next_key, next_id) = page.keys().next_back().filter(|_| is_truncated).cloned().unzip();
+    let is_truncated = is_truncated && !page.is_empty();
+    // As in Amazon S3, the last page has markers too: those of its last upload, or empty ones.
+    let last = page.keys().rfind(|(_, id)| is_truncated || id.is_some());
+    let (next_key, next_id) = last.cloned().unwrap_or_default();
     let groups: Vec<_> =
         page.keys().filter(|(_, id)| id.is_none()).map(|(name, _)| name.clone()).collect();
     let uploads = page.into_iter().filter(|((_, id), _)| id.is_some()).map(
-        |((name, upload_id), (time, class))| MultipartUpload {
+        |((name, upload_id), (time, class, checksum))| MultipartUpload {
             key: Some(encode_listed_name(call, &name)),
             upload_id,
             initiated: Some(time.to_timestamp()),
             owner: Some(account_as_owner(&account)),
             storage_class: Some(StorageClass::from_static(class.name())),
-            ..Default::default()
+            initiator: Some(account_as_initiator(&account)),
+            checksum_algorithm: checksum.map(|(it, _)| ChecksumAlgorithm::from(it.name())),
+            checksum_type: checksum
+                .map(|(_, full)| ChecksumType::from_static(checksum_type_name(full))),
         },
     );
     Ok(ListMultipartUploadsOutput {
@@ -304,11 +327,11 @@ pub(super) async fn list_multipart_uploads(
         prefix: Some(encode_listed_name(call, query.prefix)),
         delimiter: response_delimiter(call, &query),
         key_marker: Some(encode_listed_name(call, query.after)),
-        upload_id_marker: after_id,
+        upload_id_marker: Some(after_id.unwrap_or_default()),
         max_uploads: query.entries_max.try_into().ok(),
-        is_truncated: Some(next_key.is_some()),
-        next_key_marker: next_key.map(|name| encode_listed_name(call, &name)),
-        next_upload_id_marker: next_id.flatten(),
+        is_truncated: Some(is_truncated),
+        next_key_marker: Some(encode_listed_name(call, &next_key)),
+        next_upload_id_marker: Some(next_id.unwrap_or_default()),
         uploads: Some(uploads.collect()),
         common_prefixes: Some(to_common_prefixes(call, &groups)),
         encoding_type: input.encoding_type,

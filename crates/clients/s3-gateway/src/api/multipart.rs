@@ -11,8 +11,8 @@ use strongroom_base::limits::gateway::PARTS_MAX;
 use strongroom_policy::Action;
 
 use super::{
-    account_as_owner, download::ReadableObject, new_object::prepare_new_object, page_size,
-    receive::IncomingContent,
+    account_as_initiator, account_as_owner, download::ReadableObject,
+    new_object::prepare_new_object, page_size, receive::IncomingContent,
 };
 use crate::{
     access::BucketAuthorizer,
@@ -246,8 +246,8 @@ pub(super) async fn upload_part_copy(
         }
     };
     let upload_and_keys = upload_ref.authorize_part(call, input.part_number).await?;
-    let incoming =
-        IncomingContent::from_copy_source(source.read_range(gateway, call, range).await?, None);
+    let (plaintext, _) = source.read_range(gateway, call, range).await?;
+    let incoming = IncomingContent::from_copy_source(plaintext, None);
     call.allow_early_response();
     let part = upload_ref.write_part(input.part_number, upload_and_keys, incoming).await?;
     let (e_tag, last_modified) =
@@ -299,10 +299,14 @@ pub(super) async fn list_parts(
         upload_id: Some(input.upload_id),
         max_parts: page_size_max.try_into().ok(),
         part_number_marker: Some(after),
-        next_part_number_marker: parts.last().map(|part| part.number),
+        next_part_number_marker: Some(parts.last().map_or(0, |part| part.number)),
         is_truncated,
         parts: Some(parts.into_iter().map(shown).collect()),
         checksum_algorithm: upload.algorithm.map(|it| it.name().into()),
+        checksum_type: upload
+            .algorithm
+            .map(|_| ChecksumType::from_static(checksum::checksum_type_name(upload.full_checksum))),
+        initiator: Some(account_as_initiator(&account)),
         owner: Some(account_as_owner(&account)),
         storage_class: Some(StorageClass::from_static(
             gateway.store.effective_class(upload.object.class).name(),

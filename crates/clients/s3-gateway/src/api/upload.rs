@@ -65,15 +65,15 @@ pub(super) async fn copy_object(
     }
     let algorithm = call.header("x-amz-checksum-algorithm").map(Algorithm::parse).transpose()?;
     let algorithm = algorithm.or(source.object.checksum.as_ref().map(|it| it.algorithm));
-    let incoming = IncomingContent::from_copy_source(
-        source.read_range(gateway, call, 0..bytes).await?,
-        algorithm,
-    );
+    let (plaintext, _) = source.read_range(gateway, call, 0..bytes).await?;
+    let incoming = IncomingContent::from_copy_source(plaintext, algorithm);
     call.allow_early_response();
     let object =
         write_object(gateway, call, (&input.bucket, &authorizer), (object, keys), incoming).await?;
     let (e_tag, last_modified) = (Some(object.e_tag()), Some(object.modified.to_timestamp()));
-    let result = CopyObjectResult { e_tag, last_modified, ..Default::default() };
+    let checksum_type =
+        object.checksum.as_ref().map(|it| ChecksumType::from_static(it.checksum_type()));
+    let result = CopyObjectResult { e_tag, last_modified, checksum_type, ..Default::default() };
     Ok(CopyObjectOutput {
         copy_object_result: Some(with_checksum!(result, object.checksum)),
         ..Default::default()
@@ -183,7 +183,8 @@ async fn delete_listed_object(
     identifier: &ObjectIdentifier,
 ) -> S3Result<()> {
     authorizer.authorize(Action::DeleteObject, &identifier.key, Vec::new()).await?;
-    require_no_version(identifier.version_id.as_deref()).map_err(|_| s3_error!(NoSuchVersion))?;
+    require_no_version(identifier.version_id.as_deref())
+        .map_err(|_| s3_error!(NoSuchVersion, "The gateway keeps no versions of objects."))?;
     let locked_name = gateway.lock_object_name(bucket, &identifier.key).await?;
     let matches_conditions = |object: &Object| {
         identifier

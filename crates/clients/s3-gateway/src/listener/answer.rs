@@ -31,6 +31,15 @@ const EARLY_RESPONSE_DELAY: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The XML declaration. It is sent first, because nothing may precede it, not even a space.
 const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
+/// The messages for the error codes that `s3s` returns without one.
+const MISSING_MESSAGES: [(&str, &str); 3] = [
+    (
+        "InvalidBucketName",
+        "The name of a bucket must be like a host name in lower case, of 3 to 63 characters.",
+    ),
+    ("KeyTooLongError", "The name of an object can have at most 1,024 bytes."),
+    ("MalformedXML", "The XML is malformed, or has an element that the gateway does not know."),
+];
 
 impl S3Listener {
     /// Handles one S3 request, sends its response to `respond`, and records it in the access log
@@ -86,12 +95,17 @@ impl S3Listener {
 }
 
 /// Adds the details and the request id to an error response, because `s3s` can't write
-/// them.
+/// them, and a message if it has written none.
 fn add_error_details(response: &mut Response<Body>, id: &str, details: Option<&String>) {
     let xml = response.body().bytes().filter(|_| response.status().as_u16() >= 400);
     if let Some(start) = xml.as_ref().and_then(|xml| xml.strip_suffix(b"</Error>")) {
-        let end =
-            format!("{}<RequestId>{id}</RequestId></Error>", details.map_or("", String::as_str));
+        let message = MISSING_MESSAGES
+            .iter()
+            .find(|(code, _)| start.ends_with(format!("<Code>{code}</Code>").as_bytes()))
+            .map(|(_, text)| format!("<Message>{text}</Message>"))
+            .unwrap_or_default();
+        let details = details.map_or("", String::as_str);
+        let end = format!("{message}{details}<RequestId>{id}</RequestId></Error>");
         *response.body_mut() = [start, end.as_bytes()].concat().into();
     }
 }

@@ -83,6 +83,15 @@ def refused(wanted, call, *arguments, **request):
     expect(got, wanted)
 
 
+def error_of(call, *arguments, **request):
+    """The elements of the error with which the call is refused."""
+    try:
+        call(*arguments, **request)
+    except ClientError as refusal:
+        return refusal.response["Error"]
+    raise AssertionError("the call succeeded")
+
+
 def outcome(response):
     """The status of a response of urllib3, followed by the error code if there is one."""
     code = re.search(b"<Code>(.*?)</Code>", response.data)

@@ -5,8 +5,8 @@ import hashlib
 import zlib
 
 from s3_common import (
-    CUSTOMER, METADATA, OTHER_CUSTOMER, PART_BYTES_MIN, WRONG_ETAG, at, b64, begin,
-    body, complete, expect, has, keys, kinds, md5, new_bucket, part, put, read, refused, run, s3,
+    CUSTOMER, METADATA, OTHER_CUSTOMER, PART_BYTES_MIN, WRONG_ETAG, at, b64, begin, body, complete,
+    error_of, expect, has, keys, kinds, md5, new_bucket, part, put, read, refused, run, s3,
 )
 
 # The odd size puts the boundary between the parts inside a block of any cipher.
@@ -103,6 +103,52 @@ def refusals_leave_the_upload_usable():
     expect(read(place), FIRST + LAST)
 
 
+def errors_name_the_upload_and_the_part():
+    upload = begin(at(new_bucket()))
+    one, two = part(upload, 1, LAST), part(upload, 2, LAST)
+    sizes = {"ProposedSize": str(len(LAST)), "MinSizeAllowed": str(PART_BYTES_MIN)}
+    has(error_of(complete, upload, [one, two]), **sizes, PartNumber="1", ETag=md5(LAST).hex())
+    has(error_of(complete, upload, [two, one]), UploadId=upload["UploadId"])
+    wrong = error_of(complete, upload, [two | {"ETag": WRONG_ETAG}])
+    has(wrong, UploadId=upload["UploadId"], PartNumber="2", ETag=WRONG_ETAG.strip('"'))
+    has(error_of(s3.list_parts, **upload | {"UploadId": "<a>"}), UploadId="<a>")
+
+
+def listings_have_markers_and_kinds_of_checksum():
+    bucket, kind = new_bucket(), {"ChecksumAlgorithm": "SHA1", "ChecksumType": "COMPOSITE"}
+    empty = s3.list_multipart_uploads(Bucket=bucket)
+    has(empty, UploadIdMarker="", NextKeyMarker="", NextUploadIdMarker="", IsTruncated=False)
+    upload = begin(at(bucket, "parts"), **kind)
+    page = s3.list_multipart_uploads(Bucket=bucket)
+    has(page, NextKeyMarker="parts", NextUploadIdMarker=upload["UploadId"], IsTruncated=False)
+    has(page["Uploads"][0], **kind, Initiator=page["Uploads"][0]["Owner"])
+    parts = s3.list_parts(**upload)
+    has(parts, **kind, Initiator=parts["Owner"], NextPartNumberMarker=0)
+
+    value = checksum("SHA1", LAST)
+    complete(upload, [part(upload, 1, LAST, **value) | value])
+    s3.put_object(**at(bucket, "whole"), Body=LAST, **value)
+    for entries in (
+        s3.list_objects(Bucket=bucket)["Contents"],
+        s3.list_objects_v2(Bucket=bucket)["Contents"],
+        s3.list_object_versions(Bucket=bucket)["Versions"],
+    ):
+        for entry, scope in zip(entries, ("COMPOSITE", "FULL_OBJECT"), strict=True):
+            has(entry, ChecksumAlgorithm=["SHA1"], ChecksumType=scope)
+
+
+def only_a_range_with_all_the_content_has_its_checksum():
+    place, value = at(new_bucket()), checksum("SHA1", LAST)
+    get = functools.partial(s3.get_object, **place, ChecksumMode="ENABLED")
+    s3.put_object(**place, Body=LAST, **value)
+    has(get(PartNumber=1), **value)
+    has(get(Range="bytes=0-5000"), **value)
+    has(get(Range="bytes=1-"), ChecksumSHA1=None)
+    upload = begin(place, ChecksumAlgorithm="SHA1")
+    complete(upload, [part(upload, 1, LAST, **value) | value])
+    has(get(PartNumber=1), ChecksumSHA1=None)
+
+
 def parts_need_the_customers_key():
     place = at(new_bucket())
     upload = begin(place, **CUSTOMER)
@@ -160,7 +206,8 @@ def checksums_of_objects():
         for algorithm in DIGESTS:
             value = checksum(algorithm, LAST)
             copy = {"CopySource": place, "ChecksumAlgorithm": algorithm, **kind.source}
-            has(s3.copy_object(**at(bucket), **copy)["CopyObjectResult"], **value)
+            copied = s3.copy_object(**at(bucket), **copy)["CopyObjectResult"]
+            has(copied, **value, ChecksumType="FULL_OBJECT")
             has(s3.put_object(**place, Body=LAST, **value, **kind.write), **value)
             refused("400 BadDigest", put, place, **value, **kind.write)
             head = s3.head_object(**place, ChecksumMode="ENABLED", **kind.read)
@@ -239,4 +286,6 @@ if __name__ == "__main__":
         each_kind, refusals_leave_the_upload_usable, parts_need_the_customers_key,
         a_part_that_is_sent_again_keeps_its_etag, listings_and_abort, checksums_of_objects,
         checksums_of_uploads, a_completion_without_the_key_confirms_no_checksum, attributes,
+        errors_name_the_upload_and_the_part, listings_have_markers_and_kinds_of_checksum,
+        only_a_range_with_all_the_content_has_its_checksum,
     )

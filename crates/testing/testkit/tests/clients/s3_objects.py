@@ -6,8 +6,8 @@ import datetime
 from botocore.exceptions import ClientError
 
 from s3_common import (
-    CANARY, METADATA, WRONG_ETAG, at, body, bucket_name, expect, has, keys, md5, new_bucket, put,
-    read, refused, run, s3,
+    CANARY, METADATA, WRONG_ETAG, at, body, bucket_name, error_of, expect, has, keys, md5,
+    new_bucket, put, read, refused, run, s3,
 )
 
 DAY = datetime.timedelta(days=1)
@@ -39,6 +39,47 @@ def buckets():
     refused("404 NoSuchBucket", read, at(bucket))
     s3.create_bucket(Bucket=bucket, CreateBucketConfiguration={"LocationConstraint": "eu-west-1"})
     expect(keys(bucket), [])
+
+
+def listings_name_the_region():
+    bucket = new_bucket()
+    head = s3.head_bucket(Bucket=bucket)
+    has(head, AccessPointAlias=False)
+    for call in (s3.list_objects, s3.list_objects_v2):
+        headers = call(Bucket=bucket)["ResponseMetadata"]["HTTPHeaders"]
+        expect(headers.get("x-amz-bucket-region"), head["BucketRegion"])
+
+
+def errors_name_their_subject():
+    bucket, missing = new_bucket(), bucket_name()
+    for name in ("a/b", "/a", "<a&b> +%2F", "日本"):
+        has(error_of(read, at(bucket, name)), Code="NoSuchKey", Key=name)
+    # XML can't carry these names, and the error must stay readable.
+    for name in ("a\x01", "a\uffff"):
+        has(error_of(read, at(bucket, name)), Code="NoSuchKey", Key=None)
+    has(error_of(s3.copy_object, **at(bucket), CopySource=at(bucket, "source")), Key="source")
+    has(error_of(s3.copy_object, **at(bucket), CopySource=at(missing)), BucketName=missing)
+    put(at(bucket))
+    has(error_of(s3.copy_object, **at(missing), CopySource=at(bucket)), BucketName=missing)
+    s3.delete_bucket_ownership_controls(Bucket=bucket)
+    for call in (
+        s3.create_bucket, s3.delete_bucket, s3.get_bucket_policy, s3.get_bucket_tagging,
+        s3.get_public_access_block, s3.get_bucket_ownership_controls,
+    ):
+        has(error_of(call, Bucket=bucket), BucketName=bucket)
+
+
+def errors_have_a_message():
+    bucket = new_bucket()
+    rules = {"Rules": [{"BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]}}]}
+    versions = {"Objects": [{"Key": "a", "VersionId": "1"}]}
+    for error in (
+        error_of(s3.create_bucket, Bucket="Upper"),
+        error_of(put, at(bucket, "x" * 1025)),
+        error_of(s3.put_bucket_encryption, Bucket=bucket, ServerSideEncryptionConfiguration=rules),
+        s3.delete_objects(Bucket=bucket, Delete=versions)["Errors"][0],
+    ):
+        expect((error["Code"], bool(error.get("Message"))), (error["Code"], True))
 
 
 def headers_and_metadata():
@@ -109,6 +150,8 @@ def names_and_listings():
     has(page["Contents"][0], Key="a/b/c", Size=200, ETag=f'"{md5(contents["a/b/c"]).hex()}"')
     has(s3.list_objects_v2(Bucket=bucket, MaxKeys=0), KeyCount=0, IsTruncated=False)
     has(s3.list_object_versions(Bucket=bucket)["Versions"][0], VersionId="null", IsLatest=True)
+    markers = {"KeyMarker": "a", "VersionIdMarker": "null"}
+    has(s3.list_object_versions(Bucket=bucket, **markers), **markers)
 
     names = sorted([*NAMES, "missing"])
     answer = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key} for key in names]})
@@ -227,4 +270,5 @@ if __name__ == "__main__":
     run(
         buckets, headers_and_metadata, ranges, names_and_listings, tags, copies, conditional_reads,
         conditional_writes, only_one_of_concurrent_creations_succeeds, missing_features,
+        listings_name_the_region, errors_name_their_subject, errors_have_a_message,
     )

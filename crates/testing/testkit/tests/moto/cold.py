@@ -180,6 +180,7 @@ def an_object_is_restored_when_all_its_bodies_are():
     second.restore(3)
     ends = f'ongoing-request="false", expiry-date="{second.expiry_date}"'
     assert s3.head_object(**OBJECT)["Restore"] == ends
+    assert s3.get_object(**OBJECT, Range="bytes=0-0")["Restore"] == ends
     assert restore_status()["IsRestoreInProgress"] is False
 
     # The end has come; then the store removes the restored copy.
