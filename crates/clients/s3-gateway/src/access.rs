@@ -244,10 +244,12 @@ impl BucketAuthorizer<'_> {
             return Err(errors::from_refusal(refusal));
         }
         self.gateway.catalog.note_service_key_version(response.record_key_version);
-        if self
-            .call
-            .header("x-amz-expected-bucket-owner")
-            .is_some_and(|owner| owner != response.account)
+        // All buckets belong to one account, so both sides of a copy have the same owner.
+        let expected_owners = ["x-amz-expected-bucket-owner", "x-amz-source-expected-bucket-owner"];
+        if expected_owners
+            .iter()
+            .filter_map(|it| self.call.header(it))
+            .any(|it| it != response.account)
         {
             return Err(s3_error!(AccessDenied, "The bucket belongs to another account."));
         }

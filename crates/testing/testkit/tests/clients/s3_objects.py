@@ -182,6 +182,10 @@ def copies():
     s3.copy_object(**source, CopySource=source)
     expect(read(source), content)
     new = {"Metadata": {"other": CANARY * 2}, "ContentType": "c/d"}
+    owner = s3.list_buckets()["Owner"]["ID"]
+    for name in ("ExpectedBucketOwner", "ExpectedSourceBucketOwner"):
+        refused("403 AccessDenied", s3.copy_object, **target, CopySource=source, **{name: "9" * 12})
+        s3.copy_object(**target, CopySource=source, **{name: owner})
     s3.copy_object(**target, CopySource=source, **new)
     s3.delete_object(**source)
     has(s3.get_object(**target), Metadata=METADATA, ContentType="a/b", TagCount=1)
