@@ -122,9 +122,13 @@ pub fn without_session(command: impl Future<Output = anyhow::Result<u8>>) -> any
     done
 }
 
-/// Creates a single-threaded runtime for one command.
+/// Creates the runtime for one command.
+///
+/// The command itself runs on the calling thread, and may block it, as when it waits for a person.
+/// The worker thread keeps its connections alive meanwhile.
 pub(crate) fn build_runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    tokio::runtime::Builder::new_current_thread()
+    tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
         .enable_all()
         .build()
         .context("can't start the runtime")
@@ -211,6 +215,16 @@ mod tests {
 
     use super::*;
     use crate::output::Format;
+
+    #[test]
+    fn connections_are_served_while_the_command_waits_for_a_person() {
+        let (sender, receiver) = std::sync::mpsc::channel();
+        let served = build_runtime().unwrap().block_on(async {
+            tokio::spawn(async move { sender.send(()) });
+            receiver.recv_timeout(Duration::from_secs(30))
+        });
+        assert_eq!(served, Ok(()));
+    }
 
     #[test]
     fn an_error_of_certificate_or_key_names_its_file() {
