@@ -202,12 +202,18 @@ impl Setup<'_> {
 
     /// Gives the serving cluster its CA, its administrators and the rest of the description.
     fn configure(&self) -> anyhow::Result<(Option<&'static str>, String)> {
-        // The nodes have their own copies, and no `init` can be repeated any more.
+        // The nodes have their own copies, unless they run from this folder, and no `init` can be
+        // repeated any more.
         let spent = (1..=self.install.hosts.len())
+            .filter(|id| !self.folder.join(format!("pki/data-{id}")).exists())
             .flat_map(|id| [format!("pki/node-{id}.tar"), format!("pki/node-{id}-key.pem")]);
         for name in spent.chain(["shares/init-token".to_owned()]) {
             if self.folder.join(&name).exists() {
-                fs::remove_file(self.folder.join(name))?;
+                fs::remove_file(self.folder.join(&name))?;
+                eprintln!(
+                    "Deleted {}, a secret that is not needed here any more.",
+                    self.shown(&name)
+                );
             }
         }
         let status =

@@ -156,12 +156,26 @@ pub(crate) async fn run_maintenance_command(
                 node.close_maintenance_window(CloseMaintenanceWindowRequest {}).await
             });
             with_spinner(session.output, "closing the window", closed).await?;
+            warn_of_waiting_window(&session).await;
             print_json_or_text(
                 &session,
                 &json!({ "open": false }),
                 "No maintenance window is open any more.",
             )
         }
+    }
+}
+
+/// Warns if further shares would open a maintenance window that an operator has asked for.
+async fn warn_of_waiting_window(session: &CommandSession) {
+    let nodes = session.client.nodes();
+    let statuses = join_all(nodes.iter().map(strongroom_client::Node::seal_status)).await;
+    let mut ceremonies = statuses.iter().flatten().flat_map(|status| &status.ceremonies);
+    if ceremonies.any(|it| it.kind == "maintenance") {
+        eprintln!(
+            "warning: a new window still waits for shares, and opens when it has them. To prevent \
+             that, run `strongroom maintenance cancel --profile operator`"
+        );
     }
 }
 

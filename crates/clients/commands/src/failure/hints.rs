@@ -95,7 +95,7 @@ pub(super) fn hint_for_error(error: &Error, had_no_token: bool) -> Option<&'stat
             }
             Code::Unauthenticated => {
                 "give a valid token with --token-file or STRONGROOM_TOKEN; yours may be revoked or \
-                 expired. If you signed in, run `strongroom login` again"
+                 expired. If you signed in, run `strongroom login` again. A revoked certificate needs a new one"
             }
             Code::PermissionDenied if let Some((_, action)) = team_and_action(error) => {
                 team_denial_hint(action)

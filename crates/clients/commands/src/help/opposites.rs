@@ -2,12 +2,12 @@
 
 use clap::Command;
 
-/// Each command that gives access, and the command line that takes that access away.
+/// Each command that gives access, and the command lines that take that access away.
 const OPPOSITES: &[(&str, &str)] = &[
     ("access-key activate", "access-key deactivate ID"),
     ("access-key create", "user revoke USER"),
     ("certificate reinstate", "certificate revoke CERTIFICATE"),
-    ("emergency-access begin", "user revoke NAME"),
+    ("emergency-access begin", "emergency-access cancel --profile operator; user revoke NAME"),
     ("grant create", "grant revoke KEY --user NAME"),
     ("group add", "group remove GROUP USER"),
     ("identity-provider put", "identity-provider delete URL"),
@@ -18,22 +18,25 @@ const OPPOSITES: &[(&str, &str)] = &[
     ("kmip create-client", "user revoke NAME"),
     ("kmip enable", "kmip disable OBJECT"),
     ("luks enroll", "luks remove DEVICE --slot NUMBER"),
-    ("maintenance open", "maintenance close"),
+    (
+        "maintenance open",
+        "maintenance cancel --profile operator; maintenance close --profile operator",
+    ),
     ("policy attach", "policy detach POLICY --user NAME"),
     ("policy inline put", "policy inline delete POLICY --user NAME"),
-    ("policy put", "policy restore NAME EARLIER-VERSION"),
+    ("policy put", "policy restore NAME EARLIER-VERSION; policy detach NAME --user USER"),
     ("role assume", "role revoke-sessions ROLE"),
     ("role attach", "role detach PRINCIPAL ROLE"),
     ("role create", "role delete NAME"),
     ("role update", "role update NAME --trust EARLIER-FILE"),
     ("ssh sign", "ssh revoke --krl LIST --in CERTIFICATE"),
-    ("team create", "user revoke LEAD"),
+    ("team create", "user revoke LEAD; user list --path-prefix /teams/NAME/; user revoke MEMBER"),
     ("team share", "team unshare KEY --team NAME"),
     ("tls client", "certificate revoke CERTIFICATE"),
     ("tls front", "certificate revoke CERTIFICATE"),
     ("tls operator", "certificate revoke CERTIFICATE"),
     ("token create", "token revoke --user NAME"),
-    ("unsealer add", "unsealer remove NAME"),
+    ("unsealer add", "unsealer cancel --profile operator; unsealer remove NAME --profile operator"),
     ("user certificate-login", "user certificate-login USER off"),
     ("user tag", "user untag USER NAME"),
     ("user unlock", "lock-out USER"),
@@ -44,8 +47,9 @@ pub(super) fn with_opposite(mut command: Command, parent_path: &str) -> Command 
     let path = format!("{parent_path}{}", command.get_name());
     if let Some((_, opposite)) = OPPOSITES.iter().find(|(giving, _)| *giving == path) {
         let rest = command.get_after_help().map(|text| format!("\n\n{text}")).unwrap_or_default();
+        let lines = opposite.replace("; ", "\n  strongroom ");
         command =
-            command.after_help(format!("To take the access away:\n  strongroom {opposite}{rest}"));
+            command.after_help(format!("To take the access away:\n  strongroom {lines}{rest}"));
     }
     command.mut_subcommands(|below| with_opposite(below, &format!("{path} ")))
 }
@@ -85,7 +89,9 @@ mod tests {
     #[test]
     fn the_help_of_a_command_that_gives_access_names_an_opposite_that_parses() {
         let mut root = args::command();
-        for (giving, opposite) in OPPOSITES {
+        let lines =
+            OPPOSITES.iter().flat_map(|(giving, all)| all.split("; ").map(move |it| (giving, it)));
+        for (giving, opposite) in lines {
             let command =
                 giving.split(' ').fold(&root, |group, name| group.find_subcommand(name).unwrap());
             assert!(command.get_after_help().unwrap().to_string().contains(opposite), "{giving}");

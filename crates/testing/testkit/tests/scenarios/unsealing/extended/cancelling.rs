@@ -17,6 +17,8 @@ async fn status_shows_each_waiting_ceremony_and_after_a_cancel_no_share_complete
         site.says(&format!("{enter} --share-file share-1"), 0, "");
         site.as_administrator(&cancel, 1, "operator's certificate");
         assert!(site.says("status", 0, &cancel).contains("with 1 of 2 shares"));
+        let closed = site.says("maintenance close", 0, "No maintenance window is open");
+        assert_eq!(closed.contains("still waits for shares"), begin == "maintenance open");
         site.says(&cancel, 0, "Cancelled");
         site.says(&format!("{enter} --share-file share-2"), 1, "NOT_FOUND");
     }
