@@ -12,6 +12,7 @@ mod grants;
 mod keys;
 mod principals;
 mod prune;
+mod reads;
 mod settings;
 mod team;
 mod unexplained;
@@ -196,6 +197,8 @@ pub struct ApplyPlan<'a> {
     permission_settings: proto::GetStrictPermissionsResponse,
     /// The users and roles that earlier changes create, as `NAME` or `role/NAME`.
     new_principals: BTreeSet<String>,
+    /// The grantees of the file that are known to exist, or that the caller may not read.
+    checked_grantees: BTreeSet<&'a str>,
     /// Whether the name of any deleted user or role may be used again (`--reuse-name`).
     reuses_names: bool,
     /// The team for which the file is applied.
@@ -241,6 +244,7 @@ impl<'a> ApplyPlan<'a> {
                     iam_permissions: true,
                 }),
             new_principals: BTreeSet::new(),
+            checked_grantees: BTreeSet::new(),
             reuses_names,
             team: team::validate_team_file(file, client).await.context("nothing was changed")?,
             documents: Vec::new(),

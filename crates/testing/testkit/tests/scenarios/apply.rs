@@ -203,3 +203,40 @@ mod extended {
         cluster.finish().await.unwrap();
     }
 }
+
+mod long_command_line {
+    use std::time::{Duration, Instant};
+
+    use strongroom_testkit::{LinkProxy, LinkState};
+
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn from_far_away_a_key_costs_less_than_a_round_trip() {
+        const KEYS: u32 = 128;
+        const ROUND_TRIP: Duration = Duration::from_millis(400);
+        let cluster = Cluster::builder("apply-far-away").nodes(1).serving().await.unwrap();
+        let keys = (0..KEYS).map(|number| {
+            format!("[keys.k{number}.grants.reads]\nuser = 'shop'\noperations = ['Decrypt']\n")
+        });
+        let file = format!("owner = 'platform'\n[users.shop]\n{}", String::from_iter(keys));
+        fs::write(cluster.folder().join("keys.toml"), file).unwrap();
+        let token = cluster.init_secrets().administrator_token;
+        CliRunner::new(&cluster, &token).run(&["apply", "keys.toml"]).unwrap();
+
+        let link = LinkProxy::listen().await.unwrap();
+        link.set_target(cluster.node(1).client_address().unwrap());
+        let address = [("STRONGROOM_ADDRESS", link.address().to_string())];
+        let shell = CliRunner::new(&cluster, &token).with_env(address);
+        let [near, far] = [LinkState::Open, LinkState::Distant(ROUND_TRIP)].map(|state| {
+            link.set(state);
+            let began = Instant::now();
+            // The report on access finds the test cluster's own user, who can use every key.
+            let said = shell.expect_output("apply --check --prune --strict keys.toml", 3, SAME);
+            assert!(said.contains("not in the file: application can call"), "{said}");
+            began.elapsed()
+        });
+        assert!(far < near + ROUND_TRIP * KEYS, "{near:?} from nearby, {far:?} from far away");
+        cluster.finish().await.unwrap();
+    }
+}

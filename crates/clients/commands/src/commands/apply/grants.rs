@@ -4,13 +4,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
+use futures::StreamExt as _;
 use serde::Deserialize;
 use strongroom_admin_workflows::{application, names};
 use strongroom_client::{Client, Error, proto::*};
 use strongroom_operations::Operation;
 use strongroom_policy::GrantContextConstraint;
 
-use super::{ApplyPlan, file::Key, keys::DeferredKeyId};
+use super::{
+    ApplyPlan,
+    file::{File, Key},
+    keys::{DeferredKeyId, ExistingKey},
+    reads::read_in_groups,
+};
 
 /// A grant on a key, as an apply file declares it.
 #[derive(Deserialize)]
@@ -27,6 +33,11 @@ pub(super) struct Grant {
 }
 
 impl Grant {
+    /// Returns the grantee as `NAME`, `role/NAME` or an ARN.
+    fn grantee(&self) -> &str {
+        self.user.trim_start_matches("user/")
+    }
+
     /// Converts the grant's encryption context in the apply file to the constraints of a
     /// `CreateGrant` request.
     fn constraints(&self) -> GrantConstraints {
@@ -85,8 +96,7 @@ impl Grant {
     /// Returns `true` if a grant in the cluster has the grantee, operations and constraints that
     /// the apply file declares.
     fn matches_existing(&self, current: &GrantListEntry) -> bool {
-        names::principal(&current.grantee_principal)
-            == names::principal(self.user.trim_start_matches("user/"))
+        names::principal(&current.grantee_principal) == names::principal(self.grantee())
             && current.operations.iter().cloned().collect::<BTreeSet<_>>() == self.operations
             && current.constraints.clone().unwrap_or_default() == self.constraints()
     }
@@ -111,7 +121,19 @@ pub(super) async fn list_all_grants(
     }
 }
 
-impl ApplyPlan<'_> {
+impl<'a> ApplyPlan<'a> {
+    /// Checks all grantees of the file at once. One that fails is checked again with its grant, so
+    /// that the error names the grant.
+    pub(super) async fn check_grantees(&mut self, file: &'a File) {
+        let grants = file.keys.values().flat_map(|key| key.grants.values());
+        let plan = &*self;
+        let checks =
+            read_in_groups(BTreeSet::from_iter(grants.map(Grant::grantee)), |name| async move {
+                plan.require_principal(name).await.ok().map(|()| name)
+            });
+        self.checked_grantees = checks.filter_map(std::future::ready).collect().await;
+    }
+
     /// Returns the name that a grant from the file has in the cluster: `apply:<owner>:<name>`.
     pub(super) fn grant_name(&self, name: &str) -> String {
         format!("apply:{}:{name}", self.file.owner.as_deref().unwrap_or_default())
@@ -123,18 +145,18 @@ impl ApplyPlan<'_> {
         &mut self,
         key: &Key,
         id: &DeferredKeyId,
-        current: Option<&KeyMetadata>,
+        current: Option<&ExistingKey>,
     ) -> anyhow::Result<()> {
         if key.grants.is_empty() {
             return Ok(());
         }
         let client = self.client;
         let (metadata, existing) = match current {
-            Some(current) => (current.clone(), list_all_grants(client, &current.key_id).await?),
+            Some(current) => (current.metadata.clone(), current.grants.as_slice()),
             None => {
                 let (spec, usage) = key.spec_and_usage()?;
                 let key_spec = spec.max(KeySpec::SymmetricDefault).into();
-                (KeyMetadata { key_spec, key_usage: usage.into(), ..<_>::default() }, Vec::new())
+                (KeyMetadata { key_spec, key_usage: usage.into(), ..<_>::default() }, &[][..])
             }
         };
         let manual_grant_count =
@@ -149,9 +171,9 @@ impl ApplyPlan<'_> {
         for (short_name, grant) in &key.grants {
             let subject = || format!("grant {short_name}");
             grant.check(&metadata).with_context(subject)?;
-            self.require_principal(grant.user.trim_start_matches("user/"))
-                .await
-                .with_context(subject)?;
+            if !self.checked_grantees.contains(grant.grantee()) {
+                self.require_principal(grant.grantee()).await.with_context(subject)?;
+            }
 
             let name = self.grant_name(short_name);
             // A grant has the second name if it was created before the file had an owner.

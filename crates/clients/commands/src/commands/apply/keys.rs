@@ -1,16 +1,19 @@
 //! Planning of the changes to the keys and aliases of an apply file.
 
-use std::{cell::OnceCell, collections::BTreeMap, pin::pin, rc::Rc};
+use std::{cell::OnceCell, collections::BTreeMap, rc::Rc};
 
 use anyhow::{Context as _, ensure};
-use futures::{StreamExt as _, future::join_all, stream};
+use futures::StreamExt as _;
 use strongroom_admin_workflows::teams;
 use strongroom_client::{Client, Error, proto::*};
 
 use super::{
     ApplyPlan, canonical_json, changed_value,
     file::{File, Key, full_alias_name},
-    none_if_not_found, tag_difference, tags_text,
+    grants::list_all_grants,
+    none_if_not_found,
+    reads::read_in_groups,
+    tag_difference, tags_text,
 };
 use crate::names;
 
@@ -47,18 +50,16 @@ pub(super) async fn describe_key_if_exists(
         .and_then(|it| it.key_metadata))
 }
 
-/// How many keys are read at a time. From far away, each read costs a round trip.
-const CONCURRENT_READS: usize = 32;
-
 /// What the cluster has for a key of the file. A property is read only if the plan needs it.
-struct ExistingKey {
-    metadata: KeyMetadata,
+pub(super) struct ExistingKey {
+    pub(super) metadata: KeyMetadata,
     /// Whether the key was found by its alias, and not only by the id in the file.
     has_alias: bool,
     tags: Vec<Tag>,
     policy: String,
     /// The days between automatic rotations, or 0 if there are none.
     rotation_days: u32,
+    pub(super) grants: Vec<GrantListEntry>,
 }
 
 impl ExistingKey {
@@ -75,7 +76,7 @@ impl ExistingKey {
         };
         let Some(metadata) = found else { return Ok(None) };
         let key_id = || metadata.key_id.clone();
-        let (mut tags, mut policy, mut rotation_days) = Default::default();
+        let (mut tags, mut policy, mut rotation_days, mut grants) = Default::default();
         if key.tags.is_some() || is_for_team {
             let request = ListResourceTagsRequest { key_id: key_id(), limit: 50, ..<_>::default() };
             tags = client.list_resource_tags(request).await?.tags;
@@ -90,7 +91,10 @@ impl ExistingKey {
                 rotation_days = status.rotation_period_in_days;
             }
         }
-        Ok(Some(Self { metadata, has_alias, tags, policy, rotation_days }))
+        if !key.grants.is_empty() {
+            grants = list_all_grants(client, &metadata.key_id).await?;
+        }
+        Ok(Some(Self { metadata, has_alias, tags, policy, rotation_days, grants }))
     }
 }
 
@@ -151,14 +155,11 @@ impl<'a> ApplyPlan<'a> {
         let client = self.client;
         let mut ids = BTreeMap::new();
         let mut names_by_id = BTreeMap::new();
-        // Each group is read at once, and then planned in the file's order.
+        self.check_grantees(file).await;
         let is_for_team = self.team.is_some();
-        let read = |(name, key): (&'a String, &'a Key)| async move {
+        let mut keys = read_in_groups(&file.keys, |(name, key)| async move {
             (name, key, ExistingKey::read(client, (name, key), is_for_team).await)
-        };
-        let groups = stream::iter(&file.keys).chunks(CONCURRENT_READS);
-        let mut keys =
-            pin!(groups.then(|group| join_all(group.into_iter().map(read))).flat_map(stream::iter));
+        });
         while let Some((name, key, current)) = keys.next().await {
             self.subject = format!("key {}", full_alias_name(name));
             let current = current?;
@@ -343,7 +344,7 @@ impl<'a> ApplyPlan<'a> {
             on_key!(self, id, "enable", enable_key(EnableKeyRequest {}));
         }
         let planned = self.changes.len();
-        self.plan_grants(key, id, current).await?;
+        self.plan_grants(key, id, existing).await?;
         match changed_value(key.rotation_days.as_ref(), &days).copied() {
             None => {}
             Some(0) => on_key!(

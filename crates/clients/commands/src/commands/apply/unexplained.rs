@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use futures::StreamExt as _;
 use serde::Serialize;
 use strongroom_admin_workflows::{
     effective_access::{self, AccessFinding, EffectiveAccess, REQUIREMENT, is_use, name_of},
@@ -20,6 +21,7 @@ use super::{
     ApplyPlan, OWNER_TAG,
     file::{self, TagMap, full_alias_name},
     none_if_not_found,
+    reads::read_in_groups,
 };
 use crate::{
     connect::CommandSession, output::printable, progress::counting_bar, workflows::look_up,
@@ -101,9 +103,10 @@ impl ApplyPlan<'_> {
         let file = self.file;
         let mut report = AccessReport { is_complete: true, ..<_>::default() };
         let mut keys = BTreeMap::new();
-        for (name, key) in &file.keys {
-            let found =
-                look_up(self.client, DescribeKeyRequest { key_id: full_alias_name(name) }).await;
+        let mut described = read_in_groups(&file.keys, |(name, key)| async move {
+            (key, look_up(self.client, DescribeKeyRequest { key_id: full_alias_name(name) }).await)
+        });
+        while let Some((key, found)) = described.next().await {
             match none_if_not_found(found)? {
                 Some(Some(found)) => keys.extend(found.key_metadata.map(|it| (it.key_id, key))),
                 Some(None) => return Ok(None),

@@ -3,16 +3,36 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use strongroom_client::{ErrorKind, proto::*};
+use futures::StreamExt as _;
+use strongroom_client::{Client, Error, ErrorKind, proto::*};
 use strongroom_policy::PolicyKind;
 
 use super::references::{PrincipalReferences, ReferenceOrigin, ReferenceSource};
 use crate::{
-    commands::apply::{ApplyPlan, file::full_alias_name, grants, keys::describe_key_if_exists},
+    commands::apply::{
+        ApplyPlan, file::full_alias_name, grants, keys::describe_key_if_exists,
+        reads::read_in_groups,
+    },
     connect::CommandSession,
     progress::all_pages,
     workflows::{look_up, may_look_up},
 };
+
+/// Returns the grants of a key, or `None` if the caller may not list them.
+async fn look_up_grants(
+    client: &Client,
+    key_id: &str,
+) -> Result<Option<Vec<GrantListEntry>>, Error> {
+    let request = ListGrantsRequest { key_id: key_id.to_owned(), ..<_>::default() };
+    if !may_look_up(client, &request).await {
+        return Ok(None);
+    }
+    match grants::list_all_grants(client, key_id).await {
+        // An older node does not say beforehand what it denies.
+        Err(error) if error.kind() == ErrorKind::Denied => Ok(None),
+        listed => listed.map(Some),
+    }
+}
 
 impl ApplyPlan<'_> {
     /// Plans the revocation of grants that were removed from the file, and returns the references
@@ -29,11 +49,11 @@ impl ApplyPlan<'_> {
         let mut references = PrincipalReferences::new(&self.caller.arn);
         let mut wanted_grants = BTreeMap::<_, BTreeSet<_>>::new();
         let mut with_new_policy = BTreeSet::new();
-        for (name, key) in &self.file.keys {
-            let key_id = describe_key_if_exists(client, full_alias_name(name))
-                .await?
-                .unwrap_or_default()
-                .key_id;
+        let mut described = read_in_groups(&self.file.keys, |(name, key)| async move {
+            (name, key, describe_key_if_exists(client, full_alias_name(name)).await)
+        });
+        while let Some((name, key, found)) = described.next().await {
+            let key_id = found?.unwrap_or_default().key_id;
             if let Some(policy) = &key.policy {
                 references.add_document(
                     PolicyKind::Key,
@@ -55,10 +75,18 @@ impl ApplyPlan<'_> {
             let page = client.list_keys(ListKeysRequest { marker, ..<_>::default() }).await?;
             Ok((page.keys, page.next_marker))
         });
-        for KeyListEntry { key_id, .. } in keys.await? {
+        let with_new_policy = &with_new_policy;
+        let mut keys = read_in_groups(keys.await?, |KeyListEntry { key_id, .. }| async move {
+            let policy = match reads_policies && !with_new_policy.contains(&key_id) {
+                true => Some(look_up(client, GetKeyPolicyRequest { key_id: key_id.clone() }).await),
+                false => None,
+            };
+            (policy, look_up_grants(client, &key_id).await, key_id)
+        });
+        while let Some((policy, grants, key_id)) = keys.next().await {
             self.subject = format!("key {key_id}");
-            if reads_policies && !with_new_policy.contains(&key_id) {
-                match look_up(client, GetKeyPolicyRequest { key_id: key_id.clone() }).await? {
+            if let Some(policy) = policy {
+                match policy? {
                     Some(stored) => references.add_document(
                         PolicyKind::Key,
                         &stored.policy,
@@ -67,8 +95,12 @@ impl ApplyPlan<'_> {
                     None => eprintln!("note: you may not read the policy of the key {key_id}"),
                 }
             }
+            let Some(present) = grants? else {
+                eprintln!("note: you may not list the grants of the key {key_id}");
+                continue;
+            };
             let wanted = wanted_grants.remove(&key_id).unwrap_or_default();
-            self.prune_grants_of_key(&key_id, &wanted, &mut references).await?;
+            self.prune_grants_of_key(&key_id, present, &wanted, &mut references).await?;
         }
         Ok(references)
     }
@@ -78,22 +110,11 @@ impl ApplyPlan<'_> {
     async fn prune_grants_of_key(
         &mut self,
         key_id: &str,
+        present: Vec<GrantListEntry>,
         wanted: &BTreeSet<&str>,
         references: &mut PrincipalReferences,
     ) -> anyhow::Result<()> {
-        let request = ListGrantsRequest { key_id: key_id.to_owned(), ..<_>::default() };
-        let present = match may_look_up(self.client, &request).await {
-            true => Some(grants::list_all_grants(self.client, key_id).await),
-            false => None,
-        };
-        // An older node does not say beforehand what it denies.
-        let Some(present) =
-            present.filter(|it| !it.as_ref().is_err_and(|error| error.kind() == ErrorKind::Denied))
-        else {
-            eprintln!("note: you may not list the grants of the key {key_id}");
-            return Ok(());
-        };
-        for GrantListEntry { name, grant_id, grantee_principal, .. } in present? {
+        for GrantListEntry { name, grant_id, grantee_principal, .. } in present {
             // A grant that no apply file created does not protect its grantee from pruning.
             let Some((owner, short_name)) =
                 name.strip_prefix("apply:").and_then(|rest| rest.split_once(':'))
