@@ -195,7 +195,7 @@ async fn sync_key_via_node(
         let secrets = core.lifecycle.serving_secrets().map_err(|_| RegionSyncError::Sealed)?;
         let generation = |ctx: &model::DecisionContext<'_>| model::sync_generation(ctx, key);
         internal_transactions::decide_on(core, &secrets, generation)
-            .map_err(|_| RegionSyncError::UnusableResponse)?
+            .map_err(InternalTransactionError::from)?
     };
     let request = v1::PrepareKeyTransferRequest { key_id: key.to_string() };
     let prepared = node.prepare_key_transfer(request).await?;
