@@ -303,10 +303,8 @@ pub(super) async fn list_multipart_uploads(
             is_truncated = page.pop_last().is_some();
         }
     }
-    let is_truncated = is_truncated && !page.is_empty();
-    // As in Amazon S3, the last page has markers too: those of its last upload, or empty ones.
-    let last = page.keys().rfind(|(_, id)| is_truncated || id.is_some());
-    let (next_key, next_id) = last.cloned().unwrap_or_default();
+    // Unlike in Amazon S3, the last page has no markers. Callers may end their loops on that.
+    let (next_key, next_id) = page.keys().next_back().filter(|_| is_truncated).cloned().unzip();
     let groups: Vec<_> =
         page.keys().filter(|(_, id)| id.is_none()).map(|(name, _)| name.clone()).collect();
     let uploads = page.into_iter().filter(|((_, id), _)| id.is_some()).map(
@@ -329,9 +327,9 @@ pub(super) async fn list_multipart_uploads(
         key_marker: Some(encode_listed_name(call, query.after)),
         upload_id_marker: Some(after_id.unwrap_or_default()),
         max_uploads: query.entries_max.try_into().ok(),
-        is_truncated: Some(is_truncated),
-        next_key_marker: Some(encode_listed_name(call, &next_key)),
-        next_upload_id_marker: Some(next_id.unwrap_or_default()),
+        is_truncated: Some(next_key.is_some()),
+        next_key_marker: next_key.map(|name| encode_listed_name(call, &name)),
+        next_upload_id_marker: next_id.flatten(),
         uploads: Some(uploads.collect()),
         common_prefixes: Some(to_common_prefixes(call, &groups)),
         encoding_type: input.encoding_type,

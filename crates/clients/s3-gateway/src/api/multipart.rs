@@ -299,7 +299,7 @@ pub(super) async fn list_parts(
         upload_id: Some(input.upload_id),
         max_parts: page_size_max.try_into().ok(),
         part_number_marker: Some(after),
-        next_part_number_marker: Some(parts.last().map_or(0, |part| part.number)),
+        next_part_number_marker: parts.last().map(|part| part.number),
         is_truncated,
         parts: Some(parts.into_iter().map(shown).collect()),
         checksum_algorithm: upload.algorithm.map(|it| it.name().into()),

@@ -117,13 +117,13 @@ def errors_name_the_upload_and_the_part():
 def listings_have_markers_and_kinds_of_checksum():
     bucket, kind = new_bucket(), {"ChecksumAlgorithm": "SHA1", "ChecksumType": "COMPOSITE"}
     empty = s3.list_multipart_uploads(Bucket=bucket)
-    has(empty, UploadIdMarker="", NextKeyMarker="", NextUploadIdMarker="", IsTruncated=False)
+    has(empty, UploadIdMarker="", NextKeyMarker=None, IsTruncated=False)
     upload = begin(at(bucket, "parts"), **kind)
     page = s3.list_multipart_uploads(Bucket=bucket)
-    has(page, NextKeyMarker="parts", NextUploadIdMarker=upload["UploadId"], IsTruncated=False)
+    has(page, NextKeyMarker=None, IsTruncated=False)
     has(page["Uploads"][0], **kind, Initiator=page["Uploads"][0]["Owner"])
     parts = s3.list_parts(**upload)
-    has(parts, **kind, Initiator=parts["Owner"], NextPartNumberMarker=0)
+    has(parts, **kind, Initiator=parts["Owner"])
 
     value = checksum("SHA1", LAST)
     complete(upload, [part(upload, 1, LAST, **value) | value])
