@@ -3,6 +3,8 @@
 
 mod remove;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use futures::future::join_all;
 use serde_json::json;
@@ -22,6 +24,8 @@ use crate::{
 
 /// The exit code if a node could not be queried, or an unsealer fails on it.
 const EXIT_NODE_FAILED: u8 = 1;
+/// How long `maintenance close` waits for a node to list its ceremonies.
+const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Subcommand)]
 pub(crate) enum UnsealerCommand {
@@ -166,16 +170,25 @@ pub(crate) async fn run_maintenance_command(
     }
 }
 
-/// Warns if further shares would open a maintenance window that an operator has asked for.
+/// Warns if further shares would open a maintenance window that an operator has asked for. Only
+/// the node that began the ceremony knows of it.
 async fn warn_of_waiting_window(session: &CommandSession) {
     let nodes = session.client.nodes();
-    let statuses = join_all(nodes.iter().map(strongroom_client::Node::seal_status)).await;
-    let mut ceremonies = statuses.iter().flatten().flat_map(|status| &status.ceremonies);
-    if ceremonies.any(|it| it.kind == "maintenance") {
-        eprintln!(
-            "warning: a new window still waits for shares, and opens when it has them. To prevent \
-             that, run `strongroom maintenance cancel --profile operator`"
-        );
+    let calls =
+        nodes.iter().map(async |node| node.with_timeout(LOOK_UP_TIMEOUT).seal_status().await);
+    for (node, status) in nodes.iter().zip(join_all(calls).await) {
+        match status {
+            Ok(status) if status.ceremonies.iter().any(|it| it.kind == "maintenance") => eprintln!(
+                "warning: a new window still waits for shares, and opens when it has them. To \
+                 prevent that, run `strongroom maintenance cancel --profile operator`"
+            ),
+            Ok(_) => {}
+            Err(_) => eprintln!(
+                "warning: {} did not say whether a new window waits for shares there. When that \
+                 node answers again, `strongroom status` shows it",
+                node.address()
+            ),
+        }
     }
 }
 

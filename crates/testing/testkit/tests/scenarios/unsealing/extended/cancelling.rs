@@ -26,5 +26,12 @@ async fn status_shows_each_waiting_ceremony_and_after_a_cancel_no_share_complete
     site.says("rekey cancel", 1, "no such ceremony");
     site.says(&format!("{REKEY} --discard"), 0, "");
     assert_eq!(site.events("CancelCeremony").await.len(), 4);
+
+    let silent = site.cluster.node(3);
+    let warning = format!("{} did not say whether", silent.client_address().unwrap());
+    silent.pause().unwrap();
+    site.serves_without(3).await;
+    site.says("maintenance close", 0, &warning);
+    silent.resume().unwrap();
     site.cluster.finish().await.unwrap();
 }
