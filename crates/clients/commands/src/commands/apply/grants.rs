@@ -1,7 +1,10 @@
 //! Planning of the grants on an apply file's keys. A grant is identified by its name, which
 //! includes the file's owner.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    future::ready,
+};
 
 use anyhow::{Context as _, ensure};
 use futures::StreamExt as _;
@@ -122,8 +125,8 @@ pub(super) async fn list_all_grants(
 }
 
 impl<'a> ApplyPlan<'a> {
-    /// Checks all grantees of the file at once. One that fails is checked again with its grant, so
-    /// that the error names the grant.
+    /// Checks the grantees of the file at once, up to the first failure, because in an outage each
+    /// check waits for its timeout. The rest are checked with their grants, which the error names.
     pub(super) async fn check_grantees(&mut self, file: &'a File) {
         let grants = file.keys.values().flat_map(|key| key.grants.values());
         let plan = &*self;
@@ -131,7 +134,8 @@ impl<'a> ApplyPlan<'a> {
             read_in_groups(BTreeSet::from_iter(grants.map(Grant::grantee)), |name| async move {
                 plan.require_principal(name).await.ok().map(|()| name)
             });
-        self.checked_grantees = checks.filter_map(std::future::ready).collect().await;
+        let passed = checks.take_while(|name| ready(name.is_some())).filter_map(ready);
+        self.checked_grantees = passed.collect().await;
     }
 
     /// Returns the name that a grant from the file has in the cluster: `apply:<owner>:<name>`.
