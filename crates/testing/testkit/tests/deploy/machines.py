@@ -125,6 +125,9 @@ INSTALL = "sudo strongroom join --install tpm/pki/node-1.tar"
 inside("workstation", "strongroom setup tpm/cluster.toml")
 fails("systemd-creds encrypt", lambda script: inside("workstation", script), INSTALL)
 inside("workstation", f"""head -c 32 /dev/urandom | base64 | sudo systemd-creds encrypt --with-key=host --name=unseal - /etc/strongroom/unseal.cred
-{INSTALL}; strongroom setup tpm/cluster.toml; strongroom setup tpm/cluster.toml
+{INSTALL}; mkdir tpm/pki/data-1; strongroom setup tpm/cluster.toml; strongroom setup tpm/cluster.toml
 sudo systemctl restart strongroom; strongroom health --wait 30""")
 say("a node with an unsealer serves after a restart")
+inside("workstation", "test -e tpm/pki/node-1-key.pem")
+inside("workstation", "rmdir tpm/pki/data-1; strongroom setup tpm/cluster.toml; test ! -e tpm/pki/node-1-key.pem")
+say("setup deletes its copy of a node's key, unless the node runs from its folder")
