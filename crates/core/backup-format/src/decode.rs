@@ -92,7 +92,8 @@ impl fmt::Debug for BackupPreamble {
 pub enum BackupPart {
     /// The header, manifest and signature, which come first.
     Opening(Box<BackupPreamble>),
-    /// Some bytes of one file. An empty file produces no such part.
+    /// Some bytes of one file. An empty file produces no such part. Anybody can compute the digest
+    /// of a block, so the bytes are known to match the manifest only once their file is complete.
     Data {
         /// The file's index in the manifest.
         file: usize,
@@ -409,9 +410,12 @@ mod tests {
         }
     }
 
+    fn content(number: usize, length: usize) -> Vec<u8> {
+        vec![u8::try_from(number).unwrap(); length]
+    }
+
     /// A backup of files with these lengths.
     fn backup(lengths: &[usize]) -> Vec<u8> {
-        let content = |number: usize, length| vec![u8::try_from(number).unwrap(); length];
         let file = |(number, length): (usize, &usize)| SnapshotFile {
             name: format!("{number:03}"),
             length: *length as u64,
@@ -430,28 +434,42 @@ mod tests {
         bytes
     }
 
-    /// Reads a backup whose bytes come in pieces: the lengths of its files.
-    fn read(bytes: &[u8], piece: usize) -> Result<Vec<u64>, BackupDamage> {
-        let (mut decoder, mut lengths) = (BackupDecoder::default(), Vec::new());
+    /// What a whole backup contains.
+    #[derive(Debug, PartialEq)]
+    struct Contents {
+        header: BackupFileHeader,
+        /// Whether the signature is the one that [`backup`] makes.
+        is_signed: bool,
+        files: Vec<Vec<u8>>,
+    }
+
+    /// Reads a backup whose bytes come in pieces. If the decoder accepts it, each file must match
+    /// the manifest.
+    fn read(bytes: &[u8], piece: usize) -> Result<Contents, BackupDamage> {
+        let (mut decoder, mut preamble) = (BackupDecoder::default(), None);
+        let mut files: Vec<Vec<u8>> = Vec::new();
         for piece in bytes.chunks(piece) {
             decoder.push(piece);
             while let Some(part) = decoder.next_part()? {
                 match part {
                     BackupPart::Opening(opening) => {
-                        assert_eq!(opening.header, header());
-                        assert_eq!(opening.signature, opening.digest);
-                        lengths.resize(opening.manifest.files.len(), 0);
+                        files.resize(opening.manifest.files.len(), Vec::new());
+                        preamble = Some(opening);
                     }
                     BackupPart::Data { file, offset, bytes } => {
-                        assert_eq!(lengths[file], offset);
-                        assert!(bytes.iter().all(|byte| usize::from(*byte) == file));
-                        lengths[file] += bytes.len() as u64;
+                        assert_eq!(files[file].len() as u64, offset);
+                        files[file].extend(bytes);
                     }
                     BackupPart::End => {}
                 }
             }
         }
-        decoder.finish().map(|()| lengths)
+        decoder.finish()?;
+        let BackupPreamble { header, manifest, digest, signature } = *preamble.unwrap();
+        for (listed, file) in manifest.files.iter().zip(&files) {
+            assert_eq!(listed.sha256, Sha256::digest(file).to_vec());
+        }
+        Ok(Contents { header, is_signed: signature == digest, files })
     }
 
     mod fuzz {
@@ -464,9 +482,9 @@ mod tests {
             let make = |random: &mut Random| backup(&[random.below(2), random.below(400)]);
             let target = Target { name: "backup", words: &[b"\n", b"\r\n"], bytes_max: 2048 };
             target.run(make, |bytes| {
-                let whole = read(bytes, bytes.len() + 1);
-                assert_eq!(read(bytes, 7).ok(), whole.clone().ok());
-                whole.is_ok()
+                let whole = read(bytes, bytes.len() + 1).ok();
+                assert_eq!(read(bytes, 7).ok(), whole);
+                whole.is_some()
             });
         }
     }
@@ -521,6 +539,19 @@ mod tests {
     }
 
     #[test]
+    fn an_early_block_that_was_changed_together_with_all_digests_is_found() {
+        let sha256 = Sha256::digest([1; 10]).to_vec();
+        let file = SnapshotFile { name: "1".to_owned(), length: 10, sha256 };
+        let manifest = SnapshotManifest { files: vec![file], ..SnapshotManifest::default() };
+        let (mut encoder, mut bytes) =
+            BackupEncoder::begin(&header(), &manifest, |digest| digest.to_vec());
+        bytes.extend(encoder.data(&[0; 5]));
+        bytes.extend(encoder.data(&[1; 5]));
+        bytes.extend(encoder.end());
+        assert_eq!(read(&bytes, 4096), Err(BackupDamage::File { name: "1".to_owned() }));
+    }
+
+    #[test]
     fn what_a_node_would_not_restore_is_no_backup() {
         let told = |name: &str, state_format| {
             let file = SnapshotFile { name: name.to_owned(), length: 0, sha256: vec![0; 32] };
@@ -550,7 +581,8 @@ mod tests {
             lengths in collection::vec(0_usize..1000, 1..6),
             piece in 1_usize..2000,
         ) {
-            let expected: Vec<u64> = lengths.iter().map(|length| *length as u64).collect();
+            let files = lengths.iter().enumerate().map(|(at, length)| content(at, *length));
+            let expected = Contents { header: header(), is_signed: true, files: files.collect() };
             prop_assert_eq!(read(&backup(&lengths), piece), Ok(expected));
         }
     }
