@@ -30,6 +30,8 @@ enum ProofScenario {
     Kills,
     /// Nodes are cut off, or get everything late.
     Links,
+    /// Leaders stop answering, while their connections stay open.
+    SilentLeader,
     /// A node catches up by a snapshot.
     Latecomer,
     /// Wall clocks jump, the leader's by a month.
@@ -53,9 +55,10 @@ enum ProofScenario {
 }
 
 impl ProofScenario {
-    const ALL: [Self; 14] = [
+    const ALL: [Self; 15] = [
         Self::Kills,
         Self::Links,
+        Self::SilentLeader,
         Self::Latecomer,
         Self::Clocks,
         Self::Imports,
@@ -84,6 +87,7 @@ impl ProofScenario {
                 let workloads = vec![KeyState, Revoke, Audit, Rotation];
                 (workloads, vec![Fault::Cut, Fault::Slow], 60, LINKS_SEED)
             }
+            Self::SilentLeader => (vec![Audit], vec![Fault::Stall, Fault::Pause], 60, LINKS_SEED),
             Self::Latecomer => (vec![Audit], vec![Fault::Snapshot], 40, LATECOMER_SEED),
             Self::Clocks => {
                 (vec![Deletion, ScheduledWork], vec![Fault::ClockJump], 90, CLOCKS_SEED)
@@ -123,6 +127,7 @@ impl ProofScenario {
         match self {
             Self::Kills => "kills",
             Self::Links => "links",
+            Self::SilentLeader => "silent-leader",
             Self::Latecomer => "latecomer",
             Self::Clocks => "clocks",
             Self::Imports => "imports",
@@ -139,7 +144,7 @@ impl ProofScenario {
 
 /// First all nodes are killed, then a leader.
 const KILLS_SEED: u64 = 9;
-/// A leader is cut off, and links to a leader are slow.
+/// Both faults of a run affect the leader.
 const LINKS_SEED: u64 = 21;
 /// A leader comes back late once, and callers continue for a long time after it.
 const LATECOMER_SEED: u64 = 5;
@@ -174,11 +179,10 @@ fn proof(plant: PlantedBug) -> (ProofScenario, &'static str) {
         | PlantedBug::KeysNotCompared
         | PlantedBug::CertificatesNotCompared => (ProofScenario::Links, "revoke"),
         PlantedBug::RightsNotCompared => (ProofScenario::Rights, "revoke"),
-        // A kill loses a batch only if one is on its way at that moment. A leader that is cut off
-        // loses all that it is sent until the next election.
-        PlantedBug::ReleasedBeforeCommit | PlantedBug::RecordLostWithLeader => {
-            (ProofScenario::Links, "audit")
-        }
+        PlantedBug::ReleasedBeforeCommit => (ProofScenario::Links, "audit"),
+        // Followers notice a kill or a cut at once, so these lose a batch only if one is on its way
+        // at that moment. A silent leader loses all that it is sent until the next election.
+        PlantedBug::RecordLostWithLeader => (ProofScenario::SilentLeader, "audit"),
         PlantedBug::StaleKeyringAccepted => (ProofScenario::Rotations, "rotation"),
         PlantedBug::SnapshotWithoutTable => (ProofScenario::Latecomer, "audit"),
         PlantedBug::DeletedByOneClock => (ProofScenario::Clocks, "deletion"),
@@ -304,8 +308,10 @@ mod tests {
         let kills = faults(ProofScenario::Kills);
         assert_eq!(kills[0].kind, Fault::KillAll, "{kills:?}");
         assert!(kills.iter().any(|of| (of.kind, &of.target) == (Fault::Kill, &Target::Leader)));
-        let links = faults(ProofScenario::Links);
-        assert!(links.iter().all(|of| of.target == Target::Leader), "{links:?}");
+        for course in [ProofScenario::Links, ProofScenario::SilentLeader] {
+            let planned = faults(course);
+            assert!(planned.iter().all(|of| of.target == Target::Leader), "{planned:?}");
+        }
         assert_eq!(faults(ProofScenario::Latecomer).len(), 1);
         // Only the third jump is by a month.
         let jumps = faults(ProofScenario::Clocks);
