@@ -45,7 +45,7 @@ pub(crate) async fn inject_fault(
         kill_all(stand)?;
         let images = DiskImages::take(&stand.cluster)?;
         if planned.kind == Fault::CopyRuns {
-            run_copy(stand, &images, tenant).await?;
+            run_copy(stand, store, &images, tenant).await?;
         } else {
             stand.revive_all().await?;
             work_on(stand, &stand.cluster, tenant).await?;
@@ -56,7 +56,7 @@ pub(crate) async fn inject_fault(
             // The laws must hold either way.
             tokio::time::sleep(2 * WHILE).await;
         }
-        prune(&stand.cluster, tenant).await?;
+        prune(&stand.cluster, store, tenant).await?;
         work_on(stand, &stand.cluster, tenant).await?;
     }
     note(&stand.history.recorder, planned, FaultPhase::Heal, FaultOutcome::Installed, &stand.ids());
@@ -71,6 +71,7 @@ fn kill_all(stand: &TestBench) -> anyhow::Result<()> {
 /// Both clusters start at the same time, so that they race for the next file.
 async fn run_copy(
     stand: &TestBench,
+    store: &FakeObjectStore,
     images: &DiskImages,
     tenant: &TestTenant,
 ) -> anyhow::Result<()> {
@@ -85,7 +86,7 @@ async fn run_copy(
     };
     tokio::try_join!(stand.revive_all(), started)?;
     work_on(stand, &copy, tenant).await?;
-    prune(&copy, tenant).await?;
+    prune(&copy, store, tenant).await?;
     copy.discard();
     Ok(())
 }
@@ -113,29 +114,40 @@ async fn work_on(stand: &TestBench, cluster: &Cluster, tenant: &TestTenant) -> a
     .await
 }
 
-/// Lets backup retention delete everything that it is allowed to.
-async fn prune(cluster: &Cluster, tenant: &TestTenant) -> anyhow::Result<()> {
-    let shell = CliRunner::new(cluster, &tenant.administrator);
-    let last =
-        || anyhow::Ok(shell.run_json(&["backup", "schedule", "show"])?.output["last_ms"].take());
-    let before = wait::until("a backup is asked for", RETRY_TIMEOUT, || async {
-        shell.run(&["backup", "schedule", "update", "--keep", "1"])?;
-        let before = last()?;
-        shell.run(&["backup", "schedule", "run"])?;
-        Ok(before)
-    })
-    .await?;
-    wait::until("the backup is made", RETRY_TIMEOUT, || async {
-        ensure!(last()? != before, "not yet");
+/// Lets backup retention delete everything that it is allowed to. Fails unless it deletes some of
+/// the log, because the run would then say nothing about retention.
+///
+/// A backup on request deletes no log, but the first backup of a new schedule does.
+async fn prune(
+    cluster: &Cluster,
+    store: &FakeObjectStore,
+    tenant: &TestTenant,
+) -> anyhow::Result<()> {
+    let shell = || CliRunner::new(cluster, &tenant.administrator);
+    wait::until("retention deletes a segment", RETRY_TIMEOUT, || async {
+        let before = segments(store);
+        shell().run(&["backup", "schedule", "remove"])?;
+        site_loss::set_schedule(shell(), store, &["--keep", "1"])?;
+        wait::until("the first backup is made", RETRY_TIMEOUT, || async {
+            let shown = shell().run_json(&["backup", "schedule", "show"])?.output;
+            ensure!(shown["last_ms"].as_u64() > Some(0), "not yet");
+            Ok(())
+        })
+        .await?;
+        ensure!(!before.is_subset(&segments(store)), "all segments are still there");
         Ok(())
     })
     .await
 }
 
+/// Returns the names of the log segments of all branches.
+fn segments(store: &FakeObjectStore) -> BTreeSet<String> {
+    store.names().into_iter().filter(|name| name.contains("/log/")).collect()
+}
+
 fn freeze_newest(store: &FakeObjectStore) {
     const FROZEN: usize = 8;
-    store
-        .freeze(store.names().into_iter().rev().filter(|name| name.contains("/log/")).take(FROZEN));
+    store.freeze(segments(store).into_iter().rev().take(FROZEN));
 }
 
 /// Restores without choosing a branch, as a hasty operator would, also with unreadable files. Then

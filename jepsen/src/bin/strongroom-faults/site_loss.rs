@@ -34,17 +34,22 @@ const MISHAPS: [ObjectStoreFault; 4] = [
 const WELL_MS: RangeInclusive<u64> = 3_000..=7_000;
 const UNWELL_MS: RangeInclusive<u64> = 500..=4_000;
 
-/// Starts an object store, and turns on continuous backup to it, with new key material held back.
+/// Starts an object store, and turns on continuous backup to it.
 pub(crate) async fn start_store(shell: CliRunner<'_>) -> anyhow::Result<FakeObjectStore> {
     let store = FakeObjectStore::start().await?;
-    command(
-        shell,
-        &format!(
-            "backup schedule set {} --continuous --hold-new-material",
-            store.location_arguments()
-        ),
-    )?;
+    set_schedule(shell, &store, &[])?;
     Ok(store)
+}
+
+/// Turns on continuous backup to `store`, with new key material held back and these further flags.
+pub(crate) fn set_schedule(
+    shell: CliRunner<'_>,
+    store: &FakeObjectStore,
+    flags: &[&str],
+) -> anyhow::Result<()> {
+    let location = store.location_arguments();
+    let words = ["backup schedule set", &location, "--continuous --hold-new-material"];
+    command(shell, &[&words, flags].concat().join(" "))
 }
 
 fn command(shell: CliRunner<'_>, line: &str) -> anyhow::Result<()> {
