@@ -86,7 +86,8 @@ struct Ran {
     network: String,
     coverage: Coverage,
     laws: usize,
-    laws_held: usize,
+    /// The checkers that found a violation or could not decide.
+    laws_not_held: Vec<String>,
 }
 
 /// Runs the full matrix, and returns whether every run passed. A run that is not possible on this
@@ -177,14 +178,24 @@ fn orders(time: Duration, seed: u64, network: Network) -> Vec<FaultRunSpec> {
 impl Ran {
     fn new(finished: &FinishedFaultRun) -> Self {
         let judgements = &finished.run.judgements;
-        let held =
-            judgements.iter().filter(|of| matches!(of.verdict, CheckerVerdict::Valid { .. }));
+        let not_held =
+            judgements.iter().filter(|of| !matches!(of.verdict, CheckerVerdict::Valid { .. }));
         Self {
             ending: finished.ending(),
             network: finished.network().to_owned(),
             coverage: finished.run.coverage.clone(),
             laws: judgements.len(),
-            laws_held: held.count(),
+            laws_not_held: not_held.map(|of| of.checker.to_owned()).collect(),
+        }
+    }
+
+    /// How many laws held, and the names of the others.
+    fn laws_cell(&self) -> String {
+        let count = format!("{} of {}", self.laws - self.laws_not_held.len(), self.laws);
+        if self.laws_not_held.is_empty() {
+            count
+        } else {
+            format!("{count} (not {})", self.laws_not_held.join(", "))
         }
     }
 }
@@ -242,14 +253,13 @@ fn table(head: &Head, rows: &[Row], planned: usize) -> Result<String, fmt::Error
                 };
                 writeln!(
                     out,
-                    "{result} | {} | {} | {} | {} | {} | {changes} | {} of {} |",
+                    "{result} | {} | {} | {} | {} | {} | {changes} | {} |",
                     ran.network,
                     ends.ok,
                     ends.fail,
                     ends.info,
                     Installed(&installed),
-                    ran.laws_held,
-                    ran.laws
+                    ran.laws_cell()
                 )?;
             }
         }
@@ -347,6 +357,19 @@ mod tests {
     #[test]
     fn a_skipped_run_has_not_passed() {
         assert!(!Outcome::Skipped("no disk".to_owned()).has_passed());
+    }
+
+    #[test]
+    fn a_failed_run_names_the_laws_that_did_not_hold() {
+        let ran = Ran {
+            ending: Ending::Failed,
+            network: "proxy".to_owned(),
+            coverage: Coverage::default(),
+            laws: 18,
+            laws_not_held: vec!["audit".to_owned(), "liveness".to_owned()],
+        };
+        let text = table(&head(), &[row(Outcome::Ran(Box::new(ran)))], 1).unwrap();
+        assert!(text.contains("| 16 of 18 (not audit, liveness) |"), "{text}");
     }
 
     #[test]
