@@ -85,6 +85,31 @@ mod extended {
     }
 
     #[tokio::test(flavor = "multi_thread")]
+    async fn after_a_rollback_retention_deletes_the_log_of_its_own_branch_only() {
+        let site = Site::new(watchful("pruned-fork")).await;
+        site.protect("PLACE --keep 1");
+        let first = site.branch();
+        let images = site.take_images().await;
+        site.create_key().await;
+        let other = site.files("");
+
+        site.roll_back(&images).await;
+        site.has_left(&first).await;
+        site.create_key().await;
+        let live = site.branch();
+        let mut own = site.files(".srl");
+        own.retain(|file| name(file.parent().unwrap()).ends_with(&live));
+        assert!(!own.is_empty());
+
+        // A backup on request deletes no log, but the first backup of a new schedule does.
+        site.says("backup schedule remove", 0, "");
+        site.schedule_backups("PLACE --keep 1").await;
+        assert!(!own.iter().any(|file| file.exists()), "retention has kept the log");
+        assert!(other.iter().all(|file| file.exists()), "retention has deleted the other branch");
+        site.cluster.finish().await.unwrap();
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
     async fn a_fork_among_backups_by_hand_is_found_by_their_audit_logs() {
         let site = Site::new(Cluster::builder("manual-fork").nodes(1)).await;
         let images = site.take_images().await;
