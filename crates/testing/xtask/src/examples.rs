@@ -31,7 +31,7 @@ pub(crate) const FILES: [&str; 11] = [
 const INSTALL_MYPY: &str = "python3 -m venv . && bin/pip install --quiet \
     mypy==2.5.0 'boto3-stubs[kms]==1.43.119' cryptography==51.0.1";
 const INSTALL_ESLINT: &str = "npm install --silent --ignore-scripts --no-audit --prefix . \
-    eslint@9 @eslint/js@9 globals@14 typescript@5.9 @types/node@20 @aws-sdk/client-kms@3.1184.0";
+    eslint@10 @eslint/js@10 globals@17 typescript@7 @types/node@26 @aws-sdk/client-kms@3.1197.0";
 const ESLINT_CONFIG: &str = "import js from '@eslint/js'; export default [js.configs.recommended];";
 
 /// Adds a step for each language. One whose tools can't be installed is skipped.
@@ -55,7 +55,8 @@ pub(crate) fn check(steps: &mut StepRunner) {
             "node/records.mjs",
             format!(
                 "echo \"{ESLINT_CONFIG}\" > eslint.config.mjs && npx eslint records.mjs && \
-                 npx tsc --checkJs --strict --noEmit --skipLibCheck --module nodenext records.mjs"
+                 npx tsc --checkJs --strict --noEmit --skipLibCheck --types node \
+                 --module nodenext records.mjs"
             ),
         ),
     ];

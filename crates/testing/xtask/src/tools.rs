@@ -41,7 +41,7 @@ pub(crate) const SOPS: ExternalTool = ExternalTool {
 };
 pub(crate) const NODE_JS: ExternalTool = ExternalTool {
     program: "node",
-    version: "20.0.0",
+    version: "26.0.0",
     source: ToolSource::CondaForge(&["nodejs"]),
 };
 pub(crate) const MINIO: ExternalTool = ExternalTool {
