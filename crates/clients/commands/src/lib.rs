@@ -63,7 +63,6 @@ use crate::{
 
 /// Parses the process's arguments, runs the command, and returns its exit code. `--version` prints
 /// `version`.
-#[must_use]
 pub fn main(version: &'static str, run_server: ServerCommandRunner) -> ExitCode {
     if let Some(code) = completion::complete_if_requested() {
         return code;

@@ -24,7 +24,6 @@ use std::sync::Arc;
 
 use s3s::{S3, S3Request, S3Response, S3Result, dto, s3_error};
 
-pub(crate) use self::attributes::unquote_etag;
 use crate::{call::S3Call, gateway::S3Gateway};
 
 /// The gateway's implementation of the S3 operations, which `s3s` calls.

@@ -8,7 +8,6 @@ use std::{
     },
 };
 
-use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use parking_lot::Mutex;
 use quick_xml::escape::escape;
@@ -69,9 +68,6 @@ pub(crate) struct S3CallState {
     pub(crate) operation: OnceLock<&'static str>,
     /// The TLS version of the client's connection, for the condition key `s3:TlsVersion`.
     pub(crate) tls_version: OnceLock<TlsVersion>,
-    /// The request body, if it is XML. It is stored because `s3s` skips the elements that it does
-    /// not know.
-    pub(crate) xml: OnceLock<Bytes>,
     /// The HTTP status of a successful response, if it is not the usual one.
     pub(crate) status: OnceLock<StatusCode>,
     /// Whether the request asked for a storage class that the object did not get.

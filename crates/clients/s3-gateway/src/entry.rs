@@ -32,7 +32,7 @@ use strongroom_base::limits::gateway::XML_BYTES_MAX;
 
 pub(crate) use self::body::STALL_TIMEOUT;
 use crate::{
-    api::{self, S3Operations},
+    api::S3Operations,
     call::{S3Call, S3CallState, decode_latin1},
     checksum,
     content::PlaintextStream,
@@ -97,7 +97,12 @@ impl S3RequestDispatcher {
                 format!(".{}", virtual_host_suffix.to_ascii_lowercase())
             });
         let mut config = S3Config::default();
-        (config.xml_max_body_size, config.normalize_forward_slash_path) = (XML_BYTES_MAX, false);
+        config.xml_max_body_size = XML_BYTES_MAX;
+        config.normalize_forward_slash_path = false;
+        // The gateway limits the content itself. The length that `s3s` sees includes chunk headers.
+        config.put_object_max_size = None;
+        // Otherwise `?tagging&x-id=PutObject` would name an operation that the URL contradicts.
+        config.operation_id_routing = false;
         let mut builder = S3ServiceBuilder::new(S3Operations(gateway));
         builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
         Self { operations: builder.build(), virtual_host_suffix }
@@ -178,8 +183,7 @@ impl S3RequestDispatcher {
             };
         }
         let body = if is_xml {
-            let xml = xml::read_xml_body(body).await?;
-            call.progress.xml.get_or_init(|| xml.into()).clone().into()
+            xml::read_xml_body(body).await?.into()
         } else {
             let failing = Arc::clone(&call);
             let frames = body.map_ok(Frame::data).map_err(move |error| {
@@ -205,9 +209,6 @@ impl S3RequestDispatcher {
             if let Some(status) = call.progress.status.get() {
                 *response.status_mut() = *status;
             }
-        }
-        if call.progress.operation.get() == Some(&"GetObjectAttributes") {
-            api::unquote_etag(response.body_mut());
         }
         Ok(response)
     }

@@ -115,7 +115,7 @@ pub(crate) async fn list_objects_page(
             continue;
         }
         if objects.len() + page.common_prefixes.len() == query.entries_max {
-            page.next = Some(last).filter(|_| query.entries_max > 0);
+            page.next = (query.entries_max > 0).then_some(last);
             break;
         }
         shown.clone_into(&mut last);

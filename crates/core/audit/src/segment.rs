@@ -205,7 +205,7 @@ impl SegmentManifest {
             let fits = first.is_multiple_of(WIDTH)
                 && first < 1 << 63
                 && (1..=EVENTS_MAX - first % EVENTS_MAX).contains(&events);
-            Some(Self { previous, tree_before, index_digest, blocks }).filter(|_| fits)
+            fits.then_some(Self { previous, tree_before, index_digest, blocks })
         };
         read()
             .filter(|manifest| manifest.text_to_sign(&key.name) == text)

@@ -198,7 +198,7 @@ fn retain_from_leaves(
         retained_writer.set(
             tables,
             (RetainedKind::Leaf, &id),
-            Some(&retained[..]).filter(|_| count > 0),
+            (count > 0).then_some(&retained[..]),
         )?;
     }
     Ok(())

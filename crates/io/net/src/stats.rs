@@ -99,7 +99,7 @@ impl OpenConnectionGuard {
         let max = u64::try_from(connections_max).unwrap_or(u64::MAX);
         stats
             .open
-            .fetch_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1))
+            .try_update(Relaxed, Relaxed, |open| (open < max).then_some(open + 1))
             .ok()
             .map(|_| Self(Arc::clone(stats)))
     }

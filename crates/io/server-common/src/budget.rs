@@ -92,9 +92,10 @@ impl BudgetPermit {
     /// Takes `more` from the budget unless the total held would exceed `max`, in which case it
     /// counts a hit.
     fn grow_within(&mut self, max: usize, more: usize) -> bool {
-        let taken = self.budget.held.fetch_update(Relaxed, Relaxed, |held| {
-            held.checked_add(more).filter(|sum| *sum <= max)
-        });
+        let taken = self
+            .budget
+            .held
+            .try_update(Relaxed, Relaxed, |held| held.checked_add(more).filter(|sum| *sum <= max));
         if taken.is_ok() {
             self.amount += more;
         } else {

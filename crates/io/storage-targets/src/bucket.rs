@@ -268,7 +268,7 @@ impl BucketLocation {
             Some(length) => GetRange::Bounded(from..from.saturating_add(length)),
             None => GetRange::Offset(from),
         };
-        let range = Some(range).filter(|_| from > 0 || length.is_some());
+        let range = (from > 0 || length.is_some()).then_some(range);
         let path = self.object_path(name)?;
         let version = self.version_lister.version_behind_marker(path.as_ref());
         let is_visible = version.is_none();

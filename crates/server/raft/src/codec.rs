@@ -31,8 +31,10 @@ pub enum DecodeError {
 
 /// Encodes a value for storage, preceded by the format byte.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let bytes = vec![FORMAT];
-    postcard::to_extend(value, bytes).expect("the Raft library's types always encode into a Vec")
+    let mut bytes = vec![FORMAT];
+    postcard::to_extend(value, &mut bytes)
+        .expect("the Raft library's types always encode into a Vec");
+    bytes
 }
 
 /// Decodes the output of [`encode`].
@@ -46,10 +48,7 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError
 
 /// Deserialises a Raft value with postcard, and fails if any bytes are left over.
 fn decode_exactly<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match postcard::take_from_bytes(bytes) {
-        Ok((value, [])) => Ok(value),
-        Ok(_) | Err(_) => Err(DecodeError::Malformed),
-    }
+    postcard::from_bytes_exact(bytes).map_err(|_| DecodeError::Malformed)
 }
 
 /// Encodes a Raft request for a peer.
@@ -64,7 +63,7 @@ pub(crate) fn encode_response<T: Serialize>(value: &T) -> RaftResponse {
 
 /// Encodes a value without a format byte, for messages that have a separate field for the format.
 pub(crate) fn encode_payload<T: Serialize>(value: &T) -> Bytes {
-    postcard::to_stdvec(value).expect("the Raft library's types always encode into a Vec").into()
+    postcard::to_vec(value).expect("the Raft library's types always encode into a Vec").into()
 }
 
 /// Decodes a payload that a peer sent in the given format.

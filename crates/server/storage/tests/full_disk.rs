@@ -127,7 +127,7 @@ mod extended {
         if let Some(path) = env::var_os(CHILD) {
             let directory = open(Path::new(&path)).unwrap();
             let log = RaftLog::open(&directory, LogOptions::default(), end_process()).unwrap();
-            for index in 1.. {
+            for index in 1..=u64::MAX {
                 let result = wait(|done| log.append(entries(index..index + 1, 1), done));
                 result.expect("the hook ends the process before a failure is completed");
                 println!("durable {index}");
@@ -160,7 +160,7 @@ mod extended {
                 std::fs::File::create(Path::new(&path).with_file_name("ballast")).unwrap();
             while (&ballast).write_all(&[1; 4096]).is_ok() {}
             ballast.set_len(ballast.metadata().unwrap().len() - ROOM_BYTES).unwrap();
-            for index in 1.. {
+            for index in 1..=u64::MAX {
                 wait(|done| log.append(vec![noise(index, 200)], done)).unwrap();
                 let files = support::files(&Path::new(&path).join("log"));
                 let logs = files.iter().filter(|file| file.extension() == Some("log".as_ref()));
@@ -184,7 +184,7 @@ mod extended {
         if let Some(path) = env::var_os(CHILD) {
             let directory = open(Path::new(&path)).unwrap();
             let state = StateDb::open(&directory, StateOptions::default(), end_process()).unwrap();
-            for index in 1.. {
+            for index in 1..=u64::MAX {
                 let mut batch = state.begin();
                 for part in 0..u64::from(index > 20) * 64 {
                     let key = [index, part].map(u64::to_be_bytes).concat();

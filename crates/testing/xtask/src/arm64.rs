@@ -35,7 +35,8 @@ pub(crate) fn build() -> anyhow::Result<PathBuf> {
     let own_directory = build_directory()?.join("arm64");
     build.env("CARGO_BUILD_BUILD_DIR", &own_directory).env("CARGO_INCREMENTAL", "0");
     if !rust::add_target()? {
-        build.env("RUSTC", rust::from_debian()?);
+        // Debian's compiler is older than ours. It fails by itself if it lacks a feature.
+        build.env("RUSTC", rust::from_debian()?).arg("--ignore-rust-version");
     }
     let programs = portable::build_and_check(build)?;
 

@@ -15,14 +15,10 @@ const ONLY_IN_TESTS: &[(&str, &str, &str)] = &[
     ("hyper-rustls", "native-tokio rustls-native-certs", "a further way to build a connector"),
     (
         "nix",
-        "default feature fs ioctl memoffset mount poll process socket uio user",
+        "default feature fs ioctl memoffset mount poll process resource signal socket uio user",
         "wrappers of further system calls",
     ),
-    (
-        "regex-syntax",
-        "default unicode unicode-age unicode-bool unicode-case unicode-gencat unicode-script unicode-segment",
-        "further classes of characters; only the log filter takes patterns from users",
-    ),
+    ("serde", "alloc", "a part of `std`, which is on"),
     ("serde_json", "unbounded_depth", "a method that we don't call; the limit stays"),
     ("serde_spanned", "default", "only names features that are on"),
     ("similar", "inline", "a further kind of diff"),

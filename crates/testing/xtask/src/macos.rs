@@ -15,6 +15,8 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     )?;
     let mut check = std::process::Command::new(bin.join("cargo"));
     in_checkout(&mut check).args(["check", "--locked", "--target", TARGET]);
+    // conda-forge's compiler is older than ours. It fails by itself if it lacks a feature.
+    check.arg("--ignore-rust-version");
     check.args(["--package=strongroom-client", "--package=strongroom-ctl"]);
     check.arg("--config=profile.dev.package.aws-lc-sys.opt-level=0");
     check

@@ -55,8 +55,9 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
     TestSelection { long, earlier: Some(commit), ..TestSelection::default() }.run()
 }
 
-/// Builds the program of `commit` in a clone. It uses the current profiles, and so shares the
-/// compiled dependencies. `library` is this checkout's RocksDB, unless the user has supplied one.
+/// Builds the program of `commit` in a clone. It uses the current compiler and profiles, and so
+/// shares the compiled dependencies whose versions are the same. `library` is this checkout's
+/// RocksDB, unless the user has supplied one.
 pub(crate) fn build(commit: &str, library: Option<&Path>) -> anyhow::Result<PathBuf> {
     let commit = git(&["rev-parse", "--verify", "--short=12", &format!("{commit}^{{commit}}")])?;
     // Outside of this checkout: below it, cargo would merge the flags of both.

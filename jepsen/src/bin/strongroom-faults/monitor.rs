@@ -28,7 +28,7 @@ async fn watch(stand: Arc<TestBench>, node: Arc<Node>) {
         until_started(&node).await;
     }
     let mut before = None;
-    for look in 0_u64.. {
+    for look in 0..=u64::MAX {
         let seen = note(node.id, node.status().await.ok().as_ref());
         if before.as_ref() != Some(&seen) {
             stand.history.recorder.note("monitor", "node", seen.clone());

@@ -343,7 +343,7 @@ fn issue_server_certificate(
         );
     }
     if renew {
-        ca.renew(&files, Some(names).filter(|_| !hosts.is_empty()), certificate_validity(days)?)?;
+        ca.renew(&files, (!hosts.is_empty()).then_some(names), certificate_validity(days)?)?;
     } else {
         ca.issue_to(&files, &identity, &names, certificate_validity(days)?)?;
     }

@@ -74,7 +74,7 @@ fn credential(form: &Form) -> Result<SecretText, &'static str> {
     let secret = normalise_word(form.text("secret_access_key"));
     let text = match (token.is_empty(), id.is_empty(), secret.is_empty()) {
         (false, _, _) => token.to_string(),
-        (true, false, false) => format!("{}.{}", &*id, &*secret),
+        (true, false, false) => format!("{}.{}", *id, *secret),
         (true, true, true) => return Err("Enter a token, or an access key."),
         (true, false, true) => return Err("Enter the secret of the access key, too."),
         (true, true, false) => return Err("Enter the id of the access key, too."),

@@ -1,7 +1,7 @@
 //! The `GetObjectAttributes` operation. As in Amazon S3, it needs the same permissions and keys as
 //! a download.
 
-use s3s::{Body, S3Result, dto::*, s3_error};
+use s3s::{S3Result, dto::*, s3_error};
 
 use super::{download::ReadableObject, page_size};
 use crate::{
@@ -75,13 +75,4 @@ fn parts_page(
         parts: Some(parts),
         total_parts_count: bodies.len().try_into().ok(),
     })
-}
-
-/// Removes the quotes around the entity tag in a response. `s3s` always writes them, but Amazon S3
-/// does not in this operation.
-pub(crate) fn unquote_etag(response_body: &mut Body) {
-    if let Some(xml) = response_body.bytes() {
-        let xml = String::from_utf8_lossy(&xml);
-        *response_body = xml.replace("<ETag>\"", "<ETag>").replace("\"</ETag>", "</ETag>").into();
-    }
 }

@@ -1,7 +1,6 @@
 //! The S3 operations on bucket tags. Tags do not affect access decisions.
 
-use quick_xml::{Reader, events::Event};
-use s3s::{S3Result, dto::*, s3_error, xml::Deserializer};
+use s3s::{S3Result, dto::*, s3_error};
 use strongroom_base::limits::gateway::BUCKET_TAGS_MAX;
 use strongroom_policy::Action;
 
@@ -81,28 +80,8 @@ pub(super) async fn write_bucket_tags(
     gateway.catalog.write(&path, &record, gateway.store.read(&path).await?.as_ref()).await
 }
 
-/// Returns the tags in the body of a `CreateBucket` request, which `s3s` does not parse.
-pub(super) fn tags_of_new_bucket(call: &S3Call) -> S3Result<StringPairs> {
-    let sent = call.progress.xml.get().map_or(Some(Vec::new()), |xml| parse_tags_xml(xml));
-    let malformed = || s3_error!(MalformedXML, "Tags must be a list of Tag, with Key and Value.");
-    tags::from_tag_set(sent.ok_or_else(malformed)?, BUCKET_TAGS_MAX)
-}
-
-/// Extracts the `<Tags>` list from the XML body of S3's `CreateBucket`, or returns `None` if it is
-/// malformed.
-fn parse_tags_xml(xml: &[u8]) -> Option<Vec<Tag>> {
-    let (mut reader, mut tags) = (Reader::from_reader(xml), Vec::new());
-    loop {
-        let rest = xml.get(usize::try_from(reader.buffer_position()).ok()?..)?;
-        match reader.read_event().ok()? {
-            Event::Start(element) if element.name().as_ref() == b"Tags" => {
-                let list =
-                    Deserializer::new(rest).named_element("Tags", |it| it.list_content("Tag"));
-                tags.append(&mut list.ok()?);
-                reader.read_to_end(element.name()).ok()?;
-            }
-            Event::Eof => return Some(tags),
-            _ => {}
-        }
-    }
+/// Returns the tags in the body of a `CreateBucket` request.
+pub(super) fn tags_of_new_bucket(input: &CreateBucketInput) -> S3Result<StringPairs> {
+    let sent = input.create_bucket_configuration.as_ref().and_then(|it| it.tags.clone());
+    tags::from_tag_set(sent.unwrap_or_default(), BUCKET_TAGS_MAX)
 }

@@ -30,7 +30,7 @@ pub(super) async fn create_bucket(
         .await?
         .authorize(Action::CreateBucket, "", Vec::new())
         .await?;
-    let tags = bucket_tags::tags_of_new_bucket(call)?;
+    let tags = bucket_tags::tags_of_new_bucket(&input)?;
     let (path, _exclusive_lock) = (
         layout::bucket_path(&input.bucket),
         gateway.locks.lock_for(&input.bucket, "").write().await,
@@ -52,7 +52,7 @@ pub(super) async fn create_bucket(
     if !tags.is_empty() {
         bucket_tags::write_bucket_tags(gateway, &input.bucket, &bucket, tags).await?;
     }
-    Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)) })
+    Ok(CreateBucketOutput { location: Some(format!("/{}", input.bucket)), bucket_arn: None })
 }
 
 /// Returns the region that a `CreateBucket` request names, if it is a valid one.
@@ -156,6 +156,7 @@ pub(super) async fn get_bucket_encryption(
     let default = ServerSideEncryptionByDefault { kms_master_key_id: key_id, sse_algorithm };
     let rules = vec![ServerSideEncryptionRule {
         apply_server_side_encryption_by_default: Some(default),
+        blocked_encryption_types: None,
         bucket_key_enabled: Some(bucket_key),
     }];
     Ok(GetBucketEncryptionOutput {
@@ -171,12 +172,20 @@ pub(super) async fn put_bucket_encryption(
     input: PutBucketEncryptionInput,
 ) -> S3Result<PutBucketEncryptionOutput> {
     gateway.authorize(call, Action::PutEncryptionConfiguration, &input.bucket, "").await?;
+    let rules = &input.server_side_encryption_configuration.rules[..];
+    if rules.iter().any(|rule| rule.blocked_encryption_types.is_some()) {
+        return Err(s3_error!(
+            MalformedXML,
+            "The gateway does not support BlockedEncryptionTypes."
+        ));
+    }
     let [
         ServerSideEncryptionRule {
             apply_server_side_encryption_by_default: Some(default),
+            blocked_encryption_types: None,
             bucket_key_enabled,
         },
-    ] = &input.server_side_encryption_configuration.rules[..]
+    ] = rules
     else {
         return Err(s3_error!(
             MalformedXML,

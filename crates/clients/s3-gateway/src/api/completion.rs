@@ -54,6 +54,7 @@ pub(super) async fn complete_multipart_upload(
         target.encryption.has_valid_customer_key(call)?;
     }
     let mut listed = input.multipart_upload.and_then(|upload| upload.parts).unwrap_or_default();
+    listed.iter().try_for_each(require_supported_checksums)?;
     if !has_checksum && target.encryption.mode.hides_digests() {
         // The caller has not proved access to the key, so the response must not confirm a guessed
         // checksum of a part.
@@ -77,6 +78,31 @@ pub(super) async fn complete_multipart_upload(
         ..Default::default()
     };
     Ok(with_checksum!(output, object.checksum))
+}
+
+/// Refuses a listed part with a checksum that the gateway can't compare. The pattern names every
+/// field, so that a checksum that `s3s` adds is not ignored.
+fn require_supported_checksums(part: &CompletedPart) -> S3Result<()> {
+    match part {
+        CompletedPart {
+            checksum_md5: None,
+            checksum_sha512: None,
+            checksum_xxhash128: None,
+            checksum_xxhash3: None,
+            checksum_xxhash64: None,
+            checksum_crc32: _,
+            checksum_crc32c: _,
+            checksum_crc64nvme: _,
+            checksum_sha1: _,
+            checksum_sha256: _,
+            e_tag: _,
+            part_number: _,
+        } => Ok(()),
+        _ => Err(s3_error!(
+            MalformedXML,
+            "The checksum of a part must be CRC32, CRC32C, CRC64NVME, SHA1 or SHA256."
+        )),
+    }
 }
 
 /// Handles S3's `AbortMultipartUpload`: removes the upload's records, and its parts' content if no

@@ -139,6 +139,7 @@ pub(super) async fn list_buckets(
                 name: Some(name.to_owned()),
                 creation_date: Some(created.to_timestamp()),
                 bucket_region: Some(region),
+                bucket_arn: None,
             });
         }
     }

@@ -161,7 +161,7 @@ pub(super) async fn delete_objects(
             }
         }
     }
-    let deleted = Some(deleted).filter(|_| quiet != Some(true));
+    let deleted = (quiet != Some(true)).then_some(deleted);
     Ok(DeleteObjectsOutput { deleted, errors: Some(errors), request_charged: None })
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn without_cdata(xml: &[u8]) -> Option<Vec<u8>> {
         }
         match event {
             Event::Eof => return Some(plain.into()),
-            Event::CData(text) => plain += &escape(str::from_utf8(&text).ok()?),
+            Event::CData(text) => plain += &escape(&*text),
             _ => plain += xml.get(start..usize::try_from(reader.buffer_position()).ok()?)?,
         }
     }

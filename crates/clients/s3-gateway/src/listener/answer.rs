@@ -18,11 +18,11 @@ use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body::{Body as _, Frame};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Incoming;
-use s3s::Body;
+use s3s::{Body, S3Error, S3ErrorCode};
 use tokio::{sync::oneshot, time::timeout};
 
 use super::S3Listener;
-use crate::{call::S3Call, records::Id};
+use crate::{call::S3Call, entry::error_response, records::Id};
 
 /// How long a response waits for its outcome before it starts early. An HTTP status is more useful
 /// than an error in a body.
@@ -31,14 +31,17 @@ const EARLY_RESPONSE_DELAY: Duration = Duration::from_secs(3);
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// The XML declaration. It is sent first, because nothing may precede it, not even a space.
 const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8"?>"#;
-/// The messages for the error codes that `s3s` returns without one.
-const MISSING_MESSAGES: [(&str, &str); 3] = [
+/// The messages that replace those of `s3s`, which say too little about what to correct.
+const OWN_MESSAGES: [(S3ErrorCode, &str); 3] = [
     (
-        "InvalidBucketName",
+        S3ErrorCode::InvalidBucketName,
         "The name of a bucket must be like a host name in lower case, of 3 to 63 characters.",
     ),
-    ("KeyTooLongError", "The name of an object can have at most 1,024 bytes."),
-    ("MalformedXML", "The XML is malformed, or has an element that the gateway does not know."),
+    (S3ErrorCode::KeyTooLongError, "The name of an object can have at most 1,024 bytes."),
+    (
+        S3ErrorCode::MalformedXML,
+        "The XML is malformed, or has an element that the gateway does not know.",
+    ),
 ];
 
 impl S3Listener {
@@ -94,20 +97,25 @@ impl S3Listener {
     }
 }
 
-/// Adds the details and the request id to an error response, because `s3s` can't write
-/// them, and a message if it has written none.
+/// Adds the details and the request id to an error response, because `s3s` can't write them.
 fn add_error_details(response: &mut Response<Body>, id: &str, details: Option<&String>) {
     let xml = response.body().bytes().filter(|_| response.status().as_u16() >= 400);
+    let xml = xml.map(with_own_message);
     if let Some(start) = xml.as_ref().and_then(|xml| xml.strip_suffix(b"</Error>")) {
-        let message = MISSING_MESSAGES
-            .iter()
-            .find(|(code, _)| start.ends_with(format!("<Code>{code}</Code>").as_bytes()))
-            .map(|(_, text)| format!("<Message>{text}</Message>"))
-            .unwrap_or_default();
         let details = details.map_or("", String::as_str);
-        let end = format!("{message}{details}<RequestId>{id}</RequestId></Error>");
+        let end = format!("{details}<RequestId>{id}</RequestId></Error>");
         *response.body_mut() = [start, end.as_bytes()].concat().into();
     }
+}
+
+/// Replaces the default message in the XML of an error, if [`OWN_MESSAGES`] has a better one.
+fn with_own_message(xml: Bytes) -> Bytes {
+    let xml_of = |error| error_response(error).body().bytes();
+    OWN_MESSAGES
+        .into_iter()
+        .find(|(code, _)| xml_of(S3Error::new(code.clone())).as_ref() == Some(&xml))
+        .and_then(|(code, message)| xml_of(S3Error::with_message(code, message)))
+        .unwrap_or(xml)
 }
 
 /// Adds the request id to an S3 response, `Retry-After` to a status 503, and closes the connection

@@ -270,7 +270,7 @@ fn valid_approver(
     let has_rights = in_session
         || attachments.attached_since(Role::Administrator).is_some()
         || !attachments.rules.is_empty();
-    Ok(Some(approver.clone()).filter(|_| has_rights && !user.deleted))
+    Ok((has_rights && !user.deleted).then(|| approver.clone()))
 }
 
 /// Removes expired changes from the list, and returns the deletions of their rows. The row of

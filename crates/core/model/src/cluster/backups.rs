@@ -285,7 +285,7 @@ impl ScheduledBackups {
             || (self.progress.is_copying_log() && self.progress.extra_backup.is_some());
         let due = if is_urgent { self.schedule.set_at } else { self.next_due_time(rekeyed) };
         if self.is_paused || self.runs.failures == 0 {
-            return Some(due).filter(|_| !self.is_paused);
+            return (!self.is_paused).then_some(due);
         }
         let doublings = (self.runs.failures - 1).min(16);
         let longest = if is_urgent { URGENT_RETRY_DELAY_MAX_MS } else { RETRY_DELAY_MAX_MS };

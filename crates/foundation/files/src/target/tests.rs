@@ -2,7 +2,7 @@
 //! tried with the program: `no_hard_links` of the scenarios.
 
 use std::{
-    os::unix::fs::{FileTypeExt as _, MetadataExt as _, symlink},
+    os::unix::fs::{MetadataExt as _, symlink},
     thread,
 };
 

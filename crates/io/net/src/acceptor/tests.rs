@@ -10,11 +10,7 @@ use rustls::{
     HandshakeKind,
     version::{TLS12, TLS13},
 };
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpStream,
-    sync::mpsc,
-};
+use tokio::{net::TcpStream, sync::mpsc};
 use tokio_stream::StreamExt as _;
 
 use strongroom_cert_identity::PeerIdentity;

@@ -155,7 +155,7 @@ fn decide_and_sign(
         Ok(ca) => sign_node_certificate(core, &ca, node, request),
         Err(refusal) => Err(errors::refused(&refusal)),
     };
-    Ok((Some(decision).filter(|_| signed.is_ok()), signed))
+    Ok((signed.is_ok().then_some(decision), signed))
 }
 
 /// Issues a node's TLS certificate in PEM with the cluster's own CA.

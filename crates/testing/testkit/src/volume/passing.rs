@@ -6,13 +6,13 @@ use std::{
     fs, io,
     os::unix::fs::{FileExt as _, PermissionsExt as _},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use fuser::{
-    BsdFileFlags, Errno, FileAttr, FileHandle, Filesystem, FopenFlags, Generation, INodeNo,
-    LockOwner, OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory,
-    ReplyEmpty, ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, TimeOrNow, WriteFlags,
+    Errno, FileAttr, FileHandle, Filesystem, FopenFlags, Generation, INodeNo, LockOwner, Mode,
+    OpenFlags, Owner, RenameFlags, ReplyAttr, ReplyCreate, ReplyData, ReplyDirectory, ReplyEmpty,
+    ReplyEntry, ReplyOpen, ReplyStatfs, ReplyWrite, Request, SecurityContext, SetAttr, WriteFlags,
 };
 
 use super::{InjectedSyncError, SimulatedDisk};
@@ -72,29 +72,22 @@ impl Filesystem for PassthroughFileSystem {
         &self,
         _: &Request,
         ino: INodeNo,
-        mode: Option<u32>,
-        _uid: Option<u32>,
-        _gid: Option<u32>,
-        size: Option<u64>,
-        _atime: Option<TimeOrNow>,
-        _mtime: Option<TimeOrNow>,
-        _ctime: Option<SystemTime>,
+        changes: SetAttr,
         _fh: Option<FileHandle>,
-        _crtime: Option<SystemTime>,
-        _chgtime: Option<SystemTime>,
-        _bkuptime: Option<SystemTime>,
-        _flags: Option<BsdFileFlags>,
         _kill_suid_gid: bool,
         reply: ReplyAttr,
     ) {
         let set = || {
             self.disk.wait();
             let mut files = self.disk.files.lock();
-            if let Some(size) = size {
+            if let Some(size) = changes.size {
                 files.set_length(ino, size)?;
             }
-            if let Some(mode) = mode {
-                fs::set_permissions(files.path(ino)?, fs::Permissions::from_mode(mode & 0o7777))?;
+            if let Some(mode) = changes.mode {
+                fs::set_permissions(
+                    files.path(ino)?,
+                    fs::Permissions::from_mode(u32::from(mode.bits()) & 0o7777),
+                )?;
             }
             files.attributes(ino)
         };
@@ -106,9 +99,10 @@ impl Filesystem for PassthroughFileSystem {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        _mode: u32,
-        _umask: u32,
+        _mode: Mode,
+        _umask: Mode,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyEntry,
     ) {
         let made =
@@ -164,14 +158,15 @@ impl Filesystem for PassthroughFileSystem {
         _: &Request,
         parent: INodeNo,
         name: &OsStr,
-        mode: u32,
-        umask: u32,
-        _flags: i32,
+        mode: Mode,
+        umask: Mode,
+        _: OpenFlags,
         _kill_suid_gid: bool,
         _: Owner,
+        _: &[SecurityContext<'_>],
         reply: ReplyCreate,
     ) {
-        let mode = mode & !umask;
+        let mode = u32::from(mode.bits() & !umask.bits());
         match self.check_writable().and_then(|()| self.disk.files.lock().create(parent, name, mode))
         {
             Ok((attributes, handle)) => {

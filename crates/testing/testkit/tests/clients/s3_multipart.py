@@ -137,6 +137,14 @@ def listings_have_markers_and_kinds_of_checksum():
             has(entry, ChecksumAlgorithm=["SHA1"], ChecksumType=scope)
 
 
+def a_completion_with_an_unsupported_checksum_is_refused():
+    upload = begin(at(new_bucket()))
+    entry = part(upload, 1, LAST)
+    for algorithm in ("MD5", "SHA512", "XXHASH3", "XXHASH64", "XXHASH128"):
+        refused("400 MalformedXML", complete, upload, [entry | {f"Checksum{algorithm}": "AAAA"}])
+    complete(upload, [entry])
+
+
 def only_a_range_with_all_the_content_has_its_checksum():
     place, value = at(new_bucket()), checksum("SHA1", LAST)
     get = functools.partial(s3.get_object, **place, ChecksumMode="ENABLED")
@@ -288,4 +296,5 @@ if __name__ == "__main__":
         checksums_of_uploads, a_completion_without_the_key_confirms_no_checksum, attributes,
         errors_name_the_upload_and_the_part, listings_have_markers_and_kinds_of_checksum,
         only_a_range_with_all_the_content_has_its_checksum,
+        a_completion_with_an_unsupported_checksum_is_refused,
     )

@@ -6,8 +6,8 @@ import datetime
 from botocore.exceptions import ClientError
 
 from s3_common import (
-    CANARY, METADATA, WRONG_ETAG, at, body, bucket_name, error_of, expect, has, keys, md5,
-    new_bucket, put, read, refused, run, s3,
+    CANARY, METADATA, WRONG_ETAG, at, body, bucket_name, client, error_of, expect, has, keys,
+    md5, new_bucket, put, read, refused, run, s3,
 )
 
 DAY = datetime.timedelta(days=1)
@@ -69,17 +69,34 @@ def errors_name_their_subject():
         has(error_of(call, Bucket=bucket), BucketName=bucket)
 
 
-def errors_have_a_message():
+def errors_say_what_to_correct():
     bucket = new_bucket()
-    rules = {"Rules": [{"BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]}}]}
+    blocked = {
+        "ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"},
+        "BlockedEncryptionTypes": {"EncryptionType": ["SSE-C"]},
+    }
+    rules = {"ServerSideEncryptionConfiguration": {"Rules": [blocked]}}
     versions = {"Objects": [{"Key": "a", "VersionId": "1"}]}
-    for error in (
-        error_of(s3.create_bucket, Bucket="Upper"),
-        error_of(put, at(bucket, "x" * 1025)),
-        error_of(s3.put_bucket_encryption, Bucket=bucket, ServerSideEncryptionConfiguration=rules),
-        s3.delete_objects(Bucket=bucket, Delete=versions)["Errors"][0],
+    undeleted = s3.delete_objects(Bucket=bucket, Delete=versions)["Errors"][0]
+    for error, code, words in (
+        (error_of(s3.create_bucket, Bucket="Upper"), "InvalidBucketName", "lower case"),
+        (error_of(put, at(bucket, "x" * 1025)), "KeyTooLongError", "1,024 bytes"),
+        (error_of(s3.put_bucket_encryption, Bucket=bucket, **rules), "MalformedXML", "Blocked"),
+        (undeleted, "InvalidArgument", "version"),
     ):
-        expect((error["Code"], bool(error.get("Message"))), (error["Code"], True))
+        expect((error["Code"], words in error["Message"]), (code, True))
+
+
+def the_name_of_an_operation_in_the_url_decides_nothing():
+    def claim_to_be_an_upload(request, **_):
+        request.url += "&x-id=PutObject"
+
+    place, other = at(new_bucket()), client()
+    other.meta.events.register("before-sign.s3.PutObjectTagging", claim_to_be_an_upload)
+    content = put(place)
+    other.put_object_tagging(**place, Tagging={"TagSet": TAGS})
+    has(s3.get_object_tagging(**place), TagSet=TAGS)
+    expect(read(place), content)
 
 
 def headers_and_metadata():
@@ -274,5 +291,6 @@ if __name__ == "__main__":
     run(
         buckets, headers_and_metadata, ranges, names_and_listings, tags, copies, conditional_reads,
         conditional_writes, only_one_of_concurrent_creations_succeeds, missing_features,
-        listings_name_the_region, errors_name_their_subject, errors_have_a_message,
+        listings_name_the_region, errors_name_their_subject, errors_say_what_to_correct,
+        the_name_of_an_operation_in_the_url_decides_nothing,
     )

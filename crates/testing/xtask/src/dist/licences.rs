@@ -10,7 +10,7 @@ use super::cargo;
 /// Files of a crate's folder that hold licences and notices.
 const NAMES: [&str; 5] = ["LICENSE", "LICENCE", "COPYING", "NOTICE", "COPYRIGHT"];
 /// Third-party sources inside crates, with licences of their own.
-const INSIDE: [&str; 4] = ["rocksdb", "liblz4", "aws-lc", "c_src/mimalloc"];
+const INSIDE: [&str; 4] = ["rocksdb", "liblz4", "aws-lc", "mimalloc"];
 
 /// Returns the third-party crates in the program, as `cargo metadata` describes them.
 pub(super) fn packages() -> anyhow::Result<Vec<Value>> {
@@ -40,30 +40,39 @@ pub(super) fn text<'a>(package: &'a Value, field: &str) -> &'a str {
 pub(super) fn collect() -> anyhow::Result<String> {
     let mut list = String::from("Strongroom contains these packages of others:\n\n");
     let mut texts = BTreeSet::new();
+    let mut missing = BTreeSet::from(INSIDE);
     for package in &packages()? {
         let text = |field| text(package, field);
         writeln!(list, "{} {}: {}", text("name"), text("version"), text("license"))?;
         let folder =
             Path::new(text("manifest_path")).parent().context("the manifest has no folder")?;
-        read(folder, &mut texts);
-        INSIDE.iter().for_each(|inside| read(&folder.join(inside), &mut texts));
+        texts.extend(read(folder));
+        for inside in INSIDE {
+            for text in read(&folder.join(inside)) {
+                missing.remove(inside);
+                texts.insert(text);
+            }
+        }
     }
+    ensure!(missing.is_empty(), "no crate has a licence in {missing:?}: has an update moved it?");
     for text in texts {
         write!(list, "\n{}\n\n{text}\n", "=".repeat(78))?;
     }
     Ok(list)
 }
 
-/// Adds the texts of a folder's licences. A folder without licences adds nothing.
-fn read(folder: &Path, texts: &mut BTreeSet<String>) {
+/// Returns the texts of a folder's licences, if it has any.
+fn read(folder: &Path) -> Vec<String> {
+    let mut texts = Vec::new();
     for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
         let name = entry.file_name().to_string_lossy().to_uppercase();
         if NAMES.iter().any(|start| name.starts_with(start))
             && let Ok(text) = fs::read_to_string(entry.path())
         {
-            texts.insert(text.trim().replace("\r\n", "\n"));
+            texts.push(text.trim().replace("\r\n", "\n"));
         }
     }
+    texts
 }
 
 #[cfg(test)]
@@ -75,6 +84,7 @@ mod tests {
         let all = collect().unwrap();
         assert!(all.contains("\nlibrocksdb-sys "), "{}", &all[..2_000]);
         assert!(all.contains("Apache License"));
+        assert!(all.contains("Daan Leijen"), "the allocator's licence is inside its crate");
         assert!(!all.contains("\ntrycmd "), "a package of tests only");
     }
 }

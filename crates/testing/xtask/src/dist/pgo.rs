@@ -3,12 +3,14 @@
 
 use std::{fs, path::Path, process::Command};
 
+use anyhow::Context as _;
+
 use super::{BuiltPrograms, portable};
 use crate::{cargo, prerequisites, program, steps, tools};
 
 /// The version of the LLVM tools, which must match the LLVM of the compiler in
 /// `rust-toolchain.toml`.
-const LLVM_TOOLS: &str = "llvm-tools=22.1.2";
+const LLVM_TOOLS: &str = "llvm-tools=23.1";
 const DRIVER: &str = "strongroom-bench";
 const TRAINING: [&str; 4] = ["operations", "data-key", "p256", "new-connection"];
 /// Turns off value profiling. Counters in a mapped file can't record values, such as the targets of
@@ -20,6 +22,9 @@ pub(super) fn build() -> anyhow::Result<BuiltPrograms> {
     let folder = cargo::build_directory()?.join("pgo");
     let counts = folder.join("counts");
     let profile = folder.join("server.profdata");
+    // This comes first, because the build below takes long.
+    let llvm = tools::conda_environment("llvm", &[LLVM_TOOLS])
+        .with_context(|| format!("can't install {LLVM_TOOLS}; --no-pgo builds without it"))?;
 
     // A node exits without running handlers, so `%c` keeps its counters in a mapped file.
     let generate = format!("-Cprofile-generate={}%c", counts.display());
@@ -35,7 +40,7 @@ pub(super) fn build() -> anyhow::Result<BuiltPrograms> {
         if folder.exists() {
             fs::remove_dir_all(&folder)?;
         }
-        train(&server, &counts, &profile)?;
+        train(&server, &llvm, &counts, &profile)?;
         fs::write(trained_with, digest)?;
     }
 
@@ -45,15 +50,14 @@ pub(super) fn build() -> anyhow::Result<BuiltPrograms> {
     portable::build_and_check(optimised)
 }
 
-fn train(server: &Path, counts: &Path, profile: &Path) -> anyhow::Result<()> {
+fn train(server: &Path, llvm: &Path, counts: &Path, profile: &Path) -> anyhow::Result<()> {
     prerequisites::ensure()?;
     let driver = program::find(&cargo::build_in_profile(&[DRIVER], "optimized")?, DRIVER)?;
     let mut load = Command::new(driver);
     load.args(TRAINING).env("STRONGROOM_BIN", server);
     steps::run(load)?;
 
-    let mut merge =
-        Command::new(tools::conda_environment("llvm", &[LLVM_TOOLS])?.join("llvm-profdata"));
+    let mut merge = Command::new(llvm.join("llvm-profdata"));
     merge.args(["merge", "--output"]).args([profile, counts]);
     steps::run(merge)
 }

@@ -85,8 +85,9 @@ impl<'a> ResolvedSimulation<'a> {
         let details = self.details(action);
         let access_request = AccessRequest {
             action: Some(action),
-            encryption_context: Some(&*self.request.encryption_context)
-                .filter(|_| action.has_condition_key_in_aws(Of::EncryptionContext)),
+            encryption_context: action
+                .has_condition_key_in_aws(Of::EncryptionContext)
+                .then_some(&*self.request.encryption_context),
             details: &details,
             ..operation.into()
         };

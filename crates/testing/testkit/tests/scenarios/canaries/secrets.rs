@@ -34,7 +34,9 @@ fn share_bytes(text: &str) -> Vec<u8> {
         (0..5).rev().map(move |bit| value >> bit & 1 == 1)
     });
     let bits: Vec<_> = bits.collect();
-    bits.chunks_exact(8)
+    bits.as_chunks::<8>()
+        .0
+        .iter()
         .map(|byte| byte.iter().fold(0, |sum, bit| sum << 1 | u8::from(*bit)))
         .collect()
 }

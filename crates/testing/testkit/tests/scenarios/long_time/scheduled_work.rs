@@ -31,9 +31,7 @@ const PASSED: i64 = 100;
 /// Creates keys with automatic rotation, until there are enough.
 async fn make_keys(administrator: Caller, left: Arc<AtomicUsize>) -> Vec<String> {
     let mut keys = Vec::new();
-    while left
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-        .is_ok()
+    while left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_ok()
     {
         let key_id = administrator.create_key("to be rotated").await.explain("a key").unwrap();
         let request =
