@@ -183,7 +183,7 @@ impl DevelopmentCa {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.subject_alt_names.push(uri_alt_name(format!("{CA_URI_PREFIX}{cluster}"))?);
-        let key = KeyPair::generate().map_err(CertificateIssueError::Certificate)?;
+        let key = generate_key()?;
         let certificate = params.self_signed(&key).map_err(CertificateIssueError::Certificate)?;
         let files = IssuedFiles {
             cert: directory.join(CA_CERTIFICATE_FILE),
@@ -393,7 +393,7 @@ impl DevelopmentCa {
         names: &HostNames,
         validity: ValidityPeriod,
     ) -> Result<(), CertificateIssueError> {
-        let key = KeyPair::generate().map_err(CertificateIssueError::Certificate)?;
+        let key = generate_key()?;
         let certificate =
             self.authority.sign(common_name, uris, purposes, names, validity, &key)?;
         write_certificate_and_key(files, &certificate.pem(), &key)
@@ -435,6 +435,12 @@ fn write_certificate_and_key(
         WriteError::Io { path, source } => io_error(&path, source),
         other => io_error(&files.cert, io::Error::other(other)),
     })
+}
+
+/// Generates the key of a certificate. It names the curve, because the library's default can change.
+pub(crate) fn generate_key() -> Result<KeyPair, CertificateIssueError> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
+        .map_err(CertificateIssueError::Certificate)
 }
 
 #[cfg(test)]

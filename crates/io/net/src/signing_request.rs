@@ -13,7 +13,7 @@ use x509_parser::{
 };
 use zeroize::Zeroizing;
 
-use crate::issue::{CertificateIssueError, HostNames};
+use crate::issue::{CertificateIssueError, HostNames, generate_key};
 
 /// Maximum number of host names and addresses in one certificate.
 const NAMES_MAX: usize = 32;
@@ -31,7 +31,7 @@ pub struct CertificateKey(KeyPair);
 impl CertificateKey {
     /// Generates a new ECDSA P-256 key.
     pub fn generate() -> Result<Self, CertificateIssueError> {
-        KeyPair::generate().map(Self).map_err(CertificateIssueError::Certificate)
+        generate_key().map(Self)
     }
 
     /// Parses a DER key in PKCS #8, SEC 1 or PKCS #1.
@@ -183,6 +183,17 @@ mod tests {
         HostNames {
             dns: vec!["kms-4.example".to_owned()],
             ips: vec![[192, 0, 2, 4].into(), std::net::Ipv6Addr::LOCALHOST.into()],
+        }
+    }
+
+    #[test]
+    fn the_keys_of_a_ca_and_of_a_request_are_on_the_curve_p256() {
+        let folder = tempfile::tempdir().unwrap();
+        let valid = ValidityPeriod::days(SystemTime::now(), 1);
+        DevelopmentCa::create(folder.path(), ClusterId::from_random([7; 16]), valid).unwrap();
+        let of_ca = std::fs::read_to_string(folder.path().join("ca-key.pem")).unwrap();
+        for key in [KeyPair::from_pem(&of_ca).unwrap(), CertificateKey::generate().unwrap().0] {
+            assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
         }
     }
 

@@ -13,7 +13,7 @@ const BINARY_PATH_VARIABLE: &str = "STRONGROOM_BIN";
 /// Finds the `strongroom` program that belongs to the running test or demo.
 ///
 /// This is `STRONGROOM_BIN` if it is set. Otherwise it is the program beside the running
-/// executable, one or two folders up (`target/debug/deps/…`), or in the checkout's `target/debug`.
+/// executable, one or two folders up, or in the checkout's `target/debug`.
 ///
 /// # Errors
 ///
