@@ -186,7 +186,7 @@ impl BucketLocation {
         let path = self.object_path(name)?;
         let options = PaginatedListOptions { max_keys: Some(1), ..<_>::default() };
         let page = self.client_without_checksums.list_paginated(Some(path.as_ref()), options).await;
-        let page = page.map_err(|error| StorageLocationError::from_object_store(name, &error))?;
+        let page = page.map_err(|error| StorageLocationError::from_listing(&error))?;
         Ok(page.result.objects.iter().any(|object| object.location == path))
     }
 
@@ -238,7 +238,7 @@ impl BucketLocation {
             };
             let prefix = Some(folder.as_str()).filter(|folder| !folder.is_empty());
             let page = self.client_without_checksums.list_paginated(prefix, options).await;
-            let page = page.map_err(|error| StorageLocationError::from_object_store("", &error))?;
+            let page = page.map_err(|error| StorageLocationError::from_listing(&error))?;
             let folders = page.result.common_prefixes.iter().filter_map(Path::filename);
             listing.folders.extend(folders.map(str::to_owned));
             listing.files.extend(page.result.objects.into_iter().filter_map(|object| {

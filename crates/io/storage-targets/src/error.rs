@@ -53,6 +53,12 @@ impl StorageLocationError {
         }
     }
 
+    /// Converts an S3 client's error about a listing. A store lists a missing folder as empty, so a
+    /// 404 is a failure, for example of a proxy, and must not look like a folder without files.
+    pub(crate) fn from_listing(error: &object_store::Error) -> Self {
+        Self::Store(to_user_message(&format_error_chain(error)))
+    }
+
     /// Converts an S3 client's error about the object `name` into an error that users can act on.
     pub(crate) fn from_object_store(name: &str, error: &object_store::Error) -> Self {
         use object_store::Error as Store;

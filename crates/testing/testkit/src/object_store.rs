@@ -44,6 +44,8 @@ pub enum ObjectStoreFault {
     TakesName,
     /// The store responds to every request with 503.
     Busy,
+    /// A proxy without a route to the store responds to every request with 404.
+    Unrouted,
     /// The store responds to so many further listings of versions with 503.
     FailsVersionListings(u32),
     /// The store deletes no object.
@@ -252,6 +254,7 @@ fn handle_request(
         (Some(ObjectStoreFault::Busy), ..) => {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "SlowDown"));
         }
+        (Some(ObjectStoreFault::Unrouted), ..) => return Err((StatusCode::NOT_FOUND, "NoRoute")),
         (Some(ObjectStoreFault::FailsVersionListings(left @ 1..)), ..)
             if asked.query.contains_key("versions") =>
         {

@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use strongroom_backup_format::{BackupDamage, BackupEncoder, BackupFileHeader, DATA_BYTES_MAX};
 use strongroom_storage_targets::{
     BackupHead, BucketUrl, ListedFile, ObjectStoreCredentials, ObjectStoreSettings, PutBackupError,
-    StorageLocation, StorageLocationError, VerifiedBackup,
+    SegmentFolder, StorageLocation, StorageLocationError, VerifiedBackup,
 };
 use strongroom_store_proto::store::{SnapshotFile, SnapshotManifest};
 use strongroom_testkit::{FakeObjectStore, ObjectStoreFault};
@@ -175,6 +175,15 @@ async fn files_that_are_no_backups_are_told_from_damaged_ones() {
 
 mod extended {
     use super::*;
+
+    #[tokio::test]
+    async fn a_listing_that_gets_404_is_an_error_and_not_an_empty_log() {
+        let store = FakeObjectStore::start().await.unwrap();
+        assert_eq!(SegmentFolder::branches(&bucket(&store)).await.unwrap(), []);
+        store.set_fault(Some(ObjectStoreFault::Unrouted));
+        let listed = SegmentFolder::branches(&bucket(&store)).await;
+        assert!(matches!(listed, Err(StorageLocationError::Store(_))), "{listed:?}");
+    }
 
     #[tokio::test]
     async fn a_name_that_is_taken_during_the_upload_stays_with_its_file() {
