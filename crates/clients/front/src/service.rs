@@ -290,7 +290,7 @@ impl FrontService {
         let certificate = connection.info.certificate.as_ref();
         let mut headers =
             metadata::headers_for_node(&parts.headers, connection.info.remote.ip(), certificate);
-        if let Some(line) = line.and_then(|line| HeaderValue::try_from(line).ok()) {
+        if let Some(line) = line.and_then(|line| HeaderValue::from_bytes(line.as_bytes()).ok()) {
             headers.insert(FORWARDED_LINE, line);
         }
         let call = ForwardedCall {

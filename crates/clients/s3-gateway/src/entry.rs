@@ -178,8 +178,8 @@ impl S3RequestDispatcher {
             request = match name {
                 // Treat `+` as a space, as in a query string, because Go programs encode spaces
                 // that way.
-                "x-amz-copy-source" => request.header(name, value.replace('+', "%20")),
-                _ => request.header(name, value),
+                "x-amz-copy-source" => request.header(name, value.replace('+', "%20").into_bytes()),
+                _ => request.header(name, value.as_bytes()),
             };
         }
         let body = if is_xml {

@@ -201,7 +201,7 @@ impl ExportDestination {
 fn parse_secret_header(line: &[u8]) -> Option<(HeaderName, HeaderValue)> {
     let (name, value) = str::from_utf8(line).ok()?.split_once(':')?;
     let (name, mut value) =
-        (HeaderName::try_from(name).ok()?, HeaderValue::try_from(value.trim()).ok()?);
+        (HeaderName::try_from(name).ok()?, HeaderValue::from_bytes(value.trim().as_bytes()).ok()?);
     value.set_sensitive(true);
     let is_ours = name.as_str().starts_with("content-")
         || ["host", "connection", "transfer-encoding"].contains(&name.as_str());
@@ -268,6 +268,7 @@ mod tests {
         }
         assert_eq!(refusal("syslog+tls://a", "A: b"), Some(DestinationError::Header));
         assert_eq!(refusal("https://a/b?c", "Authorization: Splunk d"), None);
+        assert_eq!(refusal("https://a", "X-Secret: pässword"), None);
         assert_eq!(ReceiverUrl::parse("syslog+tls://[::1]:10").unwrap().host(), "::1");
     }
 

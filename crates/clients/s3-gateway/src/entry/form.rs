@@ -271,8 +271,8 @@ impl UploadForm {
             }
             (None, _) => StatusCode::NO_CONTENT,
         };
-        response
-            .headers_mut()
-            .extend(HeaderValue::try_from(location).map(|value| (header::LOCATION, value)));
+        // Only a value from bytes may have more than ASCII, as the form's address can.
+        let location = HeaderValue::from_bytes(location.as_bytes());
+        response.headers_mut().extend(location.map(|value| (header::LOCATION, value)));
     }
 }

@@ -213,6 +213,15 @@ def submit(form, content, changes=None):
     return outcome(http.request("POST", form["url"], fields=fields))
 
 
+def a_form_redirects_to_any_address():
+    bucket, fields = new_bucket(), {"success_action_redirect": "https://example.com/grüße"}
+    form = client().generate_presigned_post(bucket, "a", fields, [fields])
+    response = http.request("POST", form["url"], fields={**form["fields"], "file": ("a", b"b")})
+    # Python reads the bytes of a header as Latin-1.
+    location = response.headers.get("location", "").encode("latin-1").decode()
+    expect((response.status, location.split("?")[0]), (303, fields["success_action_redirect"]))
+
+
 def forms():
     for version, signature in zip(VERSIONS, ("x-amz-signature", "signature")):
         bucket = new_bucket()
@@ -241,5 +250,5 @@ def forms():
 if __name__ == "__main__":
     run(
         chunks, signed_headers, credentials, sessions, presigned_urls, expired_urls,
-        presigned_urls_with_encryption, forms,
+        presigned_urls_with_encryption, forms, a_form_redirects_to_any_address,
     )
