@@ -4,7 +4,7 @@
 //! libraries of the test build.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     env, fs,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
@@ -22,18 +22,23 @@ fn json_lines(output: &[u8]) -> impl Iterator<Item = Value> {
     str::from_utf8(output).unwrap().lines().filter_map(|line| serde_json::from_str(line).ok())
 }
 
-/// The libraries that the crate `name` was compiled against, by name.
-fn dependencies_of(name: &str) -> BTreeMap<String, PathBuf> {
+/// The files of all libraries of the test build, with the names of their crates.
+fn built_files() -> Vec<(String, PathBuf)> {
     let output = cargo(["test", "--workspace", "--no-run", MESSAGES]).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let libraries: Vec<_> = json_lines(&output.stdout)
-        .filter_map(|message| {
-            let mut files = message["filenames"].as_array()?.iter().filter_map(Value::as_str);
-            let file =
-                files.find(|file| Path::new(file).extension().is_some_and(|it| it == "rmeta"))?;
-            Some((message["target"]["name"].as_str()?.to_owned(), PathBuf::from(file)))
-        })
-        .collect();
+    let mut built = Vec::new();
+    for message in json_lines(&output.stdout).filter(|it| it["executable"].is_null()) {
+        let name = message["target"]["name"].as_str().unwrap_or_default();
+        let files = message["filenames"].as_array().into_iter().flatten();
+        built.extend(files.filter_map(Value::as_str).map(|file| (name.to_owned(), file.into())));
+    }
+    built
+}
+
+/// The libraries that the crate `name` was compiled against, by name.
+fn dependencies_of(name: &str, built: &[(String, PathBuf)]) -> BTreeMap<String, PathBuf> {
+    let is_metadata = |file: &Path| file.extension().is_some_and(|it| it == "rmeta");
+    let libraries: Vec<_> = built.iter().filter(|(_, file)| is_metadata(file)).collect();
 
     // A library can be built in several versions, and again for build scripts. The metadata of a crate
     // has the hashes in the file names of those that it uses.
@@ -73,9 +78,12 @@ fn errors(folder: &Path, name: &str, example: &Path) -> Vec<(PathBuf, u64, Strin
     rustc.current_dir(root()).env("CARGO_PKG_VERSION", env!("CARGO_PKG_VERSION")).arg(crate_root);
     rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "--error-format=json"]);
     rustc.args(["--cap-lints=allow", "--crate-name", name, "--out-dir"]).arg(copy.path());
-    let dependencies = dependencies_of(name);
-    rustc.arg("-L").arg(dependencies.values().next().unwrap().parent().unwrap());
-    for (library, file) in &dependencies {
+    // Cargo gives each library a folder of its own, and indirect dependencies must be found, too.
+    let built = built_files();
+    for folder in built.iter().filter_map(|(_, file)| file.parent()).collect::<BTreeSet<_>>() {
+        rustc.arg("-L").arg(format!("dependency={}", folder.display()));
+    }
+    for (library, file) in &dependencies_of(name, &built) {
         rustc.arg("--extern").arg(format!("{library}={}", file.display()));
     }
     let output = rustc.output().unwrap();
