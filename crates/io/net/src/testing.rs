@@ -11,6 +11,7 @@ use std::{
 use rcgen::ExtendedKeyUsagePurpose;
 use rustls::{
     ClientConfig, SupportedProtocolVersion,
+    crypto::{CryptoProvider, SupportedKxGroup},
     sign::{CertifiedKey, SingleCertAndKey},
     version::TLS13,
 };
@@ -146,6 +147,8 @@ pub(crate) struct Client {
     pub(crate) key: Option<Arc<CertifiedKey>>,
     pub(crate) versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) alpn: Vec<Vec<u8>>,
+    /// The key exchanges that the client offers, in its own order.
+    pub(crate) groups: Vec<&'static dyn SupportedKxGroup>,
 }
 
 impl Client {
@@ -154,7 +157,8 @@ impl Client {
     }
 
     pub(crate) fn anonymous() -> Self {
-        Self { key: None, versions: vec![&TLS13], alpn: vec![ALPN_HTTP2.to_vec()] }
+        let groups = crypto_provider().kx_groups.clone();
+        Self { key: None, versions: vec![&TLS13], alpn: vec![ALPN_HTTP2.to_vec()], groups }
     }
 
     pub(crate) fn config(&self, server: &CertStore) -> ClientConfig {
@@ -165,7 +169,9 @@ impl Client {
             identity.cluster,
             identity.require_any_node().unwrap(),
         );
-        let builder = ClientConfig::builder_with_provider(Arc::clone(crypto_provider()))
+        let provider =
+            CryptoProvider { kx_groups: self.groups.clone(), ..crypto_provider().as_ref().clone() };
+        let builder = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_protocol_versions(&self.versions)
             .unwrap()
             .dangerous()

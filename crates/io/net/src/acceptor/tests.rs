@@ -137,6 +137,24 @@ async fn tls_1_2_is_for_the_client_listener_only() {
     assert!(handshake_at_server(&pki.store(1), ListenerKind::Client, &client).await.is_ok());
 }
 
+/// The library decides this, and the threat model and the benchmarks describe it.
+#[tokio::test]
+async fn the_strongest_key_exchange_that_a_client_offers_is_used() {
+    use rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519, X25519MLKEM768};
+    let store = Pki::new(cluster(1)).store(1);
+    for (groups, wanted) in [
+        (Client::anonymous().groups, X25519MLKEM768),
+        (vec![X25519, SECP256R1, SECP384R1], SECP384R1),
+        (vec![X25519], X25519),
+        (vec![SECP256R1], SECP256R1),
+    ] {
+        let client = Client { groups, ..Client::anonymous() };
+        let (dialled, _) = crate::testing::both_ends(&store, ListenerKind::Client, &client).await;
+        let used = dialled.unwrap().get_ref().1.negotiated_key_exchange_group().unwrap();
+        assert_eq!(used.name(), wanted.name());
+    }
+}
+
 #[tokio::test]
 async fn members_speak_http2_and_callers_may_speak_http1() {
     let pki = Pki::new(cluster(1));
