@@ -82,7 +82,7 @@ def errors_say_what_to_correct():
         (error_of(s3.create_bucket, Bucket="Upper"), "InvalidBucketName", "lower case"),
         (error_of(put, at(bucket, "x" * 1025)), "KeyTooLongError", "1,024 bytes"),
         (error_of(s3.put_bucket_encryption, Bucket=bucket, **rules), "MalformedXML", "Blocked"),
-        (undeleted, "InvalidArgument", "version"),
+        (undeleted, "NoSuchVersion", "version"),
     ):
         expect((error["Code"], words in error["Message"]), (code, True))
 
