@@ -415,7 +415,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "upgrade",
-        minutes: 5,
+        minutes: 10,
         affected_by: &[
             "proto",
             "server/raft",
@@ -430,7 +430,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "upgrade-0.10",
-        minutes: 7,
+        minutes: 12,
         affected_by: &[
             "proto/strongroom/peer",
             "server/raft",
@@ -444,7 +444,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "upgrade-0.9",
-        minutes: 7,
+        minutes: 12,
         affected_by: &[
             "proto/strongroom/peer",
             "server/raft",
@@ -455,7 +455,7 @@ pub(crate) const ALL: &[LongTest] = &[
     },
     LongTest {
         name: "upgrade-0.8",
-        minutes: 7,
+        minutes: 12,
         affected_by: &[
             "proto/strongroom/peer",
             "server/raft",
