@@ -6,7 +6,8 @@ use crate::prerequisites::LongTestDependency::{
     Proxies, Python, Rclone, Rsyslog, Sops, Spin, Stores, Unsealers,
 };
 
-/// All long tests. None should take much more than five minutes.
+/// All long tests. None should run for much more than five minutes. The estimates also include
+/// what a fresh machine must first build or install, such as an earlier release with its libraries.
 pub(crate) const ALL: &[LongTest] = &[
     LongTest {
         name: "alerts",
