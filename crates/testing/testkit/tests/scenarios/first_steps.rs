@@ -24,6 +24,8 @@ struct Terminal<'a> {
     server: tokio::process::Child,
     /// The lines that have set variables so far.
     exports: String,
+    /// Whether commands write to a pseudo-terminal instead of a pipe. That needs the program `script`.
+    has_tty: bool,
 }
 
 impl<'a> Terminal<'a> {
@@ -49,7 +51,7 @@ impl<'a> Terminal<'a> {
                 return Err(fs::read_to_string(log).unwrap());
             }
         }
-        Ok(Self { folder, server, exports })
+        Ok(Self { folder, server, exports, has_tty: false })
     }
 
     /// Runs each line with `$ `, which must succeed unless it ends with `# fails`. The lines below it
@@ -63,8 +65,7 @@ impl<'a> Terminal<'a> {
                 assert!(output.lines().any(|it| matches(it, line)), "{line:?} is not in: {output}");
                 continue;
             };
-            let mut bash = Command::new("bash");
-            bash.args(["-eo", "pipefail", "-c", &format!("exec 2>&1\n{}{command}", self.exports)]);
+            let mut bash = self.shell(&format!("exec 2>&1\n{}{command}", self.exports));
             bash.current_dir(self.folder).env_clear().env("PATH", &path).env("HOME", self.folder);
             let done = bash
                 .env("AWS_EC2_METADATA_DISABLED", "true")
@@ -78,6 +79,14 @@ impl<'a> Terminal<'a> {
                 self.exports.extend([command, "\n"]);
             }
         }
+    }
+
+    /// Returns the command that runs `lines` in bash, and fails with the first of them that fails.
+    fn shell(&self, lines: &str) -> Command {
+        const ON_TTY: &str = r#"SHELL=$BASH exec script -qec "set -eo pipefail; $0" /dev/null"#;
+        let mut bash = Command::new("bash");
+        bash.args(["-eo", "pipefail", "-c"]).args(self.has_tty.then_some(ON_TTY)).arg(lines);
+        bash
     }
 }
 

@@ -16,10 +16,12 @@ const CACHE: &str = env!("CARGO_TARGET_TMPDIR");
 /// A terminal with Python's packages and a copy of the examples. `None`: the test is skipped.
 async fn open<'a>(folder: &'a Path, needed: &[&str]) -> Option<Terminal<'a>> {
     let programs = Programs::install()?;
-    if needed.iter().any(|program| skip_without(program)) {
+    if skip_without("script") || needed.iter().any(|program| skip_without(program)) {
         return None;
     }
     let mut terminal = Terminal::open(folder, "").await.unwrap();
+    // Readers type these pages, and some commands refuse a terminal although they accept a pipe.
+    terminal.has_tty = true;
     let python = programs.path.split(':').next().unwrap();
     terminal.run(&format!(
         "$ export PATH='{python}':$PATH
@@ -45,6 +47,7 @@ async fn the_quickstart_works_as_printed() {
         This cluster's region is 'local'",
     );
     terminal.run(&transcript(QUICKSTART));
+    terminal.run("$ strongroom file decrypt --in order.enc # fails\na terminal can't show");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,9 +56,9 @@ async fn the_program_of_the_readme_gets_a_data_key_and_decrypts_it() {
     let Some(mut terminal) = open(folder.path(), &[]).await else { return };
     let program = README.split("```").find_map(|block| block.strip_prefix("python\n")).unwrap();
     std::fs::write(folder.path().join("app.py"), program).unwrap();
+    terminal.run(&transcript(README.split_once("In a second terminal").unwrap().1));
     terminal.run(
-        "$ strongroom key create --alias greetings
-        $ python3 app.py
+        "$ python3 app.py
         $ strongroom audit list --key-id alias/greetings
         GenerateDataKey
         Decrypt",

@@ -201,6 +201,7 @@ pub(crate) const ALL: &[LongTest] = &[
         minutes: 3,
         affected_by: &[
             "examples",
+            "README.md",
             "docs/quickstart.md",
             "docs/examples.md",
             "server/server/src/commands/dev",
