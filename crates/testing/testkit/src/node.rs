@@ -350,6 +350,15 @@ impl Node {
         self.process.lock().as_ref().context("the node is down")?.resident_bytes()
     }
 
+    /// Returns the most resident memory that the node's process has had since its start.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the node is not running.
+    pub fn peak_resident_bytes(&self) -> anyhow::Result<u64> {
+        self.process.lock().as_ref().context("the node is down")?.peak_resident_bytes()
+    }
+
     /// Fetches and parses the node's `/status` page.
     pub async fn status(&self) -> anyhow::Result<Status> {
         monitor::status(self.endpoints()?.monitor).await

@@ -98,9 +98,18 @@ impl ServerProcess {
     }
 
     pub(crate) fn resident_bytes(&self) -> anyhow::Result<u64> {
+        self.memory_bytes("VmRSS:")
+    }
+
+    pub(crate) fn peak_resident_bytes(&self) -> anyhow::Result<u64> {
+        self.memory_bytes("VmHWM:")
+    }
+
+    /// Reads one of the sizes in the kernel's status file of the process.
+    fn memory_bytes(&self, label: &'static str) -> anyhow::Result<u64> {
         let path = format!("/proc/{}/status", self.id());
         let text = fs::read_to_string(&path)?;
-        let line = text.lines().find(|line| line.starts_with("VmRSS:")).context("no VmRSS")?;
+        let line = text.lines().find(|line| line.starts_with(label)).context(label)?;
         let kib: u64 = line.split_whitespace().nth(1).context("no number")?.parse()?;
         Ok(kib * 1024)
     }

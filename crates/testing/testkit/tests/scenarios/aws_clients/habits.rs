@@ -86,8 +86,7 @@ async fn keys_of_every_kind_answer_as_in_aws_kms() {
     let (large, node) = (grant(&symmetric, json!(vec![""; 170_000])), site.cluster.node(1));
     let before = node.resident_bytes().unwrap();
     assert_eq!(error(&nobody, "CreateGrant", large).await, refused("ValidationException"));
-    let status = fs::read_to_string(format!("/proc/{}/status", node.pid().unwrap())).unwrap();
-    let peak = status.split("VmHWM:").nth(1).unwrap().split_whitespace().next().unwrap();
-    assert!(peak.parse::<u64>().unwrap() * 1024 < before + (32 << 20), "{before}, {peak} kB");
+    let peak = node.peak_resident_bytes().unwrap();
+    assert!(peak < before + (32 << 20), "from {before} to {peak} bytes");
     site.finish().await;
 }

@@ -17,7 +17,10 @@ const GROWTH_MAX: u64 = 64 * MIB as u64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn floods_of_large_requests_leave_memory_bounded() {
-    let cluster = Cluster::builder("floods").serving().await.unwrap();
+    // By default, the allocator keeps freed memory for some seconds. That would add up to 50 MiB,
+    // depending on the timing, and hide how much the node itself holds.
+    let builder = Cluster::builder("floods").environment(1, "MIMALLOC_PURGE_DELAY", "0");
+    let cluster = builder.serving().await.unwrap();
     let tenant = cluster.tenant().await.unwrap();
     let node = cluster.node(1);
     let user = node.caller().with_token(&tenant.user).with_deadline(Duration::from_secs(5));
@@ -57,7 +60,7 @@ async fn floods_of_large_requests_leave_memory_bounded() {
             let Ok(answer) = answer else { continue };
             assert!(answer.is_refusal(), "{path}: {answer:?}");
         }
-        let resident = node.resident_bytes().unwrap();
+        let resident = node.peak_resident_bytes().unwrap();
         if resident > peak {
             println!("{path}: {:.1} MiB", resident as f64 / MIB as f64);
             peak = resident;
