@@ -57,11 +57,12 @@ async fn the_program_of_the_readme_gets_a_data_key_and_decrypts_it() {
     let program = README.split("```").find_map(|block| block.strip_prefix("python\n")).unwrap();
     std::fs::write(folder.path().join("app.py"), program).unwrap();
     terminal.run(&transcript(README.split_once("In a second terminal").unwrap().1));
+    // The commands above have decrypted once, so the program's decryption is the second.
     terminal.run(
         "$ python3 app.py
         $ strongroom audit list --key-id alias/greetings
         GenerateDataKey
-        Decrypt",
+        $ test $(strongroom audit list --key-id alias/greetings | grep -c Decrypt) = 2",
     );
 }
 

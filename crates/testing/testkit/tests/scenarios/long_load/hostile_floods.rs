@@ -17,7 +17,7 @@ const GROWTH_MAX: u64 = 64 * MIB as u64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn floods_of_large_requests_leave_memory_bounded() {
-    // By default, the allocator keeps freed memory for some seconds. That would add up to 50 MiB,
+    // By default, the allocator keeps freed memory for some seconds. That would add tens of MiB,
     // depending on the timing, and hide how much the node itself holds.
     let builder = Cluster::builder("floods").environment(1, "MIMALLOC_PURGE_DELAY", "0");
     let cluster = builder.serving().await.unwrap();
