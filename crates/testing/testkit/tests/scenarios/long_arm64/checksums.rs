@@ -32,7 +32,7 @@ async fn optional_instructions_are_used_where_the_processor_has_them() {
         ("sha1", "aws_lc"),
         ("sha256", "aws_lc"),
     ] {
-        let is_used = used.iter().any(|it| it.0 == kind && it.1.contains(function));
+        let is_used = used.iter().any(|it| it.0 == kind && owner(&it.1).contains(function));
         assert!(is_used, "no {kind} in {function}: {used:#?}");
     }
 }
@@ -51,6 +51,12 @@ async fn no_optional_instruction_is_needed() {
 async fn a_recent_processor_gives_the_same_results() {
     let Some(emulator) = Emulator::new(Processor::Recent, 4, Trace::Nothing) else { return };
     exchange_data(&emulator).await;
+}
+
+/// Returns the name under which a function's instructions count. In unoptimised code, the intrinsic
+/// for `pmull` can be a function of its own. Its only unoptimised caller is `crc_fast`.
+fn owner(symbol: &str) -> &str {
+    if symbol.contains("vmull_p64") { "crc_fast" } else { symbol }
 }
 
 async fn exchange_data(emulator: &Emulator) {
