@@ -224,3 +224,25 @@ fn a_seed_is_replayed_exactly() {
     assert!(first == runner.output(1), "something in a life does not follow from its seed");
     assert!(first != runner.output(2));
 }
+
+/// Node 1 has appended the entry that removes node 3, and refuses that node from then on. The entry
+/// is not committed, so node 3 can still be elected.
+#[test]
+fn a_cluster_recovers_if_it_elects_a_leaving_node_that_one_member_refuses() {
+    each_seed(0..3, || {
+        let mut cluster = Cluster::formed(3, 30);
+        assert_eq!(cluster.leader(), Some(1));
+        // Node 2 misses an entry, so that it can't win the next election.
+        cluster.isolate(2);
+        assert!(cluster.finish(cluster.write(1)));
+        cluster.isolate(1);
+        cluster.wanted.change(None, Some(3), cluster.history.lock().next_index());
+        cluster.until("the removal", 1000, |it| it.processes[&1].status().members.len() == 2);
+        cluster.network.lock().cuts.retain(|(from, to)| *from == 1 || *to == 1);
+        cluster.until("the election of node 3", 20_000, |it| it.leader() == Some(3));
+        cluster.network.lock().cuts.clear();
+        settle(&mut cluster);
+        assert_steady(&mut cluster, 2500);
+        cluster.history.lock().check();
+    });
+}

@@ -69,7 +69,9 @@ pub(crate) async fn reconcile(raft: RaftNode, lists: MemberListTracker) {
         // Whatever fails is tried again.
         match next_step(&status, &wanted) {
             Some(MembershipStep::SetVoters(_)) if !wanted.contains(&status.node) => {
-                drop(raft.transfer_leader(*wanted.first().unwrap()).await);
+                if let Some(to) = successor(&status, &wanted) {
+                    drop(raft.transfer_leader(to).await);
+                }
             }
             Some(step) => {
                 drop(tokio::time::timeout(Duration::from_secs(10), raft.change_members(step)).await)
@@ -77,6 +79,18 @@ pub(crate) async fn reconcile(raft: RaftNode, lists: MemberListTracker) {
             None => {}
         }
     }
+}
+
+/// Returns the first wanted voter that answers the leader, because the daemon chooses only among those.
+///
+/// A member may refuse a leaving leader even on a healthy network: one entry can remove a voter, and
+/// a member acts on that entry before it is committed.
+fn successor(status: &RaftStatus, wanted: &BTreeSet<NodeId>) -> Option<NodeId> {
+    let answering = status
+        .members
+        .iter()
+        .filter(|it| it.voter && it.heard_ago.is_some_and(|ago| ago <= Duration::from_secs(2)));
+    answering.map(|it| it.member.node).find(|node| wanted.contains(node))
 }
 
 fn next_step(status: &RaftStatus, wanted: &BTreeSet<NodeId>) -> Option<MembershipStep> {
