@@ -226,7 +226,8 @@ fn a_seed_is_replayed_exactly() {
 }
 
 /// Node 1 has appended the entry that removes node 3, and refuses that node from then on. The entry
-/// is not committed, so node 3 can still be elected.
+/// is not committed, so node 3 can still be elected. This tests that Raft recovers once node 3 hands
+/// over, not that the daemon decides to do so.
 #[test]
 fn a_cluster_recovers_if_it_elects_a_leaving_node_that_one_member_refuses() {
     each_seed(0..3, || {

@@ -81,10 +81,11 @@ pub(crate) async fn reconcile(raft: RaftNode, lists: MemberListTracker) {
     }
 }
 
-/// Returns the first wanted voter that answers the leader, because the daemon chooses only among those.
+/// Returns the first wanted voter that answers the leader. A member may refuse a leaving leader even
+/// on a healthy network.
 ///
-/// A member may refuse a leaving leader even on a healthy network: one entry can remove a voter, and
-/// a member acts on that entry before it is committed.
+/// The daemon needs more: a majority of the wanted voters must answer, or else it must have sealed
+/// itself and find an unsealed successor. The simulation has no seals, so it shows neither condition.
 fn successor(status: &RaftStatus, wanted: &BTreeSet<NodeId>) -> Option<NodeId> {
     let answering = status
         .members
