@@ -123,8 +123,20 @@ impl Site {
         new: bool,
         arrives: bool,
     ) -> Result<(), Refusal> {
+        let prepared = self.telling(other, key, new);
+        self.deliver(prepared, other, key, new, arrives)
+    }
+
+    /// Carries out a plan of [`Self::telling`]. Another one may have been carried out since.
+    fn deliver(
+        &mut self,
+        (telling, pair): (SyncPlan, TransferKey),
+        other: &mut Site,
+        key: KeyId,
+        new: bool,
+        arrives: bool,
+    ) -> Result<(), Refusal> {
         let region = other.world.now.cluster.region.as_str().to_owned();
-        let (telling, pair) = self.telling(other, key, new);
         let (decision, told) = match telling {
             SyncPlan::Message(decision, told) => (decision, told),
             SyncPlan::AlreadyUpToDate(known) => {
@@ -240,6 +252,37 @@ fn there_is_one_primary_region_also_while_it_changes() {
     west.tell(&mut east, key, false).unwrap_or_else(|refusal| panic!("{refusal}"));
     west.tell(&mut east, key, false).unwrap_or_else(|refusal| panic!("{refusal}"));
     assert_eq!((west.encrypt(key).1, east.encrypt(key).1), (KeyVersion(2), KeyVersion(2)));
+}
+
+/// `UpdatePrimaryRegion` and the leader's background job can both send the handover.
+#[test]
+fn a_handover_that_arrives_twice_does_not_delay_a_rotation() {
+    let (mut east, mut west, key) = replicated();
+    east.hand_over(key, "west").unwrap();
+    let copies = [east.telling(&west, key, false), east.telling(&west, key, false)];
+    for copy in copies {
+        east.deliver(copy, &mut west, key, false, false).unwrap();
+        assert_eq!(west.behind(key), [""; 0]);
+    }
+    west.rotate(key).unwrap();
+}
+
+#[test]
+fn a_repeated_handover_keeps_what_a_third_region_has_confirmed() {
+    let (mut east, mut west, key) = replicated();
+    let mut north = Site::new("north");
+    east.replicate(key, "north").unwrap();
+    east.tell(&mut north, key, true).unwrap();
+    east.settle(&mut west, key);
+    east.hand_over(key, "west").unwrap();
+    let [first, second, third] = [(); 3].map(|()| east.telling(&west, key, false));
+    for copy in [first, second] {
+        east.deliver(copy, &mut west, key, false, false).unwrap();
+        assert_eq!(west.behind(key), ["north"], "north does not know its new primary region");
+    }
+    west.tell(&mut north, key, false).unwrap();
+    east.deliver(third, &mut west, key, false, false).unwrap();
+    west.rotate(key).unwrap();
 }
 
 #[test]

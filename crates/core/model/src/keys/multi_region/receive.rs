@@ -174,18 +174,12 @@ impl ReceivedKeySync {
         now: UnixMillis,
     ) -> MultiRegionState {
         let metadata = &self.metadata;
-        let is_primary = metadata.primary_region == metadata.region;
-        let regions = before.and_then(|key| key.multi_region.as_ref());
-        let former_primary = regions.map(|regions| regions.primary.as_str());
+        let before = before.and_then(|key| key.multi_region.as_ref());
         let others = metadata.regions.iter().filter(|region| **region != metadata.region);
         let others = others.map(|region| OtherRegion {
             region: region.clone(),
             has_key: true,
-            // A new primary region must still synchronise all regions except the former primary.
-            generation: match is_primary && former_primary != Some(region) {
-                true => 0,
-                false => metadata.generation,
-            },
+            generation: self.confirmed_generation(before, region),
         });
         let regions = MultiRegionState {
             region: metadata.region.clone(),
@@ -196,6 +190,24 @@ impl ReceivedKeySync {
             behind_since: None,
         };
         regions.with_behind_since_updated(now)
+    }
+
+    /// Returns the generation that another region is known to have after this message.
+    fn confirmed_generation(&self, before: Option<&MultiRegionState>, region: &str) -> u64 {
+        let metadata = &self.metadata;
+        let is_handover = metadata.primary_region == metadata.region;
+        match before {
+            _ if !is_handover => metadata.generation,
+            // The request and the background job can both send a handover. The second copy must not
+            // undo what was confirmed, or the key could not be rotated until the next sync.
+            Some(before) if before.is_primary() && before.generation == metadata.generation => {
+                let known = before.others.iter().find(|other| other.region == region);
+                known.map_or(0, |other| other.generation)
+            }
+            // A new primary region must still synchronise all regions except the former primary.
+            Some(before) if before.primary == region => metadata.generation,
+            _ => 0,
+        }
     }
 
     /// Returns the primary key's automatic rotation settings from the sync message, or `None` if
