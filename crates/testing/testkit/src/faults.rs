@@ -2,20 +2,23 @@
 
 use std::{
     fs::{self, OpenOptions},
-    io::{Read as _, Seek as _, SeekFrom, Write as _},
+    io::{ErrorKind, Read as _, Seek as _, SeekFrom, Write as _},
     path::{Path, PathBuf},
     process::Command,
 };
 
 use anyhow::Context as _;
 
-/// Lists every file under a folder, in a fixed order, without following links.
-pub fn files_under(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+/// Lists every file under a folder, in a fixed order, without following links. Leaves out a
+/// subfolder that is deleted meanwhile, as a running node deletes an old snapshot.
+pub fn files_under(root: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
-    let mut folders = vec![folder.to_owned()];
+    let mut folders = vec![root.to_owned()];
     while let Some(folder) = folders.pop() {
-        let entries =
-            fs::read_dir(&folder).with_context(|| format!("can't read {}", folder.display()))?;
+        let entries = match fs::read_dir(&folder) {
+            Err(error) if error.kind() == ErrorKind::NotFound && folder != root => continue,
+            read => read.with_context(|| format!("can't read {}", folder.display()))?,
+        };
         for entry in entries {
             let entry = entry?;
             let kind = entry.file_type()?;

@@ -12,7 +12,9 @@ mod layers;
 mod spelling;
 
 use std::{
+    collections::BTreeSet,
     fmt, fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
 };
 
@@ -100,28 +102,30 @@ impl CanaryScanner {
     /// Searches a file, in every layer that its kind of file has.
     pub fn file(&self, path: &Path) -> anyhow::Result<Vec<CanaryFinding>> {
         let bytes = fs::read(path).with_context(|| format!("can't read {}", path.display()))?;
-        let mut found = Vec::new();
-        for layer in ScanLayer::for_file(path) {
-            for part in layer.parts(&bytes) {
-                found.extend(self.layer(path, layer, &part));
-            }
-        }
-        Ok(found)
+        Ok(self.layers(path, &bytes))
     }
 
-    /// Searches every file under a folder. Returns the findings and the number of files.
+    /// Searches every file under a folder, which may belong to a running node. Returns the findings
+    /// and the number of files.
     ///
     /// # Errors
     ///
     /// Fails if a file can't be read, or if there is none, because an empty search proves nothing.
     pub fn folder(&self, folder: &Path) -> anyhow::Result<(Vec<CanaryFinding>, usize)> {
-        let files = crate::faults::files_under(folder)?;
-        anyhow::ensure!(!files.is_empty(), "{} has no file to search", folder.display());
         let mut found = Vec::new();
-        for file in &files {
-            found.extend(self.file(file)?);
+        let files = read_each_file(folder, |path, bytes| found.extend(self.layers(path, bytes)))?;
+        anyhow::ensure!(files > 0, "{} has no file to search", folder.display());
+        Ok((found, files))
+    }
+
+    fn layers(&self, path: &Path, bytes: &[u8]) -> Vec<CanaryFinding> {
+        let mut found = Vec::new();
+        for layer in ScanLayer::for_file(path) {
+            for part in layer.parts(bytes) {
+                found.extend(self.layer(path, layer, &part));
+            }
         }
-        Ok((found, files.len()))
+        found
     }
 
     fn layer(&self, place: &Path, layer: ScanLayer, bytes: &[u8]) -> Vec<CanaryFinding> {
@@ -131,6 +135,29 @@ impl CanaryScanner {
             CanaryFinding { canary, spelling, place, layer, offset: found.start() }
         });
         found.collect()
+    }
+}
+
+/// Passes each file under a folder to `visit`, and returns their number.
+///
+/// A running node replaces files, and moves their content to new ones. Skipping a deleted file could
+/// therefore miss a secret, so the folder is listed again until it has no file that was not read.
+fn read_each_file(folder: &Path, mut visit: impl FnMut(&Path, &[u8])) -> anyhow::Result<usize> {
+    let mut visited = BTreeSet::new();
+    loop {
+        let mut files = crate::faults::files_under(folder)?;
+        files.retain(|file| !visited.contains(file));
+        if files.is_empty() {
+            return Ok(visited.len());
+        }
+        for file in files {
+            let bytes = match fs::read(&file) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                read => read.with_context(|| format!("can't read {}", file.display()))?,
+            };
+            visit(&file, &bytes);
+            visited.insert(file);
+        }
     }
 }
 
@@ -196,6 +223,23 @@ mod tests {
         ] {
             assert_eq!(kind(root, Path::new(place)), expected);
         }
+    }
+
+    #[test]
+    fn a_file_that_is_replaced_during_a_search_is_followed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        fs::write(path("a"), "stays").unwrap();
+        fs::write(path("b"), "moves").unwrap();
+        let mut read = Vec::new();
+        let count = read_each_file(folder.path(), |file, bytes| {
+            if file == path("a") {
+                fs::rename(path("b"), path("c")).unwrap();
+            }
+            read.push((file.to_owned(), bytes.to_vec()));
+        });
+        assert_eq!(count.unwrap(), 2);
+        assert_eq!(read, [(path("a"), b"stays".to_vec()), (path("c"), b"moves".to_vec())]);
     }
 
     #[test]

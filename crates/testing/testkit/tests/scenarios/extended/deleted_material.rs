@@ -137,7 +137,6 @@ async fn the_sealed_material_of_a_deleted_key_leaves_every_file() {
     assert!(erased > 0);
     assert!(cluster.node(1).status().await.unwrap().raft.purged_index > Some(erased));
     for node in cluster.nodes() {
-        // If a file disappears during the search, the search is repeated.
         wait::until("nothing is left in the files", PATIENCE, || async {
             let (found, files) = scanner.folder(node.data_dir())?;
             anyhow::ensure!(found.is_empty() && files > 10, "node {}: {found:?}", node.id);
