@@ -24,8 +24,8 @@ pub fn progress(core: &NodeCore) -> Option<RekeyProgress> {
         .filter(|node| erased_below_epoch(core, *node) < Some(renewal.barrier_epoch))
         .map(NodeId::value)
         .collect();
-    // Whether a session is accepted depends on the time at which its request would be committed.
-    let accepts_old_sessions = core.commit.admission.cluster_time() <= renewal.sessions_end;
+    // Only committed time binds every leader. Cluster time can be behind the members' clocks.
+    let accepts_old_sessions = core.replica.cluster_time() <= renewal.sessions_end;
     Some(RekeyProgress {
         finished: rows_left == 0 && unerased_node_ids.is_empty() && !accepts_old_sessions,
         keys_replaced: true,

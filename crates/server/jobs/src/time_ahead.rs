@@ -3,6 +3,9 @@
 //! While it is ahead, the leader also commits an entry every few seconds. Otherwise cluster time
 //! would not advance for reads of metadata, a restart would set it back to the last entry, and
 //! tokens would live longer than intended.
+//!
+//! The leader also commits such an entry when the sessions from before a rekey have expired, so that
+//! the members of an idle cluster learn that the rekey is finished.
 
 use std::{
     sync::Arc,
@@ -87,11 +90,9 @@ pub async fn watch(core: Arc<NodeCore>) {
             }
         }
         let serves = core.lifecycle.serving_secrets().is_ok() && !core.is_draining();
-        if leads
-            && serves
-            && ahead_ms > TOLERATED_LEAD_MS
-            && ticked.elapsed() >= TIME_ENTRY_INTERVAL
-        {
+        let needs_entry =
+            ahead_ms > TOLERATED_LEAD_MS || is_end_of_sessions_uncommitted(&core, time);
+        if leads && serves && needs_entry && ticked.elapsed() >= TIME_ENTRY_INTERVAL {
             ticked = Instant::now();
             let ticking = core.commit.admission.propose_hash_point(core.node, random_u64());
             if let Ok(admitted) = tokio::time::timeout(TIME_ENTRY_INTERVAL, ticking).await {
@@ -99,6 +100,13 @@ pub async fn watch(core: Arc<NodeCore>) {
             }
         }
     }
+}
+
+/// Whether the sessions from before the latest rekey have expired at `time`, but no committed entry
+/// is that late.
+fn is_end_of_sessions_uncommitted(core: &NodeCore, time: UnixMillis) -> bool {
+    let renewal = core.lifecycle.secrets().and_then(|secrets| secrets.cluster.renewal);
+    renewal.is_some_and(|it| (core.replica.cluster_time()..time).contains(&it.sessions_end))
 }
 
 /// Warns if nothing was committed for a long time by this node's clock, which may be wrong. At this

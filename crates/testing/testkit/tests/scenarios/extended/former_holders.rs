@@ -2,13 +2,13 @@
 
 pub(super) mod thief;
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 use strongroom_state::StateTable;
 use strongroom_store_proto::store::PlainName;
 use strongroom_testkit::{
-    Cluster, GatewayProcess, SkewedClock, create_access_key, evidence, skip, wait,
+    Cluster, GatewayProcess, Node, SkewedClock, create_access_key, evidence, skip, wait,
 };
 use tonic::Code;
 
@@ -19,6 +19,15 @@ use crate::{continuous_backup::share_flags, disk::Disk, site::Site};
 const PATIENCE: Duration = Duration::from_secs(180);
 /// The longest lifetime of a session.
 const SESSION_SECONDS: i64 = 36 * 3600;
+
+async fn is_accepted_by(node: &Node, session: &str) -> bool {
+    let random = json!({ "number_of_bytes": 1 });
+    match node.caller().with_token(session).call("Crypto/GenerateRandom", random).await {
+        Ok(_) => true,
+        Err(status) if status.code() == Code::Unauthenticated => false,
+        Err(status) => panic!("{status}"),
+    }
+}
 
 impl Site {
     /// Creates a key, and returns the id of its material.
@@ -46,16 +55,18 @@ impl Site {
     async fn accepts(&self, session: &str) -> bool {
         let mut verdicts = Vec::new();
         for node in self.cluster.running() {
-            let random = json!({ "number_of_bytes": 1 });
-            match node.caller().with_token(session).call("Crypto/GenerateRandom", random).await {
-                Ok(_) => verdicts.push(true),
-                Err(status) if status.code() == Code::Unauthenticated => verdicts.push(false),
-                Err(status) => panic!("{status}"),
-            }
+            verdicts.push(is_accepted_by(&node, session).await);
         }
         verdicts.dedup();
         assert_eq!(verdicts.len(), 1, "the nodes disagree");
         verdicts[0]
+    }
+
+    /// Whether a node reports that the last rekey is finished.
+    async fn is_finished_on(&self, node: &Node) -> bool {
+        let administrator = self.cluster.administrator(node);
+        let status = administrator.call("Cluster/NodeStatus", json!({})).await.unwrap();
+        status["rekey"]["finished"] == true
     }
 
     /// Waits until the first node reports this about the last rekey.
@@ -157,8 +168,24 @@ async fn the_earlier_shares_open_only_earlier_backups_and_forge_no_session() {
     assert!(site.accepts(&early_session).await && site.accepts(&forged).await);
     site.shell().expect_output("status", 0, "Sessions under the old key are accepted until");
     assert_eq!(site.json("status")["nodes"][0]["status"]["rekey"]["finished"], false);
+
+    // Cluster time catches up with the clocks only after a pause, so these calls keep it behind.
+    assert!(site.accepts(&forged).await);
     clock.set(SESSION_SECONDS + 900).unwrap();
-    site.rekey_comes_to("finished", json!(true)).await;
+    let busy_until = Instant::now() + Duration::from_secs(3);
+    for node in site.cluster.nodes().iter().cycle().take_while(|_| Instant::now() < busy_until) {
+        let is_finished = site.is_finished_on(node).await;
+        let is_accepted = is_accepted_by(node, &forged).await;
+        assert!(!(is_finished && is_accepted), "node {} reports the end too early", node.id);
+    }
+    // Every node learns of the end, although no caller commits anything now.
+    for node in site.cluster.nodes() {
+        let finished = wait::until("the rekey is finished", PATIENCE, || async {
+            anyhow::ensure!(site.is_finished_on(node).await, "not on node {}", node.id);
+            Ok(())
+        });
+        finished.await.unwrap();
+    }
     assert!(!site.accepts(&forged).await);
     site.shell().expect_output("status", 0, "The last rekey is finished");
 
