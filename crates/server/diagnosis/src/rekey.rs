@@ -24,7 +24,8 @@ pub fn progress(core: &NodeCore) -> Option<RekeyProgress> {
         .filter(|node| erased_below_epoch(core, *node) < Some(renewal.barrier_epoch))
         .map(NodeId::value)
         .collect();
-    // Only committed time binds every leader. Cluster time can be behind the members' clocks.
+    // Use the time of the last applied entry, because no leader can go back before it. The members'
+    // clocks may be further ahead while the leader still accepts the old sessions.
     let accepts_old_sessions = core.replica.cluster_time() <= renewal.sessions_end;
     Some(RekeyProgress {
         finished: rows_left == 0 && unerased_node_ids.is_empty() && !accepts_old_sessions,

@@ -178,7 +178,7 @@ async fn the_earlier_shares_open_only_earlier_backups_and_forge_no_session() {
         let is_accepted = is_accepted_by(node, &forged).await;
         assert!(!(is_finished && is_accepted), "node {} reports the end too early", node.id);
     }
-    // Every node learns of the end, although no caller commits anything now.
+    // Every node learns that the sessions have expired, although the cluster is idle.
     for node in site.cluster.nodes() {
         let finished = wait::until("the rekey is finished", PATIENCE, || async {
             anyhow::ensure!(site.is_finished_on(node).await, "not on node {}", node.id);
