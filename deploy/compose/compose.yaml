@@ -2,7 +2,7 @@
 name: strongroom
 
 x-strongroom: &strongroom
-  image: ${STRONGROOM_IMAGE:-strongroom:0.12.0}
+  image: ${STRONGROOM_IMAGE:-strongroom:0.13.0}
   user: ${STRONGROOM_USER:?start with ./up}
   read_only: true
   cap_drop: [ALL]
