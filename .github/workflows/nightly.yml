@@ -16,7 +16,7 @@ jobs:
       # One job may take six hours, which is too little for all steps.
       matrix:
         steps:
-          - docs check demo test upgrade macos
+          - docs check demo test macos
           - deploy boot dist
           - simulate fuzz
           - jepsen
@@ -24,7 +24,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-          # Tests of upgrades build earlier commits.
+          # The tests of upgrades build the latest release.
           fetch-depth: 0
       - uses: ./.github/actions/setup
       # The dependencies that CI has built.

@@ -19,7 +19,7 @@ pub(crate) fn run() -> anyhow::Result<bool> {
     prerequisites::ensure_programs(&PROGRAMS)?;
     prerequisites::ensure_mmdebstrap()?;
     prerequisites::ensure_for_release()?;
-    if !dist::pack("build", || Ok(build_tests()?.programs))? {
+    if !dist::pack("build", build_tests)? {
         return Ok(false);
     }
     let mut steps = StepRunner::new();

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context as _, bail, ensure};
 use serde_json::Value;
 
-use crate::{jobs, rocksdb, root};
+use crate::{jobs, root};
 
 /// Builds with the features that tests need, without building the tests: `--examples` makes cargo
 /// include development dependencies when it unifies features, and there are no examples.
@@ -68,9 +68,9 @@ pub(crate) fn build_directory() -> anyhow::Result<PathBuf> {
     Ok(folder.context("cargo names no build directory")?.into())
 }
 
-/// Builds all tests, and the programs that they start.
-pub(crate) fn build_tests() -> anyhow::Result<BuildArtifacts> {
-    run_build(cargo(["test", "--workspace", "--no-run", MESSAGES]))
+/// Builds all tests, and the programs that they start. Returns the paths of those by name.
+pub(crate) fn build_tests() -> anyhow::Result<BTreeMap<String, PathBuf>> {
+    build(cargo(["test", "--workspace", "--no-run", MESSAGES]))
 }
 
 /// Builds these programs and their dependencies in a profile. Returns their paths by name.
@@ -94,41 +94,19 @@ pub(crate) fn build_planted() -> anyhow::Result<BTreeMap<String, PathBuf>> {
 }
 
 /// Runs a build that prints [`MESSAGES`]. Returns the paths of its programs by name.
-pub(crate) fn build(command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
-    Ok(run_build(command)?.programs)
-}
-
-/// The programs and the RocksDB library that a cargo build has produced.
-#[derive(Default)]
-pub(crate) struct BuildArtifacts {
-    /// The paths of the programs, by name.
-    pub(crate) programs: BTreeMap<String, PathBuf>,
-    /// The RocksDB library, if the build script of `storage` has supplied one.
-    pub(crate) rocksdb: Option<PathBuf>,
-}
-
-fn run_build(mut command: Command) -> anyhow::Result<BuildArtifacts> {
+pub(crate) fn build(mut command: Command) -> anyhow::Result<BTreeMap<String, PathBuf>> {
     let mut child = command.stdout(Stdio::piped()).spawn().context("can't start cargo")?;
     let stdout = child.stdout.take().expect("standard output is piped");
-    let mut built = BuildArtifacts::default();
+    let mut programs = BTreeMap::new();
     for line in BufReader::new(stdout).lines() {
         let line = line.context("can't read cargo's messages")?;
-        built.programs.extend(program(&line));
-        built.rocksdb = built.rocksdb.or_else(|| rocksdb_library(&line));
+        programs.extend(program(&line));
     }
     let status = child.wait().context("cargo can't be waited for")?;
     if !status.success() {
         bail!("the build failed ({status})");
     }
-    Ok(built)
-}
-
-/// The RocksDB library, if the message is about the build script that has supplied it.
-fn rocksdb_library(line: &str) -> Option<PathBuf> {
-    let message: Value = serde_json::from_str(line).ok()?;
-    let library = PathBuf::from(message.get("out_dir")?.as_str()?).join(rocksdb::LIBRARY);
-    (message["package_id"].as_str()?.contains("strongroom-storage") && library.is_file())
-        .then_some(library)
+    Ok(programs)
 }
 
 /// Returns the name and path of the program that a cargo message reports, if any. Test executables

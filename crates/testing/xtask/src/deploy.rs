@@ -79,7 +79,7 @@ pub(crate) fn run(args: &[OsString]) -> anyhow::Result<bool> {
         dist::run(&[])?
     } else {
         prerequisites::ensure_for_release()?;
-        dist::pack("build", || Ok(build_tests()?.programs))?
+        dist::pack("build", build_tests)?
     };
     if needs_release {
         // The tests themselves have no network.

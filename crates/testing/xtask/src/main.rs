@@ -98,8 +98,6 @@ Tasks:
   pictures       takes the pictures in docs/images anew, with a browser
   fixture        writes the data that this release stores, which every later release must
                  open; run it once for each release
-  upgrade        builds the program of the first release, or of a COMMIT, and upgrades a cluster
-                 of it node by node under load
   boot           boots Debian with the package in qemu: a cluster unlocks its disks and gives a
                  service its secret, until the key is disabled. Needs root
   graph          prints which of our crates imports which
@@ -128,7 +126,6 @@ fn main() -> ExitCode {
         Some("simulate") => simulate::run(&rest),
         Some("fuzz") => fuzz::run(&rest),
         Some("fixture") => fixture::run(&rest),
-        Some("upgrade") => upgrade::run(&rest),
         Some("docs") if rest.is_empty() => book::run(),
         Some("boot") if rest.is_empty() => boot::run(),
         Some("pictures") if rest.is_empty() => test::pictures(),

@@ -91,7 +91,6 @@ fn tasks() -> Vec<String> {
     tasks.extend(deploy::names().map(|name| format!("deploy {name}")));
     let rest = [
         "macos",
-        "upgrade",
         "boot",
         "simulate",
         "simulate raft",

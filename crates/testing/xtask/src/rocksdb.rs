@@ -15,7 +15,7 @@ use anyhow::Context as _;
 
 use crate::{cargo::build_directory, prerequisites, root, steps::capture_output, tools};
 
-pub(crate) const LIBRARY: &str = "librocksdb.a";
+const LIBRARY: &str = "librocksdb.a";
 /// While this file exists, conda-forge's build is not installed.
 const OWN_ONLY: &str = "own-build-only";
 /// The symbol prefixes of the compression libraries that our own build lacks. Snappy's are mangled
@@ -61,7 +61,7 @@ pub(crate) fn require_own_build() -> anyhow::Result<()> {
 
 /// Returns the RocksDB version in a checkout's `Cargo.lock`, which is the suffix of its crate's
 /// version.
-pub(crate) fn locked_version(checkout: &Path) -> Option<String> {
+fn locked_version(checkout: &Path) -> Option<String> {
     let lock = fs::read_to_string(checkout.join("Cargo.lock")).ok()?;
     let (_, rest) = lock.split_once("name = \"librocksdb-sys\"\nversion = \"")?;
     let (_, version) = rest.split('"').next()?.split_once('+')?;

@@ -9,6 +9,7 @@ pub(crate) mod long;
 mod skips;
 
 use std::{
+    collections::BTreeMap,
     ffi::OsString,
     path::{Path, PathBuf},
     process::Command,
@@ -20,7 +21,7 @@ use anyhow::{Context as _, bail};
 use self::{long::LongTest, skips::SkipReport};
 use crate::{
     arm64,
-    cargo::{BuildArtifacts, build_in_profile, build_tests, cargo},
+    cargo::{build_in_profile, build_tests, cargo},
     jepsen, prerequisites, program,
     steps::{self, StepRunner},
     tools, upgrade,
@@ -41,8 +42,6 @@ pub(crate) struct TestSelection<'a> {
     pub(crate) long: Vec<&'static LongTest>,
     /// Arguments for nextest, such as a part of a test's name.
     pub(crate) other: &'a [OsString],
-    /// The commit to upgrade from, if not the latest release.
-    pub(crate) earlier: Option<&'a str>,
     /// The folder to which the test of the console writes its pictures.
     pub(crate) pictures: Option<PathBuf>,
 }
@@ -114,17 +113,15 @@ impl TestSelection<'_> {
         }
         tools::NEXTEST.ensure()?;
         let mut steps = StepRunner::new();
-        let mut built = BuildArtifacts::default();
-        if !steps.step("build", || build_tests().map(|result| built = result)) {
+        let mut programs = BTreeMap::new();
+        if !steps.step("build", || build_tests().map(|built| programs = built)) {
             return Ok(steps.finish());
         }
-        let BuildArtifacts { programs, rocksdb } = built;
         let server = program::find(&programs, program::SERVER)?;
         let mut runner = self.runner(&server)?;
-        for earlier in self.long.iter().filter_map(|long| long.earlier_program()) {
-            let commit = self.earlier.unwrap_or(earlier.commit);
-            steps.step(&format!("build the program of {commit}"), || {
-                runner.env(earlier.variable, upgrade::build(commit, rocksdb.as_deref())?);
+        if self.long.iter().any(|long| long.name == long::UPGRADE) {
+            steps.step(&format!("build the program of {}", upgrade::LATEST), || {
+                runner.env(upgrade::VARIABLE, upgrade::build()?);
                 Ok(())
             });
         }

@@ -279,7 +279,7 @@ class Cluster:
 
     def __init__(self, name, port, nodes=3, before="", days=397):
         self.name, self.port, self.before, self.processes, self.nodes = name, port, before, {}, range(1, nodes + 1)
-        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --days {days} --write-config")
+        sh(f"{before} strongroom tls init --dir {name} --nodes {nodes} --port {port} --duration {days}d --write-config")
         self.variables = f"STRONGROOM_CLIENT_CONFIG={name}/client.toml"
 
     def configure(self, text):

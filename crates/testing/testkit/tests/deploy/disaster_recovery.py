@@ -147,7 +147,7 @@ say("the CA is replaced")
 
 before_deletion = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
 time.sleep(2)
-sh(with_approvals(f"strongroom key schedule-deletion $KEY --days 7; {CANCEL}"))
+sh(with_approvals(f"strongroom key schedule-deletion $KEY --duration 7d; {CANCEL}"))
 decrypt_all()
 imported = json.loads(sh("strongroom key create --origin external --output json"))["key_metadata"]["key_id"]
 blobs.append("of-imported")

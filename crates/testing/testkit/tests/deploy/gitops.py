@@ -1,6 +1,7 @@
-"""Upgrades of the chart that go wrong, an upgrade from the chart of 0.9.0, and a release that only `helm template` manages."""
+"""Upgrades of the chart that go wrong, an upgrade from the latest release's chart, and a release that only `helm template` manages."""
 
 import json
+import re
 import sys
 from pathlib import Path
 
@@ -13,9 +14,10 @@ import chart_values  # noqa: E402
 
 CHART = next(DIST.glob("strongroom-*.tgz"))
 VERSION = CHART.stem.removeprefix("strongroom-")
+LATEST_RELEASE = re.search(r'const LATEST: &str = "(\w+)"', (ROOT / "crates/testing/xtask/src/upgrade.rs").read_text())[1]
 FETCH_CA, GROW = blocks("kubernetes.md", "sh")
 UPGRADE = f"helm upgrade strongroom {CHART} --reuse-values"
-sh(f"git -C {ROOT} -c safe.directory='*' archive 507bec91 deploy | tar -x; cp -rL deploy/helm/strongroom old")
+sh(f"git -C {ROOT} -c safe.directory='*' archive {LATEST_RELEASE} deploy | tar -x; cp -rL deploy/helm/strongroom old")
 chart_values.check(CHART, "old")
 
 readme = (ROOT / "deploy/helm/strongroom/README.md").read_text().split("```yaml")[1].split("```")[0]
@@ -69,7 +71,7 @@ sh(f"{UPGRADE} --set kmip.enabled=true,console.enabled=true,networkPolicy.operat
 has_members([1, 2, 3])
 assert kept() == secrets and strongroom("key describe first") == key
 sh("helm test strongroom")
-say("the chart of 0.9.0 is upgraded")
+say("the latest release's chart is upgraded")
 
 console = "strongroom-console.kms.svc:7400"
 assert "Sign in" in sh(f"curl --silent --location --cacert ca.pem --resolve {console}:{service('strongroom-console')} https://{console}/console")

@@ -226,7 +226,7 @@ with cause("strongroom", "UnsealerFails"):
 late = Cluster("late", 7600, nodes=1, before=clock("-10d"), days=12)
 late.configure(PLACES)
 late.form()
-late.run(f"key schedule-deletion {key_of(late)} --days 7")
+late.run(f"key schedule-deletion {key_of(late)} --duration 7d")
 late.run(f"backup schedule set {here}/gone/backups")
 late.run("audit feed create down http://127.0.0.1:1/")
 key_of(late)

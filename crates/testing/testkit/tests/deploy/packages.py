@@ -51,7 +51,7 @@ say("the small client has formed and unsealed the cluster")
 
 sh("umask 077; age -d -i alice.key -o administrator out/administrator-token.age")
 client("--token-file administrator key create --alias files")
-client("--token-file administrator token create --principal app --role user --token-out user")
+client("--token-file administrator token create --user app --role user --token-out user")
 client("--token-file user file encrypt --key-id files --in README.md --out encrypted")
 for node in cluster.nodes:
     client(f"--token-file user --address {cluster.address(node)} file decrypt --in encrypted --out copy-{node}; cmp README.md copy-{node}")

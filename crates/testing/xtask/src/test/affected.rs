@@ -110,7 +110,7 @@ mod tests {
     fn a_change_puts_its_tests_first() {
         assert_eq!(
             affected("crates/clients/s3-gateway/src/listing.rs"),
-            ["emulator", "engines", "more-clients", "s3", "upgrade-0.10"]
+            ["emulator", "engines", "more-clients", "s3", "upgrade"]
         );
         assert_eq!(affected("docs/proxies.md"), ["proxies"]);
         assert_eq!(

@@ -5,13 +5,12 @@
 mod table;
 
 pub(crate) use self::table::ALL;
-use crate::{
-    prerequisites::LongTestDependency,
-    upgrade::{self, EarlierProgram},
-};
+use crate::prerequisites::LongTestDependency;
 
 /// The long test that needs the programs for arm64.
 pub(super) const ARM64: &str = "arm64";
+/// The long test that needs the program of the latest release.
+pub(super) const UPGRADE: &str = "upgrade";
 
 /// A group of tests that `cargo xtask test NAME` runs.
 pub(crate) struct LongTest {
@@ -28,18 +27,7 @@ pub(crate) struct LongTest {
 impl LongTest {
     /// The name of the modules that contain the group's tests.
     pub(super) fn module(&self) -> String {
-        format!("long_{}", self.name.replace(['-', '.'], "_"))
-    }
-
-    /// The earlier release that the group runs beside the current program, if any.
-    pub(super) fn earlier_program(&self) -> Option<EarlierProgram> {
-        match self.name {
-            "upgrade" => Some(upgrade::LATEST),
-            "upgrade-0.10" => Some(upgrade::RELEASE_0_10),
-            "upgrade-0.9" => Some(upgrade::RELEASE_0_9),
-            "upgrade-0.8" => Some(upgrade::RELEASE_0_8),
-            _ => None,
-        }
+        format!("long_{}", self.name.replace('-', "_"))
     }
 }
 
