@@ -8,8 +8,8 @@ use strongroom_compat_check::{Item, compare, hold, source};
 use crate::{args::Cli, commands, failure, profile::ProfileFile};
 
 /// What scripts rely on in an argument.
-fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
-    let name = match (long, argument.get_short(), argument.get_index()) {
+fn of_argument(command: &str, argument: &Arg) -> Item {
+    let name = match (argument.get_long(), argument.get_short(), argument.get_index()) {
         (Some(long), _, _) => format!("{command} --{long}"),
         (None, Some(short), _) => format!("{command} -{short}"),
         (None, None, index) => format!("{command} [{}]", index.unwrap_or_default()),
@@ -22,8 +22,7 @@ fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
         .with_if(!argument.is_required_set(), "optional")
         .with(if takes_value { "value" } else { "switch" })
         .with_if(many, "repeated");
-    // A flag that was renamed is no new demand: its former name is an alias.
-    if argument.is_required_set() && argument.get_all_aliases().is_none() {
+    if argument.is_required_set() {
         item = item.burdening(command);
     }
     if argument.get_long().is_some() {
@@ -49,29 +48,23 @@ fn of_argument(command: &str, argument: &Arg, long: Option<&str>) -> Item {
     item
 }
 
+/// Adds a command with its arguments and subcommands. Synonyms and hidden flags are no promise.
 fn walk(path: &str, command: &Command, items: &mut Vec<Item>) {
-    let aliases = command.get_all_aliases();
-    items.push(aliases.fold(Item::new(path), |item, alias| item.with(alias)));
+    items.push(Item::new(path));
     let root = !path.contains(' ');
     // Every command has these; they are recorded once, where they are defined.
     let general = |argument: &&Arg| {
         argument.is_global_set() || ["help", "version"].contains(&argument.get_id().as_str())
     };
     let own = command.get_arguments().filter(|argument| root || !general(argument));
-    for argument in own {
-        let former = argument.get_all_aliases().unwrap_or_default().into_iter().map(Some);
-        items.extend(
-            former.chain([argument.get_long()]).map(|long| of_argument(path, argument, long)),
-        );
-    }
+    let shown = own.filter(|argument| !argument.is_hide_set());
+    items.extend(shown.map(|argument| of_argument(path, argument)));
     for group in command.get_groups().filter(|group| group.is_required_set()) {
         let name = format!("{path} needs {}", group.get_id());
         items.push(Item::new(name).burdening(path));
     }
     for below in command.get_subcommands().filter(|below| below.get_name() != "help") {
-        for name in below.get_all_aliases().chain([below.get_name()]) {
-            walk(&format!("{path} {name}"), below, items);
-        }
+        walk(&format!("{path} {}", below.get_name()), below, items);
     }
 }
 
@@ -109,24 +102,6 @@ fn a_flag_that_is_gone_or_changed_and_a_new_one_that_is_required_are_named() {
     let text = "`strongroom key create --x` is new, and every use of `strongroom key create` \
                 would need it";
     assert_eq!(broken, [text]);
-}
-
-#[test]
-fn synonyms_are_as_recorded() {
-    fn collect(path: &str, command: &Command, items: &mut Vec<Item>) {
-        let has_key = command.get_arguments().any(|it| it.get_long() == Some("key-id"));
-        let forms: Vec<_> =
-            command.get_all_aliases().chain(has_key.then_some("--key-id")).collect();
-        if !forms.is_empty() {
-            items.push(forms.into_iter().fold(Item::new(path), Item::with));
-        }
-        for below in command.get_subcommands() {
-            collect(&format!("{path} {}", below.get_name()), below, items);
-        }
-    }
-    let mut items = Vec::new();
-    collect("strongroom", &crate::args::definition_for_arguments(&["--key-id".into()]), &mut items);
-    hold("synonyms", "", items);
 }
 
 #[test]

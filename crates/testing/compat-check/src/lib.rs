@@ -2,10 +2,11 @@
 //!
 //! Programs, scripts, dashboards and configuration files depend on names in this product: of
 //! messages, commands, keys, reasons, metrics. Each such interface has a record in the folder
-//! `interface/` of the checkout, with a line for each name. A test, beside the code that owns the
-//! names, passes the current ones to [`hold`]. A name that is in the record but no longer in the
-//! code is a break, and the test reports it. New names pass, and are added to the record by
-//! `cargo xtask record`, which never removes anything.
+//! `interface/` of the checkout, with a line for each name of the last release. A test, beside the
+//! code that owns the names, passes the current ones to [`hold`]. A name that is in the record but
+//! no longer in the code is a break, and the test reports it. An intended break removes the line by
+//! hand. New names pass, and are added to the record by `cargo xtask record`, which never removes
+//! anything.
 //!
 //! A line has a name and its promises, separated by bars:
 //!
@@ -55,15 +56,23 @@ pub fn hold(name: &str, part: &str, now: impl IntoIterator<Item = Item>) {
     let Comparison { broken, added } = compare(&own, &now);
     assert!(
         broken.is_empty(),
-        "{} programs that others wrote against this would break:\n  {}\n\
-         What is recorded in interface/{name}.txt stays (docs/internals/compatibility.md).",
-        broken.len(),
-        broken.join("\n  ")
+        "programs written for the last release would break:\n  {}\n{}",
+        broken.join("\n  "),
+        advice_for_break(name)
     );
     if recording && !added.is_empty() {
         let text = merged(&record, &now);
         fs::write(&path, text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
     }
+}
+
+/// Says what to do about a break of the interface `name`.
+#[must_use]
+pub fn advice_for_break(name: &str) -> String {
+    format!(
+        "If users gain from that, remove or change these lines in interface/{name}.txt, and add \
+         the upgrade step to CHANGELOG.md in the same commit (docs/internals/compatibility.md)."
+    )
 }
 
 /// Path of an interface's record.

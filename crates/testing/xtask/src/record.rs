@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
-use strongroom_compat_check::{Comparison, Item, RECORD, compare, merged, path};
+use strongroom_compat_check::{Comparison, Item, RECORD, advice_for_break, compare, merged, path};
 
 use crate::{
     cargo::cargo,
@@ -66,9 +66,9 @@ fn require_compatible(name: &str, record: &str, items: &[Item]) -> anyhow::Resul
         return Ok(());
     }
     bail!(
-        "programs that use {name} would no longer compile:\n      {}\n    Items recorded in \
-         interface/{name}.txt must not change (docs/internals/compatibility.md).",
-        broken.join("\n      ")
+        "programs that use the last release of {name} would no longer compile:\n      {}\n    {}",
+        broken.join("\n      "),
+        advice_for_break(name)
     )
 }
 
