@@ -10,10 +10,10 @@ use data_encoding::BASE64;
 use s3s::{S3Error, S3Result, s3_error};
 use strongroom_aws::s3::{S3Signature, S3SigningKey};
 use strongroom_client::{
-    Error, ErrorKind,
+    Error,
     proto::{AccessObjectRequest, AccessObjectResponse, ObjectKeyUse, ObjectSignature},
 };
-use strongroom_policy::{Action, Key, PolicyDocument, PolicyKind};
+use strongroom_policy::Action;
 use zeroize::Zeroizing;
 
 use crate::{
@@ -27,11 +27,6 @@ use crate::{
     layout,
     records::{Bucket, Encryption, StringPairs, Wrapped},
 };
-
-/// The text of the S3 gateway's error for a request that needs a feature which the cluster's nodes
-/// don't have yet.
-const NODES_TOO_OLD_MESSAGE: &str =
-    "The nodes of the key cluster are too old for this request. Upgrade them.";
 
 /// Authorises the actions of one request on one bucket, and obtains their data keys from the
 /// cluster.
@@ -49,9 +44,6 @@ pub(crate) struct BucketAuthorizer<'a> {
     damage: Option<S3Error>,
     /// The values of the S3 request that conditions in policies can test, by condition key.
     pub(crate) condition_values: StringPairs,
-    /// Whether to refuse a decision by a node older than version 0.11.0, whatever the bucket's
-    /// record says.
-    pub(crate) needs_new_node: bool,
 }
 
 impl S3Gateway {
@@ -59,11 +51,7 @@ impl S3Gateway {
     /// request to the object store.
     pub(crate) async fn verify(&self, call: &S3Call) -> S3Result<()> {
         let request = AccessObjectRequest { signature_only: true, ..request_with_signature(call) };
-        match self.client.access_object(request).await {
-            // An older node can verify the signature only together with the action.
-            Err(error) if error.kind() == ErrorKind::Invalid => Ok(()),
-            response => require_accepted_signature(call, response).map(drop),
-        }
+        require_accepted_signature(call, self.client.access_object(request).await).map(drop)
     }
 
     /// Reads the record of the bucket `bucket_name`, and returns an authoriser for it. An empty
@@ -92,7 +80,6 @@ impl S3Gateway {
             bucket,
             damage,
             condition_values: call.condition_values(),
-            needs_new_node: false,
         })
     }
 
@@ -120,21 +107,14 @@ pub(crate) struct AuthorizedBucket {
     /// The value to store with a new bucket policy, so that it allows nothing to a later principal
     /// that reuses a name.
     pub(crate) name_generation: u64,
-    /// The bucket policy, with ids in place of deleted users and roles. Empty from nodes older than
-    /// version 0.10.0.
+    /// The bucket policy, with ids in place of deleted users and roles. Empty except for
+    /// `GetBucketPolicy`.
     pub(crate) shown_bucket_policy: String,
 }
 
 /// Builds S3's `NoSuchBucket` error.
 pub(crate) fn no_such_bucket() -> S3Error {
     s3_error!(NoSuchBucket, "The bucket does not exist.")
-}
-
-/// Returns whether a bucket policy has a condition on `s3:TlsVersion`, which older nodes can't
-/// evaluate.
-pub(crate) fn compares_tls_version(policy: &str) -> bool {
-    let document = PolicyDocument::parse(PolicyKind::Bucket, policy.as_bytes());
-    document.is_ok_and(|document| document.has_condition_on(Key::S3TlsVersion))
 }
 
 /// Returns an `AccessObject` request that contains only the S3 client's signature, for the cluster
@@ -165,11 +145,6 @@ fn require_accepted_signature(
 }
 
 impl BucketAuthorizer<'_> {
-    /// Whether entity tags of new objects have Amazon's form.
-    pub(crate) fn has_amazon_etags(&self) -> bool {
-        self.bucket.as_ref().is_some_and(|it| it.record.amazon_etags)
-    }
-
     /// Has the cluster authorise an action that needs no data key. Fails with `NoSuchBucket` if the
     /// bucket does not exist.
     pub(crate) async fn authorize_in_existing_bucket(
@@ -182,31 +157,6 @@ impl BucketAuthorizer<'_> {
         let bucket = self.bucket.ok_or_else(no_such_bucket)?;
         let region = bucket.record.region.clone().unwrap_or(region);
         Ok(AuthorizedBucket { bucket, account, region, name_generation, shown_bucket_policy })
-    }
-
-    /// Sends the request to the cluster, with a fallback for nodes older than version 0.11.0.
-    ///
-    /// Such a node refuses the value of `s3:TlsVersion`, and would ignore `restrict_public`. The
-    /// request is retried without that value only if neither matters.
-    async fn send(&self, mut request: AccessObjectRequest) -> S3Result<AccessObjectResponse> {
-        let client = &self.gateway.client;
-        let response = client.access_object(request.clone()).await;
-        let field = response.as_ref().err().and_then(|error| error.metadata().get("field"));
-        match field.map(String::as_str) {
-            Some("action") => Err(s3_error!(NotImplemented, "{NODES_TOO_OLD_MESSAGE}")),
-            Some("values")
-                if self.needs_new_node
-                    || request.restrict_public
-                    || compares_tls_version(&request.bucket_policy) =>
-            {
-                Err(s3_error!(ServiceUnavailable, "{NODES_TOO_OLD_MESSAGE}"))
-            }
-            Some("values") => {
-                request.values.remove(Key::S3TlsVersion.text());
-                require_accepted_signature(self.call, client.access_object(request).await)
-            }
-            _ => require_accepted_signature(self.call, response),
-        }
     }
 
     /// Has the cluster authorise an action and perform `key_uses`, whether or not the bucket
@@ -239,7 +189,8 @@ impl BucketAuthorizer<'_> {
             signed_chunks: self.call.has_signed_chunks(),
             ..request_with_signature(self.call)
         };
-        let mut response = self.send(request).await?;
+        let response = self.gateway.client.access_object(request).await;
+        let mut response = require_accepted_signature(self.call, response)?;
         if let Some(refusal) = response.refusal {
             return Err(errors::from_refusal(refusal));
         }

@@ -17,6 +17,7 @@ mod ownership;
 mod public_access;
 mod receive;
 mod restore;
+mod suffixed_etags;
 mod tags;
 mod upload;
 

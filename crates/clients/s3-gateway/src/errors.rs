@@ -9,7 +9,7 @@ use strongroom_client::{
     Error, ErrorKind,
     proto::{ItemError, SignatureRejection},
 };
-use strongroom_operations::{Reason, legacy};
+use strongroom_operations::Reason;
 
 use crate::layout;
 
@@ -103,6 +103,9 @@ pub(crate) fn from_cluster_error(error: &Error) -> S3Error {
             "The key cluster refuses the gateway ({reason}). cluster.token_file needs a valid token \
              with the role policy, of a user with the policy strongroom/ObjectGateway."
         ),
+        _ if Reason::of(reason) == Reason::MemberTooOld => {
+            s3_error!(ServiceUnavailable, "The key cluster can't serve this gateway: {message}")
+        }
         _ if Reason::of(reason) == Reason::KeyVersionRetired => custom_s3_error(
             StatusCode::BAD_REQUEST,
             "KMS.KMSInvalidStateException",
@@ -124,13 +127,11 @@ pub(crate) fn from_cluster_error(error: &Error) -> S3Error {
 /// Amazon S3, the codes of errors about keys begin with `KMS.`.
 pub(crate) fn from_refusal(refusal: ItemError) -> S3Error {
     let ItemError { reason, message, field, .. } = refusal;
-    let is_about_key =
-        if field.is_empty() { legacy::is_about_key_id(&message) } else { field == "key_id" };
     let code = match Reason::of(&reason) {
         Reason::AccessDenied | Reason::Unauthenticated => {
             return s3_error!(AccessDenied, "{message}");
         }
-        Reason::InvalidArgument if !is_about_key => {
+        Reason::InvalidArgument if field != "key_id" => {
             return s3_error!(InvalidArgument, "{message}");
         }
         Reason::InvalidArgument | Reason::KeyNotFound | Reason::AliasNotFound => {

@@ -84,20 +84,6 @@ impl GatewayMaintenance {
         Ok(Self(S3Gateway::new(config, client, store)))
     }
 
-    /// Sets the form of the entity tags that a bucket gives to new objects: Amazon's, or with the
-    /// suffix `-1`.
-    ///
-    /// # Errors
-    ///
-    /// Fails if there is no such bucket, or the object store or the cluster fails.
-    pub async fn set_etags(&self, bucket: &str, as_amazon: bool) -> anyhow::Result<()> {
-        self.require_bucket(bucket).await?;
-        self.0
-            .change_bucket(bucket, |it| it.amazon_etags = as_amazon)
-            .await
-            .map_err(errors::to_operator_error)
-    }
-
     /// Removes the policy of a bucket, to recover from a policy that locks everybody out.
     ///
     /// # Errors

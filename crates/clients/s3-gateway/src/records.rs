@@ -21,6 +21,12 @@ use crate::{
     store::Class,
 };
 
+/// The metadata in which rclone looks for an object's MD5, in base64.
+pub(crate) const RCLONE_MD5_HEADER: &str = "x-amz-meta-md5chksum";
+/// Begins the name under which an object's `headers` hold its masked MD5. A new field would make
+/// gateways of 0.12.0 refuse the record.
+const MASKED_MD5_PREFIX: &str = "x-strongroom-md5-";
+
 /// A sorted map of text, for the S3 gateway's headers, query parameters, tags and encryption
 /// contexts.
 pub(crate) type StringPairs = BTreeMap<String, String>;
@@ -122,15 +128,14 @@ pub(crate) struct Bucket {
     /// later users or roles with the same names. `None` if no name had been reused.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name_generation: Option<NonZeroU64>,
-    /// Whether an entity tag that is not an MD5 still looks like one, as in Amazon S3. Otherwise it
-    /// ends with `-1`.
+    /// Ignored: every bucket gives Amazon's entity tags. It is `true` in new records, because a
+    /// gateway of 0.12.0 on the same store would otherwise append `-1` to them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) amazon_etags: bool,
-    /// Stored in this record so that an older gateway, which would not enforce it, refuses the
-    /// bucket.
+    /// The settings with which the bucket blocks public access, if it has any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) public_access_block: Option<PublicAccessBlock>,
-    /// The bucket's ownership controls. An older gateway can read the record only with the default.
+    /// The bucket's ownership controls.
     #[serde(default, skip_serializing_if = "Ownership::is_default")]
     pub(crate) ownership: Ownership,
     /// The region that the bucket was created for. Only an emulator stores one.
@@ -175,13 +180,12 @@ pub(crate) struct PublicAccessBlock {
     pub(crate) restrict_public_buckets: bool,
 }
 
-/// The stored tags of a bucket. They are a separate record, so that older gateways can still read
-/// the bucket's record.
+/// The stored tags of a bucket. They are a record of their own.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct BucketTags {
-    /// When the bucket was created. An older gateway deletes a bucket without its tags, and a new
-    /// bucket with that name must not inherit them.
+    /// When the bucket was created. Gateways before 0.11.0 deleted a bucket without its tags, and a
+    /// new bucket with that name must not inherit them.
     pub(crate) bucket_created: Time,
     pub(crate) tags: StringPairs,
 }
@@ -226,7 +230,8 @@ pub(crate) struct Object {
     pub(crate) etag: String,
     /// The S3 checksum of the plaintext, if the upload selected an algorithm.
     pub(crate) checksum: Option<Checksum>,
-    /// The headers that downloads return. Each character of a value stands for one byte.
+    /// The headers that downloads return, and the masked MD5. Each character of a value stands for
+    /// one byte.
     pub(crate) headers: StringPairs,
     /// The S3 object's tags, which do not affect access decisions.
     pub(crate) tags: StringPairs,
@@ -251,6 +256,34 @@ impl Object {
     /// Returns the S3 object's entity tag in the form for responses.
     pub(crate) fn e_tag(&self) -> ETag {
         ETag::Strong(self.etag.clone())
+    }
+
+    /// Returns the headers that came with the upload.
+    pub(crate) fn client_headers(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.headers.iter().filter(|(name, _)| !name.starts_with(MASKED_MD5_PREFIX))
+    }
+
+    /// Returns whether the entity tag of a single-part object ends with `-1`, and rclone has stored
+    /// no MD5 with it. Gateways before 0.13.0 wrote such objects, with SSE-KMS, DSSE-KMS and SSE-C.
+    pub(crate) fn needs_md5_for_rclone(&self) -> bool {
+        self.multipart.is_none()
+            && self.etag.ends_with("-1")
+            && !self.headers.contains_key(RCLONE_MD5_HEADER)
+    }
+
+    /// Returns the MD5 of the content, masked with the data key, if a gateway has computed it.
+    pub(crate) fn masked_md5(&self) -> Option<u128> {
+        u128::from_str_radix(self.headers.get(&self.masked_md5_name())?, 16).ok()
+    }
+
+    pub(crate) fn set_masked_md5(&mut self, masked: u128) {
+        self.headers.insert(self.masked_md5_name(), format!("{masked:032x}"));
+    }
+
+    /// The name has the object's id, because a gateway of 0.12.0 gives all headers to a copy, which
+    /// has another mask.
+    fn masked_md5_name(&self) -> String {
+        format!("{MASKED_MD5_PREFIX}{}", self.id)
     }
 }
 

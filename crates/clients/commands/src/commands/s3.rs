@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use strongroom_server_common::configuration::ConfigSources;
 
 use crate::{environment::Environment, files};
@@ -69,28 +69,12 @@ This command uses your own credentials, and does not read the content of objects
     },
     /// Find objects that are missing from the store or a copy of it; changes nothing
     Check,
-    /// Set a bucket's ETag format for new objects with SSE-KMS, DSSE-KMS or SSE-C
-    Etags {
-        /// Name of the bucket
-        #[arg(value_parser = parse_bucket)]
-        bucket: String,
-        /// Format of the ETags
-        form: EtagForm,
-    },
     /// Remove a bucket policy that locks everybody out
     RemovePolicy {
         /// Name of the bucket
         #[arg(value_parser = parse_bucket)]
         bucket: String,
     },
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum EtagForm {
-    /// 32 hexadecimal digits, as in Amazon S3
-    Amazon,
-    /// 32 hexadecimal digits, followed by -1
-    Suffixed,
 }
 
 /// Parses a bucket's name, also in the form `s3://NAME/` that the AWS CLI uses.

@@ -9,7 +9,7 @@ use strongroom_policy::{
 
 use super::{bucket_tags, public_access};
 use crate::{
-    access::{AuthorizedBucket, compares_tls_version, no_such_bucket},
+    access::{AuthorizedBucket, no_such_bucket},
     call::S3Call,
     catalog::VersionedRecord,
     errors,
@@ -229,12 +229,10 @@ pub(super) async fn get_bucket_policy(
 ) -> S3Result<GetBucketPolicyOutput> {
     let AuthorizedBucket { bucket, shown_bucket_policy, .. } =
         gateway.authorize(call, Action::GetBucketPolicy, &input.bucket, "").await?;
-    let policy = bucket
-        .record
-        .policy
-        .ok_or_else(|| s3_error!(NoSuchBucketPolicy, "The bucket has no policy."))?;
-    let policy = if shown_bucket_policy.is_empty() { policy } else { shown_bucket_policy };
-    Ok(GetBucketPolicyOutput { policy: Some(policy) })
+    if bucket.record.policy.is_none() {
+        return Err(s3_error!(NoSuchBucketPolicy, "The bucket has no policy."));
+    }
+    Ok(GetBucketPolicyOutput { policy: Some(shown_bucket_policy) })
 }
 
 /// Handles S3's `PutBucketPolicy`. Refuses a policy that is malformed, names another bucket or a
@@ -244,10 +242,8 @@ pub(super) async fn put_bucket_policy(
     call: &S3Call,
     input: PutBucketPolicyInput,
 ) -> S3Result<PutBucketPolicyOutput> {
-    let mut authorizer = gateway.authorizer(call, &input.bucket).await?;
-    authorizer.needs_new_node = compares_tls_version(&input.policy);
     let AuthorizedBucket { bucket, name_generation, .. } =
-        authorizer.authorize_in_existing_bucket(Action::PutBucketPolicy, "").await?;
+        gateway.authorize(call, Action::PutBucketPolicy, &input.bucket, "").await?;
     let document = PolicyDocument::parse(PolicyKind::Bucket, input.policy.as_bytes());
     let document = document.map_err(|error| s3_error!(MalformedPolicy, "{error}"))?;
     let previous_policy = bucket

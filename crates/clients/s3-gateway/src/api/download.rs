@@ -12,7 +12,9 @@ use s3s::{
 };
 use strongroom_policy::Action;
 
-use super::{conditions, new_object::STORED_STANDARD_HEADERS, require_no_version, restore};
+use super::{
+    conditions, new_object::STORED_STANDARD_HEADERS, require_no_version, restore, suffixed_etags,
+};
 use crate::{
     call::{S3Call, decode_latin1},
     content::{self, ObjectDataKeys, PlaintextStream},
@@ -28,7 +30,7 @@ pub(super) struct ReadableObject {
     /// The S3 object's stored metadata.
     pub(super) object: Object,
     /// The plaintext data keys that decrypt the S3 object's content.
-    data_keys: ObjectDataKeys,
+    pub(super) data_keys: ObjectDataKeys,
     /// Keeps the S3 object's content from being deleted while it is read.
     lease: Arc<ObjectReadLease>,
 }
@@ -144,6 +146,7 @@ pub(super) async fn head_object(
         object
     };
     prepare_download_response(gateway, call, &object, input.part_number)?;
+    suffixed_etags::report_md5_to_rclone(gateway, call, &input.bucket, &object).await?;
     let restore = restore::restore_header_value(gateway.restore_state(&object).await?)?;
     Ok(HeadObjectOutput { restore, ..Default::default() })
 }
@@ -171,7 +174,7 @@ fn prepare_download_response(
     call.set_response_header("last-modified", &object.modified.http_date()?);
     call.set_response_header("etag", &format!("\"{}\"", object.etag));
     call.set_response_header("content-type", "binary/octet-stream");
-    object.headers.iter().for_each(|(name, value)| call.set_response_header(name, value));
+    object.client_headers().for_each(|(name, value)| call.set_response_header(name, value));
     for name in STORED_STANDARD_HEADERS {
         if let Some(value) = call.query.get(&format!("response-{name}")) {
             call.set_response_header(name, &decode_latin1(value.as_bytes()));

@@ -30,7 +30,7 @@ pub(super) async fn put_object(
     let incoming = IncomingContent::from_request(call, input.body)?;
     let authorizer = gateway.authorizer(call, &input.bucket).await?;
     let new = prepare_new_object(gateway, call, &authorizer, input.key).await?;
-    let object = write_object(gateway, call, (&input.bucket, &authorizer), new, incoming).await?;
+    let object = write_object(gateway, call, &input.bucket, new, incoming).await?;
     let checksum_type =
         object.checksum.as_ref().map(|it| ChecksumType::from_static(it.checksum_type()));
     let output =
@@ -58,7 +58,8 @@ pub(super) async fn copy_object(
     let authorizer = gateway.authorizer(call, &input.bucket).await?;
     let (mut object, keys) = prepare_new_object(gateway, call, &authorizer, input.key).await?;
     if is_copied("x-amz-metadata-directive")? {
-        object.headers.clone_from(&source.object.headers);
+        let headers = source.object.client_headers();
+        object.headers = headers.map(|(name, value)| (name.clone(), value.clone())).collect();
     }
     if is_copied("x-amz-tagging-directive")? {
         object.tags.clone_from(&source.object.tags);
@@ -68,8 +69,7 @@ pub(super) async fn copy_object(
     let (plaintext, _) = source.read_range(gateway, call, 0..bytes).await?;
     let incoming = IncomingContent::from_copy_source(plaintext, algorithm);
     call.allow_early_response();
-    let object =
-        write_object(gateway, call, (&input.bucket, &authorizer), (object, keys), incoming).await?;
+    let object = write_object(gateway, call, &input.bucket, (object, keys), incoming).await?;
     let (e_tag, last_modified) = (Some(object.e_tag()), Some(object.modified.to_timestamp()));
     let checksum_type =
         object.checksum.as_ref().map(|it| ChecksumType::from_static(it.checksum_type()));
@@ -85,15 +85,12 @@ pub(super) async fn copy_object(
 async fn write_object(
     gateway: &S3Gateway,
     call: &S3Call,
-    (bucket, authorizer): (&str, &BucketAuthorizer<'_>),
+    bucket: &str,
     (mut object, keys): (Object, ObjectDataKeys),
     incoming: IncomingContent<'_>,
 ) -> S3Result<Object> {
-    let mode = object.encryption.mode;
     let received = incoming.store(gateway, &object, &keys).await?;
-    // A suffix with `-` keeps clients from mistaking the entity tag for an MD5.
-    let has_suffix = mode.hides_digests() && !authorizer.has_amazon_etags();
-    object.etag = if has_suffix { received.etag + "-1" } else { received.etag };
+    object.etag = received.etag;
     (object.bodies, object.checksum) = (vec![received.body], received.checksum);
     let locked_name = gateway.lock_object_name(bucket, &object.name).await;
     match locked_name.and_then(|locked_name| {

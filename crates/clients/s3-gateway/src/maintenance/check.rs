@@ -38,7 +38,7 @@ pub struct StoreCheckReport {
     pub problem_count: u64,
     /// The first 1,000 problems.
     pub problems: Vec<StoreCheckFinding>,
-    /// Buckets whose entity tags can mislead a client.
+    /// Buckets with objects that the gateway must read once to give rclone their MD5.
     pub warnings: Vec<StoreCheckFinding>,
 }
 
@@ -93,9 +93,9 @@ impl GatewayMaintenance {
 /// Reads every bucket, object and upload record of an S3 gateway, and reports damaged records and
 /// missing content.
 async fn check_store(gateway: &S3Gateway) -> S3Result<StoreCheckReport> {
-    // `suffixed` has, for each bucket, whether it gives entity tags with `-1`, and how many objects
-    // have one.
-    let (mut report, mut suffixed) = (StoreCheckReport::default(), BTreeMap::new());
+    let mut report = StoreCheckReport::default();
+    // The number of objects without an MD5 for rclone, by the path of the bucket's record.
+    let mut without_md5 = BTreeMap::<String, u64>::new();
     let mut buckets = pin!(gateway.catalog.scan::<Bucket>(layout::BUCKETS.to_owned()));
     while let Some((path, bucket)) = buckets.try_next().await? {
         report.buckets += 1;
@@ -107,7 +107,7 @@ async fn check_store(gateway: &S3Gateway) -> S3Result<StoreCheckReport> {
                 format!("{DAMAGED_RECORD_MESSAGE}: {advice}"),
             ));
         }
-        suffixed.insert(path, (bucket.is_some_and(|it| !it.amazon_etags), 0));
+        without_md5.insert(path, 0);
     }
     let mut tags = pin!(gateway.catalog.scan::<BucketTags>(layout::TAGS.to_owned()));
     while let Some((path, found)) = tags.try_next().await? {
@@ -124,18 +124,18 @@ async fn check_store(gateway: &S3Gateway) -> S3Result<StoreCheckReport> {
     let mut objects = pin!(
         objects.map_ok(|found| check_object(gateway, found)).try_buffered(CONCURRENT_READS_MAX)
     );
-    while let Some((path, has_suffix, problem)) = objects.try_next().await? {
+    while let Some((path, lacks_md5, problem)) = objects.try_next().await? {
         report.objects += 1;
         let bucket =
             layout::bucket_path(layout::bucket_and_name_in_path(&path).unwrap_or_default().0);
-        if !suffixed.contains_key(&bucket) && gateway.store.metadata(&bucket).await?.is_none() {
+        if !without_md5.contains_key(&bucket) && gateway.store.metadata(&bucket).await?.is_none() {
             report.add_problem(StoreCheckFinding::new(
                 &bucket,
                 None,
                 "it has objects, but no record: create it again",
             ));
         }
-        suffixed.entry(bucket).or_default().1 += u64::from(has_suffix);
+        *without_md5.entry(bucket).or_default() += u64::from(lacks_md5);
         problem.into_iter().for_each(|problem| report.add_problem(problem));
     }
     let mut uploads = pin!(gateway.catalog.scan::<Upload>(layout::UPLOADS.to_owned()));
@@ -158,33 +158,24 @@ async fn check_store(gateway: &S3Gateway) -> S3Result<StoreCheckReport> {
             OBJECT_RECORDS_MISSING_MESSAGE,
         ));
     }
-    let warnings = suffixed.iter().filter(|(_, (adds_suffix, count))| *adds_suffix || *count > 0);
-    report.warnings = warnings
-        .map(|(path, (adds_suffix, count))| etag_suffix_warning(path, *adds_suffix, *count))
-        .collect();
+    without_md5.retain(|_, count| *count > 0);
+    report.warnings =
+        without_md5.iter().map(|(path, count)| missing_md5_warning(path, *count)).collect();
     Ok(report)
 }
 
-/// Builds the warning for an S3 bucket whose entity tags end with `-1`, which can make `rclone`
-/// skip changed files.
-fn etag_suffix_warning(path: &str, adds_suffix: bool, count: u64) -> StoreCheckFinding {
-    let mut warning = StoreCheckFinding::new(path, None, "");
-    let (future_note, advice) = if adds_suffix {
-        let bucket = &warning.bucket;
-        let advice = format!("run `strongroom s3 etags {bucket} amazon` with this configuration");
-        (", as will new ones with SSE-KMS or SSE-C", advice)
-    } else {
-        ("", "they get Amazon's form when they are written again".to_owned())
-    };
-    warning.message = format!(
-        "{count} objects have an ETag that ends with -1{future_note}. `rclone sync --checksum` can skip \
-         such an object although its file has changed: {advice}"
+/// Builds the warning for a bucket with `count` objects whose MD5 rclone has yet to ask for.
+fn missing_md5_warning(path: &str, count: u64) -> StoreCheckFinding {
+    let message = format!(
+        "{count} objects have an ETag that ends with -1, and no MD5 yet. When rclone first looks at \
+         one, the gateway reads all of it. rclone needs kms:Decrypt for that, or else \
+         `--checksum` uploads the file again"
     );
-    warning
+    StoreCheckFinding::new(path, None, message)
 }
 
-/// Checks one object. Returns its path, whether its entity tag ends with `-1` although it is not a
-/// multipart object, and its problem, if any.
+/// Checks one object. Returns its path, whether it still lacks an MD5 for rclone, and its problem,
+/// if any.
 async fn check_object(
     gateway: &S3Gateway,
     (path, found): (String, Option<Object>),
@@ -202,9 +193,9 @@ async fn check_object(
         let again = gateway.catalog.read::<Object>(&path).await?;
         problem = problem.filter(|_| again.is_some_and(|it| it.record.id == object.id));
     }
-    let has_suffix = object.multipart.is_none() && object.etag.ends_with("-1");
+    let lacks_md5 = object.needs_md5_for_rclone() && object.masked_md5().is_none();
     let problem = problem.map(|problem| StoreCheckFinding::new(&path, Some(object.name), problem));
-    Ok((path, has_suffix, problem))
+    Ok((path, lacks_md5, problem))
 }
 
 /// Describes what is damaged or missing in an unfinished multipart upload, or returns `None` if it

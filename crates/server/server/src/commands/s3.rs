@@ -5,7 +5,7 @@ use serde_json::json;
 use strongroom_commands::{
     commands::{
         EXIT_SUCCESS,
-        s3::{EtagForm, S3Args, S3Command},
+        s3::{S3Args, S3Command},
     },
     connect::{CommandSession, with_session, without_session},
     environment::Environment,
@@ -43,12 +43,6 @@ pub(crate) fn run_s3_command(
             without_session(run_sweep(config, SweepOptions { dry_run, give_up_damaged }, output))
         }
         Some(S3Command::Check) => without_session(run_store_check(config, output)),
-        Some(S3Command::Etags { bucket, form }) => without_session(async {
-            let as_amazon = form == EtagForm::Amazon;
-            GatewayMaintenance::open(config).await?.set_etags(&bucket, as_amazon).await?;
-            let text = "New objects get ETags of this form. Those that are stored keep theirs.";
-            print_s3_result(output, &json!({ "bucket": bucket, "amazon": as_amazon }), text)
-        }),
         Some(S3Command::RemovePolicy { bucket }) => without_session(async {
             GatewayMaintenance::open(config).await?.remove_policy(&bucket).await?;
             print_s3_result(output, &json!({ "bucket": bucket }), "The bucket has no policy now.")

@@ -3,9 +3,10 @@
 mod bucket_settings;
 mod care;
 mod habits;
-mod long_upgrade_0_10;
+mod long_upgrade;
 mod rights;
 mod stores;
+mod suffixed_etags;
 
 use std::{
     fs,

@@ -107,8 +107,16 @@ async fn tags_of_a_bucket_are_kept_until_it_is_deleted_and_decide_nothing() {
         );
     }
     put(1).await.unwrap();
+    let tags_file = site.files("tags").remove(0);
+    let stored_tags = fs::read(&tags_file).unwrap();
     owner.s3("DELETE", "/tagged", &[], "").await.unwrap();
     assert!(site.files("tags").is_empty());
+
+    // Gateways before 0.11.0 left the tags of a deleted bucket in the store.
+    owner.s3("PUT", "/tagged", &[], "").await.unwrap();
+    fs::create_dir_all(tags_file.parent().unwrap()).unwrap();
+    fs::write(tags_file, stored_tags).unwrap();
+    refused(values().await, "404 NoSuchTagSet");
     site.finish_with_gateway().await;
 }
 

@@ -37,24 +37,6 @@ async fn names_are_read_as_clients_write_them_and_errors_have_what_clients_read(
     site.finish_with_gateway().await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn new_buckets_have_amazon_s_etags_and_a_check_names_the_others() {
-    let site = Site::new("s3-etags", 1, "").await;
-    let has_suffix = async |path: &str| {
-        let answer = site.client.s3("HEAD", path, &[], "").await.unwrap();
-        answer.headers()["etag"].to_str().unwrap().ends_with("-1\"")
-    };
-    site.put("/data/new", Sse::Kms, b"a").await.unwrap();
-    assert!(!site.says("check", 0, "1 objects").contains("rclone"));
-    site.says("etags data suffixed", 0, "");
-    site.put("/data/old", Sse::Kms, b"a").await.unwrap();
-    site.says("check", 0, "`strongroom s3 etags data amazon`");
-    site.says("etags data amazon", 0, "");
-    assert!(has_suffix("/data/old").await && !has_suffix("/data/new").await);
-    site.says("check", 0, "1 objects have an ETag that ends with -1.");
-    site.finish_with_gateway().await;
-}
-
 /// Python's `smart_open` seeks to an object's end by asking for a range behind it, and reads the size from the
 /// error.
 #[tokio::test(flavor = "multi_thread")]
