@@ -11,6 +11,18 @@ use crate::{environment, read, text, toml_text};
 const FILE_BYTES_MAX: usize = 1024 * 1024;
 /// The levels of a log filter. The numbers 0 to 5 are accepted for them too.
 const LOG_LEVELS: [&str; 6] = ["off", "error", "warn", "info", "debug", "trace"];
+/// Log targets that no longer exist. A filter that names one would select nothing, without a sign.
+const REMOVED_LOG_TARGETS: [&str; 9] = [
+    "strongroom_edge",
+    "strongroom_node::cluster::ahead",
+    "strongroom_node::cluster::members",
+    "strongroom_node::commit::signatures",
+    "strongroom_node::jobs",
+    "strongroom_node::kmip_certificate",
+    "strongroom_node::replica::recall",
+    "strongroom_node::replica::recover",
+    "strongroom_node::seal::verify::quorum",
+];
 
 /// The contents of a parsed TOML file, as a source for the configuration builder.
 #[derive(Clone, Debug)]
@@ -155,6 +167,12 @@ pub fn check_log_filter(filter: &str, targets: &[&str]) -> Result<(), String> {
                         info,strongroom_raft=debug"
                 .to_owned());
         }
+        if let Some(removed) = REMOVED_LOG_TARGETS.iter().find(|name| target.starts_with(*name)) {
+            return Err(format!(
+                "names {removed}, which no longer exists: write strongroom, or the target that a \
+                 log line shows"
+            ));
+        }
         let is_level = LOG_LEVELS.iter().any(|level| part.eq_ignore_ascii_case(level))
             || part.parse().is_ok_and(|level: usize| level < LOG_LEVELS.len());
         let is_target = targets.iter().filter_map(|target| part.strip_prefix(target)).any(|rest| {
@@ -224,6 +242,17 @@ mod tests {
             "warn,h2[send{path=\"a b;\"}]=trace",
         ] {
             assert_eq!(check(filter), Ok(()), "{filter:?}");
+        }
+    }
+
+    #[test]
+    fn a_log_filter_that_names_a_removed_target_is_refused() {
+        let check = |filter| check_log_filter(filter, &["strongroom"]);
+        for filter in ["strongroom_edge", "info,strongroom_node::jobs::backup=debug"] {
+            assert!(check(filter).unwrap_err().contains("no longer exists"), "{filter}");
+        }
+        for filter in ["strongroom_jobs=debug", "strongroom_node::cluster::member_list=debug"] {
+            assert_eq!(check(filter), Ok(()), "{filter}");
         }
     }
 

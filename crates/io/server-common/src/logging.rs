@@ -52,9 +52,7 @@ pub struct LogSettings<'a> {
 #[must_use]
 pub fn install(settings: LogSettings<'_>, access: Option<&'static str>) -> LogFlushGuard {
     let LogSettings { level, level_problem, quiet_library, format } = settings;
-    let level = if level_problem.is_some() { "info" } else { level };
-    // Filters that were written for 0.9.0 call this crate `strongroom_edge`.
-    let mut level = level.replace("strongroom_edge", env!("CARGO_CRATE_NAME"));
+    let mut level = if level_problem.is_some() { "info" } else { level }.to_owned();
     if let Some(library) = quiet_library.filter(|library| !level.contains(library)) {
         level += &format!(",{library}=error");
     }
