@@ -16,6 +16,7 @@ CHART = next(DIST.glob("strongroom-*.tgz"))
 VERSION = CHART.stem.removeprefix("strongroom-")
 LATEST_RELEASE = re.search(r'const LATEST: &str = "(\w+)"', (ROOT / "crates/testing/xtask/src/upgrade.rs").read_text())[1]
 FETCH_CA, GROW = blocks("kubernetes.md", "sh")
+[STOP_ALL_PODS] = blocks("upgrades.md", "sh")
 UPGRADE = f"helm upgrade strongroom {CHART} --reuse-values"
 sh(f"git -C {ROOT} -c safe.directory='*' archive {LATEST_RELEASE} deploy | tar -x; cp -rL deploy/helm/strongroom old")
 chart_values.check(CHART, "old")
@@ -106,6 +107,12 @@ for ordinal in range(3):
 sh("kubectl rollout status statefulset/strongroom --timeout 180s")
 until("Helm has ended", lambda: "STATUS: deployed" in Path("upgrade.log").read_text())
 say("a cluster that is down is upgraded")
+
+before = pods()
+sh(f"{STOP_ALL_PODS}\n{UPGRADE} --set podLabels.round=fourth --wait")
+has_members([1, 2, 3])
+assert not before.items() & pods().items() and strongroom("key describe first")
+say("all pods are upgraded at once")
 
 before = pods()
 sh(f"{GROW}\n{UPGRADE} --set storage.size=20Gi --wait")
