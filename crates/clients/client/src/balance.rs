@@ -42,6 +42,7 @@ mod outcome;
 mod pool;
 mod probe;
 mod resolve;
+pub(crate) mod version_check;
 
 pub use budget::RetryBudget;
 pub use call::{Attempt, Plan};

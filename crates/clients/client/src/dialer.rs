@@ -1,12 +1,13 @@
 //! Opens connections to nodes, with this crate's TLS or with a dialler that the caller supplies.
 
-use std::{fmt, future::Future, sync::Arc};
+use std::{fmt, future::Future, sync::Arc, time::Duration};
 
 use futures::future::{BoxFuture, FutureExt as _};
 use http::Uri;
 use hyper::rt::{Read, Write};
 
 use crate::{
+    balance::version_check,
     config::{Config, ConfigError},
     tls::{self, ConnectError},
 };
@@ -18,6 +19,13 @@ impl<T: Read + Write + Send + Unpin> HyperIo for T {}
 
 /// A connection to a node, from either kind of dialler.
 pub(crate) type BoxedConnection = Box<dyn HyperIo>;
+
+/// A new connection, and the kind of server at its other end.
+pub(crate) struct DialledServer {
+    pub(crate) io: BoxedConnection,
+    /// Whether the server is a front (load balancer) instead of a node.
+    pub(crate) is_front: bool,
+}
 
 /// A function that opens a connection to the node at a URI, as a custom dialler does.
 type DialFn =
@@ -66,6 +74,8 @@ pub(crate) struct ClientConnector {
     dial_method: DialMethod,
     /// The HTTP/2 flow-control windows for new connections, or `None` for hyper's defaults.
     windows: Option<Windows>,
+    /// How long a new connection waits for the node to report its version.
+    version_check_timeout: Duration,
 }
 
 /// How the client opens connections to nodes: with this crate's TLS, or with the caller's own
@@ -82,7 +92,8 @@ impl ClientConnector {
             Some(dialer) => DialMethod::Custom(dialer.clone()),
             None => DialMethod::BuiltIn(tls::NodeConnector::new(config)?),
         };
-        Ok(Self { dial_method, windows: config.windows })
+        let version_check_timeout = version_check::check_timeout(config.timeout);
+        Ok(Self { dial_method, windows: config.windows, version_check_timeout })
     }
 
     /// Restricts this connector to nodes, for data that no front may see. A custom dialler must
@@ -100,13 +111,22 @@ impl ClientConnector {
         self.windows
     }
 
-    /// Opens a byte stream to the node at `uri`, with this crate's TLS or the custom dialler.
-    pub(crate) async fn connect(self, uri: Uri) -> Result<BoxedConnection, ConnectError> {
+    /// Returns how long a new connection waits for the node to report its version.
+    pub(crate) fn version_check_timeout(&self) -> Duration {
+        self.version_check_timeout
+    }
+
+    /// Opens a byte stream to the server at `uri`, with this crate's TLS or the custom dialler.
+    pub(crate) async fn connect(self, uri: Uri) -> Result<DialledServer, ConnectError> {
         match self.dial_method {
             DialMethod::BuiltIn(connector) => {
-                connector.connect(uri).await.map(|stream| Box::new(stream) as BoxedConnection)
+                let stream = connector.connect(uri).await?;
+                Ok(DialledServer { is_front: tls::is_front(stream.inner()), io: Box::new(stream) })
             }
-            DialMethod::Custom(dialer) => (dialer.0)(uri).await,
+            // A custom dialler promises to connect only to nodes.
+            DialMethod::Custom(dialer) => {
+                Ok(DialledServer { io: (dialer.0)(uri).await?, is_front: false })
+            }
         }
     }
 }

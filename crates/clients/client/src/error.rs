@@ -58,6 +58,9 @@ pub mod reason {
     /// The client found that its certificate has expired, or that the server refused it. The call
     /// had no effect.
     pub const CERTIFICATE_REFUSED: &str = Reason::CertificateRefused.text();
+    /// A node runs a program that is too old for this client, or for the call. The call had no
+    /// effect. Both the service and the client report this reason.
+    pub const MEMBER_TOO_OLD: &str = Reason::MemberTooOld.text();
     /// No response arrived before the deadline. The call may or may not have taken effect. Both the
     /// service and the client report this reason.
     pub const DEADLINE_EXCEEDED: &str = Reason::DeadlineExceeded.text();
@@ -351,6 +354,7 @@ impl Error {
                 let reason = match **connect {
                     ConnectError::Untrusted { .. } => reason::UNTRUSTED_SERVER,
                     ConnectError::Expired { .. } => reason::CERTIFICATE_REFUSED,
+                    ConnectError::NodeTooOld { .. } => reason::MEMBER_TOO_OLD,
                     _ => reason::UNREACHABLE,
                 };
                 (reason, connect.format_with_causes())
@@ -358,7 +362,12 @@ impl Error {
             ConnectionError::NotSent(_) => (reason::UNREACHABLE, format_error_chain(error)),
             ConnectionError::Broken(_) => return None,
         };
-        let mut unsent = Self::new(Code::Unavailable, reason, message, ErrorOrigin::NotSent);
+        let code = if reason == reason::MEMBER_TOO_OLD {
+            Code::FailedPrecondition
+        } else {
+            Code::Unavailable
+        };
+        let mut unsent = Self::new(code, reason, message, ErrorOrigin::NotSent);
         unsent.0.is_slow_connection = matches!(error, ConnectionError::Connect(cause) if matches!(**cause, ConnectError::Timeout { .. }));
         if let ConnectionError::Connect(connect) = error
             && let ConnectError::Untrusted { source, .. } = &**connect

@@ -16,6 +16,9 @@
 //! (load balancer) of the cluster. Host names are not checked, so nodes may be reached under any
 //! address. Calls that act on one node, above all those with shares, go only to nodes.
 //!
+//! The nodes must run version 0.12.0 or later. The client checks that when it connects, and sends
+//! no call to an older node: see [`reason::MEMBER_TOO_OLD`].
+//!
 //! Each attempt of a call is routed separately to one of the healthy nodes. Calls that change
 //! nothing go to the leader while it has capacity. A call that certainly had no effect is retried
 //! at another node. A call with an unknown outcome is retried only if it changes nothing or the

@@ -35,9 +35,9 @@ pub fn next(error: &Error, repeat: Repeat) -> Next {
     match error.origin() {
         ErrorOrigin::NotSent => match error.reason() {
             reason::CLIENT_CONFIGURATION => Next::Stop,
-            // Waiting does not change a server's certificate, but an unreachable node may come
-            // back.
-            reason::UNTRUSTED_SERVER => Next::Elsewhere,
+            // Waiting does not change a server's certificate or program, but an unreachable node
+            // may come back.
+            reason::UNTRUSTED_SERVER | reason::MEMBER_TOO_OLD => Next::Elsewhere,
             _ => Next::ElsewhereOrLater(Duration::ZERO),
         },
         // Waiting does not help: the method will still be missing.

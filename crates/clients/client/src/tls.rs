@@ -12,7 +12,9 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use strongroom_base::UnixMillis;
-use strongroom_cert_identity::{ChainExpiry, PeerIdentity, ServerVerifier, format_day};
+use strongroom_cert_identity::{
+    CertificateRole, ChainExpiry, PeerIdentity, ServerVerifier, format_day,
+};
 use strongroom_files::pem::{self, PemError};
 use strongroom_operations::ErrorCause;
 use tokio::net::TcpStream;
@@ -20,6 +22,7 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 use tower::Service;
 
 use crate::{
+    balance::version_check::NODE_RELEASE_MIN,
     config::{ClientIdentity, Config, ConfigError},
     error::format_error_chain,
 };
@@ -71,6 +74,18 @@ pub enum ConnectError {
     NoHttp2 {
         /// The address that was dialled.
         address: String,
+    },
+    /// The node runs a program that is too old for this client.
+    #[error(
+        "the node at {address} runs version {version}, but this program needs {NODE_RELEASE_MIN} \
+         or later. To upgrade the cluster, stop all nodes, install the new program on each, and \
+         then start and unseal them. Until then, use the command line and clients of {version}"
+    )]
+    NodeTooOld {
+        /// The address that was dialled.
+        address: String,
+        /// The version of the node's program, as the node reports it.
+        version: String,
     },
 }
 
@@ -177,6 +192,13 @@ impl fmt::Debug for NodeConnector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("NodeConnector").field("timeout", &self.timeout).finish_non_exhaustive()
     }
+}
+
+/// Returns whether the server's certificate, which the handshake has verified, is that of a front.
+pub(crate) fn is_front(stream: &TlsStream<TcpStream>) -> bool {
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let identity = certificate.and_then(|der| PeerIdentity::from_certificate(der).ok());
+    identity.is_some_and(|identity| matches!(identity.role, CertificateRole::Front(_)))
 }
 
 /// A readable explanation of why the client refused the server's certificate.

@@ -3,6 +3,7 @@
 //! | what happened | code | reason |
 //! |---|---|---|
 //! | no node could take the request | `UNAVAILABLE` | `NO_SERVING_NODE` |
+//! | the nodes' program is too old | `FAILED_PRECONDITION` | `MEMBER_TOO_OLD` |
 //! | a node was lost during a change | `UNAVAILABLE` | `OUTCOME_UNKNOWN` |
 //! | no response in time | `DEADLINE_EXCEEDED` | `DEADLINE_EXCEEDED` |
 //! | limits on requests, bytes, streams, rate | `RESOURCE_EXHAUSTED` | `OVERLOADED` |
@@ -45,6 +46,12 @@ pub(crate) fn no_serving_node(states: Vec<NodeStateDescription>) -> Status {
         states,
         Some(NO_SERVING_NODE_RETRY_DELAY),
     )
+}
+
+/// Returns the error for a request that was not sent, because the nodes' program is too old.
+/// `advice` says how to upgrade them.
+pub(crate) fn node_too_old(advice: &str) -> Status {
+    status_without_metadata(Code::FailedPrecondition, Reason::MemberTooOld, advice, None)
 }
 
 /// Returns the error for a change whose node was lost before it responded, so that the change may

@@ -41,6 +41,14 @@ const STATE_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) const CERTIFICATE_REVOKED_MESSAGE: &str =
     "this front's certificate is revoked: give it one with a new key, and restart it";
 
+/// Why a node that responds does not serve.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ReportedState {
+    Seal(NodeState),
+    /// The node's program is too old for this front.
+    TooOld,
+}
+
 /// The connection pools to the cluster's nodes, and the last known state of the nodes that don't
 /// serve.
 pub(crate) struct UpstreamNodes {
@@ -49,9 +57,8 @@ pub(crate) struct UpstreamNodes {
     /// The front's connections to the nodes for streaming calls, which have their own flow-control
     /// windows.
     stream_pool: Pool,
-    /// The seal state that each non-serving node last reported, by address. `None` if it did not
-    /// respond.
-    seal_states: Mutex<BTreeMap<String, Option<NodeState>>>,
+    /// What each non-serving node last reported, by address. `None` if it did not respond.
+    seal_states: Mutex<BTreeMap<String, Option<ReportedState>>>,
     /// Whether a node refuses this front's certificate as revoked.
     is_revoked: AtomicBool,
 }
@@ -105,10 +112,11 @@ impl UpstreamNodes {
         let view = |node: NodeView| {
             let state = seal_states.get(&node.address.to_string()).copied().flatten();
             let refuses = self.is_revoked() && node.health == Health::NotServing;
-            let description = if refuses {
-                "refuses this front"
-            } else {
-                describe_node_state(node.health, state)
+            let description = match state {
+                _ if refuses => "refuses this front",
+                Some(ReportedState::TooOld) => "too old for this front",
+                Some(ReportedState::Seal(state)) => describe_node_state(node.health, Some(state)),
+                None => describe_node_state(node.health, None),
             };
             (node, description)
         };
@@ -122,6 +130,9 @@ impl UpstreamNodes {
             .contains(&error.reason());
         if let Some(status) = error.status().filter(|_| !is_node_specific) {
             return status.clone();
+        }
+        if error.reason() == reason::MEMBER_TOO_OLD {
+            return errors::node_too_old(error.message());
         }
         if error.reason() == reason::DEADLINE_EXCEEDED {
             return errors::deadline_exceeded();
@@ -181,8 +192,17 @@ impl UpstreamNodes {
         let result =
             tokio::time::timeout(STATE_POLL_TIMEOUT, seal.seal_status(SealStatusRequest {})).await;
         let state = match result {
-            Ok(Ok(response)) => Some(response.get_ref().state()),
-            Ok(Err(_)) | Err(_) => None,
+            Ok(Ok(response)) => Some(ReportedState::Seal(response.get_ref().state())),
+            Ok(Err(status)) => {
+                let error = Error::from_status(&status, STATE_POLL_TIMEOUT);
+                let is_too_old = error.reason() == reason::MEMBER_TOO_OLD;
+                let previous = self.seal_states.lock().get(&address.to_string()).copied().flatten();
+                if is_too_old && previous != Some(ReportedState::TooOld) {
+                    tracing::error!("{}", error.message());
+                }
+                is_too_old.then_some(ReportedState::TooOld)
+            }
+            Err(_) => None,
         };
         self.seal_states.lock().insert(address.to_string(), state);
     }

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     attempt::CALL_TIMEOUT_MAX,
-    error::{Error, ErrorOrigin, FailedAddress},
+    error::{Error, ErrorOrigin, FailedAddress, reason},
     repeats::Repeat,
     retry::{self, Next},
 };
@@ -462,7 +462,9 @@ impl<'a> CallProgress<'a> {
     fn into_most_informative_error(self) -> Error {
         let most_informative = (0..self.failures.len()).max_by_key(|&index| {
             let error = &self.failures[index];
-            (!error.is_surely_not_executed(), error.origin())
+            // A node that is too old says more about the cluster than one that is down.
+            let is_too_old = error.reason() == reason::MEMBER_TOO_OLD;
+            (!error.is_surely_not_executed(), error.origin(), is_too_old)
         });
         self.into_reported_error(most_informative)
     }

@@ -27,8 +27,13 @@ use super::{
     leave::{
         AbandonedRequests, CancellationLimiter, Kept, PendingResponse, RequestCleanup, ResponseBody,
     },
+    version_check,
 };
-use crate::{address::Address, dialer::ClientConnector, tls::ConnectError};
+use crate::{
+    address::Address,
+    dialer::{ClientConnector, DialledServer},
+    tls::ConnectError,
+};
 
 /// A connection without incoming data for this long is sent a keep-alive ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -234,10 +239,11 @@ impl ConnectionInner {
         result_rx.boxed().shared()
     }
 
-    /// Connects to the node, completes the HTTP/2 handshake, and spawns the task that drives the
-    /// connection.
+    /// Connects to the node, completes the HTTP/2 handshake, spawns the task that drives the
+    /// connection, and checks the node's version.
     async fn dial_and_handshake(&self) -> Result<OpenConnection, ConnectError> {
-        let io = self.connector.clone().connect(self.uri.clone()).await?;
+        let DialledServer { io, is_front } =
+            self.connector.clone().connect(self.uri.clone()).await?;
         let mut builder = http2::Builder::new(TokioExecutor::new());
         builder
             .timer(TokioTimer::new())
@@ -259,6 +265,16 @@ impl ConnectionInner {
                 debug!(%address, %error, "a connection ended");
             }
         });
+        if !is_front {
+            let timeout = self.connector.version_check_timeout();
+            version_check::require_supported_program(
+                &sender,
+                &self.address,
+                self.uri.clone(),
+                timeout,
+            )
+            .await?;
+        }
         Ok(OpenConnection { sender, cancellation_limiter: Arc::default() })
     }
 

@@ -77,6 +77,9 @@ async fn probe(connection: Connection, timeout: Duration) -> Option<Health> {
     };
     let error = Error::from_status(&status, timeout);
     match error.origin() {
+        ErrorOrigin::NotSent if error.reason() == reason::MEMBER_TOO_OLD => {
+            Some(Health::NotServing)
+        }
         ErrorOrigin::NotSent => Some(Health::Unreachable),
         // A probe carries no token, so this means that the client's certificate is revoked.
         ErrorOrigin::Service if error.code() == Code::Unauthenticated => Some(Health::NotServing),

@@ -11,3 +11,4 @@ mod law_envelope;
 mod raw;
 mod support;
 mod vault;
+mod versions;

@@ -170,3 +170,20 @@ async fn a_change_whose_node_is_lost_is_not_sent_again_and_a_use_is() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_old_node_gets_no_request_and_the_caller_learns_how_to_upgrade() {
+    let (_pki, nodes, _front, caller) = cluster(1).await;
+    nodes[0].does(Does::RunsOldProgram);
+    nodes[0].disconnect();
+    // The front checks the version when it connects again.
+    while caller.call("Crypto/Encrypt", b"x").await.code() != Code::FailedPrecondition {
+        tokio::task::yield_now().await;
+    }
+
+    let forwarded = nodes[0].count();
+    let reply = caller.call("Crypto/Encrypt", b"x").await;
+    assert_eq!(reply.reason(), "MEMBER_TOO_OLD");
+    assert!(reply.message().contains("stop all nodes"), "{}", reply.message());
+    assert_eq!(nodes[0].count(), forwarded);
+}

@@ -6,6 +6,7 @@ mod gate;
 pub(crate) mod load;
 
 use std::{
+    any::{Any, TypeId},
     collections::VecDeque,
     net::SocketAddr,
     sync::{
@@ -89,8 +90,22 @@ impl Answer {
     }
 }
 
+/// How a scripted node responds to the client's check of its version.
+#[derive(Clone, Copy, Default)]
+pub(crate) enum VersionReport {
+    /// The oldest program that the client supports, in a cluster that still has version 1.
+    #[default]
+    Supported,
+    /// A program with this version, and this newest cluster version.
+    Program(&'static str, u32),
+    Refusal,
+    Silence,
+}
+
 #[derive(Default)]
 struct State {
+    version_report: VersionReport,
+    version_checks: usize,
     answers: VecDeque<Answer>,
     /// When no answer is left; `None`: success.
     always: Option<Answer>,
@@ -102,7 +117,37 @@ struct State {
 struct Script(Arc<Mutex<State>>);
 
 impl Script {
-    async fn answer<M, A: Default>(&self, request: Request<M>) -> Result<Response<A>, Status> {
+    async fn report_version(&self) -> Result<proto::SealStatusResponse, Status> {
+        let report = {
+            let mut state = self.0.lock().unwrap();
+            state.version_checks += 1;
+            state.version_report
+        };
+        let (version, cluster_version_max) = match report {
+            VersionReport::Supported => ("0.12.0", 24),
+            VersionReport::Program(version, cluster_version_max) => (version, cluster_version_max),
+            VersionReport::Refusal => return Err(Status::resource_exhausted("scripted")),
+            VersionReport::Silence => std::future::pending().await,
+        };
+        Ok(proto::SealStatusResponse {
+            version: version.to_owned(),
+            cluster_version_max,
+            cluster_version: 1,
+            ..Default::default()
+        })
+    }
+
+    async fn answer<M, A: Default + Any>(
+        &self,
+        request: Request<M>,
+    ) -> Result<Response<A>, Status> {
+        // The check of the version is the only `SealStatus` without a request id.
+        if TypeId::of::<A>() == TypeId::of::<proto::SealStatusResponse>()
+            && !request.metadata().contains_key("x-request-id")
+        {
+            let status: Box<dyn Any> = Box::new(self.report_version().await?);
+            return Ok(Response::new(*status.downcast().unwrap()));
+        }
         let (answer, delay) = {
             let mut state = self.0.lock().unwrap();
             state.seen.push(request.metadata().clone());
@@ -247,6 +292,16 @@ impl Server {
     /// The next calls are answered so.
     pub(crate) fn push_answer(&self, answer: Answer) {
         self.script.0.lock().unwrap().answers.push_back(answer);
+    }
+
+    /// Sets the response to the version checks of new connections.
+    pub(crate) fn set_version_report(&self, report: VersionReport) {
+        self.script.0.lock().unwrap().version_report = report;
+    }
+
+    /// Checks of the version that arrived.
+    pub(crate) fn version_checks(&self) -> usize {
+        self.script.0.lock().unwrap().version_checks
     }
 
     /// Calls on keys that arrived.

@@ -43,6 +43,8 @@ pub(crate) enum Does {
     Answers(usize),
     /// Reports that it is in this state, and refuses.
     Is(NodeState),
+    /// Reports the program of version 0.11.0.
+    RunsOldProgram,
     /// Accepts the call and never answers.
     Hangs,
     /// Refuses with code and reason.
@@ -222,7 +224,14 @@ async fn answer(
                 Does::Is(state) => state,
                 _ => NodeState::Unsealed,
             };
-            let status = SealStatusResponse { state: state.into(), ..Default::default() };
+            let (version, cluster_version_max) =
+                if does == Does::RunsOldProgram { ("0.11.0", 23) } else { ("0.12.0", 24) };
+            let status = SealStatusResponse {
+                state: state.into(),
+                version: version.to_owned(),
+                cluster_version_max,
+                ..Default::default()
+            };
             return whole(framed(&status.encode_to_vec()));
         }
         _ => {}
@@ -238,6 +247,7 @@ async fn answer(
             tokio::time::sleep(after).await;
             whole(message)
         }
+        Does::RunsOldProgram => whole(message),
         Does::Answers(bytes) => whole(framed(&vec![7; bytes])),
         Does::Is(_) => refusal(Code::FailedPrecondition, "SEALED").into_http(),
         Does::Refuses(code, reason) => refusal(code, reason).into_http(),
