@@ -66,14 +66,14 @@ prepare_host() {
     install -d -m 0700 $host
     key=$(administrator key create --output json | jq -r .key_metadata.key_id)
     administrator alias create alias/hosts/db-1 "$key"
-    administrator token create --principal db-1 --role policy --token-out $host/host.token
-    administrator grant create "$key" --grantee db-1 --operation GenerateDataKey --operation Decrypt
+    administrator token create --user db-1 --role policy --token-out $host/host.token
+    administrator grant create "$key" --user db-1 --operation GenerateDataKey --operation Decrypt
     cp cluster/tls/ca.pem $host/
     printf '[profiles.default]\naddress = ["%s"]\nca = "ca.pem"\ntoken_file = "host.token"\n' "$HOST:$port" >$host/client.toml
     export STRONGROOM_CLIENT_CONFIG=$PWD/$host/client.toml STRONGROOM_ADDRESS=127.0.0.1:$port
     printf %s $SECRET | strongroom credential encrypt shop.service password --key-id alias/hosts/db-1 --dir $host/credentials
 
-    administrator token create --principal s3-gateway --role policy --token-out $gateway/gateway.token
+    administrator token create --user s3-gateway --role policy --token-out $gateway/gateway.token
     administrator policy attach strongroom/ObjectGateway --user s3-gateway
     cp cluster/tls/ca.pem $gateway/
     cp cluster/tls/node-1.pem $gateway/s3.pem

@@ -103,7 +103,7 @@ export const manageGroupsAndRoles = async ({ token, orders }) => {
   await page.getByLabel("Policy").selectOption("shop");
   await click(page, "Attach");
   await sees(page, "All members have the rights of the policy.");
-  const clerk = strongroom(token, "token", "create", "--principal", "clerk", "--role", "policy").token;
+  const clerk = strongroom(token, "token", "create", "--user", "clerk", "--role", "policy").token;
   assert.throws(() => strongroom(clerk, "encrypt", "--key-id", orders, "--in", process.argv[1]), /ACCESS_DENIED/);
   await page.getByLabel("User", { exact: true }).fill("clerk");
   await click(page, "Add");
@@ -149,7 +149,7 @@ export const manageGroupsAndRoles = async ({ token, orders }) => {
 };
 
 export const approveChange = async ({ token }) => {
-  const given = strongroom(token, "token", "create", "--principal", "eve", "--role", "administrator").token;
+  const given = strongroom(token, "token", "create", "--user", "eve", "--role", "administrator").token;
   // Nobody approves with a token that somebody else made.
   const file = join(mkdtempSync(join(tmpdir(), "console-")), "eve.token");
   strongroom(given, "token", "renew", "--token-out", file);

@@ -115,7 +115,7 @@ export const useKeys = async (cluster) => {
   await click(page, "Enable");
 
   // A data key needs the right to use keys.
-  const user = strongroom(cluster.token, "token", "create", "--principal", "bob", "--role", "user").token;
+  const user = strongroom(cluster.token, "token", "create", "--user", "bob", "--role", "user").token;
   cluster.user = user;
   const other = await open();
   await signIn(other, user, nodes[1]);

@@ -178,7 +178,7 @@ mod extended {
         shell.expect_output("key describe alias/new", 1, "NOT_FOUND");
 
         shell.expect_output(
-            "token create --principal second --role administrator --token-out second.token",
+            "token create --user second --role administrator --token-out second.token",
             0,
             "",
         );

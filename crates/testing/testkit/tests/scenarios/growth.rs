@@ -86,7 +86,11 @@ mod long_time {
         let shell = CliRunner::new(&cluster, &tenant.administrator).with_env(clock.environment());
         shell.expect_output("cluster ca adopt pki", 0, "");
         shell.expect_output("tls node --renew --dir pki --id 1", 0, "");
-        shell.expect_output(&format!("key enable-rotation {} --days 90", tenant.key_id), 0, "");
+        shell.expect_output(
+            &format!("key enable-rotation {} --duration 90d", tenant.key_id),
+            0,
+            "",
+        );
         shell.expect_output(
             &format!("backup schedule set {} --every 1h --keep 5", place.display()),
             0,
@@ -104,7 +108,7 @@ mod long_time {
                 shell.expect_output("unseal --share-file share", 0, "");
                 node.wait_seal("unsealed").await.unwrap();
             }
-            shell.expect_output("token create --principal job --role user --ttl 1h", 0, "");
+            shell.expect_output("token create --user job --role user --duration 1h", 0, "");
             let before = files_under(&place).unwrap();
             clock.set(step * STEP_SECONDS).unwrap();
             let backed_up =

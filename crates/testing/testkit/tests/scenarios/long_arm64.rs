@@ -52,7 +52,7 @@ async fn ceremony_data_keys_and_restart(page_kib: u64) {
     let token = String::from_utf8(read("out/administrator-token.txt")).unwrap();
     let administrator = CliRunner::new(&cluster, token.trim());
     emulator.ctl(&administrator, "key create --alias first");
-    emulator.ctl(&administrator, "token create --principal app --role user --token-out app");
+    emulator.ctl(&administrator, "token create --user app --role user --token-out app");
     let token = String::from_utf8(read("app")).unwrap();
     let user = CliRunner::new(&cluster, token.trim());
     emulator.ctl(&user, "data-key --key-id first --plaintext-out plain --ciphertext-out wrapped");

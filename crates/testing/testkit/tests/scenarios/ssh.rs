@@ -61,7 +61,7 @@ async fn a_ca_signs_only_certificates_and_only_those_that_a_policy_names() {
     for (more, words) in [
         ("ca --principal root", "for the principal root"),
         ("ca --principal deploy --principal root", "for the principal root"),
-        ("ca --principal deploy --ttl 61m", "3660 seconds"),
+        ("ca --principal deploy --duration 61m", "3660 seconds"),
         ("ca --principal deploy --host", "ACCESS_DENIED"),
         ("ca --principal dep*", "--principal must"),
         ("ca --principal=", "--principal must"),

@@ -48,12 +48,12 @@ async fn a_file_with_another_context_than_the_expected_one_is_not_decrypted() {
 const CHANGES: &str = "policy put p wide; policy put p narrow; policy attach p --user ann; policy detach p --user ann; \
     policy attach p --group clerks; policy detach p --group clerks; policy boundary ann p; policy boundary ann; \
     group add clerks ann; group remove clerks ann; user tag ann a=b c=d; user untag ann a; role attach ann auditor; \
-    token create --user ann --role auditor --ttl 1h; user certificate-login ann on; access-key create root2; \
+    token create --user ann --role auditor --duration 1h; user certificate-login ann on; access-key create root2; \
     role create night --trust trust --path /team/ --description late; role update night --max-session 2h; \
     role delete night; user delete ann; policy delete p; alias create second orders; alias update second bills; \
     alias delete second; key tag set orders a=b c=d; key tag remove orders a; key enable bills; key policy put orders key; \
     grant create orders --user root2 --operation Encrypt --operation Decrypt --context-equals a=b --retiring-principal root; \
-    key enable-rotation orders --days 900; key disable-rotation orders; key schedule-deletion bills --days 8; \
+    key enable-rotation orders --duration 900d; key disable-rotation orders; key schedule-deletion bills --duration 8d; \
     identity-provider put https://127.0.0.1:9/a --audience a --audience b; policy strict off; \
     audit retention set --max-age 30d; backup schedule set PLACE --keep 3; backup schedule run; backup schedule remove; \
     approval rule off";

@@ -165,8 +165,7 @@ fn create_tenant(
         [("orders", "user", &places.user), ("ann", "auditor", &places.auditor)]
     {
         let out = file.display().to_string();
-        let arguments =
-            ["token", "create", "--principal", name, "--role", role, "--token-out", &out];
+        let arguments = ["token", "create", "--user", name, "--role", role, "--token-out", &out];
         administrator.show(story, &arguments)?;
     }
     let shares = (1..=5).map(|number| read_secret(&share_file(places, number)));

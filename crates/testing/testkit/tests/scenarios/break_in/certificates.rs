@@ -143,9 +143,9 @@ mod extended {
             kmip::KmipTestClient::new(site.cluster.pki(), Some(files), site.cluster.kmip_address(1))
                 .unwrap()
         };
-        let unused = create("unused", "--days 90");
-        let expiring = create("expiring", "--days 5");
-        let lasting = create("lasting", "--days 90");
+        let unused = create("unused", "--duration 90d");
+        let expiring = create("expiring", "--duration 5d");
+        let lasting = create("lasting", "--duration 90d");
         let object = lasting.register("orders", &[5; 32]).await.unwrap();
         expiring.fetch(&object).await.unwrap();
         site.cluster.node(1).wait_warning(EXPIRY, true).await.unwrap();
@@ -157,7 +157,7 @@ mod extended {
             1,
             "is revoked",
         );
-        for new in [create("new", "--days 90"), create("replica", "--days 90")] {
+        for new in [create("new", "--duration 90d"), create("replica", "--duration 90d")] {
             assert_eq!(new.fetch(&object).await.unwrap(), [5; 32]);
         }
         for old in [&unused, &expiring, &lasting] {

@@ -19,7 +19,7 @@ impl Program<'_> {
         self.site.learn("imported material", &self.site.read("material.bin"));
         self.openssl(&["rand", "-out", "short.bin", "31"]);
         call(&["import", key, "short.bin"]).refused("can't import short.bin").await;
-        let import = ["import", key, "material.bin", "--expires-in", "90d"];
+        let import = ["import", key, "material.bin", "--duration", "90d"];
         let imported = call(&import).prints().await;
         let id = field(&imported, "key_material_id");
         let blob = self.call(&["encrypt", "--key-id", key, "--out", "imported.blob"]);

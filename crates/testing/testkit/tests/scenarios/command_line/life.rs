@@ -5,7 +5,7 @@ use serde_json::Value;
 use super::{ADMINISTRATOR, ANN, ORDERS, call::field, site::Workspace, uses::Keys};
 
 /// A waiting period, in days and in milliseconds.
-const WEEK: (&str, u64) = ("7", 7 * 86_400_000);
+const WEEK: (&str, u64) = ("7d", 7 * 86_400_000);
 
 async fn administrate(site: &Workspace, arguments: &[&str]) -> Value {
     site.call(&[&["key"], arguments].concat()).with_token(ADMINISTRATOR).prints().await
@@ -20,7 +20,7 @@ async fn rotation(site: &Workspace, key: &str) {
     site.call(&["key", "rotate", key]).with_token(ORDERS).refused("ACCESS_DENIED: ").await;
     let rotated = administrate(site, &["rotate", key]).await;
     assert!(field(&rotated, "key_id").ends_with(key), "{rotated}");
-    administrate(site, &["enable-rotation", key, "--days", "90"]).await;
+    administrate(site, &["enable-rotation", key, "--duration", "90d"]).await;
 
     let page = administrate(site, &["rotations", key]).await;
     assert_eq!(page["key_rotation_enabled"], true);
@@ -58,7 +58,7 @@ async fn rotation(site: &Workspace, key: &str) {
 }
 
 async fn deletion(site: &Workspace, key: &str) {
-    let schedule = ["key", "schedule-deletion", key, "--days", WEEK.0];
+    let schedule = ["key", "schedule-deletion", key, "--duration", WEEK.0];
     site.call(&schedule).with_token(ORDERS).refused("ACCESS_DENIED: ").await;
     let scheduled = site.call(&schedule).with_token(ADMINISTRATOR).succeeds().await;
     assert!(scheduled.text().contains("will be deleted at"), "{}", scheduled.text());

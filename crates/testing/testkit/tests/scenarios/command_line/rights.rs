@@ -22,7 +22,7 @@ fn administer<'a>(site: &'a Workspace, arguments: &[&str]) -> Call<'a> {
 
 /// A user with the role `policy` may do what documents say, and nothing else.
 pub(super) async fn by_policies(site: &Workspace, keys: &Keys) {
-    let token = ["token", "create", "--principal", "shop", "--role", "policy", "--token-out", SHOP];
+    let token = ["token", "create", "--user", "shop", "--role", "policy", "--token-out", SHOP];
     administer(site, &token).succeeds().await;
     site.learn_file(SHOP);
     let make = |key: &str| {
@@ -72,7 +72,7 @@ pub(super) async fn by_policies(site: &Workspace, keys: &Keys) {
 }
 
 async fn grants<'a>(site: &'a Workspace, keys: &Keys, make: impl Fn(&str) -> Call<'a>) {
-    let grant = ["grant", "create", &keys.first, "--grantee", "shop"];
+    let grant = ["grant", "create", &keys.first, "--user", "shop"];
     let grant = [&grant[..], &["--operation", "GenerateDataKeyWithoutPlaintext"]].concat();
     let made = administer(site, &grant).prints().await;
     make(&keys.first).succeeds().await;

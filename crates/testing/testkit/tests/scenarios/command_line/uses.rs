@@ -82,8 +82,8 @@ async fn describe_and_switch(site: &Workspace, key: &str) {
 }
 
 pub(super) async fn tokens(site: &Workspace) {
-    let create = ["token", "create", "--principal"];
-    let orders = ["orders", "--role", "user", "--ttl", "90d", "--token-out", ORDERS];
+    let create = ["token", "create", "--user"];
+    let orders = ["orders", "--role", "user", "--duration", "90d", "--token-out", ORDERS];
     let orders = [&create[..], &orders].concat();
     let made = site.call(&orders).with_token(ADMINISTRATOR).prints().await;
     assert_eq!(field(&made, "token_file"), ORDERS);

@@ -130,7 +130,7 @@ mod extended {
         assert!(
             site.drill("PLACE").unwrap_err().to_string().contains("contains all that the others")
         );
-        site.says("backup verify PLACE", 0, "--history");
+        site.says("backup verify PLACE", 0, "a restore needs --branch");
 
         // The earlier history lacks later revocations, so nobody may choose it by accident.
         let choices = site.drill("PLACE").unwrap_err().to_string();
@@ -139,8 +139,7 @@ mod extended {
         let (later, earlier) = listed.split_once("; ").unwrap();
         let (later, earlier) = (history(later), history(earlier));
         assert!(choices.contains(&format!("restored from {earlier} at log index")), "{choices}");
-        let drill =
-            |id| format!("backup drill PLACE --history {id} {}", share_flags(&site.cluster));
+        let drill = |id| format!("backup drill PLACE --branch {id} {}", share_flags(&site.cluster));
         site.says(&drill(&earlier), 0, "this history is out of date");
         site.says(&drill(&earlier), 0, &format!("use --branch {later:.8}"));
         let warnings = site.says(&drill(&later), 0, "Everything opens");

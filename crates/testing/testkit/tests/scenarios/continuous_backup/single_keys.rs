@@ -121,7 +121,7 @@ mod extended {
 
         old.says(&format!("kmip schedule-deletion {object}"), 0, "");
         old.with_shares(&format!("key restore {object} {from}"), 1, "kmip cancel-deletion");
-        new.says(&format!("key schedule-deletion {key} --days 7"), 0, "");
+        new.says(&format!("key schedule-deletion {key} --duration 7d"), 0, "");
         assert!(
             new.offer(&arguments, &shares).unwrap_err().to_string().contains("key cancel-deletion")
         );
@@ -250,7 +250,7 @@ mod long_continuous_backup {
             .unwrap();
         let key = created["key_metadata"]["key_id"].as_str().unwrap();
         let public = site.says(&format!("key public-key {key}"), 0, "PUBLIC KEY");
-        let expiring = site.import_key("--expires-in 2d");
+        let expiring = site.import_key("--duration 2d");
         site.schedule_backups("PLACE").await;
         let first = site.files(".srb").remove(0);
         // The tenant's key gets two versions from another branch, which must be deleted with it.
@@ -263,7 +263,7 @@ mod long_continuous_backup {
         site.with_shares(&format!("key restore {merged} --from other.srb --yes"), 0, "2 to 3");
 
         for id in [key, merged] {
-            site.says(&format!("key schedule-deletion {id} --days 7"), 0, "");
+            site.says(&format!("key schedule-deletion {id} --duration 7d"), 0, "");
         }
         let date = |id| site.metadata(id)["deletion_date_ms"].as_u64().unwrap();
         let planned = date(merged);
@@ -312,7 +312,7 @@ mod long_continuous_backup {
         };
         let images = site.take_images().await;
         let deleted = next(0xb1, "--new").await;
-        let expiring = next(0xb2, "--new --expires-in 2d").await;
+        let expiring = next(0xb2, "--new --duration 2d").await;
         site.says("backup create other.srb", 0, "");
         site.roll_back(&images).await;
         let own = next(0xb3, "--new").await;

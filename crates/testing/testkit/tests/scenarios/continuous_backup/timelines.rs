@@ -28,7 +28,7 @@ mod extended {
         site.says("lock-out user/leaver", 0, "");
         site.says("user create backdoor", 0, "");
         site.says("key create --alias orders", 0, "");
-        site.says("grant create orders --grantee backdoor --operation Decrypt", 0, "");
+        site.says("grant create orders --user backdoor --operation Decrypt", 0, "");
         let newer = site.create_key().await;
         let blobs = [
             site.encrypt("alias/orders").await,

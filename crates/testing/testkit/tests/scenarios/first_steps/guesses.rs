@@ -187,7 +187,8 @@ mod extended {
         $ (strongroom key delete orders 2>&1 || true) | grep delete-material # fails
         $ strongroom key enable-rotation --key-id orders --duration 100 # fails
         from 90d to 2560d
-        $ strongroom key enable-rotation --key-id orders --duration 100d --days 90 # fails
+        $ strongroom key enable-rotation --key-id orders --days 90 # fails
+        this command takes --duration
         $ strongroom key enable-rotation --key-id orders --duration 100d
         every 100 days
         $ strongroom --json changes --since 1h --key-id orders

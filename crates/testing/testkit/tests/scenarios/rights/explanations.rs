@@ -44,10 +44,10 @@ async fn the_simulator_and_the_event_of_a_denial_name_the_way_in_and_the_cause()
 async fn a_mistyped_user_is_pointed_out_and_an_empty_file_is_refused() {
     let site = Site::new("mistakes").await;
     site.token("app", "ROLE_USER").await;
-    let (done, printed) = site.command("token create --principal ap --role user");
+    let (done, printed) = site.command("token create --user ap --role user");
     let notes = ["there was no user ap", "use every key", "never expires", "the user app"];
     assert!(done && notes.iter().all(|note| printed.contains(note)), "{printed}");
-    assert!(!site.command("token create --principal app --role user").1.contains("note:"));
+    assert!(!site.command("token create --user app --role user").1.contains("note:"));
 
     site.add_provider().await;
     fs::write(site.cluster.folder().join("empty"), "\r\n").unwrap();

@@ -57,7 +57,7 @@ async fn secrets_reach_a_stick_without_hard_links_and_no_cluster_is_formed_for_a
     let shares = ["--share-file", "stick/share-1.txt", "--share-file", "stick/share-2.txt"];
     site.call(&[&["unseal"], &shares[..]].concat()).succeeds().await;
     site.wait_states(0, ["unsealed"; 3]).await;
-    let token = ["token", "create", "--principal", "ann", "--role", "user"];
+    let token = ["token", "create", "--user", "ann", "--role", "user"];
     let token = [&token[..], &["--token-out", "stick/ann.token"]].concat();
     site.call(&token).with_token(TOKEN).succeeds().await;
     site.call(&token).with_token(TOKEN).refused("stick/ann.token exists already").await;

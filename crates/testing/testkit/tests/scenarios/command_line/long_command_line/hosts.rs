@@ -45,7 +45,7 @@ async fn a_disk_waits_for_the_cluster_at_boot_and_stays_locked_once_its_key_is_d
     start(&site).await;
     form(&site).await;
     unseal(&site).await;
-    let token = format!("token create --principal db-1 --role user --token-out {HOST}");
+    let token = format!("token create --user db-1 --role user --token-out {HOST}");
     administrator(&site, &token).succeeds().await;
     site.learn_file(HOST);
     let create = async || {

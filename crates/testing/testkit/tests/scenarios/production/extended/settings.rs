@@ -55,7 +55,7 @@ async fn the_odd_member_is_named_and_a_new_one_gets_the_settings_of_the_others()
     assert!(!written.contains_key("unsealers"));
 
     // Its private key never was in the CA's directory.
-    let renew = "tls node --renew --dir pki --id 4 --days 900";
+    let renew = "tls node --renew --dir pki --id 4 --duration 900d";
     let (issued, copy) =
         (cluster.folder().join("new/node-4.pem"), cluster.folder().join("pki/node-4.pem"));
     shell.expect_output(renew, 1, "Copy the present certificate there");

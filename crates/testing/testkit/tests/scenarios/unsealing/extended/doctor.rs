@@ -45,7 +45,7 @@ async fn the_doctor_says_what_to_do_and_a_bundle_has_no_secret() {
     );
     site.agrees("unsealer add file");
 
-    site.says("debug log-level trace --for 1h", 0, "changed");
+    site.says("debug log-level trace --duration 1h", 0, "changed");
     site.restarts_and_uses(&tenant).await;
     site.as_administrator("debug bundle --out refused.tar.gz", 1, "operator's certificate");
     site.says("debug bundle", 0, "strongroom-debug.tar.gz");

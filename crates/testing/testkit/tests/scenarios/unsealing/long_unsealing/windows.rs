@@ -9,10 +9,10 @@ const STOP: Duration = Duration::from_secs(30);
 async fn a_rolling_restart_under_load_needs_no_further_share_and_fails_no_call() {
     let site = Site::new("window", &[]).await;
     let (cluster, tenant) = (&site.cluster, site.cluster.tenant().await.unwrap());
-    site.says("maintenance open --for 25h", 1, "from a minute to a day");
+    site.says("maintenance open --duration 25h", 1, "from a minute to a day");
     site.as_administrator("maintenance open", 1, "operator's certificate");
     site.begins("maintenance open", "a thief of such a disk");
-    site.agrees("maintenance open --for 1h");
+    site.agrees("maintenance open --duration 1h");
     site.says("status", 0, "for the nodes: 1, 2, 3");
     let addresses: Vec<_> = cluster.fixed_addresses().iter().map(ToString::to_string).collect();
     let (callers, shares) =
